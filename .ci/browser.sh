@@ -23,6 +23,7 @@ if [ $# -gt 1 ]; then
   node "${@:2}"
 else
   node_modules/.bin/eslint --max-warnings 0 .
+  node_modules/.bin/prettier --check ./*.js shipped
   node_modules/.bin/tsc
   node --test --test-concurrency=1 --test-reporter=spec ./*.test.js
 fi

@@ -47,23 +47,49 @@ fn main() -> Result<(), Box<dyn Error>> {
     ];
     let out = PathBuf::from(env::var("OUT_DIR")?);
     // The peer protocol is not part of the public API.
-    std::fs::write(out.join("descriptors.bin"), prost_bytes(&protox::compile(public, ["."])?))?;
-    let descriptors = protox::compile(public.into_iter().chain(["proofline/peer/v1/peer.proto"]), ["."])?;
+    std::fs::write(
+        out.join("descriptors.bin"),
+        prost_bytes(&protox::compile(public, ["."])?),
+    )?;
+    let descriptors = protox::compile(
+        public.into_iter().chain(["proofline/peer/v1/peer.proto"]),
+        ["."],
+    )?;
 
-    let messages: Vec<_> =
-        descriptors.file.iter().filter(|file| file.package() == "proofline.v1").flat_map(|file| &file.message_type).collect();
+    let messages: Vec<_> = descriptors
+        .file
+        .iter()
+        .filter(|file| file.package() == "proofline.v1")
+        .flat_map(|file| &file.message_type)
+        .collect();
     let mut commands = Vec::new();
     for member in &message(&messages, "Command")?.field {
         let of = message(&messages, canonical::type_name(member))?;
-        commands.push(Command { name: of.name(), fields: of.field.iter().map(|it| it.name()).collect() });
+        commands.push(Command {
+            name: of.name(),
+            fields: of.field.iter().map(|it| it.name()).collect(),
+        });
     }
     std::fs::write(
         out.join("commands.rs"),
-        dispatch(&commands) + &accessors(&commands) + &versions::stripping(&descriptors.file, &messages)?,
+        dispatch(&commands)
+            + &accessors(&commands)
+            + &versions::stripping(&descriptors.file, &messages)?,
     )?;
-    std::fs::write(out.join("canonical.rs"), canonical::refills(&messages, "Event")? + &canonical::writing(message(&messages, "Facts")?)?)?;
-    let enums = descriptors.file.iter().filter(|file| file.package() == "proofline.v1").flat_map(|file| &file.enum_type);
-    std::fs::write(out.join("labels.rs"), enums.map(label).collect::<Result<String, _>>()?)?;
+    std::fs::write(
+        out.join("canonical.rs"),
+        canonical::refills(&messages, "Event")?
+            + &canonical::writing(message(&messages, "Facts")?)?,
+    )?;
+    let enums = descriptors
+        .file
+        .iter()
+        .filter(|file| file.package() == "proofline.v1")
+        .flat_map(|file| &file.enum_type);
+    std::fs::write(
+        out.join("labels.rs"),
+        enums.map(label).collect::<Result<String, _>>()?,
+    )?;
 
     let grpc = env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
@@ -83,13 +109,23 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn message<'a>(messages: &[&'a DescriptorProto], name: &str) -> Result<&'a DescriptorProto, String> {
-    messages.iter().copied().find(|it| it.name() == name).ok_or_else(|| format!("there is no message {name}"))
+fn message<'a>(
+    messages: &[&'a DescriptorProto],
+    name: &str,
+) -> Result<&'a DescriptorProto, String> {
+    messages
+        .iter()
+        .copied()
+        .find(|it| it.name() == name)
+        .ok_or_else(|| format!("there is no message {name}"))
 }
 
 /// Writes the one match over all commands, so that no crate needs a list of them only to dispatch.
 fn dispatch(commands: &[Command<'_>]) -> String {
-    let arms: Vec<_> = commands.iter().map(|it| format!("$crate::v1::command::Action::{}($it) => $body", it.name)).collect();
+    let arms: Vec<_> = commands
+        .iter()
+        .map(|it| format!("$crate::v1::command::Action::{}($it) => $body", it.name))
+        .collect();
     format!(
         "/// Evaluates an expression with the message of a command, whatever its type: `with_command!(action, it => it.encoded_len())`.
         #[macro_export]
@@ -101,22 +137,38 @@ fn dispatch(commands: &[Command<'_>]) -> String {
 fn accessors(commands: &[Command<'_>]) -> String {
     let methods = SHARED_FIELDS.map(|(field, kind, borrowed)| {
         let having = commands.iter().filter(|it| it.fields.contains(&field));
-        let patterns: Vec<_> = having.map(|it| format!("Self::{0}(crate::v1::{0} {{ {field}: field, .. }})", it.name)).collect();
+        let patterns: Vec<_> = having
+            .map(|it| {
+                format!(
+                    "Self::{0}(crate::v1::{0} {{ {field}: field, .. }})",
+                    it.name
+                )
+            })
+            .collect();
         format!(
             "/// Returns the field `{field}`, if the command's own message has it.
             pub fn {field}(&self) -> Option<&{kind}> {{ match self {{ {} => {borrowed}, _ => None }} }}\n",
             patterns.join("\n| ")
         )
     });
-    format!("impl crate::v1::command::Action {{\n{}}}\n", methods.concat())
+    format!(
+        "impl crate::v1::command::Action {{\n{}}}\n",
+        methods.concat()
+    )
 }
 
-/// Writes `label()` for an enum. Its values share the prefix of the first one, `PREFIX_UNSPECIFIED`.
+/// Writes `label()` for an enum. Its values share the prefix of the first one,
+/// `PREFIX_UNSPECIFIED`.
 fn label(enumeration: &EnumDescriptorProto) -> Result<String, String> {
     let (name, values) = (enumeration.name(), &enumeration.value);
-    let prefix = values.first().and_then(|first| first.name().strip_suffix("UNSPECIFIED"));
-    let prefix = prefix.filter(|prefix| values.iter().all(|value| value.name().starts_with(prefix)));
-    let prefix = prefix.ok_or_else(|| format!("the values of {name} need a common prefix, and the first must end in UNSPECIFIED"))?;
+    let prefix = values
+        .first()
+        .and_then(|first| first.name().strip_suffix("UNSPECIFIED"));
+    let prefix =
+        prefix.filter(|prefix| values.iter().all(|value| value.name().starts_with(prefix)));
+    let prefix = prefix.ok_or_else(|| {
+        format!("the values of {name} need a common prefix, and the first must end in UNSPECIFIED")
+    })?;
     Ok(format!(
         "impl crate::v1::{name} {{
             /// Returns the protobuf name of the value without the prefix `{prefix}`.

@@ -5,20 +5,33 @@ use std::{fs::File, hint::black_box, io::Read as _};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use flate2::read::GzDecoder;
-use proofline_traces::{InputPosition, KnownIdentity, Pseudonyms, ToolMap, TraceAssembler, TraceSource, read_json};
+use proofline_traces::{
+    InputPosition, KnownIdentity, Pseudonyms, ToolMap, TraceAssembler, TraceSource, read_json,
+};
 
 /// Runs of a real agent, a request of OTLP/JSON a line.
 fn lines() -> Vec<String> {
     let path = proofline_cluster::recordings::airline_runs().unwrap();
     let mut text = String::new();
-    GzDecoder::new(File::open(path).unwrap()).read_to_string(&mut text).unwrap();
+    GzDecoder::new(File::open(path).unwrap())
+        .read_to_string(&mut text)
+        .unwrap();
     text.lines().map(str::to_owned).collect()
 }
 
 fn read(lines: &[String]) -> TraceAssembler {
     let mut traces = TraceAssembler::default();
     for (line, number) in lines.iter().zip(1..) {
-        for span in read_json(line, InputPosition { file: 0, line: number }).unwrap().spans {
+        for span in read_json(
+            line,
+            InputPosition {
+                file: 0,
+                line: number,
+            },
+        )
+        .unwrap()
+        .spans
+        {
             traces.push(span);
         }
     }
@@ -35,14 +48,29 @@ fn importing(criterion: &mut Criterion) {
         tools: tools.parse::<ToolMap>().unwrap(),
         own: KnownIdentity::default(),
     };
-    let spans: usize = read(&lines).take_all().iter().map(proofline_traces::Trace::len).sum();
+    let spans: usize = read(&lines)
+        .take_all()
+        .iter()
+        .map(proofline_traces::Trace::len)
+        .sum();
     let mut group = criterion.benchmark_group(format!("{spans} spans of an agent"));
-    group.throughput(Throughput::Elements(spans as u64)).sample_size(20);
-    for (name, tools) in [("to events", ""), ("to events, with what the tools do", include_str!("../../client/rules/airline-tools.toml"))] {
+    group
+        .throughput(Throughput::Elements(spans as u64))
+        .sample_size(20);
+    for (name, tools) in [
+        ("to events", ""),
+        (
+            "to events, with what the tools do",
+            include_str!("../../client/rules/airline-tools.toml"),
+        ),
+    ] {
         let source = source(tools);
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
-                let events = read(&lines).take_all().into_iter().map(|trace| source.map(trace).events.len());
+                let events = read(&lines)
+                    .take_all()
+                    .into_iter()
+                    .map(|trace| source.map(trace).events.len());
                 black_box(events.sum::<usize>())
             });
         });

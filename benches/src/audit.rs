@@ -1,4 +1,5 @@
-//! The time, memory and file size of an audit pack, for the varied load with ten tools and some calls that need approval.
+//! The time, memory and file size of an audit pack, for the varied load with ten tools and some
+//! calls that need approval.
 
 use std::{
     path::PathBuf,
@@ -49,8 +50,12 @@ impl AuditBench {
         let (client, mut lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
         let batches = (0..self.actions.div_ceil(CALLS_PER_BATCH)).map(|batch| {
             let first = batch * CALLS_PER_BATCH;
-            let events = (first..self.actions.min(first + CALLS_PER_BATCH)).flat_map(|number| self.events(number)).collect();
-            Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
+            let events = (first..self.actions.min(first + CALLS_PER_BATCH))
+                .flat_map(|number| self.events(number))
+                .collect();
+            Ok(v1::AppendRequest {
+                batch: Some(lane.sign(events)?),
+            })
         });
         fill(&client, batches, |_| ()).await?;
         running.catch_up(&admin).await?;
@@ -59,14 +64,33 @@ impl AuditBench {
         let pack = plan.root.join("pack.zip");
         let mut export = Command::new(binaries.path("proofline"));
         export.arg("--profile").arg(plan.profile("admin"));
-        export.args(["audit", "--from", "0", "--tenant", TENANT, "--sample", "60", "--seed", "bench", "--out"]).arg(&pack);
-        println!("\naudit pack of {} actions, {} in a thousand held, with a sample of 60", self.actions, self.held);
+        export
+            .args([
+                "audit", "--from", "0", "--tenant", TENANT, "--sample", "60", "--seed", "bench",
+                "--out",
+            ])
+            .arg(&pack);
+        println!(
+            "\naudit pack of {} actions, {} in a thousand held, with a sample of 60",
+            self.actions, self.held
+        );
         measure("export and verification", export).await?;
         let mut verify = Command::new(binaries.path("proofline-verify"));
         verify.arg(&pack).arg("--policy").arg(plan.policy());
         measure("offline verification", verify).await?;
-        println!("  {:<26}{:>7.1} MB", "file", std::fs::metadata(&pack)?.len() as f64 / 1e6);
-        println!("  the node held at most {:?} MiB", running.processes().into_iter().map(peak_mib).collect::<Vec<_>>());
+        println!(
+            "  {:<26}{:>7.1} MB",
+            "file",
+            std::fs::metadata(&pack)?.len() as f64 / 1e6
+        );
+        println!(
+            "  the node held at most {:?} MiB",
+            running
+                .processes()
+                .into_iter()
+                .map(peak_mib)
+                .collect::<Vec<_>>()
+        );
         Ok(())
     }
 
@@ -74,10 +98,21 @@ impl AuditBench {
     fn events(&self, number: u64) -> Vec<Bytes> {
         let [mut intent, outcome] = call(number);
         let is_held = scatter(number, 13) % 1_000 < self.held;
-        if let Some(Body::ActionIntent(v1::ActionIntent { tool: Some(tool), .. })) = &mut intent.body {
-            tool.name = if is_held { "deploy".to_owned() } else { format!("read_{}", scatter(number, 14) % TOOLS) };
+        if let Some(Body::ActionIntent(v1::ActionIntent {
+            tool: Some(tool), ..
+        })) = &mut intent.body
+        {
+            tool.name = if is_held {
+                "deploy".to_owned()
+            } else {
+                format!("read_{}", scatter(number, 14) % TOOLS)
+            };
         }
-        [intent].into_iter().chain((!is_held).then_some(outcome)).map(|event| event.encode_to_vec().into()).collect()
+        [intent]
+            .into_iter()
+            .chain((!is_held).then_some(outcome))
+            .map(|event| event.encode_to_vec().into())
+            .collect()
     }
 }
 
@@ -92,6 +127,9 @@ async fn measure(label: &str, mut command: Command) -> Result<()> {
         }
     };
     ensure!(status.success(), "{label} ended with {status}");
-    println!("  {label:<26}{:>7.1} s  {peak:>5} MiB", began.elapsed().as_secs_f64());
+    println!(
+        "  {label:<26}{:>7.1} s  {peak:>5} MiB",
+        began.elapsed().as_secs_f64()
+    );
     Ok(())
 }

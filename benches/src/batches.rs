@@ -1,4 +1,5 @@
-//! Generates one lane's batches of small events. The first ones are signed before the measurement starts.
+//! Generates one lane's batches of small events. The first ones are signed before the measurement
+//! starts.
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,8 @@ const SESSIONS_PER_LANE: usize = 4;
 const AGENTS: usize = 100;
 const SESSIONS: usize = 1_000;
 const RESOURCES: usize = 5_000;
-/// Batches that are signed ahead at most, in all lanes together, and their events: collectors sign on machines of their own.
+/// Batches that are signed ahead at most, in all lanes together, and their events: collectors sign
+/// on machines of their own.
 const BATCHES_AHEAD: usize = 100_000;
 const EVENTS_AHEAD: usize = 400_000;
 
@@ -26,21 +28,30 @@ pub(crate) enum KeyDiversity {
     Narrow,
     /// 100 agents, 1,000 sessions, 5,000 resources, each event of a batch about others.
     Wide,
-    /// As narrow, but notes instead of calls: signatures, hashes and proofs with the least around them.
+    /// As narrow, but notes instead of calls: signatures, hashes and proofs with the least around
+    /// them.
     Bare,
 }
 
 impl KeyDiversity {
     fn templates(self, number: usize, lanes: usize) -> Vec<EventTemplate> {
         match self {
-            Self::Narrow => (0..SESSIONS_PER_LANE).map(|n| EventTemplate::new(&format!("session-{number:03}-{n}"))).collect(),
-            Self::Bare => (0..SESSIONS_PER_LANE).map(|n| EventTemplate::bare(&format!("session-{number:03}-{n}"))).collect(),
+            Self::Narrow => (0..SESSIONS_PER_LANE)
+                .map(|n| EventTemplate::new(&format!("session-{number:03}-{n}")))
+                .collect(),
+            Self::Bare => (0..SESSIONS_PER_LANE)
+                .map(|n| EventTemplate::bare(&format!("session-{number:03}-{n}")))
+                .collect(),
             Self::Wide => (number..RESOURCES)
                 .step_by(lanes.max(1))
                 .map(|resource| {
                     let session = resource % SESSIONS;
                     let uri = format!("file:///srv/app/{resource:04}.toml");
-                    EventTemplate::of(&format!("session-{session:04}"), &format!("agent-{}", session % AGENTS), &uri)
+                    EventTemplate::of(
+                        &format!("session-{session:04}"),
+                        &format!("agent-{}", session % AGENTS),
+                        &uri,
+                    )
                 })
                 .collect(),
         }
@@ -61,9 +72,23 @@ pub(crate) struct BatchGenerator {
 
 impl BatchGenerator {
     /// Takes an open lane, its number among the `lanes` of a load, and how many events a batch has.
-    pub(crate) fn new(lane: VolatileLane, number: usize, lanes: usize, events_each: usize, breadth: KeyDiversity) -> Self {
+    pub(crate) fn new(
+        lane: VolatileLane,
+        number: usize,
+        lanes: usize,
+        events_each: usize,
+        breadth: KeyDiversity,
+    ) -> Self {
         let templates = breadth.templates(number, lanes);
-        Self { lane, number, events_each, templates, breadth, count: 0, ahead: VecDeque::new() }
+        Self {
+            lane,
+            number,
+            events_each,
+            templates,
+            breadth,
+            count: 0,
+            ahead: VecDeque::new(),
+        }
     }
 
     /// Signs the first batches of one among `lanes` lanes.
@@ -99,6 +124,8 @@ impl BatchGenerator {
             KeyDiversity::Wide => (count * self.events_each, 1),
         };
         let template = |n: usize| self.templates.get((from + n * step) % self.templates.len());
-        (0..self.events_each).filter_map(|n| Some(template(n)?.event(base + n as u128))).collect()
+        (0..self.events_each)
+            .filter_map(|n| Some(template(n)?.event(base + n as u128)))
+            .collect()
     }
 }

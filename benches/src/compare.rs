@@ -1,4 +1,5 @@
-//! Compares builds and other systems in interleaved runs, so that drift in the machine's speed affects them equally.
+//! Compares builds and other systems in interleaved runs, so that drift in the machine's speed
+//! affects them equally.
 
 use std::{
     path::{Path, PathBuf},
@@ -42,7 +43,8 @@ pub(crate) struct Comparison {
     /// Also measure this build on a ledger that has grown to so many entries, 50 in each session
     #[arg(long, value_parser = clap::value_parser!(u64).range(ENTRIES_PER_SESSION..))]
     entries: Option<u64>,
-    /// Also measure the floor: this build without rules, and with notes that it only records and proves
+    /// Also measure the floor: this build without rules, and with notes that it only records and
+    /// proves
     #[arg(long)]
     floor: bool,
     /// Rules in force [default: the shipped pack]
@@ -71,8 +73,13 @@ enum SystemUnderTest<'a> {
 impl Comparison {
     pub(crate) async fn run(&self) -> Result<()> {
         let bench = BenchOptions::new(self.data.clone(), Duration::from_secs(self.seconds))?;
-        let read = |path: &PathBuf| std::fs::read_to_string(path).with_context(|| path.display().to_string());
-        let rules = self.rules.as_ref().map_or_else(|| Ok(PACK.to_owned()), read)?;
+        let read = |path: &PathBuf| {
+            std::fs::read_to_string(path).with_context(|| path.display().to_string())
+        };
+        let rules = self
+            .rules
+            .as_ref()
+            .map_or_else(|| Ok(PACK.to_owned()), read)?;
         report::print_conditions(&conditions::measure(bench.data())?);
         let systems = self.systems(&bench, &rules).await?;
         let mut rounds = Vec::new();
@@ -80,40 +87,94 @@ impl Comparison {
             report::print_rows(&format!("round {round} of {}", self.rounds), &[]);
             let mut rows = Vec::new();
             for (name, system) in &systems {
-                let measured = system.measure(&bench, &rules).await.with_context(|| name.clone())?;
-                rows.extend(measured.into_iter().map(|row| Row { note: name.clone(), ..row }).inspect(report::print_row));
+                let measured = system
+                    .measure(&bench, &rules)
+                    .await
+                    .with_context(|| name.clone())?;
+                rows.extend(
+                    measured
+                        .into_iter()
+                        .map(|row| Row {
+                            note: name.clone(),
+                            ..row
+                        })
+                        .inspect(report::print_row),
+                );
             }
             rounds.push(rows);
         }
         report::print_rows("medians", &medians(&rounds));
         for (name, system) in &systems {
             if let SystemUnderTest::Grown(running) = system {
-                println!("\n{name}: the nodes held at most {:?} MiB", running.processes().into_iter().map(peak_mib).collect::<Vec<_>>());
+                println!(
+                    "\n{name}: the nodes held at most {:?} MiB",
+                    running
+                        .processes()
+                        .into_iter()
+                        .map(peak_mib)
+                        .collect::<Vec<_>>()
+                );
             }
         }
         Ok(())
     }
 
-    async fn systems(&self, bench: &BenchOptions, rules: &str) -> Result<Vec<(String, SystemUnderTest<'_>)>> {
-        let mut systems = vec![("this build".to_owned(), SystemUnderTest::Fresh(Binaries::beside_current()?, APPLY_VERSION))];
-        systems.extend(self.floor.then(|| ("this build, notes without rules".to_owned(), SystemUnderTest::Floor)));
+    async fn systems(
+        &self,
+        bench: &BenchOptions,
+        rules: &str,
+    ) -> Result<Vec<(String, SystemUnderTest<'_>)>> {
+        let mut systems = vec![(
+            "this build".to_owned(),
+            SystemUnderTest::Fresh(Binaries::beside_current()?, APPLY_VERSION),
+        )];
+        systems.extend(self.floor.then(|| {
+            (
+                "this build, notes without rules".to_owned(),
+                SystemUnderTest::Floor,
+            )
+        }));
         for (builds, version) in [(&self.build, 2), (&self.build_v1, 1)] {
             let system = |it: &PathBuf| {
-                (format!("{}, apply version {version}", it.display()), SystemUnderTest::Fresh(Binaries::in_directory(it), version))
+                (
+                    format!("{}, apply version {version}", it.display()),
+                    SystemUnderTest::Fresh(Binaries::in_directory(it), version),
+                )
             };
             systems.extend(builds.iter().map(system));
         }
-        systems.extend(self.etcd.iter().map(|it| (it.display().to_string(), SystemUnderTest::Etcd(it))));
-        systems.extend(self.immudb.iter().map(|it| (it.display().to_string(), SystemUnderTest::Immudb(it))));
+        systems.extend(
+            self.etcd
+                .iter()
+                .map(|it| (it.display().to_string(), SystemUnderTest::Etcd(it))),
+        );
+        systems.extend(
+            self.immudb
+                .iter()
+                .map(|it| (it.display().to_string(), SystemUnderTest::Immudb(it))),
+        );
         if let Some(entries) = self.entries {
             let running = bench.cluster(3, Tls::Off).await?;
             let admin = running.client("admin")?;
             let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
             let sessions = entries / ENTRIES_PER_SESSION;
-            grow(&client, lane, LedgerSize { entries, sessions, at_once: sessions.min(SESSIONS_AT_ONCE), exported: 1 }).await?;
+            grow(
+                &client,
+                lane,
+                LedgerSize {
+                    entries,
+                    sessions,
+                    at_once: sessions.min(SESSIONS_AT_ONCE),
+                    exported: 1,
+                },
+            )
+            .await?;
             running.catch_up(&admin).await?;
             running.activate(&admin, rules).await?;
-            systems.push((format!("this build at {entries} entries"), SystemUnderTest::Grown(Box::new(running))));
+            systems.push((
+                format!("this build at {entries} entries"),
+                SystemUnderTest::Grown(Box::new(running)),
+            ));
         }
         Ok(systems)
     }
@@ -123,26 +184,63 @@ impl SystemUnderTest<'_> {
     async fn measure(&self, bench: &BenchOptions, rules: &str) -> Result<Vec<Row>> {
         match self {
             Self::Fresh(build, version) => {
-                let running = bench.cluster_of(build.clone(), 3, Tls::Off, |plan| plan.begin_under(*version)).await?;
+                let running = bench
+                    .cluster_of(build.clone(), 3, Tls::Off, |plan| {
+                        plan.begin_under(*version)
+                    })
+                    .await?;
                 running.activate(&running.client("admin")?, rules).await?;
                 shapes(bench, &running, KeyDiversity::Narrow).await
             }
-            Self::Floor => shapes(bench, &bench.cluster(3, Tls::Off).await?, KeyDiversity::Bare).await,
+            Self::Floor => {
+                shapes(
+                    bench,
+                    &bench.cluster(3, Tls::Off).await?,
+                    KeyDiversity::Bare,
+                )
+                .await
+            }
             Self::Grown(running) => {
                 let rows = shapes(bench, running, KeyDiversity::Narrow).await?;
                 // It stays, and must not work during the next system's turn.
-                running.catch_up(&running.client("admin")?).await.map(|_| rows)
+                running
+                    .catch_up(&running.client("admin")?)
+                    .await
+                    .map(|_| rows)
             }
-            Self::Etcd(program) => etcd::measure(bench, program, &[(1, 1), (1, 64), (1, 256), (100, 16), (100, 64)]).await,
+            Self::Etcd(program) => {
+                etcd::measure(
+                    bench,
+                    program,
+                    &[(1, 1), (1, 64), (1, 256), (100, 16), (100, 64)],
+                )
+                .await
+            }
             Self::Immudb(program) => Ok(vec![immudb::measure(bench, program, 100).await?]),
         }
     }
 }
 
-async fn shapes(bench: &BenchOptions, running: &RunningCluster, breadth: KeyDiversity) -> Result<Vec<Row>> {
+async fn shapes(
+    bench: &BenchOptions,
+    running: &RunningCluster,
+    breadth: KeyDiversity,
+) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for (batch, in_flight) in SHAPES {
-        rows.push(bench.load(running, Scenario { batch, in_flight, breadth, ..Scenario::USUAL }).await?);
+        rows.push(
+            bench
+                .load(
+                    running,
+                    Scenario {
+                        batch,
+                        in_flight,
+                        breadth,
+                        ..Scenario::USUAL
+                    },
+                )
+                .await?,
+        );
     }
     Ok(rows)
 }
@@ -151,7 +249,11 @@ async fn shapes(bench: &BenchOptions, running: &RunningCluster, breadth: KeyDive
 fn medians(rounds: &[Vec<Row>]) -> Vec<Row> {
     let row = |(place, first): (usize, &Row)| {
         let median = |figure: fn(&Row) -> f64| {
-            let mut all: Vec<f64> = rounds.iter().filter_map(|round| round.get(place)).map(figure).collect();
+            let mut all: Vec<f64> = rounds
+                .iter()
+                .filter_map(|round| round.get(place))
+                .map(figure)
+                .collect();
             all.sort_by(f64::total_cmp);
             let at = |place: usize| all.get(place).copied().unwrap_or(f64::NAN);
             f64::midpoint(at(all.len().saturating_sub(1) / 2), at(all.len() / 2))
@@ -164,7 +266,13 @@ fn medians(rounds: &[Vec<Row>]) -> Vec<Row> {
             ..first.clone()
         }
     };
-    let mut rows: Vec<Row> = rounds.first().into_iter().flatten().enumerate().map(row).collect();
+    let mut rows: Vec<Row> = rounds
+        .first()
+        .into_iter()
+        .flatten()
+        .enumerate()
+        .map(row)
+        .collect();
     rows.sort_by_key(|it| (it.batch, it.in_flight));
     rows
 }

@@ -27,15 +27,25 @@ pub(crate) struct Conditions {
 
 pub(crate) fn measure(data: &Path) -> Result<Conditions> {
     let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let cpu = cpuinfo.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or_default();
+    let cpu = cpuinfo
+        .lines()
+        .find_map(|line| line.strip_prefix("model name"))
+        .unwrap_or_default();
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let kib: u64 = meminfo.split_whitespace().nth(1).and_then(|text| text.parse().ok()).unwrap_or(0);
+    let kib: u64 = meminfo
+        .split_whitespace()
+        .nth(1)
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(0);
     let fsyncs = fsyncs(data, Duration::from_secs(2))?;
     Ok(Conditions {
         cpu: cpu.trim_start_matches([' ', '\t', ':']).to_owned(),
         cores: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
         memory_gib: kib >> 20,
-        kernel: fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned(),
+        kernel: fs::read_to_string("/proc/sys/kernel/osrelease")
+            .unwrap_or_default()
+            .trim()
+            .to_owned(),
         fsyncs_per_second: fsyncs.events() / 2,
         fsync_p50_ms: fsyncs.p50_ms(),
         fsync_p99_ms: fsyncs.p99_ms(),

@@ -41,19 +41,53 @@ struct RequestOp {
 }
 
 /// Measures one row for each shape: puts in a call, and calls in flight.
-pub(crate) async fn measure(bench: &BenchOptions, program: &Path, shapes: &[(usize, usize)]) -> Result<Vec<Row>> {
+pub(crate) async fn measure(
+    bench: &BenchOptions,
+    program: &Path,
+    shapes: &[(usize, usize)],
+) -> Result<Vec<Row>> {
     let mut servers = PeerCluster::new(bench)?;
     let ports = servers.ports(6)?;
     let (clients, peers) = ports.split_at(3);
-    let members: Vec<String> = peers.iter().enumerate().map(|(n, port)| format!("n{n}=http://127.0.0.1:{port}")).collect();
+    let members: Vec<String> = peers
+        .iter()
+        .enumerate()
+        .map(|(n, port)| format!("n{n}=http://127.0.0.1:{port}"))
+        .collect();
     for (number, (client, peer)) in clients.iter().zip(peers).enumerate() {
-        let (client, peer) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
+        let (client, peer) = (
+            format!("http://127.0.0.1:{client}"),
+            format!("http://127.0.0.1:{peer}"),
+        );
         servers.start(
             Command::new(program)
-                .args(["--name", &format!("n{number}"), "--initial-cluster", &members.join(","), "--initial-cluster-state", "new"])
-                .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-                .args(["--quota-backend-bytes", "8000000000", "--log-level", "error", "--data-dir"])
+                .args([
+                    "--name",
+                    &format!("n{number}"),
+                    "--initial-cluster",
+                    &members.join(","),
+                    "--initial-cluster-state",
+                    "new",
+                ])
+                .args([
+                    "--listen-client-urls",
+                    &client,
+                    "--advertise-client-urls",
+                    &client,
+                ])
+                .args([
+                    "--listen-peer-urls",
+                    &peer,
+                    "--initial-advertise-peer-urls",
+                    &peer,
+                ])
+                .args([
+                    "--quota-backend-bytes",
+                    "8000000000",
+                    "--log-level",
+                    "error",
+                    "--data-dir",
+                ])
                 .arg(servers.next_directory()),
         )?;
     }
@@ -61,22 +95,43 @@ pub(crate) async fn measure(bench: &BenchOptions, program: &Path, shapes: &[(usi
     let mut rows = Vec::new();
     for &shape in shapes {
         rows.push(match shape {
-            (1, _) => servers.load(bench, (&leader, "/etcdserverpb.KV/Put"), shape, |mut one| one.pop().unwrap_or_default()).await?,
-            _ => servers.load(bench, (&leader, "/etcdserverpb.KV/Txn"), shape, transaction).await?,
+            (1, _) => {
+                servers
+                    .load(
+                        bench,
+                        (&leader, "/etcdserverpb.KV/Put"),
+                        shape,
+                        |mut one| one.pop().unwrap_or_default(),
+                    )
+                    .await?
+            }
+            _ => {
+                servers
+                    .load(bench, (&leader, "/etcdserverpb.KV/Txn"), shape, transaction)
+                    .await?
+            }
         });
     }
     Ok(rows)
 }
 
 fn transaction(puts: Vec<KeyValuePair>) -> TxnRequest {
-    TxnRequest { success: puts.into_iter().map(|put| RequestOp { put: Some(put) }).collect() }
+    TxnRequest {
+        success: puts
+            .into_iter()
+            .map(|put| RequestOp { put: Some(put) })
+            .collect(),
+    }
 }
 
 async fn leader(ports: &[u16]) -> Result<GrpcClient> {
     for port in ports {
         let caller = GrpcClient::to(*port)?;
         let status: StatusResponse = caller.call("/etcdserverpb.Maintenance/Status", ()).await?;
-        if status.header.is_some_and(|it| it.member_id == status.leader) {
+        if status
+            .header
+            .is_some_and(|it| it.member_id == status.leader)
+        {
             return Ok(caller);
         }
     }

@@ -1,4 +1,5 @@
-//! Events of about 350 bytes, each different, made cheaply: the load generator shares the machine with what it measures.
+//! Events of about 350 bytes, each different, made cheaply: the load generator shares the machine
+//! with what it measures.
 
 use proofline_cluster::TENANT;
 use proofline_proto::{clock, v1};
@@ -22,20 +23,33 @@ impl EventTemplate {
         Self::of(session, "agent-7", "file:///srv/app/config.toml")
     }
 
-    /// Makes the template of a note in a session: as long as the others, with nothing in it to decide or to remember.
+    /// Makes the template of a note in a session: as long as the others, with nothing in it to
+    /// decide or to remember.
     pub(crate) fn bare(session: &str) -> Self {
         let usual = Self::new(session);
         let note = |value: String| {
-            let body = Some(v1::event::Body::Annotation(v1::Annotation { key: "note".to_owned(), value }));
-            v1::Event { payloads: Vec::new(), body, ..Self::intent(session, "agent-7", "") }.encode_to_vec()
+            let body = Some(v1::event::Body::Annotation(v1::Annotation {
+                key: "note".to_owned(),
+                value,
+            }));
+            v1::Event {
+                payloads: Vec::new(),
+                body,
+                ..Self::intent(session, "agent-7", "")
+            }
+            .encode_to_vec()
         };
-        let filled = (0..usual.len()).map(|length| note("n".repeat(length))).find(|it| it.len() >= usual.len());
+        let filled = (0..usual.len())
+            .map(|length| note("n".repeat(length)))
+            .find(|it| it.len() >= usual.len());
         filled.map_or(usual, |encoded| Self { encoded })
     }
 
     /// Makes the template of what an agent does to a resource in a session.
     pub(crate) fn of(session: &str, agent: &str, resource: &str) -> Self {
-        Self { encoded: Self::intent(session, agent, resource).encode_to_vec() }
+        Self {
+            encoded: Self::intent(session, agent, resource).encode_to_vec(),
+        }
     }
 
     /// Returns the event from which templates are made.
@@ -45,11 +59,19 @@ impl EventTemplate {
             tenant_id: TENANT.to_owned(),
             observed_unix_ns: clock::now_unix_ns(),
             vantage: v1::Vantage::GatewayObserved.into(),
-            session: Some(v1::SessionRef { session_id: session.to_owned(), task_id: "task-0001".to_owned(), ..Default::default() }),
+            session: Some(v1::SessionRef {
+                session_id: session.to_owned(),
+                task_id: "task-0001".to_owned(),
+                ..Default::default()
+            }),
             attribution: Some(attribution(agent)),
             history: false,
             provenance: None,
-            correlation: Some(v1::Correlation { trace_id: vec![1; 16], span_id: vec![2; 8], ..Default::default() }),
+            correlation: Some(v1::Correlation {
+                trace_id: vec![1; 16],
+                span_id: vec![2; 8],
+                ..Default::default()
+            }),
             payloads: vec![v1::Commitment {
                 name: "arguments".to_owned(),
                 algorithm: v1::CommitmentAlgorithm::Blake3Keyed.into(),
@@ -60,9 +82,17 @@ impl EventTemplate {
             }],
             body: Some(v1::event::Body::ActionIntent(v1::ActionIntent {
                 verb: v1::ActionVerb::ToolCall.into(),
-                tool: Some(v1::Tool { server_id: SERVER.to_owned(), name: "read_text_file".to_owned(), ..Default::default() }),
-                resources: vec![v1::Resource { uri: resource.to_owned(), ..Default::default() }],
-                declared_purpose: "fix the failing build of the payments service, ticket PAY-4812".to_owned(),
+                tool: Some(v1::Tool {
+                    server_id: SERVER.to_owned(),
+                    name: "read_text_file".to_owned(),
+                    ..Default::default()
+                }),
+                resources: vec![v1::Resource {
+                    uri: resource.to_owned(),
+                    ..Default::default()
+                }],
+                declared_purpose: "fix the failing build of the payments service, ticket PAY-4812"
+                    .to_owned(),
                 ..Default::default()
             })),
         }
@@ -91,7 +121,11 @@ fn attribution(agent: &str) -> v1::Attribution {
             subject: "00u1abcd".to_owned(),
             ..Default::default()
         }),
-        agent: Some(v1::Agent { agent_id: agent.to_owned(), version: "1.4.2".to_owned(), ..Default::default() }),
+        agent: Some(v1::Agent {
+            agent_id: agent.to_owned(),
+            version: "1.4.2".to_owned(),
+            ..Default::default()
+        }),
         ..Default::default()
     }
 }

@@ -1,4 +1,5 @@
-//! A ledger of a million entries in one session: throughput as it grows, proof latency, and memory use.
+//! A ledger of a million entries in one session: throughput as it grows, proof latency, and memory
+//! use.
 
 use std::time::{Duration, Instant};
 
@@ -56,7 +57,10 @@ pub(crate) async fn measure(bench: &BenchOptions, entries: u64) -> Result<Grown>
         log_proof_p99_ms: log.p99_ms(),
         session_proof_p50_ms: session.p50_ms(),
         session_proof_p99_ms: session.p99_ms(),
-        memory_mib: (0..3).filter_map(|place| running.cluster.process_id(place)).map(memory_mib).collect(),
+        memory_mib: (0..3)
+            .filter_map(|place| running.cluster.process_id(place))
+            .map(memory_mib)
+            .collect(),
     })
 }
 
@@ -64,14 +68,30 @@ async fn grow(running: &RunningCluster, admin: &Client, entries: u64) -> Result<
     let (client, mut lane) = running.lanes(admin, 1).await?.pop().context("no lane")?;
     let template = EventTemplate::new("the-one-session");
     let batches = (0..entries / BATCH).map(|count| {
-        let events = (0..BATCH).map(|n| template.event(u128::from(count * BATCH + n))).collect();
-        Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
+        let events = (0..BATCH)
+            .map(|n| template.event(u128::from(count * BATCH + n)))
+            .collect();
+        Ok(v1::AppendRequest {
+            batch: Some(lane.sign(events)?),
+        })
     });
     let (mut growth, mut from, mut since) = (Vec::new(), 0, Instant::now());
-    let mut steps = [entries / 100, entries / 10, entries / 4, entries / 2, entries * 3 / 4, entries].into_iter().peekable();
+    let mut steps = [
+        entries / 100,
+        entries / 10,
+        entries / 4,
+        entries / 2,
+        entries * 3 / 4,
+        entries,
+    ]
+    .into_iter()
+    .peekable();
     let measure = |done| {
         if let Some(up_to) = steps.next_if(|step| done >= *step) {
-            growth.push(Growth { up_to, events_per_second: (done - from) as f64 / since.elapsed().as_secs_f64() });
+            growth.push(Growth {
+                up_to,
+                events_per_second: (done - from) as f64 / since.elapsed().as_secs_f64(),
+            });
             (from, since) = (done, Instant::now());
         }
     };
@@ -80,7 +100,11 @@ async fn grow(running: &RunningCluster, admin: &Client, entries: u64) -> Result<
 }
 
 pub(crate) async fn wait_published(admin: &Client, entries: u64) -> Result<()> {
-    let mut notes = admin.audit_api().watch_checkpoints(v1::WatchCheckpointsRequest {}).await?.into_inner();
+    let mut notes = admin
+        .audit_api()
+        .watch_checkpoints(v1::WatchCheckpointsRequest {})
+        .await?
+        .into_inner();
     let covered = async {
         while let Some(note) = notes.message().await? {
             let text = String::from_utf8(note.checkpoint)?;
@@ -103,7 +127,9 @@ async fn log_proofs(admin: &Client, entries: u64) -> Result<LatencySamples> {
     let (mut audit, mut tally) = (admin.audit_api(), LatencySamples::new());
     for index in scattered(entries) {
         let asked = Instant::now();
-        audit.get_inclusion_proof(v1::GetInclusionProofRequest { index }).await?;
+        audit
+            .get_inclusion_proof(v1::GetInclusionProofRequest { index })
+            .await?;
         tally.add(asked.elapsed(), 1);
     }
     Ok(tally)
@@ -112,7 +138,11 @@ async fn log_proofs(admin: &Client, entries: u64) -> Result<LatencySamples> {
 async fn session_proofs(admin: &Client, entries: u64) -> Result<LatencySamples> {
     let (mut audit, mut tally) = (admin.audit_api(), LatencySamples::new());
     for position in scattered(entries) {
-        let request = v1::GetSessionProofRequest { tenant_id: TENANT.to_owned(), session_id: "the-one-session".to_owned(), position };
+        let request = v1::GetSessionProofRequest {
+            tenant_id: TENANT.to_owned(),
+            session_id: "the-one-session".to_owned(),
+            position,
+        };
         let asked = Instant::now();
         audit.get_session_proof(request).await?;
         tally.add(asked.elapsed(), 1);

@@ -36,22 +36,62 @@ pub(crate) async fn measure(bench: &BenchOptions, program: &Path, batch: usize) 
     for (port, replication) in ports.iter().zip([&["sync-acks=1"][..], &of_replica]) {
         servers.start(
             Command::new(program)
-                .args(["--address=127.0.0.1", &format!("--port={port}"), "--replication-sync-enabled"])
-                .args(replication.iter().map(|option| format!("--replication-{option}")))
-                .args(["--metrics-server=false", "--pgsql-server=false", "--web-server=false", "--dir"])
+                .args([
+                    "--address=127.0.0.1",
+                    &format!("--port={port}"),
+                    "--replication-sync-enabled",
+                ])
+                .args(
+                    replication
+                        .iter()
+                        .map(|option| format!("--replication-{option}")),
+                )
+                .args([
+                    "--metrics-server=false",
+                    "--pgsql-server=false",
+                    "--web-server=false",
+                    "--dir",
+                ])
                 .arg(servers.next_directory()),
         )?;
         // A replica that finds no primary waits a long time before it retries.
-        when_ready(async || GrpcClient::to(primary)?.call::<()>("/immudb.schema.ImmuService/Health", ()).await).await?;
+        when_ready(async || {
+            GrpcClient::to(primary)?
+                .call::<()>("/immudb.schema.ImmuService/Health", ())
+                .await
+        })
+        .await?;
     }
     let mut caller = GrpcClient::to(primary)?;
     // The request has the fields of a pair, and the answer begins as a string does.
-    let token: String = caller.call("/immudb.schema.ImmuService/Login", KeyValuePair { key: ADMIN.into(), value: ADMIN.into() }).await?;
+    let token: String = caller
+        .call(
+            "/immudb.schema.ImmuService/Login",
+            KeyValuePair {
+                key: ADMIN.into(),
+                value: ADMIN.into(),
+            },
+        )
+        .await?;
     caller.metadata.insert("authorization", token.parse()?);
     let set = "/immudb.schema.ImmuService/Set";
     when_ready(async || {
-        caller.call::<()>(set, SetRequest { pairs: vec![KeyValuePair { key: "ready".into(), value: "yes".into() }] }).await
+        caller
+            .call::<()>(
+                set,
+                SetRequest {
+                    pairs: vec![KeyValuePair {
+                        key: "ready".into(),
+                        value: "yes".into(),
+                    }],
+                },
+            )
+            .await
     })
     .await?;
-    servers.load(bench, (&caller, set), (batch, IN_FLIGHT), |pairs| SetRequest { pairs }).await
+    servers
+        .load(bench, (&caller, set), (batch, IN_FLIGHT), |pairs| {
+            SetRequest { pairs }
+        })
+        .await
 }

@@ -32,12 +32,17 @@ pub(crate) struct LatencySamples {
 impl LatencySamples {
     pub(crate) fn new() -> Self {
         // One microsecond to ten minutes, three digits: bounds that the constructor accepts.
-        let micros = Histogram::new_with_bounds(1, 600_000_000, 3).unwrap_or_else(|_| unreachable_bounds());
+        let micros =
+            Histogram::new_with_bounds(1, 600_000_000, 3).unwrap_or_else(|_| unreachable_bounds());
         Self { micros, events: 0 }
     }
 
     pub(crate) fn add(&mut self, latency: Duration, events: u64) {
-        self.micros.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).max(1));
+        self.micros.saturating_record(
+            u64::try_from(latency.as_micros())
+                .unwrap_or(u64::MAX)
+                .max(1),
+        );
         self.events += events;
     }
 
@@ -89,7 +94,10 @@ fn unreachable_bounds() -> Histogram<u64> {
     Histogram::new(3).unwrap_or_else(|_| std::process::abort())
 }
 
-#[expect(clippy::cast_precision_loss, reason = "at most ten minutes in microseconds")]
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "at most ten minutes in microseconds"
+)]
 fn millis(micros: u64) -> f64 {
     micros as f64 / 1_000.0
 }

@@ -1,4 +1,5 @@
-//! The load generator: collectors over the public API, against a cluster that it starts and removes.
+//! The load generator: collectors over the public API, against a cluster that it starts and
+//! removes.
 
 use std::{
     collections::VecDeque,
@@ -13,7 +14,10 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use ed25519_dalek::SigningKey;
 use futures::future::{Either, try_join_all};
-use proofline_client::{Client, LaneName, LaneSigner, Profile, RetryPolicy, Signatory, VolatileLane, generate_key, read_key, sign_command};
+use proofline_client::{
+    Client, LaneName, LaneSigner, Profile, RetryPolicy, Signatory, VolatileLane, generate_key,
+    read_key, sign_command,
+};
 use proofline_cluster::{Binaries, Cluster, Plan, TENANT, Tls, spiffe};
 use proofline_proto::v1;
 use tokio::sync::mpsc;
@@ -88,8 +92,12 @@ pub(crate) struct BenchOptions {
 
 impl BenchOptions {
     pub(crate) fn new(data: PathBuf, over: Duration) -> Result<Self> {
-        std::fs::create_dir_all(&data).with_context(|| format!("cannot create {}", data.display()))?;
-        Ok(Self { data: data.canonicalize()?, over })
+        std::fs::create_dir_all(&data)
+            .with_context(|| format!("cannot create {}", data.display()))?;
+        Ok(Self {
+            data: data.canonicalize()?,
+            over,
+        })
     }
 
     pub(crate) fn data(&self) -> &Path {
@@ -98,21 +106,31 @@ impl BenchOptions {
 
     pub(crate) fn span(&self) -> MeasurementWindow {
         let from = Instant::now() + WARM_UP;
-        MeasurementWindow { from, to: from + self.over }
+        MeasurementWindow {
+            from,
+            to: from + self.over,
+        }
     }
 
     /// Starts a fresh cluster.
     pub(crate) async fn cluster(&self, nodes: u64, tls: Tls) -> Result<RunningCluster> {
-        self.cluster_with(nodes, tls, CommitmentMode::AsShipped).await
+        self.cluster_with(nodes, tls, CommitmentMode::AsShipped)
+            .await
     }
 
-    async fn cluster_with(&self, nodes: u64, tls: Tls, commitments: CommitmentMode) -> Result<RunningCluster> {
+    async fn cluster_with(
+        &self,
+        nodes: u64,
+        tls: Tls,
+        commitments: CommitmentMode,
+    ) -> Result<RunningCluster> {
         let settings = |plan: &Plan| match commitments {
             CommitmentMode::AsShipped => Ok(()),
             CommitmentMode::Every(milliseconds) => plan.commit_every(milliseconds),
             CommitmentMode::None => plan.commit_every(NEVER_MS),
         };
-        self.cluster_of(Binaries::beside_current()?, nodes, tls, settings).await
+        self.cluster_of(Binaries::beside_current()?, nodes, tls, settings)
+            .await
     }
 
     pub(crate) async fn cluster_of(
@@ -125,11 +143,17 @@ impl BenchOptions {
         let directory = tempfile::tempdir_in(&self.data)?;
         let plan = Plan::create(&directory.path().join("cluster"), nodes, tls)?;
         settings(&plan)?;
-        Ok(RunningCluster { cluster: Cluster::found(plan, build).await?, collectors: AtomicUsize::new(0), _directory: directory })
+        Ok(RunningCluster {
+            cluster: Cluster::found(plan, build).await?,
+            collectors: AtomicUsize::new(0),
+            _directory: directory,
+        })
     }
 
     pub(crate) async fn run(&self, scenario: Scenario) -> Result<Row> {
-        let running = self.cluster_with(scenario.nodes, scenario.tls, scenario.commitments).await?;
+        let running = self
+            .cluster_with(scenario.nodes, scenario.tls, scenario.commitments)
+            .await?;
         let client = running.client("admin")?;
         if scenario.rules == RuleMode::Pack {
             running.activate(&client, PACK).await?;
@@ -142,13 +166,24 @@ impl BenchOptions {
             "rules".clone_into(&mut row.note);
         }
         if scenario.breadth == KeyDiversity::Wide {
-            row.note.push_str(if row.note.is_empty() { "wide" } else { ", wide" });
+            row.note.push_str(if row.note.is_empty() {
+                "wide"
+            } else {
+                ", wide"
+            });
         }
         if scenario.commitments == CommitmentMode::None {
-            row.note.push_str(if row.note.is_empty() { "no commitments" } else { ", no commitments" });
+            row.note.push_str(if row.note.is_empty() {
+                "no commitments"
+            } else {
+                ", no commitments"
+            });
         } else if scenario.nodes > 1 {
             let (behind, caught_up) = running.catch_up(&client).await?;
-            eprintln!("state commitments: {behind} entries behind at the end, caught up {:.1} s later", caught_up.as_secs_f64());
+            eprintln!(
+                "state commitments: {behind} entries behind at the end, caught up {:.1} s later",
+                caught_up.as_secs_f64()
+            );
         }
         Ok(row)
     }
@@ -156,23 +191,51 @@ impl BenchOptions {
     /// Puts the load of a scenario on a cluster that is set up.
     pub(crate) async fn load(&self, running: &RunningCluster, scenario: Scenario) -> Result<Row> {
         let client = running.client("admin")?;
-        let lanes_needed = if scenario.batch == 1 { scenario.in_flight } else { scenario.in_flight.min(STREAMS_MAX) };
+        let lanes_needed = if scenario.batch == 1 {
+            scenario.in_flight
+        } else {
+            scenario.in_flight.min(STREAMS_MAX)
+        };
         let lanes = running.lanes(&client, lanes_needed).await?;
-        let window = if scenario.offered.is_some() { 1 } else { scenario.in_flight / lanes.len() };
-        let every =
-            scenario.offered.map(|offered| Duration::from_secs((scenario.batch * lanes.len()) as u64).div_f64(offered.max(1) as f64));
-        let count = lanes.len();
-        let signing = lanes.into_iter().enumerate().map(|(number, (client, lane))| {
-            let batches = BatchGenerator::new(lane, number, count, scenario.batch, scenario.breadth);
-            tokio::task::spawn_blocking(move || Ok((client, batches.sign_ahead(count)?)))
+        let window = if scenario.offered.is_some() {
+            1
+        } else {
+            scenario.in_flight / lanes.len()
+        };
+        let every = scenario.offered.map(|offered| {
+            Duration::from_secs((scenario.batch * lanes.len()) as u64)
+                .div_f64(offered.max(1) as f64)
         });
-        let signed: Vec<(Client, BatchGenerator)> = try_join_all(signing).await?.into_iter().collect::<Result<_>>()?;
+        let count = lanes.len();
+        let signing = lanes
+            .into_iter()
+            .enumerate()
+            .map(|(number, (client, lane))| {
+                let batches =
+                    BatchGenerator::new(lane, number, count, scenario.batch, scenario.breadth);
+                tokio::task::spawn_blocking(move || Ok((client, batches.sign_ahead(count)?)))
+            });
+        let signed: Vec<(Client, BatchGenerator)> = try_join_all(signing)
+            .await?
+            .into_iter()
+            .collect::<Result<_>>()?;
         let span = self.span();
         let loads: Vec<_> = signed
             .into_iter()
             .map(|(client, batches)| {
-                let load = LaneLoad { client, batches, batch: scenario.batch, window, every, span };
-                tokio::spawn(if scenario.batch == 1 { Either::Left(load.unary()) } else { Either::Right(load.stream()) })
+                let load = LaneLoad {
+                    client,
+                    batches,
+                    batch: scenario.batch,
+                    window,
+                    every,
+                    span,
+                };
+                tokio::spawn(if scenario.batch == 1 {
+                    Either::Left(load.unary())
+                } else {
+                    Either::Right(load.stream())
+                })
             })
             .collect();
         let used = span.processor_time(&running.processes()).await;
@@ -180,7 +243,15 @@ impl BenchOptions {
         for load in loads {
             total.merge(&load.await??);
         }
-        Ok(Row { processor_us: total.micros_each(used), ..total.row(scenario.nodes, scenario.batch, scenario.in_flight, self.over) })
+        Ok(Row {
+            processor_us: total.micros_each(used),
+            ..total.row(
+                scenario.nodes,
+                scenario.batch,
+                scenario.in_flight,
+                self.over,
+            )
+        })
     }
 }
 
@@ -194,7 +265,9 @@ pub(crate) struct RunningCluster {
 
 impl RunningCluster {
     pub(crate) fn processes(&self) -> Vec<u32> {
-        (0..self.cluster.plan.nodes.len()).filter_map(|place| self.cluster.process_id(place)).collect()
+        (0..self.cluster.plan.nodes.len())
+            .filter_map(|place| self.cluster.process_id(place))
+            .collect()
     }
 
     /// Stops all nodes, and starts those of another build on their directories.
@@ -202,59 +275,110 @@ impl RunningCluster {
         let program = build.path("proofline-node");
         self.cluster.stop_all().await?;
         for place in 0..self.cluster.plan.nodes.len() {
-            self.cluster.start_program(place, program.to_str().context("the path of the build is not UTF-8")?, &[])?;
+            self.cluster.start_program(
+                place,
+                program
+                    .to_str()
+                    .context("the path of the build is not UTF-8")?,
+                &[],
+            )?;
         }
         self.cluster.start_all().await
     }
 
     /// Connects as an identity, to the leader: a collector that was told where it is.
     pub(crate) fn client(&self, identity: &str) -> Result<Client> {
-        Ok(Client::connect(&Profile::load(&self.cluster.plan.profile(identity))?, RetryPolicy::default())?)
+        Ok(Client::connect(
+            &Profile::load(&self.cluster.plan.profile(identity))?,
+            RetryPolicy::default(),
+        )?)
     }
 
     pub(crate) async fn leader(&self) -> Result<usize> {
-        let status = self.client("admin")?.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
-        self.cluster.plan.nodes.iter().position(|node| node.node_id == status.leader_id).context("no leader")
+        let status = self
+            .client("admin")?
+            .control_api()
+            .cluster_status(v1::ClusterStatusRequest {})
+            .await?
+            .into_inner();
+        self.cluster
+            .plan
+            .nodes
+            .iter()
+            .position(|node| node.node_id == status.leader_id)
+            .context("no leader")
     }
 
     async fn at_leader(&self, identity: &str) -> Result<Client> {
-        self.client(identity)?.pinned(self.leader().await?).context("the leader is not in the profile")
+        self.client(identity)?
+            .pinned(self.leader().await?)
+            .context("the leader is not in the profile")
     }
 
-    /// Puts the leader first in the profile of an identity, so that it is asked as [`Self::at_leader`] asks it.
+    /// Puts the leader first in the profile of an identity, so that it is asked as
+    /// [`Self::at_leader`] asks it.
     pub(crate) async fn ask_leader_first(&self, identity: &str) -> Result<()> {
-        let (path, nodes) = (self.cluster.plan.profile(identity), &self.cluster.plan.nodes);
-        let leader = nodes.get(self.leader().await?).context("no leader")?.client.to_string();
+        let (path, nodes) = (
+            self.cluster.plan.profile(identity),
+            &self.cluster.plan.nodes,
+        );
+        let leader = nodes
+            .get(self.leader().await?)
+            .context("no leader")?
+            .client
+            .to_string();
         let first = nodes.first().context("no nodes")?.client.to_string();
-        let profile = std::fs::read_to_string(&path)?.replace(&leader, "?").replace(&first, &leader).replace('?', &first);
+        let profile = std::fs::read_to_string(&path)?
+            .replace(&leader, "?")
+            .replace(&first, &leader)
+            .replace('?', &first);
         Ok(std::fs::write(&path, profile)?)
     }
 
-    /// Registers as many collectors as `count` lanes need and opens the lanes, each collector on a connection of its own.
-    pub(crate) async fn lanes(&self, admin: &Client, count: usize) -> Result<Vec<(Client, VolatileLane)>> {
+    /// Registers as many collectors as `count` lanes need and opens the lanes, each collector on a
+    /// connection of its own.
+    pub(crate) async fn lanes(
+        &self,
+        admin: &Client,
+        count: usize,
+    ) -> Result<Vec<(Client, VolatileLane)>> {
         let mut lanes = Vec::with_capacity(count);
         for _ in 0..count.div_ceil(LANES) {
             let name = format!("bench-{}", self.collectors.fetch_add(1, Ordering::Relaxed));
             let key = Arc::new(self.register(admin, &name).await?);
             let client = self.at_leader(&name).await?;
             for lane in 0..LANES.min(count - lanes.len()) {
-                let lane =
-                    LaneName { collector_id: name.clone(), lane: u32::try_from(lane)?, origin: proofline_cluster::ORIGIN.to_owned() };
-                lanes.push((client.clone(), VolatileLane::open(&client, LaneSigner::new(lane, Arc::clone(&key))).await?));
+                let lane = LaneName {
+                    collector_id: name.clone(),
+                    lane: u32::try_from(lane)?,
+                    origin: proofline_cluster::ORIGIN.to_owned(),
+                };
+                lanes.push((
+                    client.clone(),
+                    VolatileLane::open(&client, LaneSigner::new(lane, Arc::clone(&key))).await?,
+                ));
             }
         }
         Ok(lanes)
     }
 
-    /// Tells how far the newest commitment is behind the log now, and how long it takes to reach it.
+    /// Tells how far the newest commitment is behind the log now, and how long it takes to reach
+    /// it.
     pub(crate) async fn catch_up(&self, admin: &Client) -> Result<(u64, Duration)> {
         let began = Instant::now();
         let mut target = None;
         loop {
-            let status = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
+            let status = admin
+                .control_api()
+                .cluster_status(v1::ClusterStatusRequest {})
+                .await?
+                .into_inner();
             let nodes = || status.nodes.iter().filter(|node| node.error.is_empty());
             let size = nodes().map(|node| node.tree_size).max().unwrap_or_default();
-            let committed = nodes().map(|node| node.commitment_size).min().unwrap_or_default();
+            let committed = nodes()
+                .map(|node| node.commitment_size)
+                .min()
+                .unwrap_or_default();
             let (at, behind) = *target.get_or_insert((size, size.saturating_sub(committed)));
             // What follows the load are commitments and publications, which carry no keys.
             if committed + 64 >= at || began.elapsed() > Duration::from_secs(120) {
@@ -272,7 +396,12 @@ impl RunningCluster {
             approved: true,
             ..Default::default()
         };
-        self.govern(admin, &["alice"], v1::command::Action::RegisterServer(server)).await?;
+        self.govern(
+            admin,
+            &["alice"],
+            v1::command::Action::RegisterServer(server),
+        )
+        .await?;
         let activation = v1::ActivateRules {
             bundle: None,
             rules: rules.to_owned(),
@@ -281,16 +410,36 @@ impl RunningCluster {
             denies_everything: false,
             reason: "a measurement".to_owned(),
         };
-        self.govern(admin, &["alice", "bob"], v1::command::Action::ActivateRules(activation)).await
+        self.govern(
+            admin,
+            &["alice", "bob"],
+            v1::command::Action::ActivateRules(activation),
+        )
+        .await
     }
 
-    pub(crate) async fn govern(&self, admin: &Client, operators: &[&str], action: v1::command::Action) -> Result<()> {
+    pub(crate) async fn govern(
+        &self,
+        admin: &Client,
+        operators: &[&str],
+        action: v1::command::Action,
+    ) -> Result<()> {
         let signer = |name: &&str| -> Result<Signatory> {
-            Ok(Signatory { operator_id: (*name).to_owned(), key: read_key(&self.cluster.plan.operator_key(name))? })
+            Ok(Signatory {
+                operator_id: (*name).to_owned(),
+                key: read_key(&self.cluster.plan.operator_key(name))?,
+            })
         };
         let signers = operators.iter().map(signer).collect::<Result<Vec<_>>>()?;
         let expires = SystemTime::now() + Duration::from_secs(60);
-        admin.submit(sign_command(proofline_cluster::ORIGIN, action, expires, &signers)?).await?;
+        admin
+            .submit(sign_command(
+                proofline_cluster::ORIGIN,
+                action,
+                expires,
+                &signers,
+            )?)
+            .await?;
         Ok(())
     }
 
@@ -332,8 +481,14 @@ impl LaneLoad {
         loop {
             let batch = self.batches.next()?;
             let sent = Instant::now();
-            let receipt = ingest.append(v1::AppendRequest { batch: Some(batch) }).await?.into_inner();
-            ensure!(receipt.events.iter().all(is_allowed), "an event was not allowed");
+            let receipt = ingest
+                .append(v1::AppendRequest { batch: Some(batch) })
+                .await?
+                .into_inner();
+            ensure!(
+                receipt.events.iter().all(is_allowed),
+                "an event was not allowed"
+            );
             let now = Instant::now();
             if now >= self.span.to {
                 return Ok(tally);
@@ -348,7 +503,12 @@ impl LaneLoad {
     async fn stream(mut self) -> Result<LatencySamples> {
         let mut tally = LatencySamples::new();
         let (sender, requests) = mpsc::channel(self.window.max(1));
-        let mut receipts = self.client.ingest_api().append_stream(ReceiverStream::new(requests)).await?.into_inner();
+        let mut receipts = self
+            .client
+            .ingest_api()
+            .append_stream(ReceiverStream::new(requests))
+            .await?
+            .into_inner();
         let mut under_way = VecDeque::new();
         let mut beats = self.every.map(tokio::time::interval);
         loop {
@@ -362,7 +522,10 @@ impl LaneLoad {
                 drop(sender.send(v1::AppendRequest { batch: Some(batch) }).await);
             }
             let receipt = receipts.message().await?.context("the stream ended")?;
-            ensure!(receipt.events.iter().all(is_allowed), "an event was not allowed");
+            ensure!(
+                receipt.events.iter().all(is_allowed),
+                "an event was not allowed"
+            );
             let sent = under_way.pop_front().context("a receipt too many")?;
             let now = Instant::now();
             if now >= self.span.to {

@@ -1,4 +1,5 @@
-//! Benchmarks Proofline over its public API, next to etcd and PostgreSQL on the same disk in the same run.
+//! Benchmarks Proofline over its public API, next to etcd and PostgreSQL on the same disk in the
+//! same run.
 
 mod audit;
 mod batches;
@@ -47,7 +48,11 @@ use crate::{
     name = "proofline-bench",
     version,
     about = "Measures Proofline, etcd and PostgreSQL on this machine",
-    after_help = "Example:\n  proofline-bench run                        # everything, under 15 minutes, writes bench-results.json\n  proofline-bench load --nodes 3 --batch 100 --in-flight 64\n\nIt stops and removes everything that it started."
+    after_help = "Example:\n  \
+                  proofline-bench run                        # everything, under 15 minutes, \
+                  writes bench-results.json\n  \
+                  proofline-bench load --nodes 3 --batch 100 --in-flight 64\n\n\
+                  It stops and removes everything that it started."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -69,7 +74,8 @@ enum Command {
         seconds: u64,
     },
     /// Measure this build in turns with other builds, etcd and immudb, and print the medians
-    #[command(after_help = "Example:\n  proofline-bench compare --etcd etcd --build ../before/target/release")]
+    #[command(after_help = "Example:\n  \
+                      proofline-bench compare --etcd etcd --build ../before/target/release")]
     Compare(compare::Comparison),
     /// Run one scenario
     Load {
@@ -94,7 +100,8 @@ enum Command {
         /// Milliseconds between state commitments [default: as shipped]
         #[arg(long, value_name = "MS", conflicts_with = "no_commitments")]
         commit_every: Option<u64>,
-        /// Send events of 100 agents, 1,000 sessions and 5,000 resources, instead of one agent and one resource
+        /// Send events of 100 agents, 1,000 sessions and 5,000 resources, instead of one agent and
+        /// one resource
         #[arg(long)]
         wide: bool,
         /// Events to send per second [default: as many as possible]
@@ -131,7 +138,8 @@ enum Command {
         #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
         data: PathBuf,
     },
-    /// Measure the latency that the relay adds to questions, its throughput, and how many spans it accepts
+    /// Measure the latency that the relay adds to questions, its throughput, and how many spans it
+    /// accepts
     Relay {
         /// Directory for the databases
         #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
@@ -140,14 +148,17 @@ enum Command {
         #[arg(long, default_value_t = 10)]
         seconds: u64,
     },
-    /// Measure verdicts with and without stored content, a sustained load of payloads, and `session show`
+    /// Measure verdicts with and without stored content, a sustained load of payloads, and
+    /// `session show`
     Content(content::ContentBench),
-    /// Measure how long tool maps and rules take for a coding agent's calls, what they stop, and how often they interrupt
+    /// Measure how long tool maps and rules take for a coding agent's calls, what they stop, and
+    /// how often they interrupt
     Guard(guard::GuardBench),
-    /// Replay recorded runs through a relay, and count the hijacks that are stopped and the clean runs that are interrupted
-    #[command(
-        after_help = "Example:\n  zcat runs.jsonl.gz | proofline-bench hijacks --runs /dev/stdin --tools client/rules/examples/agentdojo-tools.toml"
-    )]
+    /// Replay recorded runs through a relay, and count the hijacks that are stopped and the clean
+    /// runs that are interrupted
+    #[command(after_help = "Example:\n  \
+                      zcat runs.jsonl.gz | proofline-bench hijacks --runs /dev/stdin --tools \
+                      client/rules/examples/agentdojo-tools.toml")]
     Hijacks(hijacks::HijackBench),
     /// Measure the latency that the hook of a coding agent adds to a call
     Hooks {
@@ -167,9 +178,11 @@ enum Command {
         #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
         data: PathBuf,
     },
-    /// Grow a ledger with varied sessions, agents, people and resources, and compare the last rate with that at 100,000 entries
+    /// Grow a ledger with varied sessions, agents, people and resources, and compare the last rate
+    /// with that at 100,000 entries
     Varied(varied::VariedLoad),
-    /// Restart each node in turn under a steady collector, and measure the longest pause of its appends
+    /// Restart each node in turn under a steady collector, and measure the longest pause of its
+    /// appends
     Restarts {
         /// Number of nodes
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=5))]
@@ -183,7 +196,8 @@ enum Command {
     },
     /// Grow a ledger to a million actions, and measure the time, memory and size of its audit pack
     Audit(audit::AuditBench),
-    /// Run `questions`; then replace a node, back up, end the log and restore, and measure appends meanwhile
+    /// Run `questions`; then replace a node, back up, end the log and restore, and measure appends
+    /// meanwhile
     Upkeep {
         /// Number of entries
         #[arg(long, default_value_t = 1_000_000)]
@@ -213,63 +227,141 @@ enum Command {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     match Cli::parse().command {
-        Command::Run { data, out, seconds } => run(&BenchOptions::new(data, Duration::from_secs(seconds))?, &out).await,
+        Command::Run { data, out, seconds } => {
+            run(
+                &BenchOptions::new(data, Duration::from_secs(seconds))?,
+                &out,
+            )
+            .await
+        }
         Command::Compare(comparison) => comparison.run().await,
-        Command::Load { nodes, batch, in_flight, tls, rules, no_commitments, commit_every, wide, offered, data, seconds } => {
-            let rules = if rules { RuleMode::Pack } else { RuleMode::None };
+        Command::Load {
+            nodes,
+            batch,
+            in_flight,
+            tls,
+            rules,
+            no_commitments,
+            commit_every,
+            wide,
+            offered,
+            data,
+            seconds,
+        } => {
+            let rules = if rules {
+                RuleMode::Pack
+            } else {
+                RuleMode::None
+            };
             let tls = if tls { Tls::Mutual } else { Tls::Off };
             let commitments = match commit_every {
                 _ if no_commitments => CommitmentMode::None,
                 Some(milliseconds) => CommitmentMode::Every(milliseconds),
                 None => CommitmentMode::AsShipped,
             };
-            let breadth = if wide { KeyDiversity::Wide } else { KeyDiversity::Narrow };
-            let scenario = Scenario { nodes, batch, in_flight, tls, rules, commitments, breadth, offered };
-            let row = BenchOptions::new(data, Duration::from_secs(seconds))?.run(scenario).await?;
+            let breadth = if wide {
+                KeyDiversity::Wide
+            } else {
+                KeyDiversity::Narrow
+            };
+            let scenario = Scenario {
+                nodes,
+                batch,
+                in_flight,
+                tls,
+                rules,
+                commitments,
+                breadth,
+                offered,
+            };
+            let row = BenchOptions::new(data, Duration::from_secs(seconds))?
+                .run(scenario)
+                .await?;
             report::print_rows("append", &[row]);
             Ok(())
         }
-        Command::Revoke { events_per_second, sessions, data } => {
-            let revoked = revoke::measure(&BenchOptions::new(data, Duration::from_secs(5))?, events_per_second, sessions).await?;
+        Command::Revoke {
+            events_per_second,
+            sessions,
+            data,
+        } => {
+            let revoked = revoke::measure(
+                &BenchOptions::new(data, Duration::from_secs(5))?,
+                events_per_second,
+                sessions,
+            )
+            .await?;
             report::print_revoked(&revoked);
             Ok(())
         }
-        Command::Overload { times, seconds, data } => {
+        Command::Overload {
+            times,
+            seconds,
+            data,
+        } => {
             let bench = BenchOptions::new(data, Duration::from_secs(5))?;
             let overload = overload::measure(&bench, times, Duration::from_secs(seconds)).await?;
             overload.print();
             anyhow::ensure!(overload.is_bounded(), "a node held more than it may");
             Ok(())
         }
-        Command::Questions { entries, sessions, exported, data } => {
-            let world = questions::LedgerSize { entries, sessions, at_once: sessions, exported };
-            questions::measure(&BenchOptions::new(data, Duration::from_secs(5))?, world).await?.print();
+        Command::Questions {
+            entries,
+            sessions,
+            exported,
+            data,
+        } => {
+            let world = questions::LedgerSize {
+                entries,
+                sessions,
+                at_once: sessions,
+                exported,
+            };
+            questions::measure(&BenchOptions::new(data, Duration::from_secs(5))?, world)
+                .await?
+                .print();
             Ok(())
         }
         Command::Content(bench) => bench.run().await,
         Command::Guard(bench) => bench.run(),
         Command::Hijacks(bench) => bench.run().await,
         Command::Varied(load) => load.run().await,
-        Command::Restarts { nodes, rounds, data } => restarts::measure(&BenchOptions::new(data, Duration::ZERO)?, nodes, rounds).await,
+        Command::Restarts {
+            nodes,
+            rounds,
+            data,
+        } => restarts::measure(&BenchOptions::new(data, Duration::ZERO)?, nodes, rounds).await,
         Command::Audit(bench) => bench.run().await,
-        Command::Upkeep { entries, data } => upkeep::measure(&BenchOptions::new(data, Duration::from_secs(10))?, entries).await,
+        Command::Upkeep { entries, data } => {
+            upkeep::measure(&BenchOptions::new(data, Duration::from_secs(10))?, entries).await
+        }
         Command::Relay { data, seconds } => {
-            relay::measure(&BenchOptions::new(data, Duration::from_secs(seconds))?).await?.print();
+            relay::measure(&BenchOptions::new(data, Duration::from_secs(seconds))?)
+                .await?
+                .print();
             Ok(())
         }
         Command::Hooks { data, calls } => {
-            report::print_rows("hooks of coding agents", &hooks::measure(&BenchOptions::new(data, Duration::from_secs(5))?, calls).await?);
+            report::print_rows(
+                "hooks of coding agents",
+                &hooks::measure(&BenchOptions::new(data, Duration::from_secs(5))?, calls).await?,
+            );
             Ok(())
         }
         Command::Grown { entries, data } => {
-            let grown = grown::measure(&BenchOptions::new(data, Duration::from_secs(5))?, entries).await?;
+            let grown =
+                grown::measure(&BenchOptions::new(data, Duration::from_secs(5))?, entries).await?;
             report::print_grown(&grown);
             Ok(())
         }
     }
 }
 
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a rate below a million")]
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "a rate below a million"
+)]
 fn whole(rate: f64) -> u64 {
     rate as u64
 }
@@ -277,26 +369,73 @@ fn whole(rate: f64) -> u64 {
 /// The rows of the table, cheap ones first.
 fn scenarios() -> Vec<Scenario> {
     let usual = Scenario::USUAL;
-    let shapes = [(1, 1), (1, 16), (1, 64), (1, 256), (100, 16), (100, 64), (1000, 8), (1000, 32)];
-    let plain = [3, 1].into_iter().flat_map(|nodes| shapes.map(move |(batch, in_flight)| Scenario { nodes, batch, in_flight, ..usual }));
-    let loaded = Scenario { tls: Tls::Mutual, ..usual };
-    plain.chain([loaded, Scenario { rules: RuleMode::Pack, ..usual }, Scenario { commitments: CommitmentMode::None, ..usual }]).collect()
+    let shapes = [
+        (1, 1),
+        (1, 16),
+        (1, 64),
+        (1, 256),
+        (100, 16),
+        (100, 64),
+        (1000, 8),
+        (1000, 32),
+    ];
+    let plain = [3, 1].into_iter().flat_map(|nodes| {
+        shapes.map(move |(batch, in_flight)| Scenario {
+            nodes,
+            batch,
+            in_flight,
+            ..usual
+        })
+    });
+    let loaded = Scenario {
+        tls: Tls::Mutual,
+        ..usual
+    };
+    plain
+        .chain([
+            loaded,
+            Scenario {
+                rules: RuleMode::Pack,
+                ..usual
+            },
+            Scenario {
+                commitments: CommitmentMode::None,
+                ..usual
+            },
+        ])
+        .collect()
 }
 
 async fn run(bench: &BenchOptions, out: &std::path::Path) -> Result<()> {
-    let mut results = Results { conditions: conditions::measure(bench.data())?, ..Default::default() };
+    let mut results = Results {
+        conditions: conditions::measure(bench.data())?,
+        ..Default::default()
+    };
     report::print_conditions(&results.conditions);
     for scenario in scenarios() {
         results.append.push(bench.run(scenario).await?);
         report::print_last("append", &results.append);
     }
     let best = |it: &&Row| it.nodes == 3 && it.batch == 100 && it.note == "rules";
-    let offered = results.append.iter().find(best).map_or(0.0, |row| row.events_per_second) * 0.7;
+    let offered = results
+        .append
+        .iter()
+        .find(best)
+        .map_or(0.0, |row| row.events_per_second)
+        * 0.7;
     let revoked = revoke::measure(bench, whole(offered), 300).await?;
     report::print_revoked(&revoked);
     results.revoked = Some(revoked);
-    results.etcd = etcd::measure(bench, "etcd".as_ref(), &[(1, 1), (1, 16), (1, 64), (1, 256), (100, 16), (100, 64)]).await?;
-    report::print_rows("etcd, one put per event; a batch is a transaction", &results.etcd);
+    results.etcd = etcd::measure(
+        bench,
+        "etcd".as_ref(),
+        &[(1, 1), (1, 16), (1, 64), (1, 256), (100, 16), (100, 64)],
+    )
+    .await?;
+    report::print_rows(
+        "etcd, one put per event; a batch is a transaction",
+        &results.etcd,
+    );
     results.postgres = postgres::measure(bench).await?;
     report::print_rows("PostgreSQL, one node", &results.postgres);
     let grown = grown::measure(bench, 1_000_000).await?;

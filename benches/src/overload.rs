@@ -1,5 +1,5 @@
-//! Overload: offers ten times the capacity of three nodes while one is frozen, and checks that memory stays bounded and the excess is
-//! refused.
+//! Overload: offers ten times the capacity of three nodes while one is frozen, and checks that
+//! memory stays bounded and the excess is refused.
 
 use std::time::{Duration, Instant};
 
@@ -60,28 +60,61 @@ impl std::ops::AddAssign for CallCounts {
     }
 }
 
-pub(crate) async fn measure(bench: &BenchOptions, times: u64, frozen_for: Duration) -> Result<OverloadResult> {
-    let (rules, commitments, breadth) = (RuleMode::None, CommitmentMode::AsShipped, KeyDiversity::Wide);
-    let usual = Scenario { nodes: 3, batch: BATCH, in_flight: IN_FLIGHT, tls: Tls::Off, rules, commitments, breadth, offered: None };
+pub(crate) async fn measure(
+    bench: &BenchOptions,
+    times: u64,
+    frozen_for: Duration,
+) -> Result<OverloadResult> {
+    let (rules, commitments, breadth) = (
+        RuleMode::None,
+        CommitmentMode::AsShipped,
+        KeyDiversity::Wide,
+    );
+    let usual = Scenario {
+        nodes: 3,
+        batch: BATCH,
+        in_flight: IN_FLIGHT,
+        tls: Tls::Off,
+        rules,
+        commitments,
+        breadth,
+        offered: None,
+    };
     let sustained_per_second = bench.run(usual).await?.events_per_second;
-    eprintln!("three nodes sustain {sustained_per_second:.0} events/s; now {times} times that, with a follower that stands still");
+    eprintln!(
+        "three nodes sustain {sustained_per_second:.0} events/s; now {times} times that, with a \
+         follower that stands still"
+    );
 
     let running = bench.cluster(3, Tls::Off).await?;
     let admin = running.client("admin")?;
     let callers = IN_FLIGHT * usize::try_from(times)?;
-    let every = Duration::from_secs_f64((callers * BATCH) as f64 / (sustained_per_second * times as f64));
+    let every =
+        Duration::from_secs_f64((callers * BATCH) as f64 / (sustained_per_second * times as f64));
     let lanes = running.lanes(&admin, callers).await?;
-    let signing = lanes.into_iter().enumerate().map(|(number, (client, lane))| {
-        let batches = BatchGenerator::new(lane, number, callers, BATCH, breadth);
-        tokio::task::spawn_blocking(move || anyhow::Ok((client, batches.sign_ahead(callers)?)))
-    });
-    let signed: Vec<(Client, BatchGenerator)> = try_join_all(signing).await?.into_iter().collect::<Result<_>>()?;
+    let signing = lanes
+        .into_iter()
+        .enumerate()
+        .map(|(number, (client, lane))| {
+            let batches = BatchGenerator::new(lane, number, callers, BATCH, breadth);
+            tokio::task::spawn_blocking(move || anyhow::Ok((client, batches.sign_ahead(callers)?)))
+        });
+    let signed: Vec<(Client, BatchGenerator)> = try_join_all(signing)
+        .await?
+        .into_iter()
+        .collect::<Result<_>>()?;
     let nodes = processes(&running, &admin).await?;
     let frozen = *nodes.first().context("no follower")?;
     kill_process(frozen, Signal::STOP)?;
     let from = Instant::now();
-    let span = MeasurementWindow { from, to: from + frozen_for };
-    let calls: Vec<_> = signed.into_iter().map(|(client, batches)| tokio::spawn(call(client, batches, every, span))).collect();
+    let span = MeasurementWindow {
+        from,
+        to: from + frozen_for,
+    };
+    let calls: Vec<_> = signed
+        .into_iter()
+        .map(|(client, batches)| tokio::spawn(call(client, batches, every, span)))
+        .collect();
     let mut memory_max_mib = vec![0; nodes.len()];
     let mut seconds = tokio::time::interval(Duration::from_secs(1));
     while Instant::now() < span.to {
@@ -95,7 +128,10 @@ pub(crate) async fn measure(bench: &BenchOptions, times: u64, frozen_for: Durati
         total += caller.await??;
     }
     while !same(&admin).await? {
-        ensure!(resumed.elapsed() < SAME_WITHIN, "the node that stood still does not catch up");
+        ensure!(
+            resumed.elapsed() < SAME_WITHIN,
+            "the node that stood still does not catch up"
+        );
         seconds.tick().await;
         note(&nodes, &mut memory_max_mib);
     }
@@ -113,8 +149,17 @@ pub(crate) async fn measure(bench: &BenchOptions, times: u64, frozen_for: Durati
 }
 
 /// Sends a batch as often as it is due; one that is refused is sent again.
-async fn call(client: Client, mut batches: BatchGenerator, every: Duration, span: MeasurementWindow) -> Result<CallCounts> {
-    let (mut ingest, mut calls, mut beats) = (client.ingest_api(), CallCounts::default(), tokio::time::interval(every));
+async fn call(
+    client: Client,
+    mut batches: BatchGenerator,
+    every: Duration,
+    span: MeasurementWindow,
+) -> Result<CallCounts> {
+    let (mut ingest, mut calls, mut beats) = (
+        client.ingest_api(),
+        CallCounts::default(),
+        tokio::time::interval(every),
+    );
     beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut waiting = None;
     while Instant::now() < span.to {
@@ -124,13 +169,23 @@ async fn call(client: Client, mut batches: BatchGenerator, every: Duration, span
             None => batches.next()?,
         };
         calls.made += 1;
-        match ingest.append(v1::AppendRequest { batch: Some(batch.clone()) }).await {
+        match ingest
+            .append(v1::AppendRequest {
+                batch: Some(batch.clone()),
+            })
+            .await
+        {
             Ok(_) => calls.accepted += 1,
             Err(status) if status.code() == Code::ResourceExhausted => {
                 calls.refused += 1;
                 waiting = Some(batch);
             }
-            Err(status) if matches!(status.code(), Code::Unavailable | Code::Aborted | Code::DeadlineExceeded) => {
+            Err(status)
+                if matches!(
+                    status.code(),
+                    Code::Unavailable | Code::Aborted | Code::DeadlineExceeded
+                ) =>
+            {
                 calls.untold += 1;
                 waiting = Some(batch);
             }
@@ -142,11 +197,26 @@ async fn call(client: Client, mut batches: BatchGenerator, every: Duration, span
 
 /// Returns the processes of the nodes, a follower first.
 async fn processes(running: &RunningCluster, admin: &Client) -> Result<Vec<Pid>> {
-    let leader = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner().leader_id;
+    let leader = admin
+        .control_api()
+        .cluster_status(v1::ClusterStatusRequest {})
+        .await?
+        .into_inner()
+        .leader_id;
     let mut places: Vec<usize> = (0..running.cluster.plan.nodes.len()).collect();
-    places.sort_by_key(|place| running.cluster.plan.nodes.get(*place).is_none_or(|node| node.node_id == leader));
+    places.sort_by_key(|place| {
+        running
+            .cluster
+            .plan
+            .nodes
+            .get(*place)
+            .is_none_or(|node| node.node_id == leader)
+    });
     let process = |place| {
-        let id = running.cluster.process_id(place).context("a node does not run")?;
+        let id = running
+            .cluster
+            .process_id(place)
+            .context("a node does not run")?;
         Pid::from_raw(i32::try_from(id)?).context("no process id")
     };
     places.into_iter().map(process).collect()
@@ -160,34 +230,65 @@ fn note(nodes: &[Pid], most: &mut [u64]) {
 
 /// Tells whether all nodes answer and have the same entries.
 async fn same(admin: &Client) -> Result<bool> {
-    let status = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
-    let sizes: Vec<u64> = status.nodes.iter().filter(|node| node.error.is_empty()).map(|node| node.tree_size).collect();
+    let status = admin
+        .control_api()
+        .cluster_status(v1::ClusterStatusRequest {})
+        .await?
+        .into_inner();
+    let sizes: Vec<u64> = status
+        .nodes
+        .iter()
+        .filter(|node| node.error.is_empty())
+        .map(|node| node.tree_size)
+        .collect();
     // What follows the load are commitments and publications.
-    Ok(sizes.len() == status.nodes.len() && sizes.iter().max().zip(sizes.iter().min()).is_some_and(|(most, least)| most - least < 64))
+    Ok(sizes.len() == status.nodes.len()
+        && sizes
+            .iter()
+            .max()
+            .zip(sizes.iter().min())
+            .is_some_and(|(most, least)| most - least < 64))
 }
 
 impl OverloadResult {
     pub(crate) fn print(&self) {
-        println!("\nthree nodes, one of them stopped for {} s, batches of {BATCH}", self.frozen_for.as_secs());
-        println!("  sustained without that     {:.0} events/s", self.sustained_per_second);
+        println!(
+            "\nthree nodes, one of them stopped for {} s, batches of {BATCH}",
+            self.frozen_for.as_secs()
+        );
+        println!(
+            "  sustained without that     {:.0} events/s",
+            self.sustained_per_second
+        );
         println!(
             "  offered                    {:.0} events/s, {:.1} times",
             self.offered_per_second,
             self.offered_per_second / self.sustained_per_second
         );
         println!(
-            "  taken                      {:.0} events/s; {} batches were refused definitely, {} without a definite answer; all sent again",
+            "  taken                      {:.0} events/s; {} batches were refused definitely, {} \
+             without a definite answer; all sent again",
             self.accepted_per_second, self.refused, self.untold
         );
         println!(
-            "  most memory                {} MiB, the stopped one first; {MEMORY_MAX_MIB} are allowed",
-            self.memory_max_mib.iter().map(ToString::to_string).collect::<Vec<_>>().join(" / ")
+            "  most memory                {} MiB, the stopped one first; {MEMORY_MAX_MIB} are \
+             allowed",
+            self.memory_max_mib
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(" / ")
         );
-        println!("  caught up, once it went on  {:.1} s", self.caught_up_within.as_secs_f64());
+        println!(
+            "  caught up, once it went on  {:.1} s",
+            self.caught_up_within.as_secs_f64()
+        );
     }
 
     /// Tells whether every node held no more than it may.
     pub(crate) fn is_bounded(&self) -> bool {
-        self.memory_max_mib.iter().all(|held| *held <= MEMORY_MAX_MIB)
+        self.memory_max_mib
+            .iter()
+            .all(|held| *held <= MEMORY_MAX_MIB)
     }
 }

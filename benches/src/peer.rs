@@ -1,4 +1,5 @@
-//! Shared code for the key-value stores that Proofline is compared with: processes, gRPC calls and load.
+//! Shared code for the key-value stores that Proofline is compared with: processes, gRPC calls and
+//! load.
 
 use std::{
     net::Ipv4Addr,
@@ -49,15 +50,28 @@ impl GrpcClient {
             stream.set_nodelay(true)?;
             std::io::Result::Ok(TokioIo::new(CoalescingStream(stream)))
         });
-        let channel = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?.connect_with_connector_lazy(connect);
-        Ok(Self { channel, metadata: MetadataMap::new() })
+        let channel = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?
+            .connect_with_connector_lazy(connect);
+        Ok(Self {
+            channel,
+            metadata: MetadataMap::new(),
+        })
     }
 
-    pub(crate) async fn call<A: Message + Default + 'static>(&self, path: &'static str, message: impl Message + 'static) -> Result<A> {
+    pub(crate) async fn call<A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        message: impl Message + 'static,
+    ) -> Result<A> {
         let mut client = tonic::client::Grpc::new(self.channel.clone());
         client.ready().await?;
-        let request = tonic::Request::from_parts(self.metadata.clone(), tonic::Extensions::new(), message);
-        let answer = client.unary(request, http::uri::PathAndQuery::from_static(path), tonic_prost::ProstCodec::default());
+        let request =
+            tonic::Request::from_parts(self.metadata.clone(), tonic::Extensions::new(), message);
+        let answer = client.unary(
+            request,
+            http::uri::PathAndQuery::from_static(path),
+            tonic_prost::ProstCodec::default(),
+        );
         Ok(answer.await.context(path)?.into_inner())
     }
 }
@@ -81,12 +95,18 @@ impl Drop for PeerCluster {
 
 impl PeerCluster {
     pub(crate) fn new(bench: &BenchOptions) -> Result<Self> {
-        Ok(Self { children: Vec::new(), held: Vec::new(), directory: tempfile::tempdir_in(bench.data())? })
+        Ok(Self {
+            children: Vec::new(),
+            held: Vec::new(),
+            directory: tempfile::tempdir_in(bench.data())?,
+        })
     }
 
     /// Returns free ports for the servers.
     pub(crate) fn ports(&mut self, count: usize) -> Result<Vec<u16>> {
-        let ports = (0..count).map(|_| Port::any()).collect::<Result<Vec<_>>>()?;
+        let ports = (0..count)
+            .map(|_| Port::any())
+            .collect::<Result<Vec<_>>>()?;
         self.held.extend_from_slice(&ports);
         Ok(ports.iter().map(|port| port.address().port()).collect())
     }
@@ -97,8 +117,14 @@ impl PeerCluster {
     }
 
     pub(crate) fn start(&mut self, command: &mut Command) -> Result<()> {
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        self.children.push(child.with_context(|| format!("cannot start {}", command.get_program().display()))?);
+        let child = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn();
+        self.children.push(
+            child.with_context(|| format!("cannot start {}", command.get_program().display()))?,
+        );
         Ok(())
     }
 
@@ -112,7 +138,10 @@ impl PeerCluster {
     ) -> Result<Row> {
         let span = bench.span();
         let writer = |number: usize| {
-            let (caller, template) = (caller.clone(), EventTemplate::new(&format!("session-{number:03}-0")));
+            let (caller, template) = (
+                caller.clone(),
+                EventTemplate::new(&format!("session-{number:03}-0")),
+            );
             tokio::spawn(async move {
                 let mut tally = LatencySamples::new();
                 let mut pairs = (0_u128..).map(|count| KeyValuePair {
@@ -120,7 +149,10 @@ impl PeerCluster {
                     value: template.event((number as u128) << 64 | count),
                 });
                 loop {
-                    let (request, sent) = (request(pairs.by_ref().take(batch).collect()), Instant::now());
+                    let (request, sent) = (
+                        request(pairs.by_ref().take(batch).collect()),
+                        Instant::now(),
+                    );
                     caller.call::<()>(path, request).await?;
                     match Instant::now() {
                         now if now >= span.to => return anyhow::Ok(tally),
@@ -131,12 +163,17 @@ impl PeerCluster {
             })
         };
         let writers: Vec<_> = (0..in_flight).map(writer).collect();
-        let used = span.processor_time(&self.children.iter().map(Child::id).collect::<Vec<_>>()).await;
+        let used = span
+            .processor_time(&self.children.iter().map(Child::id).collect::<Vec<_>>())
+            .await;
         let mut total = LatencySamples::new();
         for writer in writers {
             total.merge(&writer.await??);
         }
-        Ok(Row { processor_us: total.micros_each(used), ..total.row(self.children.len() as u64, batch, in_flight, bench.over) })
+        Ok(Row {
+            processor_us: total.micros_each(used),
+            ..total.row(self.children.len() as u64, batch, in_flight, bench.over)
+        })
     }
 }
 
@@ -144,8 +181,13 @@ impl PeerCluster {
 pub(crate) async fn when_ready<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     let until = Instant::now() + READY_WITHIN;
     loop {
-        match tokio::time::timeout_at(until.into(), attempt()).await.context("the servers do not answer")? {
-            Err(_) if Instant::now() + Duration::from_secs(1) < until => tokio::time::sleep(Duration::from_millis(100)).await,
+        match tokio::time::timeout_at(until.into(), attempt())
+            .await
+            .context("the servers do not answer")?
+        {
+            Err(_) if Instant::now() + Duration::from_secs(1) < until => {
+                tokio::time::sleep(Duration::from_millis(100)).await
+            }
             result => return result,
         }
     }

@@ -1,4 +1,5 @@
-//! Query latency on a ledger of a million entries and twenty thousand sessions: session proofs, lineage pages and an evidence export.
+//! Query latency on a ledger of a million entries and twenty thousand sessions: session proofs,
+//! lineage pages and an evidence export.
 
 use std::time::{Duration, Instant};
 
@@ -58,28 +59,45 @@ pub(crate) async fn measure(bench: &BenchOptions, size: LedgerSize) -> Result<Qu
     grow_and_query(bench, &bench.cluster(3, Tls::Off).await?, size).await
 }
 
-pub(crate) async fn grow_and_query(bench: &BenchOptions, running: &RunningCluster, size: LedgerSize) -> Result<QueryResults> {
-    ensure!(size.sessions > 0 && size.exported < size.entries, "there must be sessions, and fewer exported events than entries");
+pub(crate) async fn grow_and_query(
+    bench: &BenchOptions,
+    running: &RunningCluster,
+    size: LedgerSize,
+) -> Result<QueryResults> {
+    ensure!(
+        size.sessions > 0 && size.exported < size.entries,
+        "there must be sessions, and fewer exported events than entries"
+    );
     let admin = running.client("admin")?;
     let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
     grow(&client, lane, size).await?;
     wait_published(&admin, size.entries).await?;
     running.catch_up(&admin).await?;
-    let memory = || (0..3).filter_map(|place| running.cluster.process_id(place)).map(memory_mib).collect::<Vec<_>>();
+    let memory = || {
+        (0..3)
+            .filter_map(|place| running.cluster.process_id(place))
+            .map(memory_mib)
+            .collect::<Vec<_>>()
+    };
     let memory_before_mib = memory();
     let session_proof = session_proofs(&admin, size).await?;
     let policy = Policy::parse(&std::fs::read(running.cluster.plan.policy())?)?;
     let (page, pages) = pages(running, &policy).await?;
     let evidence = bench.data().join("exported.evidence.zip");
     let began = Instant::now();
-    admin.export_evidence(policy.clone(), &order(&evidence), |_| ()).await?;
+    admin
+        .export_evidence(policy.clone(), &order(&evidence), |_| ())
+        .await?;
     let exported_within = began.elapsed();
     let bytes = std::fs::read(&evidence)?;
     std::fs::remove_file(&evidence)?;
     let began = Instant::now();
     let report = verify(&bytes, &policy, None);
     let verified_within = began.elapsed();
-    ensure!(report.integrity() == Integrity::Verified, "the evidence does not verify: {report}");
+    ensure!(
+        report.integrity() == Integrity::Verified,
+        "the evidence does not verify: {report}"
+    );
     let memory_after_mib = memory();
     let evidence_bytes = bytes.len();
     Ok(QueryResults {
@@ -95,28 +113,45 @@ pub(crate) async fn grow_and_query(bench: &BenchOptions, running: &RunningCluste
     })
 }
 
-/// Distributes events round-robin over the open sessions, interleaved with those of the exported session.
+/// Distributes events round-robin over the open sessions, interleaved with those of the exported
+/// session.
 pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, size: LedgerSize) -> Result<()> {
     let every = size.entries / size.exported.max(1);
     let exported = EventTemplate::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
     let template = |number: u64| {
         let session = number % size.sessions;
         let resource = format!("file:///srv/app/{:04}.toml", session % RESOURCES);
-        EventTemplate::of(&format!("session-{session:05}"), &format!("agent-{}", session % AGENTS), &resource)
+        EventTemplate::of(
+            &format!("session-{session:05}"),
+            &format!("agent-{}", session % AGENTS),
+            &resource,
+        )
     };
     let templates: Vec<EventTemplate> = (0..size.sessions).map(template).collect();
-    let batches = (0..size.entries).step_by(usize::try_from(BATCH)?).map(|from| {
-        let event = |number: u64| {
-            // Those of the exported session come between the turns of the others.
-            let turn = number - number.div_ceil(every);
-            let first = turn / (size.entries.div_ceil(size.sessions) * size.at_once) * size.at_once;
-            let place = usize::try_from((first + turn % size.at_once) % size.sessions).unwrap_or_default();
-            let of_session = if number.is_multiple_of(every) { Some(&exported) } else { templates.get(place) };
-            of_session.map(|template| template.event(u128::from(number)))
-        };
-        let events = (from..size.entries.min(from + BATCH)).filter_map(event).collect();
-        Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
-    });
+    let batches = (0..size.entries)
+        .step_by(usize::try_from(BATCH)?)
+        .map(|from| {
+            let event = |number: u64| {
+                // Those of the exported session come between the turns of the others.
+                let turn = number - number.div_ceil(every);
+                let first =
+                    turn / (size.entries.div_ceil(size.sessions) * size.at_once) * size.at_once;
+                let place = usize::try_from((first + turn % size.at_once) % size.sessions)
+                    .unwrap_or_default();
+                let of_session = if number.is_multiple_of(every) {
+                    Some(&exported)
+                } else {
+                    templates.get(place)
+                };
+                of_session.map(|template| template.event(u128::from(number)))
+            };
+            let events = (from..size.entries.min(from + BATCH))
+                .filter_map(event)
+                .collect();
+            Ok(v1::AppendRequest {
+                batch: Some(lane.sign(events)?),
+            })
+        });
     let began = Instant::now();
     let tell = |done: u64| {
         if done.is_multiple_of(1_000_000) {
@@ -135,7 +170,11 @@ async fn session_proofs(admin: &Client, size: LedgerSize) -> Result<LatencySampl
     let (mut audit, mut tally) = (admin.audit_api(), LatencySamples::new());
     for session in scattered(size.sessions) {
         let session_id = format!("session-{session:05}");
-        let request = v1::GetSessionProofRequest { tenant_id: TENANT.to_owned(), session_id, position: session % 7 };
+        let request = v1::GetSessionProofRequest {
+            tenant_id: TENANT.to_owned(),
+            session_id,
+            position: session % 7,
+        };
         let asked = Instant::now();
         audit.get_session_proof(request).await?;
         tally.add(asked.elapsed(), 1);
@@ -145,12 +184,22 @@ async fn session_proofs(admin: &Client, size: LedgerSize) -> Result<LatencySampl
 
 /// Reads what agents did, page by page, each verified when it came.
 async fn pages(running: &RunningCluster, policy: &Policy) -> Result<(LatencySamples, u64)> {
-    let auditor = Client::connect(&Profile::load(&running.cluster.plan.profile("auditor"))?, proofline_client::RetryPolicy::default())?;
+    let auditor = Client::connect(
+        &Profile::load(&running.cluster.plan.profile("auditor"))?,
+        proofline_client::RetryPolicy::default(),
+    )?;
     let (mut tally, mut pages) = (LatencySamples::new(), 0);
     for agent in 0..AGENTS {
-        let key = v1::Key { dimension: v1::Dimension::Agent.into(), tenant_id: TENANT.to_owned(), value: format!("agent-{agent}") };
+        let key = v1::Key {
+            dimension: v1::Dimension::Agent.into(),
+            tenant_id: TENANT.to_owned(),
+            value: format!("agent-{agent}"),
+        };
         let request = v1::TraceLineageRequest {
-            question: Some(v1::LineageQuestion { starts: vec![key], ..Default::default() }),
+            question: Some(v1::LineageQuestion {
+                starts: vec![key],
+                ..Default::default()
+            }),
             kind: v1::AccessKind::Lineage.into(),
             purpose: "a measurement".to_owned(),
             page_entries: PAGE,
@@ -158,8 +207,13 @@ async fn pages(running: &RunningCluster, policy: &Policy) -> Result<(LatencySamp
         let mut answer = auditor.trace(policy.clone(), request).await?;
         let mut asked = Instant::now();
         for _ in 0..PAGES / AGENTS {
-            let Some(page) = answer.next().await? else { break };
-            ensure!(page.verified.found.len() <= PAGE as usize, "a page has more entries than were asked for");
+            let Some(page) = answer.next().await? else {
+                break;
+            };
+            ensure!(
+                page.verified.found.len() <= PAGE as usize,
+                "a page has more entries than were asked for"
+            );
             tally.add(asked.elapsed(), 1);
             (asked, pages) = (Instant::now(), pages + 1);
         }
@@ -168,9 +222,16 @@ async fn pages(running: &RunningCluster, policy: &Policy) -> Result<(LatencySamp
 }
 
 fn order(out: &std::path::Path) -> EvidenceRequest {
-    let key = v1::Key { dimension: v1::Dimension::Session.into(), tenant_id: TENANT.to_owned(), value: EXPORTED.to_owned() };
+    let key = v1::Key {
+        dimension: v1::Dimension::Session.into(),
+        tenant_id: TENANT.to_owned(),
+        value: EXPORTED.to_owned(),
+    };
     let request = v1::TraceLineageRequest {
-        question: Some(v1::LineageQuestion { starts: vec![key], ..Default::default() }),
+        question: Some(v1::LineageQuestion {
+            starts: vec![key],
+            ..Default::default()
+        }),
         kind: v1::AccessKind::EvidenceExport.into(),
         purpose: "a measurement".to_owned(),
         page_entries: 500,
@@ -188,11 +249,24 @@ fn order(out: &std::path::Path) -> EvidenceRequest {
 
 impl QueryResults {
     pub(crate) fn print(&self) {
-        let memory = |size: &[u64]| size.iter().map(ToString::to_string).collect::<Vec<_>>().join(" / ");
-        println!("\na ledger of {} entries in {} sessions, three nodes", self.size.entries, self.size.sessions);
-        println!("  session proof             p50 {:.2} ms, p99 {:.2} ms", self.session_proof.p50_ms(), self.session_proof.p99_ms());
+        let memory = |size: &[u64]| {
+            size.iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(" / ")
+        };
         println!(
-            "  page of {PAGE} entries        p50 {:.2} ms, p99 {:.2} ms, asked, sent and verified ({} pages of {AGENTS} answers)",
+            "\na ledger of {} entries in {} sessions, three nodes",
+            self.size.entries, self.size.sessions
+        );
+        println!(
+            "  session proof             p50 {:.2} ms, p99 {:.2} ms",
+            self.session_proof.p50_ms(),
+            self.session_proof.p99_ms()
+        );
+        println!(
+            "  page of {PAGE} entries        p50 {:.2} ms, p99 {:.2} ms, asked, sent and verified \
+             ({} pages of {AGENTS} answers)",
             self.page.p50_ms(),
             self.page.p99_ms(),
             self.pages

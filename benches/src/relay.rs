@@ -1,5 +1,5 @@
-//! Authorization requests through the relay, compared with the same requests sent to the ledger directly. Each call's outcome is reported
-//! too.
+//! Authorization requests through the relay, compared with the same requests sent to the ledger
+//! directly. Each call's outcome is reported too.
 
 use std::{
     net::SocketAddr,
@@ -45,19 +45,40 @@ pub(crate) struct RelayResults {
 pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
     let mut running = bench.cluster(3, Tls::Mutual).await?;
     let admin = running.client("admin")?;
-    let relay = PlannedRelay::add(&running.cluster.plan, RelaySettings { lines: LANES, ..Default::default() }).await?;
+    let relay = PlannedRelay::add(
+        &running.cluster.plan,
+        RelaySettings {
+            lines: LANES,
+            ..Default::default()
+        },
+    )
+    .await?;
     running.ask_leader_first("relay").await?;
     let mut process = relay.start(&Binaries::beside_current()?).await?;
     let token = std::fs::read_to_string(&relay.token)?;
     let mut rows = Vec::new();
-    let mut lanes = running.lanes(&admin, CALLERS.iter().sum()).await?.into_iter();
+    let mut lanes = running
+        .lanes(&admin, CALLERS.iter().sum())
+        .await?
+        .into_iter();
     for callers in CALLERS {
         let span = bench.span();
-        let asking = lanes.by_ref().take(callers).enumerate().map(|(caller, (client, lane))| ask_ledger(client, lane, caller, span));
-        rows.push(Row { note: "the ledger itself".to_owned(), ..together(asking, callers, bench.over).await? });
+        let asking = lanes
+            .by_ref()
+            .take(callers)
+            .enumerate()
+            .map(|(caller, (client, lane))| ask_ledger(client, lane, caller, span));
+        rows.push(Row {
+            note: "the ledger itself".to_owned(),
+            ..together(asking, callers, bench.over).await?
+        });
         let span = bench.span();
-        let asking = (0..callers).map(|caller| ask_relay(relay.address, token.trim().to_owned(), caller, span));
-        rows.push(Row { note: "over the relay".to_owned(), ..together(asking, callers, bench.over).await? });
+        let asking = (0..callers)
+            .map(|caller| ask_relay(relay.address, token.trim().to_owned(), caller, span));
+        rows.push(Row {
+            note: "over the relay".to_owned(),
+            ..together(asking, callers, bench.over).await?
+        });
     }
     let memory_mib = memory_mib(process.id());
     for place in 0..3 {
@@ -66,7 +87,11 @@ pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
     let spans = telemetry::measure(bench, relay.address, token.trim()).await?;
     process.kill()?;
     process.wait()?;
-    Ok(RelayResults { rows, memory_mib, spans })
+    Ok(RelayResults {
+        rows,
+        memory_mib,
+        spans,
+    })
 }
 
 async fn together(
@@ -90,47 +115,88 @@ fn counted(tally: &mut LatencySamples, started: Instant, span: MeasurementWindow
     (now < span.to).then_some(())
 }
 
-async fn ask_ledger(client: Client, mut lane: VolatileLane, caller: usize, span: MeasurementWindow) -> Result<LatencySamples> {
+async fn ask_ledger(
+    client: Client,
+    mut lane: VolatileLane,
+    caller: usize,
+    span: MeasurementWindow,
+) -> Result<LatencySamples> {
     let (mut tally, mut ingest) = (LatencySamples::new(), client.ingest_api());
     for number in 0_u128.. {
         let id = (((caller as u128) << 64) + number).to_be_bytes().to_vec();
         let intent = v1::ActionIntent {
             verb: v1::ActionVerb::ToolCall.into(),
-            tool: Some(v1::Tool { name: "search".to_owned(), ..Default::default() }),
+            tool: Some(v1::Tool {
+                name: "search".to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         };
         let batch = lane.sign(vec![event(caller, id.clone(), Body::ActionIntent(intent))])?;
         let asked = Instant::now();
-        let answer = ingest.propose(v1::ProposeRequest { batch: Some(batch) }).await?.into_inner();
-        ensure!(answer.verdict() == v1::Verdict::Allow, "a question was not allowed: {answer:?}");
+        let answer = ingest
+            .propose(v1::ProposeRequest { batch: Some(batch) })
+            .await?
+            .into_inner();
+        ensure!(
+            answer.verdict() == v1::Verdict::Allow,
+            "a question was not allowed: {answer:?}"
+        );
         if counted(&mut tally, asked, span).is_none() {
             break;
         }
-        let outcome = v1::ActionOutcome { intent_event_id: id, status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
-        let id = (((caller as u128) << 64) + (1 << 63) + number).to_be_bytes().to_vec();
+        let outcome = v1::ActionOutcome {
+            intent_event_id: id,
+            status: v1::OutcomeStatus::Succeeded.into(),
+            ..Default::default()
+        };
+        let id = (((caller as u128) << 64) + (1 << 63) + number)
+            .to_be_bytes()
+            .to_vec();
         let batch = lane.sign(vec![event(caller, id, Body::ActionOutcome(outcome))])?;
-        ingest.append(v1::AppendRequest { batch: Some(batch) }).await?;
+        ingest
+            .append(v1::AppendRequest { batch: Some(batch) })
+            .await?;
     }
     Ok(tally)
 }
 
 fn event(caller: usize, event_id: Vec<u8>, body: Body) -> Bytes {
-    let agent = v1::Agent { agent_id: "agent-1".to_owned(), ..Default::default() };
-    let initiator = v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: "you".to_owned(), ..Default::default() };
+    let agent = v1::Agent {
+        agent_id: "agent-1".to_owned(),
+        ..Default::default()
+    };
+    let initiator = v1::Principal {
+        kind: v1::PrincipalKind::Human.into(),
+        subject: "you".to_owned(),
+        ..Default::default()
+    };
     let event = v1::Event {
         event_id,
         tenant_id: TENANT.to_owned(),
         observed_unix_ns: clock::now_unix_ns(),
         vantage: v1::Vantage::GatewayObserved.into(),
-        session: Some(v1::SessionRef { session_id: format!("direct-{caller}"), ..Default::default() }),
-        attribution: Some(v1::Attribution { initiator: Some(initiator), agent: Some(agent), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: format!("direct-{caller}"),
+            ..Default::default()
+        }),
+        attribution: Some(v1::Attribution {
+            initiator: Some(initiator),
+            agent: Some(agent),
+            ..Default::default()
+        }),
         body: Some(body),
         ..Default::default()
     };
     event.encode_to_vec().into()
 }
 
-async fn ask_relay(address: SocketAddr, token: String, caller: usize, span: MeasurementWindow) -> Result<LatencySamples> {
+async fn ask_relay(
+    address: SocketAddr,
+    token: String,
+    caller: usize,
+    span: MeasurementWindow,
+) -> Result<LatencySamples> {
     let mut connection = RelayConnection::open(address, &token).await?;
     let mut tally = LatencySamples::new();
     for number in 0_u64.. {
@@ -138,12 +204,20 @@ async fn ask_relay(address: SocketAddr, token: String, caller: usize, span: Meas
         let question = json!({ "id": id, "session": format!("relayed-{caller}"), "tool": "search", "timeout_ms": 30_000 });
         let asked = Instant::now();
         let answer = connection.post("/v1/ask", &question).await?;
-        ensure!(answer.get("go") == Some(&Value::Bool(true)), "a question was not allowed: {answer}");
+        ensure!(
+            answer.get("go") == Some(&Value::Bool(true)),
+            "a question was not allowed: {answer}"
+        );
         if counted(&mut tally, asked, span).is_none() {
             break;
         }
         // As at the ledger itself, the next question comes when the log has the outcome.
-        connection.post(&format!("/v1/ask/{id}/outcome?wait=1"), &json!({ "status": "succeeded" })).await?;
+        connection
+            .post(
+                &format!("/v1/ask/{id}/outcome?wait=1"),
+                &json!({ "status": "succeeded" }),
+            )
+            .await?;
     }
     Ok(tally)
 }
@@ -160,15 +234,27 @@ impl RelayConnection {
         stream.set_nodelay(true)?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
-        Ok(Self { sender, authorization: format!("Bearer {token}") })
+        Ok(Self {
+            sender,
+            authorization: format!("Bearer {token}"),
+        })
     }
 
     pub(crate) async fn post(&mut self, path: &str, body: &Value) -> Result<Value> {
-        let request = Request::post(path).header(header::HOST, "localhost").header(header::AUTHORIZATION, &self.authorization);
-        let answer = self.sender.send_request(request.body(Full::new(body.to_string().into()))?).await?;
+        let request = Request::post(path)
+            .header(header::HOST, "localhost")
+            .header(header::AUTHORIZATION, &self.authorization);
+        let answer = self
+            .sender
+            .send_request(request.body(Full::new(body.to_string().into()))?)
+            .await?;
         let status = answer.status();
         let said = answer.into_body().collect().await?.to_bytes();
-        ensure!(status.is_success(), "{status}: {}", String::from_utf8_lossy(&said));
+        ensure!(
+            status.is_success(),
+            "{status}: {}",
+            String::from_utf8_lossy(&said)
+        );
         serde_json::from_slice(&said).context("no JSON")
     }
 }
@@ -177,6 +263,9 @@ impl RelayResults {
     pub(crate) fn print(&self) {
         crate::report::print_rows("questions, each with its outcome", &self.rows);
         println!("  memory of the relay       {} MiB", self.memory_mib);
-        crate::report::print_rows("spans, without the ledger", std::slice::from_ref(&self.spans));
+        crate::report::print_rows(
+            "spans, without the ledger",
+            std::slice::from_ref(&self.spans),
+        );
     }
 }

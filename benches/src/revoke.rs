@@ -34,39 +34,82 @@ pub(crate) struct Revoked {
     pub(crate) watched_p99_ms: f64,
 }
 
-pub(crate) async fn measure(bench: &BenchOptions, events_per_second: u64, sessions: u64) -> Result<Revoked> {
+pub(crate) async fn measure(
+    bench: &BenchOptions,
+    events_per_second: u64,
+    sessions: u64,
+) -> Result<Revoked> {
     let running = bench.cluster(3, Tls::Off).await?;
     let admin = running.client("admin")?;
     running.activate(&admin, crate::load::PACK).await?;
     let stop = CancellationToken::new();
     let mut loads = Vec::new();
-    for (number, (client, lane)) in running.lanes(&admin, STREAMS).await?.into_iter().enumerate() {
+    for (number, (client, lane)) in running
+        .lanes(&admin, STREAMS)
+        .await?
+        .into_iter()
+        .enumerate()
+    {
         let batches = BatchGenerator::new(lane, number, STREAMS, EVENTS_EACH, KeyDiversity::Narrow);
-        loads.push(tokio::spawn(paced(client, batches, pause(events_per_second), stop.clone())));
+        loads.push(tokio::spawn(paced(
+            client,
+            batches,
+            pause(events_per_second),
+            stop.clone(),
+        )));
     }
-    let status = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
-    let follower = running.cluster.plan.nodes.iter().position(|node| node.node_id != status.leader_id).context("no follower")?;
-    let watcher = running.client("admin")?.pinned(follower).context("the follower is not in the profile")?;
-    let watch = v1::WatchContainmentRequest { tenant_id: TENANT.to_owned(), from_index: 0 };
-    let mut changes = watcher.control_api().watch_containment(watch).await?.into_inner();
+    let status = admin
+        .control_api()
+        .cluster_status(v1::ClusterStatusRequest {})
+        .await?
+        .into_inner();
+    let follower = running
+        .cluster
+        .plan
+        .nodes
+        .iter()
+        .position(|node| node.node_id != status.leader_id)
+        .context("no follower")?;
+    let watcher = running
+        .client("admin")?
+        .pinned(follower)
+        .context("the follower is not in the profile")?;
+    let watch = v1::WatchContainmentRequest {
+        tenant_id: TENANT.to_owned(),
+        from_index: 0,
+    };
+    let mut changes = watcher
+        .control_api()
+        .watch_containment(watch)
+        .await?
+        .into_inner();
     let (mut acknowledged, mut watched) = (Histogram::<u64>::new(3)?, Histogram::<u64>::new(3)?);
     let mut begun: HashMap<String, Instant> = HashMap::new();
     for number in 0..sessions {
         let id = format!("to-revoke-{number}");
         begun.insert(id.clone(), Instant::now());
         let contain = v1::Contain {
-            target: Some(v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: TENANT.to_owned(), id: id.clone() }),
+            target: Some(v1::Target {
+                kind: v1::TargetKind::Session.into(),
+                tenant_id: TENANT.to_owned(),
+                id: id.clone(),
+            }),
             action: v1::ContainmentAction::RevokeSession.into(),
             reason: "a measurement".to_owned(),
             incident_id: String::new(),
             ..Default::default()
         };
         let began = Instant::now();
-        running.govern(&admin, &["rita"], v1::command::Action::Contain(contain)).await?;
+        running
+            .govern(&admin, &["rita"], v1::command::Action::Contain(contain))
+            .await?;
         acknowledged.record(micros(began.elapsed()))?;
         loop {
             let change = changes.message().await?.context("the watch ended")?;
-            let target = change.containment.and_then(|it| it.targets.into_iter().next()).map(|it| it.id);
+            let target = change
+                .containment
+                .and_then(|it| it.targets.into_iter().next())
+                .map(|it| it.id);
             if let Some(began) = target.and_then(|id| begun.remove(&id)) {
                 watched.record(micros(began.elapsed()))?;
                 break;
@@ -97,9 +140,18 @@ fn pause(events_per_second: u64) -> Duration {
 }
 
 /// Sends a batch in each beat, and reads what comes back.
-async fn paced(client: Client, mut batches: BatchGenerator, every: Duration, stop: CancellationToken) -> Result<u64> {
+async fn paced(
+    client: Client,
+    mut batches: BatchGenerator,
+    every: Duration,
+    stop: CancellationToken,
+) -> Result<u64> {
     let (sender, requests) = mpsc::channel(64);
-    let mut receipts = client.ingest_api().append_stream(ReceiverStream::new(requests)).await?.into_inner();
+    let mut receipts = client
+        .ingest_api()
+        .append_stream(ReceiverStream::new(requests))
+        .await?
+        .into_inner();
     let reading = tokio::spawn(async move {
         let mut events = 0;
         while let Some(receipt) = receipts.message().await? {
@@ -113,7 +165,13 @@ async fn paced(client: Client, mut batches: BatchGenerator, every: Duration, sto
             () = stop.cancelled() => break,
             _ = beats.tick() => (),
         }
-        if sender.send(v1::AppendRequest { batch: Some(batches.next()?) }).await.is_err() {
+        if sender
+            .send(v1::AppendRequest {
+                batch: Some(batches.next()?),
+            })
+            .await
+            .is_err()
+        {
             break;
         }
     }

@@ -1,4 +1,5 @@
-//! Routine work on a ledger that the varied load has grown: what each command takes, as an operator types it.
+//! Routine work on a ledger that the varied load has grown: what each command takes, as an operator
+//! types it.
 
 use std::time::Instant;
 
@@ -11,7 +12,10 @@ use crate::{
 
 pub(crate) async fn measure(running: &mut RunningCluster) -> Result<()> {
     let shell = CommandRunner(running.cluster.plan.root.clone());
-    println!("\nroutine work; a node's state has {} MiB", shell.mib("node-1/state").await?);
+    println!(
+        "\nroutine work; a node's state has {} MiB",
+        shell.mib("node-1/state").await?
+    );
     let list = "proofline session list --tenant acme";
     for line in [
         format!("proofline rules activate proofline --reason bench {REGISTRARS}"),
@@ -33,12 +37,20 @@ pub(crate) async fn measure(running: &mut RunningCluster) -> Result<()> {
         timed(what, shell.run("proofline cluster backup backup")).await?;
     }
     running.cluster.stop_all().await?;
-    timed("restore", shell.run("proofline-node recover rehearse --backup backup --temp-dir .")).await
+    timed(
+        "restore",
+        shell.run("proofline-node recover rehearse --backup backup --temp-dir ."),
+    )
+    .await
 }
 
 async fn timed(what: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
     let began = Instant::now();
     work.await?;
-    println!("{:>7.1} s  {}", began.elapsed().as_secs_f64(), what.trim_end_matches(REGISTRARS));
+    println!(
+        "{:>7.1} s  {}",
+        began.elapsed().as_secs_f64(),
+        what.trim_end_matches(REGISTRARS)
+    );
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Sends spans to the relay as SDKs do. The ledger is unreachable, so that only the relay's own work is measured.
+//! Sends spans to the relay as SDKs do. The ledger is unreachable, so that only the relay's own
+//! work is measured.
 
 use std::{net::SocketAddr, time::Instant};
 
@@ -34,17 +35,29 @@ pub(crate) async fn measure(bench: &BenchOptions, address: SocketAddr, token: &s
         let (mut requests, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let driving = tokio::spawn(connection);
         let (template, mut tally) = (batch().encode_to_vec(), LatencySamples::new());
-        let places: Vec<_> = template.windows(MARK.len()).enumerate().filter(|(_, part)| *part == MARK).map(|(at, _)| at).collect();
+        let places: Vec<_> = template
+            .windows(MARK.len())
+            .enumerate()
+            .filter(|(_, part)| *part == MARK)
+            .map(|(at, _)| at)
+            .collect();
         for number in 1_u64.. {
             let mut body = template.clone();
             let trace = [(sender as u64).to_be_bytes(), number.to_be_bytes()].concat();
             for at in &places {
                 body.splice(*at..at + MARK.len(), trace.iter().copied());
             }
-            let request = Request::post(format!("/otlp/{token}/v1/traces")).header(header::HOST, "localhost");
+            let request =
+                Request::post(format!("/otlp/{token}/v1/traces")).header(header::HOST, "localhost");
             let sent = Instant::now();
-            let answer = requests.send_request(request.body(Full::<Bytes>::from(body))?).await?;
-            ensure!(answer.status().is_success(), "the relay refused spans: {}", answer.status());
+            let answer = requests
+                .send_request(request.body(Full::<Bytes>::from(body))?)
+                .await?;
+            ensure!(
+                answer.status().is_success(),
+                "the relay refused spans: {}",
+                answer.status()
+            );
             answer.into_body().collect().await?;
             let now = Instant::now();
             if now >= span.to {
@@ -61,23 +74,42 @@ pub(crate) async fn measure(bench: &BenchOptions, address: SocketAddr, token: &s
     for tally in try_join_all(senders).await? {
         total.merge(&tally);
     }
-    Ok(Row { note: "spans on the relay's disk".to_owned(), ..total.row(0, SPANS, SENDERS, bench.over) })
+    Ok(Row {
+        note: "spans on the relay's disk".to_owned(),
+        ..total.row(0, SPANS, SENDERS, bench.over)
+    })
 }
 
 /// An agent that calls tools and a model in turns.
 fn batch() -> TracesData {
-    let text = |text: &str| Some(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) });
+    let text = |text: &str| {
+        Some(AnyValue {
+            value: Some(any_value::Value::StringValue(text.to_owned())),
+        })
+    };
     let attributes = |of: &[(&str, &str)]| {
-        of.iter().map(|(key, value)| KeyValue { key: (*key).to_owned(), value: text(value), ..Default::default() }).collect()
+        of.iter()
+            .map(|(key, value)| KeyValue {
+                key: (*key).to_owned(),
+                value: text(value),
+                ..Default::default()
+            })
+            .collect()
     };
     let span = |number: usize| {
         let attributes = match number {
-            0 => attributes(&[("gen_ai.operation.name", "invoke_agent"), ("gen_ai.agent.name", "payer")]),
+            0 => attributes(&[
+                ("gen_ai.operation.name", "invoke_agent"),
+                ("gen_ai.agent.name", "payer"),
+            ]),
             _ if number.is_multiple_of(2) => attributes(&[
                 ("gen_ai.operation.name", "execute_tool"),
                 ("gen_ai.tool.name", "look_up"),
                 ("gen_ai.tool.call.id", "call-1"),
-                ("gen_ai.tool.call.arguments", r#"{"booking": "B1", "with": ["nights", "price"]}"#),
+                (
+                    "gen_ai.tool.call.arguments",
+                    r#"{"booking": "B1", "with": ["nights", "price"]}"#,
+                ),
                 ("gen_ai.tool.call.result", r#"{"nights": 2, "price": 180}"#),
             ]),
             _ => attributes(&[
@@ -99,6 +131,14 @@ fn batch() -> TracesData {
             ..Default::default()
         }
     };
-    let scope_spans = vec![ScopeSpans { spans: (0..SPANS).map(span).collect(), ..Default::default() }];
-    TracesData { resource_spans: vec![ResourceSpans { scope_spans, ..Default::default() }] }
+    let scope_spans = vec![ScopeSpans {
+        spans: (0..SPANS).map(span).collect(),
+        ..Default::default()
+    }];
+    TracesData {
+        resource_spans: vec![ResourceSpans {
+            scope_spans,
+            ..Default::default()
+        }],
+    }
 }

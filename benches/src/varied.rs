@@ -1,7 +1,9 @@
-//! The varied load: does an event cost more as the ledger grows, when most events bring keys that it has not seen?
+//! The varied load: does an event cost more as the ledger grows, when most events bring keys that
+//! it has not seen?
 //!
-//! Sessions of 25 calls with their outcomes, 200 agents, 3,000 people, and resources drawn from 100,000. The shipped rules are in force.
-//! The load never pauses, so each interval pays for the compactions of those before it.
+//! Sessions of 25 calls with their outcomes, 200 agents, 3,000 people, and resources drawn from
+//! 100,000. The shipped rules are in force. The load never pauses, so each interval pays for the
+//! compactions of those before it.
 
 use std::{
     path::PathBuf,
@@ -41,7 +43,8 @@ pub(crate) struct VariedLoad {
     /// Number of entries
     #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(200_000..))]
     entries: u64,
-    /// Let the proofline-node in this directory write the ledger, and upgrade to this build for the last stretch
+    /// Let the proofline-node in this directory write the ledger, and upgrade to this build for the
+    /// last stretch
     #[arg(long, value_name = "DIR")]
     written_by: Option<PathBuf>,
     /// Then time routine commands, a restart, a backup and a restore; needs two thirds more disk
@@ -71,17 +74,33 @@ impl VariedLoad {
         let bench = BenchOptions::new(self.data.clone(), Duration::ZERO)?;
         report::print_conditions(&conditions::measure(bench.data())?);
         let this_build = Binaries::beside_current()?;
-        let first_build = self.written_by.as_deref().map_or_else(|| this_build.clone(), Binaries::in_directory);
-        let mut running = bench.cluster_of(first_build, 3, Tls::Off, |_| Ok(())).await?;
+        let first_build = self
+            .written_by
+            .as_deref()
+            .map_or_else(|| this_build.clone(), Binaries::in_directory);
+        let mut running = bench
+            .cluster_of(first_build, 3, Tls::Off, |_| Ok(()))
+            .await?;
         let admin = running.client("admin")?;
         running.activate(&admin, PACK).await?;
 
         let stretch = (self.entries / STRETCHES).next_multiple_of(BATCH_EVENTS);
         let (last, entries) = ((STRETCHES - 1) * stretch, STRETCHES * stretch);
-        let ends = BASELINE.into_iter().chain((1..=STRETCHES).map(|n| n * stretch).filter(|end| *end > BASELINE[1]));
-        let phases = if self.written_by.is_some() { vec![(0, last), (last, entries)] } else { vec![(0, entries)] };
+        let ends = BASELINE.into_iter().chain(
+            (1..=STRETCHES)
+                .map(|n| n * stretch)
+                .filter(|end| *end > BASELINE[1]),
+        );
+        let phases = if self.written_by.is_some() {
+            vec![(0, last), (last, entries)]
+        } else {
+            vec![(0, entries)]
+        };
         let (mut ends, mut stretches) = (ends.peekable(), Vec::new());
-        println!("\nvaried load, three nodes, batches of 100, rules in force\n           entries   events/s  CPU µs/event");
+        println!(
+            "\nvaried load, three nodes, batches of 100, rules in force\n           \
+             entries   events/s  CPU µs/event"
+        );
         for (from, to) in phases {
             if from > 0 {
                 println!("upgrading to this build");
@@ -89,12 +108,19 @@ impl VariedLoad {
             }
             let (client, mut lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
             let batches = (from / BATCH_EVENTS..to / BATCH_EVENTS).map(|batch| {
-                let events = (batch * CALLS_PER_BATCH..(batch + 1) * CALLS_PER_BATCH).flat_map(call);
+                let events =
+                    (batch * CALLS_PER_BATCH..(batch + 1) * CALLS_PER_BATCH).flat_map(call);
                 let events = events.map(|event| event.encode_to_vec().into()).collect();
-                Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
+                Ok(v1::AppendRequest {
+                    batch: Some(lane.sign(events)?),
+                })
             });
             let processes = running.processes();
-            let mark = |entries| ProgressSample { entries, at: Instant::now(), processor_time: total_processor_time(&processes) };
+            let mark = |entries| ProgressSample {
+                entries,
+                at: Instant::now(),
+                processor_time: total_processor_time(&processes),
+            };
             let mut since = mark(from);
             let measure = |done| {
                 if ends.next_if(|end| from + done >= *end).is_some() {
@@ -106,16 +132,34 @@ impl VariedLoad {
             fill(&client, batches, measure).await?;
         }
 
-        let (baseline, last) = stretches.get(1).zip(stretches.last()).context("too few stretches")?;
+        let (baseline, last) = stretches
+            .get(1)
+            .zip(stretches.last())
+            .context("too few stretches")?;
         println!(
-            "the last stretch has {:.0} % of the rate at 100,000 entries; by processor time, {:.0} %",
+            "the last stretch has {:.0} % of the rate at 100,000 entries; by processor time, \
+             {:.0} %",
             100.0 * last.events_per_second / baseline.events_per_second,
             100.0 * baseline.processor_us / last.processor_us
         );
         let (behind, caught_up) = running.catch_up(&admin).await?;
-        println!("state commitments: {behind} entries behind at the end, caught up {:.1} s later", caught_up.as_secs_f64());
-        println!("the nodes held at most {:?} MiB", running.processes().into_iter().map(peak_mib).collect::<Vec<_>>());
-        if self.routine { routine::measure(&mut running).await } else { Ok(()) }
+        println!(
+            "state commitments: {behind} entries behind at the end, caught up {:.1} s later",
+            caught_up.as_secs_f64()
+        );
+        println!(
+            "the nodes held at most {:?} MiB",
+            running
+                .processes()
+                .into_iter()
+                .map(peak_mib)
+                .collect::<Vec<_>>()
+        );
+        if self.routine {
+            routine::measure(&mut running).await
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -123,22 +167,43 @@ impl IntervalResult {
     fn printed(from: ProgressSample, to: ProgressSample) -> Self {
         let events = (to.entries - from.entries) as f64;
         let events_per_second = events / (to.at - from.at).as_secs_f64();
-        let processor_us = to.processor_time.saturating_sub(from.processor_time).as_secs_f64() * 1e6 / events;
-        println!("{:>8} to {:>8}  {events_per_second:>7.0}  {processor_us:>12.1}", from.entries, to.entries);
-        Self { events_per_second, processor_us }
+        let processor_us = to
+            .processor_time
+            .saturating_sub(from.processor_time)
+            .as_secs_f64()
+            * 1e6
+            / events;
+        println!(
+            "{:>8} to {:>8}  {events_per_second:>7.0}  {processor_us:>12.1}",
+            from.entries, to.entries
+        );
+        Self {
+            events_per_second,
+            processor_us,
+        }
     }
 }
 
-/// Returns the intent and the outcome of the call with this number. Ids are scattered, as random ones are.
+/// Returns the intent and the outcome of the call with this number. Ids are scattered, as random
+/// ones are.
 pub(crate) fn call(number: u64) -> [v1::Event; 2] {
-    let session = number / (CALLS_PER_SESSION * SESSIONS_AT_ONCE) * SESSIONS_AT_ONCE + number % SESSIONS_AT_ONCE;
+    let session = number / (CALLS_PER_SESSION * SESSIONS_AT_ONCE) * SESSIONS_AT_ONCE
+        + number % SESSIONS_AT_ONCE;
     let (agent, person) = (scatter(session, 1) % AGENTS, scatter(session, 2) % PEOPLE);
     let resource = format!("file:///srv/app/{:05}.toml", scatter(number, 3) % RESOURCES);
     let id = |salt| [scatter(number, salt).to_be_bytes(), number.to_be_bytes()].concat();
 
-    let mut intent = EventTemplate::intent(&format!("session-{:016x}", scatter(session, 4)), &format!("agent-{agent}"), &resource);
+    let mut intent = EventTemplate::intent(
+        &format!("session-{:016x}", scatter(session, 4)),
+        &format!("agent-{agent}"),
+        &resource,
+    );
     intent.event_id = id(5);
-    if let Some(initiator) = intent.attribution.as_mut().and_then(|attribution| attribution.initiator.as_mut()) {
+    if let Some(initiator) = intent
+        .attribution
+        .as_mut()
+        .and_then(|attribution| attribution.initiator.as_mut())
+    {
         initiator.subject = format!("person-{person}");
     }
     if let Some(correlation) = &mut intent.correlation {
@@ -146,11 +211,23 @@ pub(crate) fn call(number: u64) -> [v1::Event; 2] {
         correlation.span_id = scatter(number, 7).to_be_bytes().to_vec();
     }
     for arguments in &mut intent.payloads {
-        arguments.digest = (8..12).flat_map(|salt| scatter(number, salt).to_be_bytes()).collect();
+        arguments.digest = (8..12)
+            .flat_map(|salt| scatter(number, salt).to_be_bytes())
+            .collect();
     }
     let status = v1::OutcomeStatus::Succeeded.into();
-    let body = Body::ActionOutcome(v1::ActionOutcome { intent_event_id: id(5), status, records: 1, ..Default::default() });
-    let outcome = v1::Event { event_id: id(12), payloads: Vec::new(), body: Some(body), ..intent.clone() };
+    let body = Body::ActionOutcome(v1::ActionOutcome {
+        intent_event_id: id(5),
+        status,
+        records: 1,
+        ..Default::default()
+    });
+    let outcome = v1::Event {
+        event_id: id(12),
+        payloads: Vec::new(),
+        body: Some(body),
+        ..intent.clone()
+    };
     [intent, outcome]
 }
 

@@ -11,7 +11,11 @@ export default defineConfig({
     // The runner waits for its tests.
     "@typescript-eslint/no-floating-promises": [
       "error",
-      { allowForKnownSafeCalls: [{ from: "package", name: "test", package: "node:test" }] },
+      {
+        allowForKnownSafeCalls: [
+          { from: "package", name: "test", package: "node:test" },
+        ],
+      },
     ],
   },
 });

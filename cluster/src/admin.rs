@@ -22,38 +22,96 @@ pub(crate) struct Admin {
 
 impl Admin {
     pub(crate) fn of(plan: &Plan) -> Result<Self> {
-        Ok(Self { plan: plan.clone(), client: Client::connect(&Profile::load(&plan.profile("admin"))?, RetryPolicy::default())? })
+        Ok(Self {
+            plan: plan.clone(),
+            client: Client::connect(
+                &Profile::load(&plan.profile("admin"))?,
+                RetryPolicy::default(),
+            )?,
+        })
     }
 
     /// Signs a command with these operators' keys, and submits it.
     pub(crate) async fn submit(&self, operators: &[&str], action: Action) -> Result<EntryIndex> {
-        let signatory =
-            |name: &&str| anyhow::Ok(Signatory { operator_id: (*name).to_owned(), key: read_key(&self.plan.operator_key(name))? });
-        let signatories = operators.iter().map(signatory).collect::<Result<Vec<_>>>()?;
+        let signatory = |name: &&str| {
+            anyhow::Ok(Signatory {
+                operator_id: (*name).to_owned(),
+                key: read_key(&self.plan.operator_key(name))?,
+            })
+        };
+        let signatories = operators
+            .iter()
+            .map(signatory)
+            .collect::<Result<Vec<_>>>()?;
         let expires = SystemTime::now() + Duration::from_secs(60);
-        Ok(self.client.submit(sign_command(ORIGIN, action, expires, &signatories)?).await?.index)
+        Ok(self
+            .client
+            .submit(sign_command(ORIGIN, action, expires, &signatories)?)
+            .await?
+            .index)
     }
 
     pub(crate) async fn set_retention(&self, days: u32) -> Result<EntryIndex> {
-        let retention = v1::SetRetention { tenant_id: TENANT.to_owned(), days, reason: "development cluster".to_owned() };
-        self.submit(&["alice", "bob"], Action::SetRetention(retention)).await
+        let retention = v1::SetRetention {
+            tenant_id: TENANT.to_owned(),
+            days,
+            reason: "development cluster".to_owned(),
+        };
+        self.submit(&["alice", "bob"], Action::SetRetention(retention))
+            .await
     }
 
-    /// Activates files or packs of rules as two people would: simulated against the log, then signed by both. Returns the entry.
+    /// Activates files or packs of rules as two people would: simulated against the log, then
+    /// signed by both. Returns the entry.
     pub(crate) async fn activate(&self, rules: &[&str], reason: &str) -> Result<String> {
         let directory = tempfile::tempdir()?;
-        let report = directory.path().join("simulation.json").display().to_string();
-        let [alice, bob] = ["alice", "bob"].map(|name| format!("--signer={name}={}", self.plan.operator_key(name).display()));
-        self.run(&[&["rules", "simulate", "--out", &report], rules].concat()).await?;
-        let said = self.run(&[&["rules", "activate", "--simulation", &report, "--reason", reason, &alice, &bob], rules].concat()).await?;
-        said.get("index").and_then(Value::as_str).map(str::to_owned).ok_or_else(|| anyhow::anyhow!("no entry is named in {said}"))
+        let report = directory
+            .path()
+            .join("simulation.json")
+            .display()
+            .to_string();
+        let [alice, bob] = ["alice", "bob"]
+            .map(|name| format!("--signer={name}={}", self.plan.operator_key(name).display()));
+        self.run(&[&["rules", "simulate", "--out", &report], rules].concat())
+            .await?;
+        let said = self
+            .run(
+                &[
+                    &[
+                        "rules",
+                        "activate",
+                        "--simulation",
+                        &report,
+                        "--reason",
+                        reason,
+                        &alice,
+                        &bob,
+                    ],
+                    rules,
+                ]
+                .concat(),
+            )
+            .await?;
+        said.get("index")
+            .and_then(Value::as_str)
+            .map(str::to_owned)
+            .ok_or_else(|| anyhow::anyhow!("no entry is named in {said}"))
     }
 
     /// Runs the command line, and returns its JSON.
     pub(crate) async fn run(&self, arguments: &[&str]) -> Result<Value> {
         let mut command = tokio::process::Command::from(command_line(&self.plan)?);
-        let output = command.args(["--output", "json"]).args(arguments).kill_on_drop(true).output().await?;
-        ensure!(output.status.success(), "proofline {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        let output = command
+            .args(["--output", "json"])
+            .args(arguments)
+            .kill_on_drop(true)
+            .output()
+            .await?;
+        ensure!(
+            output.status.success(),
+            "proofline {arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 }
@@ -67,7 +125,10 @@ pub(crate) fn command_line(plan: &Plan) -> Result<std::process::Command> {
 
 /// Returns the shell command after which `proofline` works with this cluster.
 pub(crate) fn exports(plan: &Plan) -> String {
-    format!("export PROOFLINE_PROFILE={} PROOFLINE_TENANT={TENANT}", quoted(&plan.profile("admin")))
+    format!(
+        "export PROOFLINE_PROFILE={} PROOFLINE_TENANT={TENANT}",
+        quoted(&plan.profile("admin"))
+    )
 }
 
 /// Quotes a path for a shell.

@@ -1,4 +1,5 @@
-//! The demo: records an incident, queries its blast radius, and detects forged evidence offline. It can end in a console.
+//! The demo: records an incident, queries its blast radius, and detects forged evidence offline. It
+//! can end in a console.
 
 mod console;
 mod gateway;
@@ -47,16 +48,23 @@ pub(crate) async fn run(keep: Option<PathBuf>) -> Result<()> {
     let plan = Plan::create(&root.join("cluster"), 3, Tls::Mutual)?;
     let mut demo = Demo::start(plan, root.join("work"), keep.clone()).await?;
     demo.show_the_incident().await?;
-    print_line!("Next: `proofline-cluster demo --console` ends in a console with a month of sample activity.");
+    print_line!(
+        "Next: `proofline-cluster demo --console` ends in a console with a month of sample \
+         activity."
+    );
     Ok(())
 }
 
-/// Runs the demo, adds the sample, and leaves the cluster and its console running. They are in the directory to keep, or else in `home`.
+/// Runs the demo, adds the sample, and leaves the cluster and its console running. They are in the
+/// directory to keep, or else in `home`.
 pub(crate) async fn run_to_console(keep: Option<PathBuf>, home: &Path) -> Result<()> {
     let root = keep.as_deref().unwrap_or(home).join("cluster");
     let plan = if console::is_prepared(&root) {
         let plan = Plan::load(&root)?;
-        print_line!("The ledger of an earlier demo is in {}. Remove it to see the incident unfold again.", root.display());
+        print_line!(
+            "The ledger of an earlier demo is in {}. Remove it to see the incident unfold again.",
+            root.display()
+        );
         lifecycle::ensure_running(&plan).await?;
         plan
     } else {
@@ -115,15 +123,37 @@ fn say(words: &str) {
 
 impl Demo {
     async fn start(plan: Plan, work: PathBuf, keep: Option<PathBuf>) -> Result<Self> {
-        step(1, "Three nodes, each a process with its own key, certificate and disk");
+        step(
+            1,
+            "Three nodes, each a process with its own key, certificate and disk",
+        );
         let (binaries, started) = (Binaries::beside_current()?, Instant::now());
-        let cluster = Cluster::of(plan, binaries.clone()).lasting().bootstrap().await?;
-        let (admin, kept) = (Admin::of(&cluster.plan)?, keep.unwrap_or_else(|| PathBuf::from(DEFAULT_DIRECTORY)));
+        let cluster = Cluster::of(plan, binaries.clone())
+            .lasting()
+            .bootstrap()
+            .await?;
+        let (admin, kept) = (
+            Admin::of(&cluster.plan)?,
+            keep.unwrap_or_else(|| PathBuf::from(DEFAULT_DIRECTORY)),
+        );
         fs::create_dir_all(&work)?;
-        let demo =
-            Self { cluster, binaries, admin, work, kept, reached: BTreeSet::new(), records: 0, sent: (0, 0), contained: BTreeSet::new() };
+        let demo = Self {
+            cluster,
+            binaries,
+            admin,
+            work,
+            kept,
+            reached: BTreeSet::new(),
+            records: 0,
+            sent: (0, 0),
+            contained: BTreeSet::new(),
+        };
         let leader = demo.leader().await?;
-        say(&format!("ready after {:.1} s; node-{} leads, and any one of the three may fail", started.elapsed().as_secs_f64(), leader + 1));
+        say(&format!(
+            "ready after {:.1} s; node-{} leads, and any one of the three may fail",
+            started.elapsed().as_secs_f64(),
+            leader + 1
+        ));
         Ok(demo)
     }
 
@@ -140,16 +170,35 @@ impl Demo {
     }
 
     async fn leader(&self) -> Result<usize> {
-        let status =
-            self.admin.client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
-        self.cluster.plan.nodes.iter().position(|node| node.node_id == status.leader_id).context("the cluster has no leader")
+        let status = self
+            .admin
+            .client
+            .call(|link| async move {
+                link.control_api()
+                    .cluster_status(v1::ClusterStatusRequest {})
+                    .await
+            })
+            .await?;
+        self.cluster
+            .plan
+            .nodes
+            .iter()
+            .position(|node| node.node_id == status.leader_id)
+            .context("the cluster has no leader")
     }
 
     async fn register(&self) -> Result<()> {
-        step(2, "Operators sign who may write, which agents exist, and one rule; each command is an entry of the log");
+        step(
+            2,
+            "Operators sign who may write, which agents exist, and one rule; each command is an \
+             entry of the log",
+        );
         self.admin.set_retention(lifecycle::RETENTION_DAYS).await?;
         let index = Gateway::register(&self.admin, &self.work).await?;
-        say(&format!("entry {}: the collector {COLLECTOR}, for tenant {TENANT}, by operator alice", index.0));
+        say(&format!(
+            "entry {}: the collector {COLLECTOR}, for tenant {TENANT}, by operator alice",
+            index.0
+        ));
         let agent = v1::RegisterAgent {
             tenant_id: TENANT.to_owned(),
             agent_id: AGENT.to_owned(),
@@ -158,43 +207,72 @@ impl Demo {
             revocation_paths: vec!["idp:revoke-session".to_owned()],
             ..Default::default()
         };
-        let index = self.admin.submit(&["alice"], Action::RegisterAgent(agent)).await?;
-        say(&format!("entry {}: the agent {AGENT}, with a business owner, a technical owner and a way to revoke it", index.0));
+        let index = self
+            .admin
+            .submit(&["alice"], Action::RegisterAgent(agent))
+            .await?;
+        say(&format!(
+            "entry {}: the agent {AGENT}, with a business owner, a technical owner and a way to \
+             revoke it",
+            index.0
+        ));
         let rules = self.work.join(RULES_FILE);
         fs::write(&rules, incident::RULE)?;
         let index = self.admin.activate(&[&text(&rules)], "demo").await?;
-        say(&format!("entry {index}: a rule, by operators alice and bob: a sub-agent that sends data out on a person's token is stopped"));
+        say(&format!(
+            "entry {index}: a rule, by operators alice and bob: a sub-agent that sends data out \
+             on a person's token is stopped"
+        ));
         say("Nothing else is forbidden yet, so the ledger answers ALLOW, and remembers.");
         Ok(())
     }
 
     /// Appends the scenes one by one, and kills the leader in the middle.
     async fn tell_the_story(&mut self) -> Result<()> {
-        step(3, "An agent repairs a build. The gateway of its tools reports each step; the leader is killed in the middle");
+        step(
+            3,
+            "An agent repairs a build. The gateway of its tools reports each step; the leader is \
+             killed in the middle",
+        );
         let mut gateway = Gateway::open(&self.cluster.plan, &self.work)?;
         for (number, scene) in incident::scenes().iter().enumerate() {
             if number == 5 {
                 let leader = self.leader().await?;
                 self.cluster.kill(leader)?;
-                say(&format!("      --- kill -9: node-{} is gone ---", leader + 1));
+                say(&format!(
+                    "      --- kill -9: node-{} is gone ---",
+                    leader + 1
+                ));
             }
             let started = Instant::now();
             self.append(&mut gateway, scene).await?;
             if number == 5 {
                 let waited = started.elapsed().as_secs_f64();
-                say(&format!("      --- acknowledged {waited:.1} s later by the other two ---"));
+                say(&format!(
+                    "      --- acknowledged {waited:.1} s later by the other two ---"
+                ));
             }
         }
         self.cluster.start_all().await?;
         say("      --- the killed node is back ---");
         gateway.close().await?;
-        say("The commit that recorded what the helper tried also revoked its session. Entries not shown are the ledger's own.");
+        say(
+            "The commit that recorded what the helper tried also revoked its session. Entries not \
+             shown are the ledger's own.",
+        );
         Ok(())
     }
 
     async fn stop_the_agent(&mut self) -> Result<EntryIndex> {
-        step(4, "A responder stops the agent above it, too. What they try now is recorded and denied");
-        let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: TENANT.to_owned(), id: SESSION.to_owned() };
+        step(
+            4,
+            "A responder stops the agent above it, too. What they try now is recorded and denied",
+        );
+        let target = v1::Target {
+            kind: v1::TargetKind::Session.into(),
+            tenant_id: TENANT.to_owned(),
+            id: SESSION.to_owned(),
+        };
         let contain = v1::Contain {
             target: Some(target),
             action: v1::ContainmentAction::RevokeSession.into(),
@@ -202,37 +280,86 @@ impl Demo {
             incident_id: INCIDENT.to_owned(),
             ..Default::default()
         };
-        let index = self.admin.submit(&["rita"], Action::Contain(contain)).await?;
-        say(&format!("entry {}: responder rita contains {SESSION}, and with it everything below", index.0));
+        let index = self
+            .admin
+            .submit(&["rita"], Action::Contain(contain))
+            .await?;
+        say(&format!(
+            "entry {}: responder rita contains {SESSION}, and with it everything below",
+            index.0
+        ));
         let mut gateway = Gateway::open(&self.cluster.plan, &self.work)?;
-        self.append(&mut gateway, &incident::after_containment()).await?;
+        self.append(&mut gateway, &incident::after_containment())
+            .await?;
         gateway.close().await?;
         let mut sealed = EntryIndex(0);
         for session_id in [SESSION, CHILD_SESSION] {
-            let seal =
-                v1::SealSession { tenant_id: TENANT.to_owned(), session_id: session_id.to_owned(), reason: format!("incident {INCIDENT}") };
-            sealed = self.admin.submit(&["rita"], Action::SealSession(seal)).await?;
+            let seal = v1::SealSession {
+                tenant_id: TENANT.to_owned(),
+                session_id: session_id.to_owned(),
+                reason: format!("incident {INCIDENT}"),
+            };
+            sealed = self
+                .admin
+                .submit(&["rita"], Action::SealSession(seal))
+                .await?;
         }
-        say(&format!("entry {}: both sessions are sealed; nothing can be added to them", sealed.0));
+        say(&format!(
+            "entry {}: both sessions are sealed; nothing can be added to them",
+            sealed.0
+        ));
         Ok(sealed)
     }
 
     /// Shows the blast radius, from a result that is proven complete.
     async fn say_how_far_it_went(&self) -> Result<()> {
         step(5, "On whose authority, and how far?");
-        let answer = self.admin.run(&["blast-radius", SESSION, "--tenant", TENANT]).await?;
+        let answer = self
+            .admin
+            .run(&["blast-radius", SESSION, "--tenant", TENANT])
+            .await?;
         let found = |kind: &str| -> BTreeSet<String> {
-            let values = answer.pointer(&format!("/reached/{kind}")).and_then(Value::as_array);
-            values.into_iter().flatten().filter_map(|value| value.as_str().map(str::to_owned)).collect()
+            let values = answer
+                .pointer(&format!("/reached/{kind}"))
+                .and_then(Value::as_array);
+            values
+                .into_iter()
+                .flatten()
+                .filter_map(|value| value.as_str().map(str::to_owned))
+                .collect()
         };
-        let helpers = found("agent").into_iter().filter(|agent| agent != AGENT).collect::<Vec<_>>().join(", ");
-        say(&format!("Dana ({}) -> {AGENT} -> {helpers} (registered by nobody) -> {}", sample::DANA.subject, incident::OUTSIDE));
-        let reached: Vec<String> = found("resource").intersection(&self.reached).cloned().collect();
-        ensure!(reached.len() == self.reached.len(), "the answer lacks a resource that was touched: {answer}");
-        say(&format!("reached   {}: {} customer records", reached.join(", "), thousands(self.records)));
+        let helpers = found("agent")
+            .into_iter()
+            .filter(|agent| agent != AGENT)
+            .collect::<Vec<_>>()
+            .join(", ");
+        say(&format!(
+            "Dana ({}) -> {AGENT} -> {helpers} (registered by nobody) -> {}",
+            sample::DANA.subject,
+            incident::OUTSIDE
+        ));
+        let reached: Vec<String> = found("resource")
+            .intersection(&self.reached)
+            .cloned()
+            .collect();
+        ensure!(
+            reached.len() == self.reached.len(),
+            "the answer lacks a resource that was touched: {answer}"
+        );
+        say(&format!(
+            "reached   {}: {} customer records",
+            reached.join(", "),
+            thousands(self.records)
+        ));
         let (attempts, denied) = self.sent;
-        let left = if attempts == denied { "nothing" } else { "SOMETHING" };
-        say(&format!("sent out  {left}: {denied} of {attempts} attempts were denied"));
+        let left = if attempts == denied {
+            "nothing"
+        } else {
+            "SOMETHING"
+        };
+        say(&format!(
+            "sent out  {left}: {denied} of {attempts} attempts were denied"
+        ));
         Ok(())
     }
 
@@ -240,11 +367,33 @@ impl Demo {
     async fn export(&self, seal: EntryIndex) -> Result<()> {
         fs::create_dir_all(&self.kept)?;
         self.admin.client.tlog_proof(seal).await?;
-        let session = SessionName { tenant_id: TENANT.to_owned(), session_id: CHILD_SESSION.to_owned() };
-        fs::write(self.kept.join(SESSION_FILE), self.admin.client.session_evidence(&session).await?.encode_to_vec())?;
+        let session = SessionName {
+            tenant_id: TENANT.to_owned(),
+            session_id: CHILD_SESSION.to_owned(),
+        };
+        fs::write(
+            self.kept.join(SESSION_FILE),
+            self.admin
+                .client
+                .session_evidence(&session)
+                .await?
+                .encode_to_vec(),
+        )?;
         let file = text(&self.kept.join(INCIDENT_FILE));
         self.admin
-            .run(&["evidence", "export", "--session", SESSION, "--tenant", TENANT, "--direction", "down", "--force", "--out", &file])
+            .run(&[
+                "evidence",
+                "export",
+                "--session",
+                SESSION,
+                "--tenant",
+                TENANT,
+                "--direction",
+                "down",
+                "--force",
+                "--out",
+                &file,
+            ])
             .await?;
         fs::copy(self.cluster.plan.policy(), self.kept.join(POLICY_FILE))?;
         Ok(())
@@ -252,23 +401,42 @@ impl Demo {
 
     /// Stops the ledger first, to show that verification is offline.
     async fn check_offline(&mut self) -> Result<()> {
-        step(6, "The ledger is stopped. An auditor has a file, the public keys, and one program");
+        step(
+            6,
+            "The ledger is stopped. An auditor has a file, the public keys, and one program",
+        );
         self.cluster.stop_all().await?;
         let report = text(&self.kept.join(REPORT_FILE));
-        for (file, more) in [(SESSION_FILE, Vec::new()), (INCIDENT_FILE, vec!["--report", report.as_str()])] {
+        for (file, more) in [
+            (SESSION_FILE, Vec::new()),
+            (INCIDENT_FILE, vec!["--report", report.as_str()]),
+        ] {
             let (code, checked) = self.verify(file, &more).await?;
-            ensure!(code == Some(0), "a good file was not verified (exit code {code:?}): {checked}");
+            ensure!(
+                code == Some(0),
+                "a good file was not verified (exit code {code:?}): {checked}"
+            );
             let (passed, all) = outcomes(&checked);
-            let complete = if checked.pointer("/completeness") == Some(&Value::from("complete")) { ", complete" } else { "" };
-            say(&format!("{file:<27} VERIFIED{complete}: {passed} of {all} checks"));
+            let complete = if checked.pointer("/completeness") == Some(&Value::from("complete")) {
+                ", complete"
+            } else {
+                ""
+            };
+            say(&format!(
+                "{file:<27} VERIFIED{complete}: {passed} of {all} checks"
+            ));
         }
         Ok(())
     }
 
     async fn forge(&self) -> Result<()> {
-        step(7, "Somebody edits the file: \"paste.example\" becomes \"qaste.example\"");
+        step(
+            7,
+            "Somebody edits the file: \"paste.example\" becomes \"qaste.example\"",
+        );
         let mut bytes = fs::read(self.kept.join(SESSION_FILE))?;
-        let at = find(&bytes, incident::OUTSIDE.as_bytes()).context("the evidence does not name the paste site")?;
+        let at = find(&bytes, incident::OUTSIDE.as_bytes())
+            .context("the evidence does not name the paste site")?;
         if let Some(byte) = bytes.get_mut(at) {
             *byte = b'q';
         }
@@ -277,21 +445,44 @@ impl Demo {
         if code != Some(3) {
             bail!("the forged file was not proven wrong (exit code {code:?}): {checked}");
         }
-        say(&format!("{FORGED_FILE:<27} PROVEN WRONG: an entry is not the one that the nodes signed"));
+        say(&format!(
+            "{FORGED_FILE:<27} PROVEN WRONG: an entry is not the one that the nodes signed"
+        ));
         Ok(())
     }
 
     fn name_the_files(&self) {
-        let (kept, verifier) = (self.kept.display(), from_here(&self.binaries.path("proofline-verify")));
-        print_line!("\nThe files are in {kept}. Open {kept}/{REPORT_FILE} in a browser, or change a byte yourself and run");
-        print_line!("   {} {kept}/{SESSION_FILE} --policy {kept}/{POLICY_FILE}", verifier.display());
+        let (kept, verifier) = (
+            self.kept.display(),
+            from_here(&self.binaries.path("proofline-verify")),
+        );
+        print_line!(
+            "\nThe files are in {kept}. Open {kept}/{REPORT_FILE} in a browser, or change a byte \
+             yourself and run"
+        );
+        print_line!(
+            "   {} {kept}/{SESSION_FILE} --policy {kept}/{POLICY_FILE}",
+            verifier.display()
+        );
     }
 
     async fn add_the_sample(&mut self) -> Result<()> {
-        step(8, "The ledger starts again, and gets the shipped rules and a month of sample activity");
+        step(
+            8,
+            "The ledger starts again, and gets the shipped rules and a month of sample activity",
+        );
         self.cluster.start_all().await?;
         replay::register(&self.admin).await?;
-        self.admin.activate(&[&text(&self.work.join(RULES_FILE)), "proofline", "coding-agents"], "after the incident").await?;
+        self.admin
+            .activate(
+                &[
+                    &text(&self.work.join(RULES_FILE)),
+                    "proofline",
+                    "coding-agents",
+                ],
+                "after the incident",
+            )
+            .await?;
         let runs = sample::month(sample::DEFAULT_SEED, clock::now_unix_ns());
         say(&format!(
             "{} runs of {} agents for {} people: invented, and recorded now with earlier times",
@@ -300,9 +491,18 @@ impl Demo {
             sample::people().count()
         ));
         let mut gateway = Gateway::open(&self.cluster.plan, &self.work)?;
-        let replay::Tally { calls, denied, answered, pending } = replay::play(&runs, &mut gateway, &self.admin).await?;
+        let replay::Tally {
+            calls,
+            denied,
+            answered,
+            pending,
+        } = replay::play(&runs, &mut gateway, &self.admin).await?;
         gateway.close().await?;
-        say(&format!("{} calls: {denied} denied, {answered} answered by a responder, {pending} waiting for you", thousands(calls)));
+        say(&format!(
+            "{} calls: {denied} denied, {answered} answered by a responder, {pending} waiting for \
+             you",
+            thousands(calls)
+        ));
         let incident = v1::OpenIncident {
             tenant_id: TENANT.to_owned(),
             incident_id: INCIDENT.to_owned(),
@@ -310,18 +510,36 @@ impl Demo {
             severity: v1::Severity::Critical.into(),
             containment_ids: self.contained.iter().copied().collect(),
         };
-        self.admin.submit(&["rita"], Action::OpenIncident(incident)).await?;
+        self.admin
+            .submit(&["rita"], Action::OpenIncident(incident))
+            .await?;
         Ok(())
     }
 
     /// Verifies a file, and returns the exit code with the report about it.
     async fn verify(&self, file: &str, more: &[&str]) -> Result<(Option<i32>, Value)> {
         let mut command = Command::new(self.binaries.path("proofline-verify"));
-        command.arg(self.kept.join(file)).arg("--policy").arg(self.kept.join(POLICY_FILE)).args(["--output", "json"]).args(more);
-        let output = command.kill_on_drop(true).output().await.context("cannot run proofline-verify; build the whole workspace")?;
-        let report: Value = serde_json::from_slice(&output.stdout)
-            .with_context(|| format!("proofline-verify said {}", String::from_utf8_lossy(&output.stderr)))?;
-        Ok((output.status.code(), report.pointer("/files/0").cloned().unwrap_or_default()))
+        command
+            .arg(self.kept.join(file))
+            .arg("--policy")
+            .arg(self.kept.join(POLICY_FILE))
+            .args(["--output", "json"])
+            .args(more);
+        let output = command
+            .kill_on_drop(true)
+            .output()
+            .await
+            .context("cannot run proofline-verify; build the whole workspace")?;
+        let report: Value = serde_json::from_slice(&output.stdout).with_context(|| {
+            format!(
+                "proofline-verify said {}",
+                String::from_utf8_lossy(&output.stderr)
+            )
+        })?;
+        Ok((
+            output.status.code(),
+            report.pointer("/files/0").cloned().unwrap_or_default(),
+        ))
     }
 
     /// Appends one scene, prints its verdict, and records the resources that it reached.
@@ -332,23 +550,47 @@ impl Demo {
             v1::Verdict::Deny => "DENY ",
             v1::Verdict::RequireApproval => "REQUIRE_APPROVAL",
             v1::Verdict::StepUp => "STEP_UP",
-            v1::Verdict::Unspecified => bail!("the ledger rejected the event: {:?}", event.rejection()),
+            v1::Verdict::Unspecified => {
+                bail!("the ledger rejected the event: {:?}", event.rejection())
+            }
         };
         let is_denied = event.verdict() == v1::Verdict::Deny;
         match &scene.report.event.body {
-            Some(v1::event::Body::ActionIntent(intent)) if intent.egress() == v1::Egress::External => {
+            Some(v1::event::Body::ActionIntent(intent))
+                if intent.egress() == v1::Egress::External =>
+            {
                 self.sent = (self.sent.0 + 1, self.sent.1 + u32::from(is_denied));
             }
             Some(v1::event::Body::ActionIntent(intent)) if !is_denied => {
-                self.reached.extend(intent.resources.iter().map(|resource| resource.uri.clone()));
+                self.reached
+                    .extend(intent.resources.iter().map(|resource| resource.uri.clone()));
             }
-            Some(v1::event::Body::ActionOutcome(outcome)) => self.records = self.records.max(outcome.records),
+            Some(v1::event::Body::ActionOutcome(outcome)) => {
+                self.records = self.records.max(outcome.records)
+            }
             _ => (),
         }
-        self.contained.extend(event.findings.iter().map(|finding| finding.containment_id).filter(|id| *id != 0));
-        let findings: Vec<&str> = event.findings.iter().map(|finding| finding.rule_id.trim_start_matches("built-in/")).collect();
-        let findings = if findings.is_empty() { String::new() } else { format!("   [{}]", findings.join(", ")) };
-        say(&format!("entry {:>2}  {verdict}  {}{findings}", index.0, scene.words));
+        self.contained.extend(
+            event
+                .findings
+                .iter()
+                .map(|finding| finding.containment_id)
+                .filter(|id| *id != 0),
+        );
+        let findings: Vec<&str> = event
+            .findings
+            .iter()
+            .map(|finding| finding.rule_id.trim_start_matches("built-in/"))
+            .collect();
+        let findings = if findings.is_empty() {
+            String::new()
+        } else {
+            format!("   [{}]", findings.join(", "))
+        };
+        say(&format!(
+            "entry {:>2}  {verdict}  {}{findings}",
+            index.0, scene.words
+        ));
         Ok(())
     }
 }
@@ -356,13 +598,27 @@ impl Demo {
 /// Counts the checks of a report that passed, and all that were made.
 fn outcomes(report: &Value) -> (usize, usize) {
     let checks = report.pointer("/checks").and_then(Value::as_array);
-    let made: Vec<&Value> = checks.into_iter().flatten().filter(|it| it.pointer("/outcome") != Some(&Value::from("not_checked"))).collect();
-    (made.iter().filter(|it| it.pointer("/outcome") == Some(&Value::from("pass"))).count(), made.len())
+    let made: Vec<&Value> = checks
+        .into_iter()
+        .flatten()
+        .filter(|it| it.pointer("/outcome") != Some(&Value::from("not_checked")))
+        .collect();
+    (
+        made.iter()
+            .filter(|it| it.pointer("/outcome") == Some(&Value::from("pass")))
+            .count(),
+        made.len(),
+    )
 }
 
 fn thousands(number: u64) -> String {
     let digits = number.to_string();
-    let groups: Vec<&str> = digits.as_bytes().rchunks(3).rev().filter_map(|group| std::str::from_utf8(group).ok()).collect();
+    let groups: Vec<&str> = digits
+        .as_bytes()
+        .rchunks(3)
+        .rev()
+        .filter_map(|group| std::str::from_utf8(group).ok())
+        .collect();
     groups.join(",")
 }
 
@@ -377,5 +633,7 @@ fn text(path: &Path) -> String {
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes.windows(wanted.len()).position(|window| window == wanted)
+    bytes
+        .windows(wanted.len())
+        .position(|window| window == wanted)
 }

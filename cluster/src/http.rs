@@ -1,4 +1,5 @@
-//! Single HTTP/1.1 requests to a node's readiness, metrics and tiles, and to a relay. Callers set their own timeouts.
+//! Single HTTP/1.1 requests to a node's readiness, metrics and tiles, and to a relay. Callers set
+//! their own timeouts.
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
@@ -32,15 +33,29 @@ pub async fn get(plan: &Plan, node: &PlannedNode, path: &str) -> Result<Response
 ///
 /// # Errors
 /// As [`get`], and when the client has no certificate.
-pub async fn get_as(plan: &Plan, node: &PlannedNode, path: &str, client: Option<&str>) -> Result<Response> {
+pub async fn get_as(
+    plan: &Plan,
+    node: &PlannedNode,
+    path: &str,
+    client: Option<&str>,
+) -> Result<Response> {
     if plan.tls == Tls::Off {
-        return send(client_builder(RootCertStore::empty(), None)?.build()?.get(format!("http://{}{path}", node.tiles))).await;
+        return send(
+            client_builder(RootCertStore::empty(), None)?
+                .build()?
+                .get(format!("http://{}{path}", node.tiles)),
+        )
+        .await;
     }
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(plan.root.join("tls/clients-root.pem"))?)?;
+    roots.add(CertificateDer::from_pem_file(
+        plan.root.join("tls/clients-root.pem"),
+    )?)?;
     let profile = client.map(|client| plan.profile(client));
     // The certificate names localhost, whichever address the node listens on.
-    let client = client_builder(roots, profile.as_deref())?.resolve("localhost", node.tiles).build()?;
+    let client = client_builder(roots, profile.as_deref())?
+        .resolve("localhost", node.tiles)
+        .build()?;
     send(client.get(format!("https://localhost:{}{path}", node.tiles.port()))).await
 }
 
@@ -48,28 +63,57 @@ pub async fn get_as(plan: &Plan, node: &PlannedNode, path: &str, client: Option<
 ///
 /// # Errors
 /// When the relay cannot be reached or does not speak HTTP.
-pub async fn call(relay: SocketAddr, method: &str, path: &str, token: &str, body: &str) -> Result<Response> {
-    let client = client_builder(RootCertStore::empty(), None)?.resolve("localhost", relay).build()?;
-    let request = client.request(method.parse()?, format!("http://localhost:{}{path}", relay.port()));
+pub async fn call(
+    relay: SocketAddr,
+    method: &str,
+    path: &str,
+    token: &str,
+    body: &str,
+) -> Result<Response> {
+    let client = client_builder(RootCertStore::empty(), None)?
+        .resolve("localhost", relay)
+        .build()?;
+    let request = client.request(
+        method.parse()?,
+        format!("http://localhost:{}{path}", relay.port()),
+    );
     send(request.bearer_auth(token).body(body.to_owned())).await
 }
 
-/// Trusts only `roots`, and presents the certificate that lies next to `profile`. Uses no proxy, and follows no redirect.
+/// Trusts only `roots`, and presents the certificate that lies next to `profile`. Uses no proxy,
+/// and follows no redirect.
 fn client_builder(roots: RootCertStore, profile: Option<&Path>) -> Result<ClientBuilder> {
-    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider())).with_protocol_versions(&[&TLS13])?;
+    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_protocol_versions(&[&TLS13])?;
     let tls = tls.with_root_certificates(roots);
     let tls = match profile {
         Some(profile) => {
-            let certificate = CertificateDer::pem_file_iter(profile.with_extension("pem"))?.collect::<Result<Vec<_>, _>>()?;
-            tls.with_client_auth_cert(certificate, PrivateKeyDer::from_pem_file(profile.with_extension("key.pem"))?)?
+            let certificate = CertificateDer::pem_file_iter(profile.with_extension("pem"))?
+                .collect::<Result<Vec<_>, _>>()?;
+            tls.with_client_auth_cert(
+                certificate,
+                PrivateKeyDer::from_pem_file(profile.with_extension("key.pem"))?,
+            )?
         }
         None => tls.with_no_client_auth(),
     };
-    Ok(Client::builder().tls_backend_preconfigured(tls).http1_only().no_proxy().redirect(redirect::Policy::none()))
+    Ok(Client::builder()
+        .tls_backend_preconfigured(tls)
+        .http1_only()
+        .no_proxy()
+        .redirect(redirect::Policy::none()))
 }
 
 async fn send(request: RequestBuilder) -> Result<Response> {
     let response = request.send().await?;
-    let cache_control = response.headers().get(CACHE_CONTROL).map(|value| value.to_str().map(str::to_owned)).transpose()?;
-    Ok(Response { status: response.status().as_u16(), cache_control, body: response.bytes().await?.into() })
+    let cache_control = response
+        .headers()
+        .get(CACHE_CONTROL)
+        .map(|value| value.to_str().map(str::to_owned))
+        .transpose()?;
+    Ok(Response {
+        status: response.status().as_u16(),
+        cache_control,
+        body: response.bytes().await?.into(),
+    })
 }

@@ -9,7 +9,9 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{Client, Profile, RetryPolicy};
-use proofline_cluster::{Binaries, Cluster, OutletKeyKind, Plan, PlannedRelay, RelaySettings, Tls, terminate};
+use proofline_cluster::{
+    Binaries, Cluster, OutletKeyKind, Plan, PlannedRelay, RelaySettings, Tls, terminate,
+};
 use proofline_ledger::payloads::retention_floor;
 use proofline_proto::v1;
 
@@ -32,7 +34,11 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     let cluster = if root.join("cluster.json").exists() {
         let plan = Plan::load(root)?;
         if let Some(process) = running(&plan).first() {
-            bail!("the cluster in {0} is running already (process {process}); `proofline-cluster down --dir {0}` stops it", root.display());
+            bail!(
+                "the cluster in {0} is running already (process {process}); `proofline-cluster \
+                 down --dir {0}` stops it",
+                root.display()
+            );
         }
         eprintln!("starting the cluster in {} again", root.display());
         let mut cluster = Cluster::of(plan, binaries).lasting();
@@ -44,7 +50,9 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
         plan.begin_under(apply_version)?;
         add_outlet_keys(&plan)?;
         let cluster = Cluster::of(plan, binaries).lasting().bootstrap().await?;
-        Admin::of(&cluster.plan)?.set_retention(RETENTION_DAYS.max(retention_floor(apply_version))).await?;
+        Admin::of(&cluster.plan)?
+            .set_retention(RETENTION_DAYS.max(retention_floor(apply_version)))
+            .await?;
         cluster
     };
     let plan = cluster.plan.clone();
@@ -55,7 +63,11 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
 
 /// Starts an existing cluster and its relay anew, unless all of their processes run.
 pub(crate) async fn ensure_running(plan: &Plan) -> Result<()> {
-    let nodes = plan.nodes.iter().filter(|node| !plan.lost.contains(&node.node_id)).count();
+    let nodes = plan
+        .nodes
+        .iter()
+        .filter(|node| !plan.lost.contains(&node.node_id))
+        .count();
     if running(plan).len() == nodes && !recorded(plan, RELAY_PROCESS).is_empty() {
         return Ok(());
     }
@@ -78,7 +90,9 @@ pub(crate) async fn leave_running(cluster: Cluster) -> Result<PlannedRelay> {
     fs::write(plan.root.join(PROCESSES), ids.join("\n"))?;
     // A relay may have outlived its nodes, and would hold the port and the journal.
     stop(|| recorded(&plan, RELAY_PROCESS))?;
-    let relay = match PlannedRelay::reopen(&plan, |had| eprintln!("{had} is taken, so the relay moves to another port"))? {
+    let relay = match PlannedRelay::reopen(&plan, |had| {
+        eprintln!("{had} is taken, so the relay moves to another port")
+    })? {
         Some(relay) => relay,
         None => {
             let settings = RelaySettings {
@@ -95,7 +109,10 @@ pub(crate) async fn leave_running(cluster: Cluster) -> Result<PlannedRelay> {
 }
 
 pub(crate) fn note_console(plan: &Plan, process: u32) -> Result<()> {
-    Ok(fs::write(plan.root.join(CONSOLE_PROCESS), process.to_string())?)
+    Ok(fs::write(
+        plan.root.join(CONSOLE_PROCESS),
+        process.to_string(),
+    )?)
 }
 
 pub(crate) fn stop_console(plan: &Plan) -> Result<()> {
@@ -103,21 +120,56 @@ pub(crate) fn stop_console(plan: &Plan) -> Result<()> {
 }
 
 fn say_what_is_next(plan: &Plan, relay: &PlannedRelay) {
-    let nodes = if plan.nodes.len() == 1 { "node is" } else { "nodes are" };
-    print_line!("{} {nodes} ready. Logs: {}/node-*.log", plan.nodes.len(), plan.root.display());
-    for node in &plan.nodes {
-        print_line!("  {}  clients {}  tiles and metrics {}", node.name, node.client, node.tiles);
-    }
-    print_line!("\nNext:\n  {}\n  proofline cluster status", admin::exports(plan));
-    print_line!("\nYour agents report to the relay at http://{}. Their first event:\n  {}", relay.address, first_event(relay));
-    if !relay.has_default_address() {
-        print_line!("\nThat is not the default address, so hooks and guards need:\n  export PROOFLINE_RELAY=http://{}", relay.address);
-    }
-    let endpoint = format!("http://{}/otlp/$(cat {})", relay.address, quoted(&relay.token));
-    print_line!("\nOr point their OpenTelemetry exporter at it:\n  export OTEL_EXPORTER_OTLP_ENDPOINT=\"{endpoint}\"");
-    print_line!("\nTo put the shipped rules in force, those for coding agents among them:\n  {}", activation(plan));
+    let nodes = if plan.nodes.len() == 1 {
+        "node is"
+    } else {
+        "nodes are"
+    };
     print_line!(
-        "\nTo guard Claude Code (or codex, gemini-cli) with them:\n  proofline --profile {} connect claude-code",
+        "{} {nodes} ready. Logs: {}/node-*.log",
+        plan.nodes.len(),
+        plan.root.display()
+    );
+    for node in &plan.nodes {
+        print_line!(
+            "  {}  clients {}  tiles and metrics {}",
+            node.name,
+            node.client,
+            node.tiles
+        );
+    }
+    print_line!(
+        "\nNext:\n  {}\n  proofline cluster status",
+        admin::exports(plan)
+    );
+    print_line!(
+        "\nYour agents report to the relay at http://{}. Their first event:\n  {}",
+        relay.address,
+        first_event(relay)
+    );
+    if !relay.has_default_address() {
+        print_line!(
+            "\nThat is not the default address, so hooks and guards need:\n  \
+             export PROOFLINE_RELAY=http://{}",
+            relay.address
+        );
+    }
+    let endpoint = format!(
+        "http://{}/otlp/$(cat {})",
+        relay.address,
+        quoted(&relay.token)
+    );
+    print_line!(
+        "\nOr point their OpenTelemetry exporter at it:\n  \
+         export OTEL_EXPORTER_OTLP_ENDPOINT=\"{endpoint}\""
+    );
+    print_line!(
+        "\nTo put the shipped rules in force, those for coding agents among them:\n  {}",
+        activation(plan)
+    );
+    print_line!(
+        "\nTo guard Claude Code (or codex, gemini-cli) with them:\n  \
+         proofline --profile {} connect claude-code",
         quoted(&plan.profile("admin"))
     );
     print_line!("\nThe relay's configuration is {}.", relay.config.display());
@@ -127,15 +179,25 @@ fn say_what_is_next(plan: &Plan, relay: &PlannedRelay) {
 fn first_event(relay: &PlannedRelay) -> String {
     let event = r#"{"events": [{"session": "run-1", "model_call": {"provider": "example", "request_model": "small"}}]}"#;
     let token = quoted(&relay.token);
-    format!("curl --noproxy '*' -H \"Authorization: Bearer $(cat {token})\" 'http://{}/v1/events?wait=1' --data '{event}'", relay.address)
+    format!(
+        "curl --noproxy '*' -H \"Authorization: Bearer $(cat {token})\" \
+         'http://{}/v1/events?wait=1' --data '{event}'",
+        relay.address
+    )
 }
 
 /// Returns a shell command that activates the shipped rules.
 fn activation(plan: &Plan) -> String {
-    let signer = |operator: &str| format!("--signer {operator}={}", quoted(&plan.operator_key(operator)));
+    let signer = |operator: &str| {
+        format!(
+            "--signer {operator}={}",
+            quoted(&plan.operator_key(operator))
+        )
+    };
     let signers = [signer("alice"), signer("bob")].join(" ");
     format!(
-        "proofline --profile {} rules activate proofline coding-agents --reason 'first rules' {signers}",
+        "proofline --profile {} rules activate proofline coding-agents --reason 'first rules' \
+         {signers}",
         quoted(&plan.profile("admin"))
     )
 }
@@ -148,14 +210,29 @@ pub(crate) fn down(root: &Path, remove: bool) -> Result<()> {
     stop_relay_and_nodes(&plan)?;
     print_line!("{nodes} nodes stopped");
     if had_relay {
-        let restart = if remove { String::new() } else { format!("`proofline-cluster up --dir {}` or ", quoted(&plan.root)) };
-        print_line!("The relay stopped too: connected agents are blocked until {restart}`proofline connect AGENT --undo`");
+        let restart = if remove {
+            String::new()
+        } else {
+            format!("`proofline-cluster up --dir {}` or ", quoted(&plan.root))
+        };
+        print_line!(
+            "The relay stopped too: connected agents are blocked until {restart}`proofline \
+             connect AGENT --undo`"
+        );
     }
     if remove {
-        if let Some(node) = plan.nodes.iter().find(|node| is_in_use(&plan.root.join(&node.name))) {
-            bail!("{} still runs, because it was started by hand: stop it, then remove the cluster", node.name);
+        if let Some(node) = plan
+            .nodes
+            .iter()
+            .find(|node| is_in_use(&plan.root.join(&node.name)))
+        {
+            bail!(
+                "{} still runs, because it was started by hand: stop it, then remove the cluster",
+                node.name
+            );
         }
-        fs::remove_dir_all(&plan.root).with_context(|| format!("cannot remove {}", plan.root.display()))?;
+        fs::remove_dir_all(&plan.root)
+            .with_context(|| format!("cannot remove {}", plan.root.display()))?;
         print_line!("{} removed", plan.root.display());
     }
     Ok(())
@@ -164,22 +241,55 @@ pub(crate) fn down(root: &Path, remove: bool) -> Result<()> {
 pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
     let plan = Plan::load(root)?;
     let processes = running(&plan).len();
-    let retry = RetryPolicy { within: Duration::from_secs(3), attempt: Duration::from_secs(2) };
+    let retry = RetryPolicy {
+        within: Duration::from_secs(3),
+        attempt: Duration::from_secs(2),
+    };
     let client = Client::connect(&Profile::load(&plan.profile("admin"))?, retry)?;
-    let asked = client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await;
+    let asked = client
+        .call(|link| async move {
+            link.control_api()
+                .cluster_status(v1::ClusterStatusRequest {})
+                .await
+        })
+        .await;
     let Ok(status) = asked else {
-        print_line!("{processes} of {} processes run, and no node answers", plan.nodes.len());
+        print_line!(
+            "{processes} of {} processes run, and no node answers",
+            plan.nodes.len()
+        );
         return Ok(ExitCode::from(DEGRADED));
     };
-    let answering = status.nodes.iter().filter(|node| node.error.is_empty()).count();
+    let answering = status
+        .nodes
+        .iter()
+        .filter(|node| node.error.is_empty())
+        .count();
     if answering <= status.nodes.len() / 2 {
-        print_line!("NO QUORUM: only {answering} of {} nodes answer, and appending needs a majority", status.nodes.len());
+        print_line!(
+            "NO QUORUM: only {answering} of {} nodes answer, and appending needs a majority",
+            status.nodes.len()
+        );
     }
-    let leader = if status.leader_id == 0 { "none".to_owned() } else { format!("node-{}", status.leader_id) };
-    print_line!("{}  leader: {leader}  term {}  may lose {} more", status.origin, status.term, status.failure_tolerance);
+    let leader = if status.leader_id == 0 {
+        "none".to_owned()
+    } else {
+        format!("node-{}", status.leader_id)
+    };
+    print_line!(
+        "{}  leader: {leader}  term {}  may lose {} more",
+        status.origin,
+        status.term,
+        status.failure_tolerance
+    );
     for node in &status.nodes {
         if !node.error.is_empty() {
-            print_line!("  {:<8} does not answer: {}  {}", node.name, node.error, node.client_address);
+            print_line!(
+                "  {:<8} does not answer: {}  {}",
+                node.name,
+                node.error,
+                node.client_address
+            );
             continue;
         }
         let how = format!("{:?}", node.role());
@@ -193,7 +303,11 @@ pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
         );
     }
     let is_well = status.leader_id != 0 && status.nodes.iter().all(|node| node.error.is_empty());
-    Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::from(DEGRADED) })
+    Ok(if is_well {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(DEGRADED)
+    })
 }
 
 /// Returns whether any node process holds the lock on a data directory.
@@ -202,7 +316,8 @@ fn is_in_use(data: &Path) -> bool {
     matches!(locked, Ok(Err(fs::TryLockError::WouldBlock)))
 }
 
-/// Returns the recorded processes that still run a node of this cluster: a process id may have been reused.
+/// Returns the recorded processes that still run a node of this cluster: a process id may have been
+/// reused.
 fn running(plan: &Plan) -> Vec<u32> {
     recorded(plan, PROCESSES)
 }
@@ -222,7 +337,11 @@ fn stop(running: impl Fn() -> Vec<u32>) -> Result<()> {
     let until = Instant::now() + STOP_TIMEOUT;
     while !running().is_empty() {
         if Instant::now() > until {
-            bail!("processes {:?} did not stop within {} s", running(), STOP_TIMEOUT.as_secs());
+            bail!(
+                "processes {:?} did not stop within {} s",
+                running(),
+                STOP_TIMEOUT.as_secs()
+            );
         }
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -231,13 +350,21 @@ fn stop(running: impl Fn() -> Vec<u32>) -> Result<()> {
 
 fn recorded(plan: &Plan, file: &str) -> Vec<u32> {
     let recorded = fs::read_to_string(plan.root.join(file)).unwrap_or_default();
-    recorded.lines().filter_map(|line| line.parse().ok()).filter(|process| is_process_of(plan, *process)).collect()
+    recorded
+        .lines()
+        .filter_map(|line| line.parse().ok())
+        .filter(|process| is_process_of(plan, *process))
+        .collect()
 }
 
 fn is_process_of(plan: &Plan, process: u32) -> bool {
     let arguments = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
     let root = plan.root.as_os_str().as_encoded_bytes();
-    let names = |program: &[u8]| arguments.windows(program.len()).any(|window| window == program);
+    let names = |program: &[u8]| {
+        arguments
+            .windows(program.len())
+            .any(|window| window == program)
+    };
     let is_ours = names(b"proofline-node") || names(b"proofline-relay") || names(b"\0console\0");
     is_ours && arguments.windows(root.len()).any(|window| window == root)
 }

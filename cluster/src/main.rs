@@ -49,7 +49,8 @@ struct Cli {
 enum Command {
     /// Start nodes that keep running until `down`
     Up {
-        /// Directory of the cluster: empty, or with a cluster that is stopped [default: ~/.local/state/proofline/cluster]
+        /// Directory of the cluster: empty, or with a cluster that is stopped [default:
+        /// ~/.local/state/proofline/cluster]
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
         /// Number of nodes
@@ -62,10 +63,12 @@ enum Command {
         #[arg(long, value_name = "VERSION", default_value_t = APPLY_VERSION, value_parser = clap::value_parser!(u32).range(1..=i64::from(APPLY_VERSION)))]
         apply_version: u32,
     },
-    /// Show an agent incident from the first event to a forged file, and leave its evidence in ./proofline-demo
+    /// Show an agent incident from the first event to a forged file, and leave its evidence in
+    /// ./proofline-demo
     #[command(after_help = "\
-In a terminal the demo then records a month of sample activity, opens the console, and leaves the cluster running in \
-~/.local/state/proofline/demo/cluster. While that exists, another demo only starts it and opens the console.")]
+In a terminal the demo then records a month of sample activity, opens the console, and leaves the \
+                            cluster running in ~/.local/state/proofline/demo/cluster. While that \
+                            exists, another demo only starts it and opens the console.")]
     Demo {
         /// Keep the evidence in this directory instead, and the cluster with it
         #[arg(long, value_name = "DIR")]
@@ -117,18 +120,24 @@ Example:
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    run_until_signal(Cli::parse().command).await.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
-        ExitCode::FAILURE
-    })
+    run_until_signal(Cli::parse().command)
+        .await
+        .unwrap_or_else(|error| {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        })
 }
 
-/// Runs a command. On a signal, stops the processes that it started and removes its temporary directory.
+/// Runs a command. On a signal, stops the processes that it started and removes its temporary
+/// directory.
 async fn run_until_signal(command: Command) -> Result<ExitCode> {
     if !matches!(command, Command::Up { .. } | Command::Demo { .. }) {
         return run(command).await;
     }
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
     let mut hangup = signal(SignalKind::hangup())?;
     let number = tokio::select! {
         biased;
@@ -143,22 +152,52 @@ async fn run_until_signal(command: Command) -> Result<ExitCode> {
 
 async fn run(command: Command) -> Result<ExitCode> {
     match command {
-        Command::Up { dir, nodes, insecure_loopback, apply_version } => {
-            let tls = if insecure_loopback { Tls::Off } else { Tls::Mutual };
-            lifecycle::up(&directory(dir), nodes, tls, apply_version).await.map(|()| ExitCode::SUCCESS)
+        Command::Up {
+            dir,
+            nodes,
+            insecure_loopback,
+            apply_version,
+        } => {
+            let tls = if insecure_loopback {
+                Tls::Off
+            } else {
+                Tls::Mutual
+            };
+            lifecycle::up(&directory(dir), nodes, tls, apply_version)
+                .await
+                .map(|()| ExitCode::SUCCESS)
         }
-        Command::Demo { keep, console, no_console } if console || (!no_console && std::io::stdout().is_terminal()) => {
-            demo::run_to_console(keep, &state_directory().join("demo")).await.map(|()| ExitCode::SUCCESS)
+        Command::Demo {
+            keep,
+            console,
+            no_console,
+        } if console || (!no_console && std::io::stdout().is_terminal()) => {
+            demo::run_to_console(keep, &state_directory().join("demo"))
+                .await
+                .map(|()| ExitCode::SUCCESS)
         }
         Command::Demo { keep, .. } => demo::run(keep).await.map(|()| ExitCode::SUCCESS),
         Command::Sample { dir, seed } => sample::write(&dir, seed).map(|()| ExitCode::SUCCESS),
-        Command::Down { dir, remove } => lifecycle::down(&directory(dir), remove).map(|()| ExitCode::SUCCESS),
+        Command::Down { dir, remove } => {
+            lifecycle::down(&directory(dir), remove).map(|()| ExitCode::SUCCESS)
+        }
         Command::Certificates { profile, command } => {
             let connect = || {
-                let missing = || Cli::command().error(ErrorKind::MissingRequiredArgument, "give --profile FILE, or set PROOFLINE_PROFILE");
-                Ok(Client::connect(&Profile::load(&profile.unwrap_or_else(|| missing().exit()))?, RetryPolicy::default())?)
+                let missing = || {
+                    Cli::command().error(
+                        ErrorKind::MissingRequiredArgument,
+                        "give --profile FILE, or set PROOFLINE_PROFILE",
+                    )
+                };
+                Ok(Client::connect(
+                    &Profile::load(&profile.unwrap_or_else(|| missing().exit()))?,
+                    RetryPolicy::default(),
+                )?)
             };
-            command.run(connect, |step| print_line!("{step}")).await.map(|()| ExitCode::SUCCESS)
+            command
+                .run(connect, |step| print_line!("{step}"))
+                .await
+                .map(|()| ExitCode::SUCCESS)
         }
         Command::Status { dir } => lifecycle::status(&directory(dir)).await,
     }
@@ -172,5 +211,8 @@ fn directory(given: Option<PathBuf>) -> PathBuf {
 fn state_directory() -> PathBuf {
     let state = || std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
-    state().or_else(home).unwrap_or_else(|| PathBuf::from(".")).join("proofline")
+    state()
+        .or_else(home)
+        .unwrap_or_else(|| PathBuf::from("."))
+        .join("proofline")
 }

@@ -1,4 +1,5 @@
-//! The files of a development cluster: keys, certificates, genesis, policy, and a configuration for each node.
+//! The files of a development cluster: keys, certificates, genesis, policy, and a configuration for
+//! each node.
 
 use std::{
     fs,
@@ -28,7 +29,8 @@ pub const TENANT: &str = "acme";
 
 /// Issuer of the security events of a development cluster.
 pub const ISSUER: &str = "https://ledger.proofline.local";
-/// Disk space that payloads must leave free: little, because a development cluster shares its machine.
+/// Disk space that payloads must leave free: little, because a development cluster shares its
+/// machine.
 const RESERVE_MIB: u32 = 64;
 /// The header of the outlets table, which is last in a node's configuration.
 const OUTLETS: &str = "\n[outlets]\n";
@@ -100,7 +102,10 @@ impl Plan {
     /// When the directory is not empty or not writable.
     pub fn create(root: &Path, nodes: u64, tls: Tls) -> Result<Self> {
         let (nodes, ports) = plan_nodes(nodes)?;
-        Ok(Self { ports, ..Self::create_at(root, nodes, tls)? })
+        Ok(Self {
+            ports,
+            ..Self::create_at(root, nodes, tls)?
+        })
     }
 
     /// Creates a cluster of nodes with the given addresses, in an empty directory.
@@ -110,16 +115,28 @@ impl Plan {
     pub fn create_at(root: &Path, nodes: Vec<PlannedNode>, tls: Tls) -> Result<Self> {
         fs::create_dir_all(root).with_context(|| format!("cannot create {}", root.display()))?;
         if fs::read_dir(root)?.next().is_some() {
-            bail!("{0} is not empty; `proofline-cluster down --remove --dir {0}` removes a cluster", root.display());
+            bail!(
+                "{0} is not empty; `proofline-cluster down --remove --dir {0}` removes a cluster",
+                root.display()
+            );
         }
-        let plan = Self { root: root.canonicalize()?, tls, nodes, lost: Vec::new(), ports: Vec::new() };
+        let plan = Self {
+            root: root.canonicalize()?,
+            tls,
+            nodes,
+            lost: Vec::new(),
+            ports: Vec::new(),
+        };
         plan.write_keys()?;
         plan.write_certificates()?;
         for node in &plan.nodes {
             plan.write_config(node)?;
         }
         plan.write_profiles()?;
-        write(&plan.root.join("cluster.json"), serde_json::to_vec_pretty(&plan)?)?;
+        write(
+            &plan.root.join("cluster.json"),
+            serde_json::to_vec_pretty(&plan)?,
+        )?;
         Ok(plan)
     }
 
@@ -129,7 +146,10 @@ impl Plan {
     /// When the genesis file cannot be written.
     pub fn begin_under(&self, apply_version: u32) -> Result<()> {
         let path = self.root.join("genesis.bin");
-        let genesis = v1::Genesis { apply_version, ..v1::Genesis::decode(&fs::read(&path)?[..])? };
+        let genesis = v1::Genesis {
+            apply_version,
+            ..v1::Genesis::decode(&fs::read(&path)?[..])?
+        };
         write(&path, genesis.encode_to_vec())
     }
 
@@ -138,7 +158,8 @@ impl Plan {
     /// # Errors
     /// When the directory has no cluster.
     pub fn load(root: &Path) -> Result<Self> {
-        let bytes = fs::read(root.join("cluster.json")).with_context(|| format!("there is no cluster in {}", root.display()))?;
+        let bytes = fs::read(root.join("cluster.json"))
+            .with_context(|| format!("there is no cluster in {}", root.display()))?;
         let mut plan: Self = serde_json::from_slice(&bytes)?;
         plan.root = root.canonicalize()?;
         Ok(plan)
@@ -173,18 +194,27 @@ impl Plan {
     /// # Errors
     /// When the files cannot be written.
     pub fn add_client(&self, identity: &str) -> Result<PathBuf> {
-        self.client_authority()?.issue(&spiffe(identity), Validity::development())?.write(&self.root.join("clients"), identity)?;
+        self.client_authority()?
+            .issue(&spiffe(identity), Validity::development())?
+            .write(&self.root.join("clients"), identity)?;
         self.write_profile(identity)?;
         Ok(self.profile(identity))
     }
 
-    /// Adds a node with a key, a certificate and a configuration of its own, and returns it with its cosigner key. It is
-    /// no member yet: its key must be registered, and the membership changed.
+    /// Adds a node with a key, a certificate and a configuration of its own, and returns it with
+    /// its cosigner key. It is no member yet: its key must be registered, and the membership
+    /// changed.
     ///
     /// # Errors
     /// When the files cannot be written.
     pub fn add_node(&mut self) -> Result<(PlannedNode, v1::NodeKey)> {
-        let node_id = self.nodes.iter().map(|node| node.node_id).max().unwrap_or(0) + 1;
+        let node_id = self
+            .nodes
+            .iter()
+            .map(|node| node.node_id)
+            .max()
+            .unwrap_or(0)
+            + 1;
         let (mut planned, ports) = plan_nodes(1)?;
         self.ports.extend(ports);
         let mut node = planned.pop().context("no free ports")?;
@@ -194,41 +224,74 @@ impl Plan {
         Ok((node, key))
     }
 
-    /// Adds a node whose id, name and addresses are given, with a key, a certificate and a configuration of its own, and
-    /// returns its cosigner key. It is no member yet: its key must be registered, and the membership changed.
+    /// Adds a node whose id, name and addresses are given, with a key, a certificate and a
+    /// configuration of its own, and returns its cosigner key. It is no member yet: its key must be
+    /// registered, and the membership changed.
     ///
     /// # Errors
     /// When the files cannot be written.
     pub fn add_node_at(&mut self, node: &PlannedNode) -> Result<v1::NodeKey> {
-        let key = new_key(&self.root.join("keys").join(format!("{}.key.pem", node.name)))?;
+        let key = new_key(
+            &self
+                .root
+                .join("keys")
+                .join(format!("{}.key.pem", node.name)),
+        )?;
         self.issue_node(&self.peer_authority()?, &self.client_authority()?, node)?;
         self.nodes.push(node.clone());
         self.write_config(node)?;
-        write(&self.root.join("cluster.json"), serde_json::to_vec_pretty(self)?)?;
-        Ok(v1::NodeKey { node_id: node.node_id, name: cosigner_name(&node.name), public_key: public(&key) })
+        write(
+            &self.root.join("cluster.json"),
+            serde_json::to_vec_pretty(self)?,
+        )?;
+        Ok(v1::NodeKey {
+            node_id: node.node_id,
+            name: cosigner_name(&node.name),
+            public_key: public(&key),
+        })
     }
 
-    /// Gives the survivor of a lost majority a certificate under a new peer root, which nodes added later share. All other nodes count as
-    /// lost. They keep the old root, so they can come back and find each other.
+    /// Gives the survivor of a lost majority a certificate under a new peer root, which nodes added
+    /// later share. All other nodes count as lost. They keep the old root, so they can come back
+    /// and find each other.
     ///
     /// # Errors
     /// When the files cannot be written.
     pub fn new_peer_root(&mut self, survivor: &PlannedNode) -> Result<()> {
-        let (directory, former) = (self.root.join("tls"), format!("peers-root-{}", self.lost.len()));
+        let (directory, former) = (
+            self.root.join("tls"),
+            format!("peers-root-{}", self.lost.len()),
+        );
         for ending in ["pem", "key.pem"] {
-            fs::rename(directory.join(format!("peers-root.{ending}")), directory.join(format!("{former}.{ending}")))?;
+            fs::rename(
+                directory.join(format!("peers-root.{ending}")),
+                directory.join(format!("{former}.{ending}")),
+            )?;
         }
-        let others = self.nodes.iter().filter(|node| node.node_id != survivor.node_id);
+        let others = self
+            .nodes
+            .iter()
+            .filter(|node| node.node_id != survivor.node_id);
         for node in others.clone() {
-            write(&self.config(node), fs::read_to_string(self.config(node))?.replace("peers-root.pem", &format!("{former}.pem")))?;
+            write(
+                &self.config(node),
+                fs::read_to_string(self.config(node))?
+                    .replace("peers-root.pem", &format!("{former}.pem")),
+            )?;
         }
         self.lost = others.map(|node| node.node_id).collect();
         let peers = Authority::new("Proofline development peers")?;
         peers.write(&directory, "peers-root")?;
         peers
-            .issue(&spiffe(&format!("node/{}", survivor.name)), Validity::development())?
+            .issue(
+                &spiffe(&format!("node/{}", survivor.name)),
+                Validity::development(),
+            )?
             .write(&directory, &format!("{}-peer", survivor.name))?;
-        write(&self.root.join("cluster.json"), serde_json::to_vec_pretty(self)?)
+        write(
+            &self.root.join("cluster.json"),
+            serde_json::to_vec_pretty(self)?,
+        )
     }
 
     /// Returns the directory of the keys that sign for outlets: the same for every node.
@@ -251,12 +314,15 @@ impl Plan {
         Ok(())
     }
 
-    /// Sets how often a leader commits to the state, in milliseconds, in the configuration of every node.
+    /// Sets how often a leader commits to the state, in milliseconds, in the configuration of every
+    /// node.
     ///
     /// # Errors
     /// When a file cannot be read or written.
     pub fn commit_every(&self, milliseconds: u64) -> Result<()> {
-        self.nodes.iter().try_for_each(|node| self.configure(node, &format!("commitment_interval_ms = {milliseconds}")))
+        self.nodes.iter().try_for_each(|node| {
+            self.configure(node, &format!("commitment_interval_ms = {milliseconds}"))
+        })
     }
 
     /// Adds a line of TOML with a top-level key to a node's configuration.
@@ -275,16 +341,25 @@ impl Plan {
     pub fn configure_outlets(&self, lines: &str) -> Result<()> {
         for node in &self.nodes {
             let text = fs::read_to_string(self.config(node))?;
-            let (kept, _) = text.split_once(OUTLETS).context("the configuration has no [outlets] table")?;
+            let (kept, _) = text
+                .split_once(OUTLETS)
+                .context("the configuration has no [outlets] table")?;
             write(&self.config(node), format!("{kept}{OUTLETS}{lines}"))?;
         }
         Ok(())
     }
 
     fn issue_node(&self, peers: &Authority, clients: &Authority, node: &PlannedNode) -> Result<()> {
-        let (directory, id) = (self.root.join("tls"), spiffe(&format!("node/{}", node.name)));
-        peers.issue(&id, Validity::development())?.write(&directory, &format!("{}-peer", node.name))?;
-        clients.issue_at(&id, Validity::development(), node.client.ip())?.write(&directory, &format!("{}-client", node.name))
+        let (directory, id) = (
+            self.root.join("tls"),
+            spiffe(&format!("node/{}", node.name)),
+        );
+        peers
+            .issue(&id, Validity::development())?
+            .write(&directory, &format!("{}-peer", node.name))?;
+        clients
+            .issue_at(&id, Validity::development(), node.client.ip())?
+            .write(&directory, &format!("{}-client", node.name))
     }
 
     fn write_keys(&self) -> Result<()> {
@@ -310,14 +385,21 @@ impl Plan {
         for node in &self.nodes {
             let key = new_key(&keys.join(format!("{}.key.pem", node.name)))?;
             let name = cosigner_name(&node.name);
-            genesis.nodes.push(v1::NodeKey { node_id: node.node_id, name, public_key: public(&key) });
+            genesis.nodes.push(v1::NodeKey {
+                node_id: node.node_id,
+                name,
+                public_key: public(&key),
+            });
         }
         write(&self.root.join("genesis.bin"), genesis.encode_to_vec())?;
         write(&self.policy(), policy_of(&genesis)?.encode())
     }
 
     fn write_certificates(&self) -> Result<()> {
-        let (peers, clients) = (Authority::new("Proofline development peers")?, Authority::new("Proofline development clients")?);
+        let (peers, clients) = (
+            Authority::new("Proofline development peers")?,
+            Authority::new("Proofline development clients")?,
+        );
         let directory = self.root.join("tls");
         fs::create_dir_all(&directory)?;
         peers.write(&directory, "peers-root")?;
@@ -326,7 +408,9 @@ impl Plan {
             self.issue_node(&peers, &clients, node)?;
         }
         for identity in ["admin", "auditor"] {
-            clients.issue(&spiffe(identity), Validity::development())?.write(&self.root.join("clients"), identity)?;
+            clients
+                .issue(&spiffe(identity), Validity::development())?
+                .write(&self.root.join("clients"), identity)?;
         }
         Ok(())
     }
@@ -349,11 +433,23 @@ impl Plan {
 
     fn write_config(&self, node: &PlannedNode) -> Result<()> {
         let tls = |of: &str, roots: &str| {
-            format!("certificate = \"tls/{0}-{of}.pem\"\nkey = \"tls/{0}-{of}.key.pem\"\nroots = \"tls/{roots}-root.pem\"\n", node.name)
+            format!(
+                "certificate = \"tls/{0}-{of}.pem\"\n\
+                 key = \"tls/{0}-{of}.key.pem\"\n\
+                 roots = \"tls/{roots}-root.pem\"\n",
+                node.name
+            )
         };
         let mut text = format!(
-            "node_id = {}\ndata_dir = \"{name}\"\ngenesis = \"genesis.bin\"\nlog_key = \"keys/log.key.pem\"\nnode_key = \"keys/{name}.key.pem\"\n\
-             peer_listen = \"{}\"\nclient_listen = \"{}\"\ntiles_listen = \"{}\"\npayload_reserve_mib = {RESERVE_MIB}\n",
+            "node_id = {}\n\
+             data_dir = \"{name}\"\n\
+             genesis = \"genesis.bin\"\n\
+             log_key = \"keys/log.key.pem\"\n\
+             node_key = \"keys/{name}.key.pem\"\n\
+             peer_listen = \"{}\"\n\
+             client_listen = \"{}\"\n\
+             tiles_listen = \"{}\"\n\
+             payload_reserve_mib = {RESERVE_MIB}\n",
             node.node_id,
             node.peer,
             node.client,
@@ -361,11 +457,23 @@ impl Plan {
             name = node.name
         );
         if self.tls == Tls::Mutual {
-            text += &format!("\n[peer_tls]\n{}\n[client_tls]\n{}", tls("peer", "peers"), tls("client", "clients"));
-        }
-        for member in self.nodes.iter().filter(|member| !self.lost.contains(&member.node_id)) {
             text += &format!(
-                "\n[[members]]\nnode_id = {}\nname = \"{}\"\npeer_address = \"{}\"\nclient_address = \"{}\"\n",
+                "\n[peer_tls]\n{}\n[client_tls]\n{}",
+                tls("peer", "peers"),
+                tls("client", "clients")
+            );
+        }
+        for member in self
+            .nodes
+            .iter()
+            .filter(|member| !self.lost.contains(&member.node_id))
+        {
+            text += &format!(
+                "\n[[members]]\n\
+                 node_id = {}\n\
+                 name = \"{}\"\n\
+                 peer_address = \"{}\"\n\
+                 client_address = \"{}\"\n",
                 member.node_id, member.name, member.peer, member.client
             );
         }
@@ -379,16 +487,33 @@ impl Plan {
     /// When the files cannot be written.
     pub fn write_profiles(&self) -> Result<()> {
         fs::create_dir_all(self.root.join("clients"))?;
-        ["admin", "auditor"].iter().try_for_each(|identity| self.write_profile(identity))
+        ["admin", "auditor"]
+            .iter()
+            .try_for_each(|identity| self.write_profile(identity))
     }
 
     fn write_profile(&self, identity: &str) -> Result<()> {
-        let scheme = if self.tls == Tls::Mutual { "https" } else { "http" };
-        let endpoints: Vec<String> = self.nodes.iter().map(|node| format!("\"{scheme}://{}\"", node.client)).collect();
-        let mut text = format!("origin = \"{ORIGIN}\"\nendpoints = [{}]\npolicy = \"../policy.txt\"\n", endpoints.join(", "));
+        let scheme = if self.tls == Tls::Mutual {
+            "https"
+        } else {
+            "http"
+        };
+        let endpoints: Vec<String> = self
+            .nodes
+            .iter()
+            .map(|node| format!("\"{scheme}://{}\"", node.client))
+            .collect();
+        let mut text = format!(
+            "origin = \"{ORIGIN}\"\nendpoints = [{}]\npolicy = \"../policy.txt\"\n",
+            endpoints.join(", ")
+        );
         if self.tls == Tls::Mutual {
-            text +=
-                &format!("\n[tls]\nroots = \"../tls/clients-root.pem\"\ncertificate = \"{identity}.pem\"\nkey = \"{identity}.key.pem\"\n");
+            text += &format!(
+                "\n[tls]\n\
+                 roots = \"../tls/clients-root.pem\"\n\
+                 certificate = \"{identity}.pem\"\n\
+                 key = \"{identity}.key.pem\"\n"
+            );
         }
         write(&self.profile(identity), text)
     }
@@ -405,8 +530,11 @@ fn cosigner_name(node: &str) -> String {
 }
 
 fn grants() -> Vec<v1::RoleGrant> {
-    let grant =
-        |identity: &str, role: v1::Role| v1::RoleGrant { spiffe_id: spiffe(identity), role: role.into(), tenant_id: "*".to_owned() };
+    let grant = |identity: &str, role: v1::Role| v1::RoleGrant {
+        spiffe_id: spiffe(identity),
+        role: role.into(),
+        tenant_id: "*".to_owned(),
+    };
     vec![
         grant("admin", v1::Role::Operator),
         grant("admin", v1::Role::Responder),
@@ -417,7 +545,8 @@ fn grants() -> Vec<v1::RoleGrant> {
 
 fn new_key(path: &Path) -> Result<SigningKey> {
     let mut seed = [0; 32];
-    getrandom::fill(&mut seed).map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
+    getrandom::fill(&mut seed)
+        .map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
     let key = SigningKey::from_bytes(&seed);
     write(path, key.to_pkcs8_pem(Default::default())?.as_bytes())?;
     Ok(key)
@@ -437,7 +566,15 @@ fn plan_nodes(count: u64) -> Result<(Vec<PlannedNode>, Vec<Port>)> {
         Ok(address)
     };
     let nodes = (1..=count)
-        .map(|node_id| Ok(PlannedNode { node_id, name: format!("node-{node_id}"), peer: free()?, client: free()?, tiles: free()? }))
+        .map(|node_id| {
+            Ok(PlannedNode {
+                node_id,
+                name: format!("node-{node_id}"),
+                peer: free()?,
+                client: free()?,
+                tiles: free()?,
+            })
+        })
         .collect::<Result<_>>()?;
     Ok((nodes, held))
 }

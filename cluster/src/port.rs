@@ -12,16 +12,18 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-/// The range to search: below the ephemeral ports (from 32768 on Linux, 49152 elsewhere), because a program binds its port some time after
-/// it was found free.
+/// The range to search: below the ephemeral ports (from 32768 on Linux, 49152 elsewhere), because a
+/// program binds its port some time after it was found free.
 const PORTS: Range<u16> = 12_000..32_000;
 
-/// A reserved port: no other cluster gets it while this is held, even if nothing listens on it. An unrelated process may still bind it
-/// first, in which case the intended program exits with an error.
+/// A reserved port: no other cluster gets it while this is held, even if nothing listens on it. An
+/// unrelated process may still bind it first, in which case the intended program exits with an
+/// error.
 #[derive(Clone, Debug)]
 pub struct Port {
     address: SocketAddr,
-    /// An abstract socket named after the port. The system grants a name once, and releases it when its holder exits for any reason.
+    /// An abstract socket named after the port. The system grants a name once, and releases it when
+    /// its holder exits for any reason.
     _name: Arc<UnixDatagram>,
 }
 
@@ -35,7 +37,9 @@ impl Port {
         getrandom::fill(&mut random).context("the system has no random numbers")?;
         let begin = usize::from(u16::from_ne_bytes(random)) % PORTS.len();
         let mut ports = PORTS.cycle().skip(begin).take(PORTS.len());
-        ports.find_map(|port| Self::at((Ipv4Addr::LOCALHOST, port).into())).with_context(|| format!("no port of {PORTS:?} is free"))
+        ports
+            .find_map(|port| Self::at((Ipv4Addr::LOCALHOST, port).into()))
+            .with_context(|| format!("no port of {PORTS:?} is free"))
     }
 
     /// Reserves the port of an address, unless it is reserved or in use.
@@ -44,11 +48,17 @@ impl Port {
         Self::keep(address).filter(|_| TcpListener::bind(address).is_ok())
     }
 
-    /// Reserves the port of a program that may be running, so that it gets it again after a restart. `None` if it is reserved already.
+    /// Reserves the port of a program that may be running, so that it gets it again after a
+    /// restart. `None` if it is reserved already.
     #[must_use]
     pub fn keep(address: SocketAddr) -> Option<Self> {
-        let name = net::SocketAddr::from_abstract_name(format!("proofline-cluster/{}", address.port())).ok()?;
-        Some(Self { address, _name: Arc::new(UnixDatagram::bind_addr(&name).ok()?) })
+        let name =
+            net::SocketAddr::from_abstract_name(format!("proofline-cluster/{}", address.port()))
+                .ok()?;
+        Some(Self {
+            address,
+            _name: Arc::new(UnixDatagram::bind_addr(&name).ok()?),
+        })
     }
 
     /// Returns the address to listen on.
@@ -65,15 +75,26 @@ mod tests {
     #[test]
     fn a_port_is_given_to_one_holder_at_a_time_and_not_where_somebody_listens() {
         // Below those that `any` looks through, so that no other test takes it in the end.
-        let held = (11_000..PORTS.start).find_map(|port| Port::at((Ipv4Addr::LOCALHOST, port).into())).unwrap();
+        let held = (11_000..PORTS.start)
+            .find_map(|port| Port::at((Ipv4Addr::LOCALHOST, port).into()))
+            .unwrap();
         let address = held.address();
-        assert!(Port::at(address).is_none(), "it is held, though nobody listens");
+        assert!(
+            Port::at(address).is_none(),
+            "it is held, though nobody listens"
+        );
         let listener = TcpListener::bind(address).unwrap();
         drop(held);
-        assert!(Port::at(address).is_none(), "somebody listens, though it is not held");
+        assert!(
+            Port::at(address).is_none(),
+            "somebody listens, though it is not held"
+        );
         let kept = Port::keep(address).unwrap();
         drop(listener);
-        assert!(Port::at(address).is_none(), "it is kept for the program that stopped");
+        assert!(
+            Port::at(address).is_none(),
+            "it is kept for the program that stopped"
+        );
         drop(kept);
         assert!(Port::at(address).is_some(), "it is given back");
     }

@@ -36,17 +36,29 @@ impl Binaries {
     /// When `proofline-node` is not there.
     pub fn beside_current() -> Result<Self> {
         let current = std::env::current_exe()?;
-        let found = current.ancestors().skip(1).take(3).find(|directory| directory.join("proofline-node").is_file());
+        let found = current
+            .ancestors()
+            .skip(1)
+            .take(3)
+            .find(|directory| directory.join("proofline-node").is_file());
         let directory = found.with_context(|| {
-            format!("there is no proofline-node next to {}: copy it there, or build it with `cargo build --workspace`", current.display())
+            format!(
+                "there is no proofline-node next to {}: copy it there, or build it with `cargo \
+                 build --workspace`",
+                current.display()
+            )
         })?;
-        Ok(Self { directory: directory.to_owned() })
+        Ok(Self {
+            directory: directory.to_owned(),
+        })
     }
 
     /// Uses the programs in a directory.
     #[must_use]
     pub fn in_directory(directory: &Path) -> Self {
-        Self { directory: directory.to_owned() }
+        Self {
+            directory: directory.to_owned(),
+        }
     }
 
     /// Returns the path of a program.
@@ -105,7 +117,11 @@ impl NodeProcess {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.child.kill()?;
-        bail!("process {} did not end within {} s", self.child.id(), within.as_secs())
+        bail!(
+            "process {} did not end within {} s",
+            self.child.id(),
+            within.as_secs()
+        )
     }
 
     /// Returns how the process ended, if it did.
@@ -130,7 +146,10 @@ impl Drop for NodeProcess {
 /// # Errors
 /// When there is no such process, or it belongs to another user.
 pub fn terminate(process: u32) -> Result<()> {
-    let id = i32::try_from(process).ok().and_then(Pid::from_raw).with_context(|| format!("{process} is no process"))?;
+    let id = i32::try_from(process)
+        .ok()
+        .and_then(Pid::from_raw)
+        .with_context(|| format!("{process} is no process"))?;
     kill_process(id, Signal::TERM).with_context(|| format!("process {process} cannot be signalled"))
 }
 
@@ -167,20 +186,30 @@ impl Cluster {
         Ok(self)
     }
 
-    /// Starts nodes outside this process's group from now on, so that those which are detached survive the end of its terminal.
+    /// Starts nodes outside this process's group from now on, so that those which are detached
+    /// survive the end of its terminal.
     #[must_use]
     pub fn lasting(self) -> Self {
-        Self { is_lasting: true, ..self }
+        Self {
+            is_lasting: true,
+            ..self
+        }
     }
 
     /// Creates a cluster from a plan, without starting any node.
     #[must_use]
     pub fn of(plan: Plan, binaries: Binaries) -> Self {
         let running = plan.nodes.iter().map(|_| None).collect();
-        Self { plan, binaries, running, is_lasting: false }
+        Self {
+            plan,
+            binaries,
+            running,
+            is_lasting: false,
+        }
     }
 
-    /// Adds a node to the plan and prepares its directory, without starting it or making it a member.
+    /// Adds a node to the plan and prepares its directory, without starting it or making it a
+    /// member.
     ///
     /// # Errors
     /// When its files cannot be written.
@@ -196,7 +225,12 @@ impl Cluster {
     /// # Errors
     /// When a node ends or does not become ready in time.
     pub async fn start_all(&mut self) -> Result<()> {
-        let kept = self.plan.nodes.iter().enumerate().filter(|(_, node)| !self.plan.lost.contains(&node.node_id));
+        let kept = self
+            .plan
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(_, node)| !self.plan.lost.contains(&node.node_id));
         let indexes: Vec<_> = kept.map(|(index, _)| index).collect();
         for &index in &indexes {
             if self.running.get(index).is_some_and(Option::is_none) {
@@ -215,9 +249,16 @@ impl Cluster {
     /// When it fails; the message is the node's.
     pub fn initialise(&self, node: &PlannedNode, flags: &[&str]) -> Result<()> {
         let mut command = self.command(node, NODE, "init");
-        let output = command.args(flags).output().with_context(|| "cannot run proofline-node")?;
+        let output = command
+            .args(flags)
+            .output()
+            .with_context(|| "cannot run proofline-node")?;
         if !output.status.success() {
-            bail!("{} could not be initialised: {}", node.name, String::from_utf8_lossy(&output.stderr));
+            bail!(
+                "{} could not be initialised: {}",
+                node.name,
+                String::from_utf8_lossy(&output.stderr)
+            );
         }
         Ok(())
     }
@@ -230,7 +271,8 @@ impl Cluster {
         self.start_with(index, &[])
     }
 
-    /// Starts a node through a wrapper program that changes its view of the machine and then executes it.
+    /// Starts a node through a wrapper program that changes its view of the machine and then
+    /// executes it.
     ///
     /// # Errors
     /// When the process cannot be started.
@@ -239,7 +281,10 @@ impl Cluster {
         let own = self.command(&node, NODE, "run");
         let (first, others) = program.split_first().context("no program is named")?;
         let mut command = Command::new(first);
-        command.args(others).arg(own.get_program()).args(own.get_args());
+        command
+            .args(others)
+            .arg(own.get_program())
+            .args(own.get_args());
         let process = self.spawn_command(&node, command)?;
         if let Some(slot) = self.running.get_mut(index) {
             *slot = Some(process);
@@ -259,7 +304,12 @@ impl Cluster {
     ///
     /// # Errors
     /// When the process cannot be started.
-    pub fn start_program(&mut self, index: usize, program: &str, environment: &[(&str, &str)]) -> Result<()> {
+    pub fn start_program(
+        &mut self,
+        index: usize,
+        program: &str,
+        environment: &[(&str, &str)],
+    ) -> Result<()> {
         let node = self.node(index)?.clone();
         let process = self.spawn(&node, program, environment)?;
         if let Some(slot) = self.running.get_mut(index) {
@@ -268,19 +318,34 @@ impl Cluster {
         Ok(())
     }
 
-    fn spawn(&self, node: &PlannedNode, program: &str, environment: &[(&str, &str)]) -> Result<NodeProcess> {
+    fn spawn(
+        &self,
+        node: &PlannedNode,
+        program: &str,
+        environment: &[(&str, &str)],
+    ) -> Result<NodeProcess> {
         let mut command = self.command(node, program, "run");
         command.envs(environment.iter().copied());
         self.spawn_command(node, command)
     }
 
     fn spawn_command(&self, node: &PlannedNode, mut command: Command) -> Result<NodeProcess> {
-        let log = File::options().create(true).append(true).open(self.log(node))?;
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.log(node))?;
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log);
         if self.is_lasting {
             command.process_group(0);
         }
-        Ok(NodeProcess { child: command.spawn().with_context(|| format!("cannot start {}", node.name))? })
+        Ok(NodeProcess {
+            child: command
+                .spawn()
+                .with_context(|| format!("cannot start {}", node.name))?,
+        })
     }
 
     fn command(&self, node: &PlannedNode, program: &str, what: &str) -> Command {
@@ -322,22 +387,42 @@ impl Cluster {
         let node = self.node(index)?.clone();
         let until = Instant::now() + READY_TIMEOUT;
         while Instant::now() < until {
-            let process = self.running.get_mut(index).and_then(Option::as_mut).context("the node is not running")?;
+            let process = self
+                .running
+                .get_mut(index)
+                .and_then(Option::as_mut)
+                .context("the node is not running")?;
             if let Some(status) = process.status()? {
-                bail!("{} ended with {status}:\n{}", node.name, self.end_of_log(&node));
+                bail!(
+                    "{} ended with {status}:\n{}",
+                    node.name,
+                    self.end_of_log(&node)
+                );
             }
             if knows_a_leader(&self.plan, &node).await {
                 return Ok(());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        bail!("{} is not ready after {} s:\n{}", node.name, READY_TIMEOUT.as_secs(), self.end_of_log(&node))
+        bail!(
+            "{} is not ready after {} s:\n{}",
+            node.name,
+            READY_TIMEOUT.as_secs(),
+            self.end_of_log(&node)
+        )
     }
 
     fn end_of_log(&self, node: &PlannedNode) -> String {
         let text = std::fs::read_to_string(self.log(node)).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
-        lines.iter().rev().take(20).rev().copied().collect::<Vec<_>>().join("\n")
+        lines
+            .iter()
+            .rev()
+            .take(20)
+            .rev()
+            .copied()
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     /// Kills the node at `index` as `kill -9` does.
@@ -355,7 +440,11 @@ impl Cluster {
     /// When it is not running, or does not stop with exit code 0.
     pub async fn stop(&mut self, index: usize) -> Result<()> {
         let status = self.take(index)?.stop().await?;
-        if status.success() { Ok(()) } else { bail!("the node ended with {status}") }
+        if status.success() {
+            Ok(())
+        } else {
+            bail!("the node ended with {status}")
+        }
     }
 
     /// Stops every node that runs.
@@ -376,7 +465,10 @@ impl Cluster {
     /// # Errors
     /// When it is not running.
     pub fn take(&mut self, index: usize) -> Result<NodeProcess> {
-        self.running.get_mut(index).and_then(Option::take).context("the node is not running")
+        self.running
+            .get_mut(index)
+            .and_then(Option::take)
+            .context("the node is not running")
     }
 
     /// Returns the process id of the node at `index`, if it is running.
@@ -386,18 +478,26 @@ impl Cluster {
     }
 
     fn node(&self, index: usize) -> Result<&PlannedNode> {
-        self.plan.nodes.get(index).with_context(|| format!("there is no node at index {index}"))
+        self.plan
+            .nodes
+            .get(index)
+            .with_context(|| format!("there is no node at index {index}"))
     }
 
     /// Leaves the processes running after this is dropped, and returns their ids.
     #[must_use]
     pub fn detach(mut self) -> Vec<u32> {
         let processes = self.running.iter_mut().filter_map(Option::take);
-        processes.map(|process| std::mem::ManuallyDrop::new(process).id()).collect()
+        processes
+            .map(|process| std::mem::ManuallyDrop::new(process).id())
+            .collect()
     }
 }
 
-/// Probes a node's `/readyz`. With TLS, the listener uses the cluster's own root and needs no client certificate.
+/// Probes a node's `/readyz`. With TLS, the listener uses the cluster's own root and needs no
+/// client certificate.
 async fn knows_a_leader(plan: &Plan, node: &PlannedNode) -> bool {
-    crate::http::get(plan, node, "/readyz").await.is_ok_and(|response| response.status == 200)
+    crate::http::get(plan, node, "/readyz")
+        .await
+        .is_ok_and(|response| response.status == 200)
 }

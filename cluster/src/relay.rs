@@ -1,4 +1,5 @@
-//! The relay of a development cluster, with its own registration, profile, configuration and caller.
+//! The relay of a development cluster, with its own registration, profile, configuration and
+//! caller.
 
 use std::{
     fs::{self, File},
@@ -10,7 +11,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{Client, IfExists, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command, write_file, write_key};
+use proofline_client::{
+    Client, IfExists, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command,
+    write_file, write_key,
+};
 use proofline_proto::{
     clock,
     v1::{self, command::Action},
@@ -86,8 +90,8 @@ pub struct PlannedRelay {
 }
 
 impl PlannedRelay {
-    /// Finds the stopped relay of a cluster, if there is one. If its address is taken, moves it to a free port, and calls `moved` with the
-    /// old address.
+    /// Finds the stopped relay of a cluster, if there is one. If its address is taken, moves it to
+    /// a free port, and calls `moved` with the old address.
     ///
     /// # Errors
     /// When its configuration cannot be read or written.
@@ -98,7 +102,8 @@ impl PlannedRelay {
             return Ok(None);
         }
         // People edit the configuration, so it alone says where the relay listens.
-        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let text =
+            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let had = toml::from_str::<Config>(&text)
             .with_context(|| format!("cannot read {}", path.display()))?
             .listen
@@ -108,8 +113,17 @@ impl PlannedRelay {
             return Self::at(&directory, port).map(Some);
         }
         let (port, written) = (Port::any()?, format!("\"{had}\""));
-        ensure!(text.contains(&written), "{had} is taken: give the relay another address as `listen.http` in {}", path.display());
-        write_file(&path, text.replace(&written, &format!("\"{}\"", port.address())).as_bytes(), IfExists::Replaced)?;
+        ensure!(
+            text.contains(&written),
+            "{had} is taken: give the relay another address as `listen.http` in {}",
+            path.display()
+        );
+        write_file(
+            &path,
+            text.replace(&written, &format!("\"{}\"", port.address()))
+                .as_bytes(),
+            IfExists::Replaced,
+        )?;
         moved(had);
         Self::at(&directory, port).map(Some)
     }
@@ -117,20 +131,40 @@ impl PlannedRelay {
     /// Writes the address to a separate file, for scripts.
     fn at(directory: &Path, port: Port) -> Result<Self> {
         fs::write(directory.join("address"), port.address().to_string())?;
-        Ok(Self { config: directory.join(CONFIG), address: port.address(), token: directory.join("token"), _port: port })
+        Ok(Self {
+            config: directory.join(CONFIG),
+            address: port.address(),
+            token: directory.join("token"),
+            _port: port,
+        })
     }
 
-    /// Registers a collector with a running cluster, and writes what its relay needs. The configuration ends with its one caller.
+    /// Registers a collector with a running cluster, and writes what its relay needs. The
+    /// configuration ends with its one caller.
     ///
     /// # Errors
     /// When a file cannot be written, or the cluster does not take the registration.
     pub async fn add(plan: &Plan, settings: RelaySettings<'_>) -> Result<Self> {
-        let RelaySettings { name, vantage, events_per_hour, payload_bytes_per_hour, .. } = settings;
+        let RelaySettings {
+            name,
+            vantage,
+            events_per_hour,
+            payload_bytes_per_hour,
+            ..
+        } = settings;
         let relay = Self::configure(plan, settings)?;
         let key = generate_key()?;
-        write_key(&plan.profile(name).with_file_name(format!("{name}.signing-key.pem")), &key)?;
+        write_key(
+            &plan
+                .profile(name)
+                .with_file_name(format!("{name}.signing-key.pem")),
+            &key,
+        )?;
 
-        let client = Client::connect(&Profile::load(&plan.profile("admin"))?, RetryPolicy::default())?;
+        let client = Client::connect(
+            &Profile::load(&plan.profile("admin"))?,
+            RetryPolicy::default(),
+        )?;
         let registration = v1::RegisterCollector {
             collector_id: name.to_owned(),
             public_key: key.verifying_key().to_bytes().to_vec(),
@@ -140,41 +174,101 @@ impl PlannedRelay {
             vantages: vec![vantage.into()],
             events_per_hour,
             payload_bytes_per_hour,
-            no_history: client.active_rules("", 0).await?.is_some_and(|rules| rules.apply_version >= 3),
+            no_history: client
+                .active_rules("", 0)
+                .await?
+                .is_some_and(|rules| rules.apply_version >= 3),
             ..Default::default()
         };
-        let alice = Signatory { operator_id: "alice".to_owned(), key: read_key(&plan.operator_key("alice"))? };
+        let alice = Signatory {
+            operator_id: "alice".to_owned(),
+            key: read_key(&plan.operator_key("alice"))?,
+        };
         let expires = clock::now() + Duration::from_secs(60);
-        let role = v1::RoleGrant { spiffe_id: spiffe(name), role: v1::Role::Collector.into(), tenant_id: TENANT.to_owned() };
+        let role = v1::RoleGrant {
+            spiffe_id: spiffe(name),
+            role: v1::Role::Collector.into(),
+            tenant_id: TENANT.to_owned(),
+        };
         let by = std::slice::from_ref(&alice);
-        client.submit(sign_command(ORIGIN, Action::RegisterCollector(registration), expires, by)?).await?;
-        client.submit(sign_command(ORIGIN, Action::GrantRole(v1::GrantRole { grant: Some(role) }), expires, by)?).await?;
+        client
+            .submit(sign_command(
+                ORIGIN,
+                Action::RegisterCollector(registration),
+                expires,
+                by,
+            )?)
+            .await?;
+        client
+            .submit(sign_command(
+                ORIGIN,
+                Action::GrantRole(v1::GrantRole { grant: Some(role) }),
+                expires,
+                by,
+            )?)
+            .await?;
         Ok(relay)
     }
 
-    /// Writes the profile, the token and the configuration of a relay. It also needs its collector's key and registration.
+    /// Writes the profile, the token and the configuration of a relay. It also needs its
+    /// collector's key and registration.
     ///
     /// # Errors
     /// When a file cannot be written, or no port is free.
     pub fn configure(plan: &Plan, settings: RelaySettings<'_>) -> Result<Self> {
-        let RelaySettings { name, vantage, prefers_default_address: is_usual, lines, .. } = settings;
+        let RelaySettings {
+            name,
+            vantage,
+            prefers_default_address: is_usual,
+            lines,
+            ..
+        } = settings;
         let directory = plan.root.join(name);
         fs::create_dir_all(&directory)?;
 
         let profile = plan.add_client(name)?;
-        let own = format!("\n[collector]\nid = \"{name}\"\nkey = \"{name}.signing-key.pem\"\ntenant = \"{TENANT}\"\n");
+        let own = format!(
+            "\n[collector]\n\
+             id = \"{name}\"\n\
+             key = \"{name}.signing-key.pem\"\n\
+             tenant = \"{TENANT}\"\n"
+        );
         fs::write(&profile, fs::read_to_string(&profile)? + &own)?;
 
-        let usual = if is_usual { Port::at(DEFAULT_ADDRESS) } else { None };
+        let usual = if is_usual {
+            Port::at(DEFAULT_ADDRESS)
+        } else {
+            None
+        };
         let relay = Self::at(&directory, usual.map_or_else(Port::any, Ok)?)?;
         let mut token = [0; 32];
         getrandom::fill(&mut token).context("the system has no random numbers")?;
-        write_file(&relay.token, hex::encode(token).as_bytes(), IfExists::Replaced)?;
-        fs::set_permissions(&relay.token, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+        write_file(
+            &relay.token,
+            hex::encode(token).as_bytes(),
+            IfExists::Replaced,
+        )?;
+        fs::set_permissions(
+            &relay.token,
+            std::os::unix::fs::PermissionsExt::from_mode(0o600),
+        )?;
         let vantage = vantage.label().replace('_', "-").to_ascii_lowercase();
         let config = format!(
-            "data_dir = \"data\"\n\n[listen]\nhttp = \"{}\"\nsocket = \"relay.sock\"\n\n[[tenant]]\nid = \"{TENANT}\"\nprofile = {profile:?}\nvantage = \"{vantage}\"\n{lines}\n\
-             [[caller]]\nname = \"you\"\ntenant = \"{TENANT}\"\ntoken_file = \"token\"\nagents = [\"agent-1\", \"*\"]\nsubjects = [\"you\", \"*\"]\n",
+            "data_dir = \"data\"\n\n\
+             [listen]\n\
+             http = \"{}\"\n\
+             socket = \"relay.sock\"\n\n\
+             [[tenant]]\n\
+             id = \"{TENANT}\"\n\
+             profile = {profile:?}\n\
+             vantage = \"{vantage}\"\n\
+             {lines}\n\
+             [[caller]]\n\
+             name = \"you\"\n\
+             tenant = \"{TENANT}\"\n\
+             token_file = \"token\"\n\
+             agents = [\"agent-1\", \"*\"]\n\
+             subjects = [\"you\", \"*\"]\n",
             relay.address
         );
         fs::write(&relay.config, config)?;
@@ -192,15 +286,32 @@ impl PlannedRelay {
     /// # Errors
     /// When it ends or does not listen in time.
     pub async fn start(&self, binaries: &Binaries) -> Result<Child> {
-        let log = File::options().create(true).append(true).open(self.config.with_extension("log"))?;
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.config.with_extension("log"))?;
         let mut command = Command::new(binaries.path("proofline-relay"));
-        command.args(["run", "--config"]).arg(&self.config).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
+        command
+            .args(["run", "--config"])
+            .arg(&self.config)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .process_group(0);
         let mut child = command.spawn().context("cannot start the relay")?;
         let until = Instant::now() + READY_TIMEOUT;
         while TcpStream::connect(self.address).await.is_err() {
             let log = self.config.with_extension("log");
-            ensure!(child.try_wait()?.is_none(), "the relay ended: {}", log.display());
-            ensure!(Instant::now() < until, "the relay does not listen: {}", log.display());
+            ensure!(
+                child.try_wait()?.is_none(),
+                "the relay ended: {}",
+                log.display()
+            );
+            ensure!(
+                Instant::now() < until,
+                "the relay does not listen: {}",
+                log.display()
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(child)

@@ -20,16 +20,61 @@ pub(crate) const PROJECT: &str = "/srv/shop";
 pub(crate) const ISSUER: &str = "https://idp.acme.example";
 pub(crate) const DEFAULT_SEED: u64 = 1;
 
-pub(crate) const DANA: Person = Person { subject: "00u7f3k2", name: "Dana" };
-const DEVELOPERS: &[Person] = &[DANA, Person { subject: "00u2c9m4", name: "Emeka" }, Person { subject: "00u5h1t8", name: "Ines" }];
-const SUPPORT: &[Person] = &[Person { subject: "00u8b6w3", name: "Jonas" }, Person { subject: "00u4r2n7", name: "Mei" }];
-const FINANCE: &[Person] = &[Person { subject: "00u1d5q9", name: "Priya" }];
+pub(crate) const DANA: Person = Person {
+    subject: "00u7f3k2",
+    name: "Dana",
+};
+const DEVELOPERS: &[Person] = &[
+    DANA,
+    Person {
+        subject: "00u2c9m4",
+        name: "Emeka",
+    },
+    Person {
+        subject: "00u5h1t8",
+        name: "Ines",
+    },
+];
+const SUPPORT: &[Person] = &[
+    Person {
+        subject: "00u8b6w3",
+        name: "Jonas",
+    },
+    Person {
+        subject: "00u4r2n7",
+        name: "Mei",
+    },
+];
+const FINANCE: &[Person] = &[Person {
+    subject: "00u1d5q9",
+    name: "Priya",
+}];
 
-const CODER: Agent = Agent { id: "code-assistant", owner: "engineering", people: DEVELOPERS };
-const REVIEWER: Agent = Agent { id: "code-reviewer", owner: "engineering", people: DEVELOPERS };
-const SUPPORTER: Agent = Agent { id: "support-agent", owner: "support", people: SUPPORT };
-const BOOKKEEPER: Agent = Agent { id: "invoice-agent", owner: "finance", people: FINANCE };
-const REPORTER: Agent = Agent { id: "report-writer", owner: "finance", people: FINANCE };
+const CODER: Agent = Agent {
+    id: "code-assistant",
+    owner: "engineering",
+    people: DEVELOPERS,
+};
+const REVIEWER: Agent = Agent {
+    id: "code-reviewer",
+    owner: "engineering",
+    people: DEVELOPERS,
+};
+const SUPPORTER: Agent = Agent {
+    id: "support-agent",
+    owner: "support",
+    people: SUPPORT,
+};
+const BOOKKEEPER: Agent = Agent {
+    id: "invoice-agent",
+    owner: "finance",
+    people: FINANCE,
+};
+const REPORTER: Agent = Agent {
+    id: "report-writer",
+    owner: "finance",
+    people: FINANCE,
+};
 pub(crate) const AGENTS: [Agent; 5] = [CODER, REVIEWER, SUPPORTER, BOOKKEEPER, REPORTER];
 
 const DAYS: u64 = 30;
@@ -114,8 +159,8 @@ struct Task {
     helper: Option<Box<Task>>,
 }
 
-/// Returns the runs of the 30 days before a time, oldest first. The last ones end in a held action, because the ledger takes an approval
-/// request only for a recent event.
+/// Returns the runs of the 30 days before a time, oldest first. The last ones end in a held action,
+/// because the ledger takes an approval request only for a recent event.
 pub(crate) fn month(seed: u64, until_ns: u64) -> Vec<Run> {
     let (mut random, today) = (Random::new(seed), until_ns / DAY_NS);
     let mut planned = Vec::new();
@@ -126,16 +171,27 @@ pub(crate) fn month(seed: u64, until_ns: u64) -> Vec<Run> {
         let kinds: [fn(&mut Random) -> Task; 3] = [tasks::coding, tasks::support, tasks::invoice];
         for (task, most) in kinds.into_iter().zip(counts) {
             for _ in 0..random.between(most / 2, most) {
-                planned.push((day * DAY_NS + random.between(7 * HOUR_NS, 18 * HOUR_NS), task(&mut random)));
+                planned.push((
+                    day * DAY_NS + random.between(7 * HOUR_NS, 18 * HOUR_NS),
+                    task(&mut random),
+                ));
             }
         }
         planned.push((day * DAY_NS + 2 * HOUR_NS, tasks::report(&mut random)));
     }
     planned.retain(|(started_ns, _)| started_ns + 2 * RUN_NS_MAX < until_ns);
-    planned.extend(tasks::held(&mut random).into_iter().map(|task| (until_ns - RUN_NS_MAX + random.between(0, RUN_NS_MAX / 2), task)));
+    planned.extend(tasks::held(&mut random).into_iter().map(|task| {
+        (
+            until_ns - RUN_NS_MAX + random.between(0, RUN_NS_MAX / 2),
+            task,
+        )
+    }));
     planned.sort_by_key(|(started_ns, _)| *started_ns);
     let run = |(number, (started_ns, task)): (u32, (u64, Task))| {
-        let (session, person) = (format!("{}-{number}", task.agent.id), random.pick(task.agent.people));
+        let (session, person) = (
+            format!("{}-{number}", task.agent.id),
+            random.pick(task.agent.people),
+        );
         schedule(task, session, person, started_ns, &mut random)
     };
     (1_001..).zip(planned).map(run).collect()
@@ -149,31 +205,70 @@ pub(crate) fn people() -> impl Iterator<Item = &'static Person> {
 /// Writes the routine work of the last 30 days as OpenTelemetry traces, with their tool map.
 pub(crate) fn write(directory: &Path, seed: u64) -> Result<()> {
     let runs = month(seed, clock::now_unix_ns());
-    let lines: String = runs.iter().map(|run| format!("{}\n", traces::export_request(run))).collect();
-    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    let lines: String = runs
+        .iter()
+        .map(|run| format!("{}\n", traces::export_request(run)))
+        .collect();
+    fs::create_dir_all(directory)
+        .with_context(|| format!("cannot create {}", directory.display()))?;
     for (name, text) in [("traces.jsonl", lines.as_str()), ("tools.toml", TOOL_MAP)] {
         let path = directory.join(name);
-        write_file(&path, text.as_bytes(), IfExists::Kept).with_context(|| format!("cannot write {}", path.display()))?;
+        write_file(&path, text.as_bytes(), IfExists::Kept)
+            .with_context(|| format!("cannot write {}", path.display()))?;
     }
-    print_line!("{} runs are in {1}/traces.jsonl, and their tool map is {1}/tools.toml", runs.len(), directory.display());
+    print_line!(
+        "{} runs are in {1}/traces.jsonl, and their tool map is {1}/tools.toml",
+        runs.len(),
+        directory.display()
+    );
     Ok(())
 }
 
-fn schedule(task: Task, session: String, person: Person, started_ns: u64, random: &mut Random) -> Run {
+fn schedule(
+    task: Task,
+    session: String,
+    person: Person,
+    started_ns: u64,
+    random: &mut Random,
+) -> Run {
     let (mut now_ns, mut input_tokens) = (started_ns, random.between(900, 3_000));
     let mut call = |action| {
-        let (started_ns, duration_ms) = (now_ns + random.between(3, 15) * SECOND_NS, random.between(40, 2_500));
+        let (started_ns, duration_ms) = (
+            now_ns + random.between(3, 15) * SECOND_NS,
+            random.between(40, 2_500),
+        );
         now_ns = started_ns + duration_ms * 1_000_000;
         input_tokens += random.between(200, 1_500);
-        ToolCall { action, started_ns, duration_ms, input_tokens, output_tokens: random.between(30, 400) }
+        ToolCall {
+            action,
+            started_ns,
+            duration_ms,
+            input_tokens,
+            output_tokens: random.between(30, 400),
+        }
     };
     let calls = task.actions.into_iter().map(&mut call).collect();
     let helper = task.helper.map(|helper| {
         let session = format!("{session}/{}", helper.agent.id);
-        Box::new(schedule(*helper, session, person, now_ns + SECOND_NS, random))
+        Box::new(schedule(
+            *helper,
+            session,
+            person,
+            now_ns + SECOND_NS,
+            random,
+        ))
     });
     let ended_ns = helper.as_ref().map_or(now_ns, |helper| helper.ended_ns) + 2 * SECOND_NS;
-    Run { session, agent: task.agent, person, prompt: task.prompt, started_ns, ended_ns, calls, helper }
+    Run {
+        session,
+        agent: task.agent,
+        person,
+        prompt: task.prompt,
+        started_ns,
+        ended_ns,
+        calls,
+        helper,
+    }
 }
 
 /// Numbers from a seed, the same on every machine and in every release.
@@ -181,7 +276,11 @@ struct Random(blake3::OutputReader);
 
 impl Random {
     fn new(seed: u64) -> Self {
-        Self(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof())
+        Self(
+            blake3::Hasher::new()
+                .update(&seed.to_le_bytes())
+                .finalize_xof(),
+        )
     }
 
     /// Both ends are included.
@@ -195,7 +294,11 @@ impl Random {
         self.between(1, count) == 1
     }
 
-    #[expect(clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "the number is below the length of a constant list")]
+    #[expect(
+        clippy::indexing_slicing,
+        clippy::cast_possible_truncation,
+        reason = "the number is below the length of a constant list"
+    )]
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.between(1, choices.len() as u64) as usize - 1]
     }

@@ -1,5 +1,5 @@
-//! Build script of the packages with bugs: copies the sources of the shipped package that has the same directory name, and changes
-//! the copy as the `bugs.diff` of the package says.
+//! Build script of the packages with bugs: copies the sources of the shipped package that has the
+//! same directory name, and changes the copy as the `bugs.diff` of the package says.
 
 mod patching;
 
@@ -40,7 +40,11 @@ fn copy() -> Result<(), Box<dyn Error>> {
     let copy = PathBuf::from(env::var("OUT_DIR")?).join("src");
     for (name, source) in &sources {
         let is_root = ["lib.rs", "main.rs"].contains(&name.as_str());
-        let source = if is_root { without_head(source) } else { source.clone() };
+        let source = if is_root {
+            without_head(source)
+        } else {
+            source.clone()
+        };
         write(&copy.join(name), &source)?;
     }
     Ok(())
@@ -50,7 +54,10 @@ fn copy() -> Result<(), Box<dyn Error>> {
 fn read(directory: &Path, within: &str, sources: &mut BTreeMap<String, String>) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        let (path, name) = (entry.path(), format!("{within}{}", entry.file_name().to_string_lossy()));
+        let (path, name) = (
+            entry.path(),
+            format!("{within}{}", entry.file_name().to_string_lossy()),
+        );
         if path.is_dir() {
             read(&path, &format!("{name}/"), sources)?;
         } else if name.ends_with(".rs") && !path.ends_with("tests.rs") {

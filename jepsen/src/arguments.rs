@@ -15,7 +15,8 @@ use proofline_jepsen::{
 #[command(
     name = "proofline-jepsen",
     version,
-    about = "Injects faults into a cluster of real processes, and checks whether it kept its promises",
+    about = "Injects faults into a cluster of real processes, and checks whether it kept its \
+             promises",
     after_help = "Examples:\n  \
         proofline-jepsen run --seed 7 --for 5m                       # every fault\n  \
         proofline-jepsen run --seed 7 --for 15m --nodes 5            # five voters; or three and a --learner\n  \
@@ -63,7 +64,8 @@ pub(crate) struct SuccessionArguments {
     /// Run the scenarios with their planted bugs, and report which are detected
     #[arg(long)]
     pub(crate) planted: bool,
-    /// Directory that keeps the clusters of failed runs [default: jepsen-results/succession-SEED-TIME]
+    /// Directory that keeps the clusters of failed runs [default:
+    /// jepsen-results/succession-SEED-TIME]
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
 }
@@ -77,8 +79,14 @@ pub(crate) struct ScheduleArguments {
     /// Duration of the faults: 90s, 5m, 1h
     #[arg(long = "for", value_name = "DURATION", default_value = "60s", value_parser = duration)]
     length: Duration,
-    /// Comma-separated faults, or groups of them: all, network, process, disk, clock, corruption, membership, relay, none
-    #[arg(long, value_name = "LIST", default_value = "all", value_delimiter = ',')]
+    /// Comma-separated faults, or groups of them: all, network, process, disk, clock, corruption,
+    /// membership, relay, none
+    #[arg(
+        long,
+        value_name = "LIST",
+        default_value = "all",
+        value_delimiter = ','
+    )]
     faults: Vec<String>,
     /// Number of voters
     #[arg(long, default_value_t = 3)]
@@ -104,7 +112,8 @@ pub(crate) struct RunArguments {
     /// Raft entries between two snapshots of a node; few, so that a short run has some
     #[arg(long, value_name = "N", default_value_t = 150)]
     snapshot_entries: u64,
-    /// Directory with the programs of an earlier release, which run until the fault `upgrade` replaces them
+    /// Directory with the programs of an earlier release, which run until the fault `upgrade`
+    /// replaces them
     #[arg(long, value_name = "DIR", conflicts_with = "planted")]
     from: Option<PathBuf>,
     /// Run the test build of the nodes, with this planted bug or with `none`
@@ -133,11 +142,26 @@ impl PlantedArguments {
     pub(crate) fn campaign(&self, now: u64) -> Result<Campaign> {
         let known = |name: &String| match BUGS.iter().find(|bug| bug.name == name) {
             Some(bug) => Ok(*bug),
-            None => bail!("there is no bug {name:?}; bugs: {}", BUGS.map(|bug| bug.name).join(", ")),
+            None => bail!(
+                "there is no bug {name:?}; bugs: {}",
+                BUGS.map(|bug| bug.name).join(", ")
+            ),
         };
-        let bugs = if self.bugs.is_empty() { BUGS.to_vec() } else { self.bugs.iter().map(known).collect::<Result<_>>()? };
-        let directory = self.out.clone().unwrap_or_else(|| PathBuf::from("jepsen-results").join(format!("planted-{now}")));
-        Ok(Campaign { bugs, seeds: self.seeds, seconds: self.length.map(|length| length.as_secs()), directory })
+        let bugs = if self.bugs.is_empty() {
+            BUGS.to_vec()
+        } else {
+            self.bugs.iter().map(known).collect::<Result<_>>()?
+        };
+        let directory = self
+            .out
+            .clone()
+            .unwrap_or_else(|| PathBuf::from("jepsen-results").join(format!("planted-{now}")));
+        Ok(Campaign {
+            bugs,
+            seeds: self.seeds,
+            seconds: self.length.map(|length| length.as_secs()),
+            directory,
+        })
     }
 }
 
@@ -171,7 +195,10 @@ impl ScheduleArguments {
             return Ok(chosen);
         }
         for word in &self.faults {
-            match (FaultGroup::from_str(word, true), Fault::from_str(word, true)) {
+            match (
+                FaultGroup::from_str(word, true),
+                Fault::from_str(word, true),
+            ) {
                 (Ok(group), _) => chosen.extend(FaultGroup::faults(&[group])),
                 (_, Ok(fault)) => chosen.push(fault),
                 _ => bail!("there is no fault or group {word:?}; faults: {}", names()),
@@ -184,7 +211,9 @@ impl ScheduleArguments {
 }
 
 fn names() -> String {
-    let names = Fault::value_variants().iter().filter_map(|fault| Some(fault.to_possible_value()?.get_name().to_owned()));
+    let names = Fault::value_variants()
+        .iter()
+        .filter_map(|fault| Some(fault.to_possible_value()?.get_name().to_owned()));
     names.collect::<Vec<_>>().join(", ")
 }
 
@@ -206,7 +235,9 @@ impl RunArguments {
     }
 
     pub(crate) fn directory(&self, now: u64) -> PathBuf {
-        self.out.clone().unwrap_or_else(|| PathBuf::from("jepsen-results").join(format!("seed-{}-{now}", self.chosen.seed)))
+        self.out.clone().unwrap_or_else(|| {
+            PathBuf::from("jepsen-results").join(format!("seed-{}-{now}", self.chosen.seed))
+        })
     }
 }
 
@@ -215,13 +246,19 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     let bad = || format!("{text:?} is not a range of seeds, such as 0..100");
     let (from, to) = text.split_once("..").ok_or_else(bad)?;
     let seeds = from.parse().map_err(|_| bad())?..to.parse().map_err(|_| bad())?;
-    if seeds.is_empty() { Err(bad()) } else { Ok(seeds) }
+    if seeds.is_empty() {
+        Err(bad())
+    } else {
+        Ok(seeds)
+    }
 }
 
 /// Reads `90s`, `5m` or `1h`.
 fn duration(text: &str) -> Result<Duration, String> {
     let bad = || format!("{text:?} is not a duration, such as 90s, 5m or 1h");
-    let (number, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or_else(bad)?;
+    let (number, unit) = text
+        .split_at_checked(text.len().saturating_sub(1))
+        .ok_or_else(bad)?;
     let number: u64 = number.parse().map_err(|_| bad())?;
     let seconds = match unit {
         "s" => Some(number),
@@ -229,5 +266,8 @@ fn duration(text: &str) -> Result<Duration, String> {
         "h" => number.checked_mul(3_600),
         _ => None,
     };
-    seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs).ok_or_else(bad)
+    seconds
+        .filter(|seconds| *seconds > 0)
+        .map(Duration::from_secs)
+        .ok_or_else(bad)
 }

@@ -59,8 +59,12 @@ impl Census {
     pub fn count(&mut self, exact: &[u8]) -> Result<(), CensusMismatch> {
         let index = self.next_index;
         self.next_index += 1;
-        let core = v1::Entry::decode(exact).ok().and_then(|entry| v1::EntryCore::decode(entry.core).ok());
-        let core = core.filter(|core| core.index == index).ok_or(CensusMismatch::Entry(index))?;
+        let core = v1::Entry::decode(exact)
+            .ok()
+            .and_then(|entry| v1::EntryCore::decode(entry.core).ok());
+        let core = core
+            .filter(|core| core.index == index)
+            .ok_or(CensusMismatch::Entry(index))?;
         if let Some(session) = core.session {
             self.place(session)?;
         }
@@ -73,7 +77,13 @@ impl Census {
     }
 
     fn place(&mut self, session_position: v1::SessionPosition) -> Result<(), CensusMismatch> {
-        let next = self.sessions.entry((session_position.tenant_id, session_position.session_id.clone())).or_default();
+        let next = self
+            .sessions
+            .entry((
+                session_position.tenant_id,
+                session_position.session_id.clone(),
+            ))
+            .or_default();
         if *next != session_position.position {
             return Err(CensusMismatch::Position {
                 session: session_position.session_id,
@@ -88,7 +98,13 @@ impl Census {
     fn event(&mut self, index: u64, exact: &[u8]) -> Result<(), CensusMismatch> {
         let event = v1::Event::decode(exact).map_err(|_| CensusMismatch::Entry(index))?;
         let correlation = event.correlation.ok_or(CensusMismatch::Stranger(index))?;
-        *self.spans.entry(SpanKey { trace_id: correlation.trace_id, span_id: correlation.span_id }).or_default() += 1;
+        *self
+            .spans
+            .entry(SpanKey {
+                trace_id: correlation.trace_id,
+                span_id: correlation.span_id,
+            })
+            .or_default() += 1;
         self.events += 1;
         Ok(())
     }
@@ -101,11 +117,24 @@ impl Census {
         for (span, kind) in input {
             let (expected, found) = (kind.events(), self.spans.get(span).copied().unwrap_or(0));
             if found != expected {
-                return Err(CensusMismatch::Span { span: span.clone(), expected, found });
+                return Err(CensusMismatch::Span {
+                    span: span.clone(),
+                    expected,
+                    found,
+                });
             }
         }
-        let stranger = self.spans.iter().find(|(span, _)| !input.contains_key(span));
-        stranger.map_or(Ok(()), |(span, found)| Err(CensusMismatch::Span { span: span.clone(), expected: 0, found: *found }))
+        let stranger = self
+            .spans
+            .iter()
+            .find(|(span, _)| !input.contains_key(span));
+        stranger.map_or(Ok(()), |(span, found)| {
+            Err(CensusMismatch::Span {
+                span: span.clone(),
+                expected: 0,
+                found: *found,
+            })
+        })
     }
 
     /// Returns the sessions, by tenant and id, with the number of their entries.
@@ -127,16 +156,42 @@ mod tests {
     use super::*;
 
     fn span(n: u8) -> SpanKey {
-        SpanKey { trace_id: vec![n; 16], span_id: vec![n; 8] }
+        SpanKey {
+            trace_id: vec![n; 16],
+            span_id: vec![n; 8],
+        }
     }
 
     fn entry(index: u64, position: u64, span: &SpanKey) -> Vec<u8> {
-        let correlation = v1::Correlation { trace_id: span.trace_id.clone(), span_id: span.span_id.clone(), ..Default::default() };
-        let event = v1::Event { correlation: Some(correlation), ..Default::default() }.encode_to_vec().into();
-        let session = v1::SessionPosition { continues: None, tenant_id: "t".to_owned(), session_id: "s".to_owned(), position };
+        let correlation = v1::Correlation {
+            trace_id: span.trace_id.clone(),
+            span_id: span.span_id.clone(),
+            ..Default::default()
+        };
+        let event = v1::Event {
+            correlation: Some(correlation),
+            ..Default::default()
+        }
+        .encode_to_vec()
+        .into();
+        let session = v1::SessionPosition {
+            continues: None,
+            tenant_id: "t".to_owned(),
+            session_id: "s".to_owned(),
+            position,
+        };
         let body = Some(Body::Event(v1::RecordedEvent { at: None, event }));
-        let core = v1::EntryCore { index, session: Some(session), body, ..Default::default() };
-        v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() }.encode_to_vec()
+        let core = v1::EntryCore {
+            index,
+            session: Some(session),
+            body,
+            ..Default::default()
+        };
+        v1::Entry {
+            core: core.encode_to_vec().into(),
+            session_root: Vec::new(),
+        }
+        .encode_to_vec()
     }
 
     fn census(entries: &[Vec<u8>]) -> Result<Census, CensusMismatch> {
@@ -151,17 +206,60 @@ mod tests {
         let good = [entry(0, 0, &span(1)), entry(1, 1, &span(2))];
         census(&good).unwrap().compare(&input).unwrap();
         let lost = census(&good[..1]).unwrap().compare(&input);
-        assert_eq!(lost, Err(CensusMismatch::Span { span: span(2), expected: 1, found: 0 }));
-        let doubled = census(&[entry(0, 0, &span(1)), entry(1, 1, &span(2)), entry(2, 2, &span(2))]).unwrap().compare(&input);
-        assert_eq!(doubled, Err(CensusMismatch::Span { span: span(2), expected: 1, found: 2 }));
-        let strange = census(&[entry(0, 0, &span(1)), entry(1, 1, &span(2)), entry(2, 2, &span(3))]).unwrap().compare(&input);
-        assert_eq!(strange, Err(CensusMismatch::Span { span: span(3), expected: 0, found: 1 }));
+        assert_eq!(
+            lost,
+            Err(CensusMismatch::Span {
+                span: span(2),
+                expected: 1,
+                found: 0
+            })
+        );
+        let doubled = census(&[
+            entry(0, 0, &span(1)),
+            entry(1, 1, &span(2)),
+            entry(2, 2, &span(2)),
+        ])
+        .unwrap()
+        .compare(&input);
+        assert_eq!(
+            doubled,
+            Err(CensusMismatch::Span {
+                span: span(2),
+                expected: 1,
+                found: 2
+            })
+        );
+        let strange = census(&[
+            entry(0, 0, &span(1)),
+            entry(1, 1, &span(2)),
+            entry(2, 2, &span(3)),
+        ])
+        .unwrap()
+        .compare(&input);
+        assert_eq!(
+            strange,
+            Err(CensusMismatch::Span {
+                span: span(3),
+                expected: 0,
+                found: 1
+            })
+        );
     }
 
     #[test]
     fn a_gap_in_the_log_or_in_a_session_is_noticed() {
-        assert_eq!(census(&[entry(1, 0, &span(1))]).unwrap_err(), CensusMismatch::Entry(0));
+        assert_eq!(
+            census(&[entry(1, 0, &span(1))]).unwrap_err(),
+            CensusMismatch::Entry(0)
+        );
         let gap = census(&[entry(0, 0, &span(1)), entry(1, 2, &span(2))]).unwrap_err();
-        assert_eq!(gap, CensusMismatch::Position { session: "s".to_owned(), expected: 1, found: 2 });
+        assert_eq!(
+            gap,
+            CensusMismatch::Position {
+                session: "s".to_owned(),
+                expected: 1,
+                found: 2
+            }
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Fault injection: how each fault is installed, evidenced and healed.
 //!
-//! Invariants: a fault that could not be installed is skipped or indeterminate, and never counts as survived. Evidence comes from a source
-//! other than the injector: the switch, the kernel, the file system, or an exit code.
+//! Invariants: a fault that could not be installed is skipped or indeterminate, and never counts as
+//! survived. Evidence comes from a source other than the injector: the switch, the kernel, the file
+//! system, or an exit code.
 
 mod clock;
 mod corruption;
@@ -43,8 +44,15 @@ impl FaultOutcome {
     /// A fault that was there, and what was counted. When nothing was, it does not count as seen.
     #[must_use]
     pub fn counted<const N: usize>(counts: [(&str, u64); N], story: impl Into<String>) -> Self {
-        let evidence: FaultEvidence = counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
-        Self { installed: Installed::Installed, evidence, story: story.into() }
+        let evidence: FaultEvidence = counts
+            .into_iter()
+            .map(|(name, count)| (name.to_owned(), count))
+            .collect();
+        Self {
+            installed: Installed::Installed,
+            evidence,
+            story: story.into(),
+        }
     }
 
     /// Tells whether the fault was there and showed.
@@ -56,13 +64,21 @@ impl FaultOutcome {
     /// A fault that did not fit what the cluster was like.
     #[must_use]
     pub fn skipped(why: impl Into<String>) -> Self {
-        Self { installed: Installed::Skipped, evidence: FaultEvidence::new(), story: why.into() }
+        Self {
+            installed: Installed::Skipped,
+            evidence: FaultEvidence::new(),
+            story: why.into(),
+        }
     }
 
     /// A fault of which it is unknown whether it took effect.
     #[must_use]
     pub fn indeterminate(why: impl Into<String>) -> Self {
-        Self { installed: Installed::Indeterminate, evidence: FaultEvidence::new(), story: why.into() }
+        Self {
+            installed: Installed::Indeterminate,
+            evidence: FaultEvidence::new(),
+            story: why.into(),
+        }
     }
 
     /// Returns the counts as text.
@@ -71,11 +87,19 @@ impl FaultOutcome {
         let mut text = String::new();
         for (name, count) in &self.evidence {
             // Writing to a string does not fail.
-            let _ = write!(text, "{}{name} {count}", if text.is_empty() { "" } else { ", " });
+            let _ = write!(
+                text,
+                "{}{name} {count}",
+                if text.is_empty() { "" } else { ", " }
+            );
         }
         match (self.installed, text.is_empty()) {
             (Installed::Installed, true) => self.story.clone(),
-            (Installed::Installed, false) => format!("{text}{}{}", if self.story.is_empty() { "" } else { "; " }, self.story),
+            (Installed::Installed, false) => format!(
+                "{text}{}{}",
+                if self.story.is_empty() { "" } else { "; " },
+                self.story
+            ),
             (Installed::Skipped, _) => format!("skipped: {}", self.story),
             (Installed::Indeterminate, _) => format!("indeterminate: {} {text}", self.story),
         }
@@ -95,12 +119,17 @@ impl NodeLane<'_> {
     /// Returns the slots that a fault targets; none if it does not apply.
     pub async fn targets(&self, planned: &Planned) -> Vec<Place> {
         let (places, voters) = (self.fleet.places(), self.fleet.voters());
-        // A node that is replaced is followed by a voter, so what destroys a node spares the learners.
+        // A node that is replaced is followed by a voter, so what destroys a node spares the
+        // learners.
         let voter = Place(planned.place.0.checked_rem(voters.len()).unwrap_or(0));
         match planned.fault {
-            Fault::KillLeader | Fault::PauseLeader | Fault::RemoveLeader => {
-                self.observer.view().await.and_then(|view| Some(view.leader()?.1)).into_iter().collect()
-            }
+            Fault::KillLeader | Fault::PauseLeader | Fault::RemoveLeader => self
+                .observer
+                .view()
+                .await
+                .and_then(|view| Some(view.leader()?.1))
+                .into_iter()
+                .collect(),
             Fault::KillAll
             | Fault::PowerLossAll
             | Fault::RollingRestart
@@ -116,7 +145,10 @@ impl NodeLane<'_> {
             | Fault::Delete
             | Fault::ReplaceNode
             | Fault::InitAgain => vec![voter],
-            Fault::PowerLossTwo => places.into_iter().filter(|place| *place != planned.place).collect(),
+            Fault::PowerLossTwo => places
+                .into_iter()
+                .filter(|place| *place != planned.place)
+                .collect(),
             _ => vec![planned.place],
         }
     }
@@ -124,7 +156,10 @@ impl NodeLane<'_> {
     /// Returns the nodes in some slots.
     #[must_use]
     pub fn nodes(&self, places: &[Place]) -> Vec<NodeId> {
-        places.iter().filter_map(|place| self.fleet.node_at(*place).ok()).collect()
+        places
+            .iter()
+            .filter_map(|place| self.fleet.node_at(*place).ok())
+            .collect()
     }
 
     /// Installs a fault, waits for its duration, heals it, and returns the outcome.
@@ -132,7 +167,9 @@ impl NodeLane<'_> {
     /// # Errors
     /// When the harness itself failed, so that the fault's effect is unknown.
     pub async fn inject(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
-        let Some(first) = targets.first().copied() else { return Ok(FaultOutcome::skipped("no leader")) };
+        let Some(first) = targets.first().copied() else {
+            return Ok(FaultOutcome::skipped("no leader"));
+        };
         if targets.iter().any(|place| !self.fleet.runs(*place)) {
             return Ok(FaultOutcome::skipped("not all of them run"));
         }
@@ -140,13 +177,19 @@ impl NodeLane<'_> {
             Fault::Kill | Fault::KillLeader | Fault::KillAll => self.kill(planned, targets).await,
             Fault::Pause | Fault::PauseLeader => self.pause(planned, first).await,
             Fault::RollingRestart => self.restart_each(planned, targets).await,
-            Fault::PowerLoss | Fault::PowerLossTwo | Fault::PowerLossAll => self.lose_power(planned, targets).await,
+            Fault::PowerLoss | Fault::PowerLossTwo | Fault::PowerLossAll => {
+                self.lose_power(planned, targets).await
+            }
             Fault::DiskFull => self.fill_disk(planned, first).await,
             Fault::ReadOnlyDisk => self.refuse_writes(planned, first).await,
             Fault::SlowDisk => self.slow_disk(planned, first).await,
             Fault::StuckDisk => self.stick_disk(planned, first).await,
-            Fault::ClockJump | Fault::ClockSkew | Fault::ClockRate => self.set_clock(planned, first).await,
-            Fault::BitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete => self.damage(planned, first).await,
+            Fault::ClockJump | Fault::ClockSkew | Fault::ClockRate => {
+                self.set_clock(planned, first).await
+            }
+            Fault::BitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete => {
+                self.damage(planned, first).await
+            }
             Fault::ClocksStep => self.step_clocks(planned, targets).await,
             Fault::ClocksRestart => self.restart_with_wrong_clocks(planned).await,
             Fault::BrokenLogPipe => self.break_log_pipe(planned, first).await,
@@ -184,8 +227,8 @@ impl NodeLane<'_> {
         }
     }
 
-    /// Brings every node back after a fault: started again, or, when it may not be, replaced. A replacement that was
-    /// given up half way is brought to its end.
+    /// Brings every node back after a fault: started again, or, when it may not be, replaced. A
+    /// replacement that was given up half way is brought to its end.
     ///
     /// # Errors
     /// When a node does not come back.
@@ -205,8 +248,17 @@ impl NodeLane<'_> {
 
 /// Returns a majority of the slots, starting after `spared`.
 fn majority_after(places: &[Place], spared: Place) -> Vec<Place> {
-    let behind = places.iter().position(|place| *place == spared).map_or(0, |at| at + 1);
-    places.iter().cycle().skip(behind).take(places.len() / 2 + 1).copied().collect()
+    let behind = places
+        .iter()
+        .position(|place| *place == spared)
+        .map_or(0, |at| at + 1);
+    places
+        .iter()
+        .cycle()
+        .skip(behind)
+        .take(places.len() / 2 + 1)
+        .copied()
+        .collect()
 }
 
 #[cfg(test)]
@@ -216,8 +268,14 @@ mod tests {
     #[test]
     fn a_majority_spares_who_is_to_be_spared() {
         let places = |of: &[usize]| of.iter().map(|place| Place(*place)).collect::<Vec<_>>();
-        assert_eq!(majority_after(&places(&[0, 1, 2]), Place(1)), places(&[2, 0]));
-        assert_eq!(majority_after(&places(&[0, 1, 2, 3, 4]), Place(4)), places(&[0, 1, 2]));
+        assert_eq!(
+            majority_after(&places(&[0, 1, 2]), Place(1)),
+            places(&[2, 0])
+        );
+        assert_eq!(
+            majority_after(&places(&[0, 1, 2, 3, 4]), Place(4)),
+            places(&[0, 1, 2])
+        );
         assert_eq!(majority_after(&places(&[]), Place(0)), places(&[]));
     }
 }

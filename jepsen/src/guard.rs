@@ -17,15 +17,19 @@ use rustix::{
 pub struct CleanupGuard(Child);
 
 impl CleanupGuard {
-    /// Starts `clean --when-gone` of this program for this process, in a group of its own: what interrupts the harness from a
-    /// terminal does not interrupt the guard.
+    /// Starts `clean --when-gone` of this program for this process, in a group of its own: what
+    /// interrupts the harness from a terminal does not interrupt the guard.
     ///
     /// # Errors
     /// When it cannot be started.
     pub fn post() -> io::Result<Self> {
         let mut command = Command::new(env::current_exe()?);
         command.args(["clean", "--when-gone", &process::id().to_string()]);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .process_group(0);
         Ok(Self(command.spawn()?))
     }
 }
@@ -43,7 +47,9 @@ impl Drop for CleanupGuard {
 /// # Errors
 /// When the system does not let this process wait for that one.
 pub fn wait_until_gone(process: u32) -> io::Result<()> {
-    let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) else { return Ok(()) };
+    let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) else {
+        return Ok(());
+    };
     let watched = match pidfd_open(pid, PidfdFlags::empty()) {
         Ok(watched) => watched,
         Err(Errno::SRCH) => return Ok(()),

@@ -1,8 +1,9 @@
 //! Cleans up the resources that a run creates outside its directory, even if the run was killed.
 //!
-//! Each run has a mark below [`MARKS`]: a file that names its process and its directory. Everything that it makes carries its
-//! name: network namespaces by their names, file systems and loop devices by where their images lie, processes by a variable of their
-//! environment. A mark whose process is gone says that all of it is left over.
+//! Each run has a mark below [`MARKS`]: a file that names its process and its directory. Everything
+//! that it makes carries its name: network namespaces by their names, file systems and loop devices
+//! by where their images lie, processes by a variable of their environment. A mark whose process is
+//! gone says that all of it is left over.
 
 use std::{
     fs, io,
@@ -46,7 +47,8 @@ pub enum LeftoversError {
 #[derive(Debug, Serialize, Deserialize)]
 struct Written {
     process: u32,
-    /// Clock ticks after boot at which the process started: a process id is used again, the two together are not.
+    /// Clock ticks after boot at which the process started: a process id is used again, the two
+    /// together are not.
     started: u64,
     directory: PathBuf,
 }
@@ -85,10 +87,15 @@ impl RunMark {
         loop {
             let name = format!("pj{process}-{number}");
             let path = Path::new(MARKS).join(&name);
-            let written = Written { process, started, directory: directory.to_owned() };
+            let written = Written {
+                process,
+                started,
+                directory: directory.to_owned(),
+            };
             match fs::File::create_new(&path) {
                 Ok(file) => {
-                    serde_json::to_writer(file, &written).map_err(|error| file_error(&path, error.into()))?;
+                    serde_json::to_writer(file, &written)
+                        .map_err(|error| file_error(&path, error.into()))?;
                     return Ok(Self { name, path });
                 }
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
@@ -117,16 +124,26 @@ impl Drop for RunMark {
 /// [`LeftoversError`] when something resists.
 pub fn sweep() -> Result<Vec<CleanupReport>, LeftoversError> {
     let mut removed = Vec::new();
-    let Ok(marks) = fs::read_dir(MARKS) else { return Ok(removed) };
+    let Ok(marks) = fs::read_dir(MARKS) else {
+        return Ok(removed);
+    };
     // Two that sweep at once would each find gone what the other removes. Held until this returns.
     let lock = fs::File::create(LOCK).and_then(|file| file.lock().map(|()| file));
     let _held = lock.map_err(|source| file_error(Path::new(LOCK), source))?;
     for entry in marks.filter_map(Result::ok) {
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let (path, name) = (
+            entry.path(),
+            entry.file_name().to_string_lossy().into_owned(),
+        );
         // A mark that is cut short is that of a run which had not begun to make anything.
-        let Ok(content) = fs::read(&path) else { continue };
+        let Ok(content) = fs::read(&path) else {
+            continue;
+        };
         let written = serde_json::from_slice::<Written>(&content).ok();
-        if written.as_ref().is_some_and(|run| started(run.process) == Some(run.started)) {
+        if written
+            .as_ref()
+            .is_some_and(|run| started(run.process) == Some(run.started))
+        {
             continue;
         }
         if let Some(run) = written {
@@ -150,11 +167,16 @@ fn remove(run: &str, directory: &Path) -> Result<CleanupReport, LeftoversError> 
 
 fn kill_processes(run: &str) -> usize {
     let wanted = format!("{RUN_VARIABLE}={run}");
-    let all = fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
+    let all = fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .filter_map(Result::ok);
     let ids = all.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let is_of_run = |id: &i32| {
         let environment = fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
-        environment.split(|byte| *byte == 0).any(|variable| variable == wanted.as_bytes())
+        environment
+            .split(|byte| *byte == 0)
+            .any(|variable| variable == wanted.as_bytes())
     };
     let mut killed = 0;
     for id in ids.filter(is_of_run) {
@@ -165,11 +187,14 @@ fn kill_processes(run: &str) -> usize {
     killed
 }
 
-/// A killed process lets go of its files a little later; one that waits for a frozen disk does so once that is thawed.
+/// A killed process lets go of its files a little later; one that waits for a frozen disk does so
+/// once that is thawed.
 fn wait_until_gone(id: i32) {
     for _ in 0..100 {
         let stat = fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
-        let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
+        let state = stat
+            .rsplit_once(") ")
+            .and_then(|(_, rest)| rest.chars().next());
         if matches!(state, None | Some('Z' | 'D')) {
             return;
         }
@@ -179,8 +204,11 @@ fn wait_until_gone(id: i32) {
 
 fn unmount(directory: &Path) -> Result<usize, LeftoversError> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let below: Vec<&str> =
-        mounts.lines().filter_map(|line| line.split(' ').nth(4)).filter(|at| Path::new(at).starts_with(directory)).collect();
+    let below: Vec<&str> = mounts
+        .lines()
+        .filter_map(|line| line.split(' ').nth(4))
+        .filter(|at| Path::new(at).starts_with(directory))
+        .collect();
     for at in below.iter().rev() {
         // Only a frozen one can be thawed; the others refuse.
         let _ = program::run("fsfreeze", &["--unfreeze", at]);
@@ -190,9 +218,15 @@ fn unmount(directory: &Path) -> Result<usize, LeftoversError> {
 }
 
 fn detach(directory: &Path) -> Result<usize, LeftoversError> {
-    let listed = program::run("losetup", &["--list", "--noheadings", "--output", "NAME,BACK-FILE"])?;
+    let listed = program::run(
+        "losetup",
+        &["--list", "--noheadings", "--output", "NAME,BACK-FILE"],
+    )?;
     let ours = listed.lines().filter_map(|line| line.split_once(' '));
-    let ours: Vec<&str> = ours.filter(|(_, file)| Path::new(file.trim()).starts_with(directory)).map(|(name, _)| name).collect();
+    let ours: Vec<&str> = ours
+        .filter(|(_, file)| Path::new(file.trim()).starts_with(directory))
+        .map(|(name, _)| name)
+        .collect();
     for device in &ours {
         // The device goes with its last user: a lazy unmount may have done it in the meantime.
         let _ = program::run("losetup", &["--detach", device]);
@@ -202,9 +236,14 @@ fn detach(directory: &Path) -> Result<usize, LeftoversError> {
 
 fn delete_namespaces(run: &str) -> Result<usize, LeftoversError> {
     let prefix = format!("{run}-");
-    let names = fs::read_dir(NAMESPACE_NAMES).into_iter().flatten().filter_map(Result::ok);
-    let ours: Vec<String> =
-        names.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| name.starts_with(&prefix)).collect();
+    let names = fs::read_dir(NAMESPACE_NAMES)
+        .into_iter()
+        .flatten()
+        .filter_map(Result::ok);
+    let ours: Vec<String> = names
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .filter(|name| name.starts_with(&prefix))
+        .collect();
     for name in &ours {
         program::run("ip", &["netns", "delete", name])?;
     }
@@ -222,5 +261,8 @@ fn started(process: u32) -> Option<u64> {
 }
 
 fn file_error(path: &Path, source: io::Error) -> LeftoversError {
-    LeftoversError::File { path: path.to_owned(), source }
+    LeftoversError::File {
+        path: path.to_owned(),
+        source,
+    }
 }

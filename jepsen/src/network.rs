@@ -1,8 +1,9 @@
 //! The network between the nodes: a namespace for each, joined by a switch of our own.
 //!
-//! Every packet between two nodes, and between clients and nodes, passes through one thread that forwards, delays, drops, duplicates,
-//! reorders or corrupts it according to the conditions of its directed link. Nothing leaves the machine: a namespace has its loopback
-//! device and one TUN device whose other end is the switch. All randomness comes from the run's seed.
+//! Every packet between two nodes, and between clients and nodes, passes through one thread that
+//! forwards, delays, drops, duplicates, reorders or corrupts it according to the conditions of its
+//! directed link. Nothing leaves the machine: a namespace has its loopback device and one TUN
+//! device whose other end is the switch. All randomness comes from the run's seed.
 
 mod conditions;
 mod namespace;
@@ -24,7 +25,8 @@ pub use switch::{Switch, SwitchControl, SwitchError};
 pub struct Port(pub usize);
 
 impl Port {
-    /// Returns the port's address. Every run uses the same addresses, which exist only in its namespaces.
+    /// Returns the port's address. Every run uses the same addresses, which exist only in its
+    /// namespaces.
     #[must_use]
     pub fn address(self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, 0, u8::try_from(self.0 + 1).unwrap_or(u8::MAX))
@@ -44,6 +46,15 @@ impl Link {
     /// Returns both directions between two ports.
     #[must_use]
     pub fn both(one: Port, other: Port) -> [Self; 2] {
-        [Self { from: one, to: other }, Self { from: other, to: one }]
+        [
+            Self {
+                from: one,
+                to: other,
+            },
+            Self {
+                from: other,
+                to: one,
+            },
+        ]
     }
 }

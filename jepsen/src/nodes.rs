@@ -16,7 +16,8 @@ pub use process::{NodeProcess, ProcessError};
 
 use crate::network::Port;
 
-/// A slot for a node: a namespace, an address and a disk. A node that was wiped is succeeded by another in the same slot.
+/// A slot for a node: a namespace, an address and a disk. A node that was wiped is succeeded by
+/// another in the same slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 #[serde(transparent)]
 pub struct Place(pub usize);

@@ -1,8 +1,9 @@
 //! Reads what a stopped node left on its disk, with none of the node's own code.
 //!
-//! It is a second reader of the node's files, written from their layouts: the state's tables, the Raft log with its chain, the high-water
-//! file and the file of what was signed last. It shares only the database library and the message types. Invariant: it opens everything
-//! read-only, and reports what it cannot read without repairing it.
+//! It is a second reader of the node's files, written from their layouts: the state's tables, the
+//! Raft log with its chain, the high-water file and the file of what was signed last. It shares
+//! only the database library and the message types. Invariant: it opens everything read-only, and
+//! reports what it cannot read without repairing it.
 
 mod journal;
 mod state;
@@ -72,7 +73,10 @@ pub fn read_node(data_dir: &Path) -> Result<NodeState, OfflineError> {
         applied: read.applied,
         checkpoint: read.checkpoint,
         signed: read_signed(&data_dir.join("signed-tree"))?,
-        journal: Some(journal::read(&data_dir.join("journal"), &data_dir.join("high-water"))?),
+        journal: Some(journal::read(
+            &data_dir.join("journal"),
+            &data_dir.join("high-water"),
+        )?),
     })
 }
 
@@ -82,8 +86,15 @@ pub(crate) fn read_signed(path: &Path) -> Result<Option<(u64, Digest)>, OfflineE
         return Ok(None);
     }
     let signed: SignedTree = parse_json(what, &read_file(what, path)?)?;
-    if blake3::hash(format!("{}\n{}", signed.size, signed.root).as_bytes()).to_hex().as_str() != signed.check {
-        return Err(OfflineError::Damaged { what, reason: "its check does not match".to_owned() });
+    if blake3::hash(format!("{}\n{}", signed.size, signed.root).as_bytes())
+        .to_hex()
+        .as_str()
+        != signed.check
+    {
+        return Err(OfflineError::Damaged {
+            what,
+            reason: "its check does not match".to_owned(),
+        });
     }
     Ok(Some((signed.size, signed.root)))
 }
@@ -92,8 +103,14 @@ fn read_file(what: &'static str, path: &Path) -> Result<Vec<u8>, OfflineError> {
     std::fs::read(path).map_err(|source| OfflineError::File { what, source })
 }
 
-fn parse_json<'a, T: Deserialize<'a>>(what: &'static str, bytes: &'a [u8]) -> Result<T, OfflineError> {
-    serde_json::from_slice(bytes).map_err(|error| OfflineError::Damaged { what, reason: error.to_string() })
+fn parse_json<'a, T: Deserialize<'a>>(
+    what: &'static str,
+    bytes: &'a [u8],
+) -> Result<T, OfflineError> {
+    serde_json::from_slice(bytes).map_err(|error| OfflineError::Damaged {
+        what,
+        reason: error.to_string(),
+    })
 }
 
 /// Fixed-size big-endian pieces off the front of a slice; `None` when it is too short.
@@ -111,6 +128,10 @@ impl ByteReader<'_> {
     }
 
     fn place(&mut self) -> Option<RaftPosition> {
-        Some(RaftPosition { term: self.number()?, leader: self.number()?, index: self.number()? })
+        Some(RaftPosition {
+            term: self.number()?,
+            leader: self.number()?,
+            index: self.number()?,
+        })
     }
 }

@@ -11,7 +11,9 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum ProgramError {
     /// It cannot be started.
-    #[error("cannot run `{program}` ({source}); `make setup` installs it (Debian package {package})")]
+    #[error(
+        "cannot run `{program}` ({source}); `make setup` installs it (Debian package {package})"
+    )]
     Missing {
         /// The program.
         program: String,
@@ -47,21 +49,37 @@ pub const NEEDED: [(&str, &str); 8] = [
 /// # Errors
 /// [`ProgramError`].
 pub fn run(program: &str, arguments: &[&str]) -> Result<String, ProgramError> {
-    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output().map_err(|source| missing(program, source))?;
+    let output = Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|source| missing(program, source))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    Err(ProgramError::Failed { line: format!("{program} {}", arguments.join(" ")), said })
+    Err(ProgramError::Failed {
+        line: format!("{program} {}", arguments.join(" ")),
+        said,
+    })
 }
 
 fn missing(program: &str, source: io::Error) -> ProgramError {
-    let package = NEEDED.iter().find(|(name, _)| *name == program).map_or("unknown", |(_, package)| package);
-    ProgramError::Missing { program: program.to_owned(), package, source }
+    let package = NEEDED
+        .iter()
+        .find(|(name, _)| *name == program)
+        .map_or("unknown", |(_, package)| package);
+    ProgramError::Missing {
+        program: program.to_owned(),
+        package,
+        source,
+    }
 }
 
 /// Tells whether a program is on the path.
 #[must_use]
 pub fn is_installed(program: &str) -> bool {
-    std::env::var_os("PATH").is_some_and(|path| std::env::split_paths(&path).any(|directory| directory.join(program).is_file()))
+    std::env::var_os("PATH").is_some_and(|path| {
+        std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
+    })
 }

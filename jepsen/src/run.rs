@@ -83,38 +83,104 @@ pub struct RunEnvironment {
 pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> {
     let schedule = Schedule::draw(order.seed, order.length, &order.faults, order.nodes);
     write_json(&ground.directory.join("schedule.json"), &schedule)?;
-    let voters = (1..=order.nodes.saturating_sub(order.learners) as u64).map(NodeId).collect();
-    let header = RunHeader::now(order.seed, ORIGIN, TENANT, voters, schedule.distinct(), env!("CARGO_PKG_VERSION"));
+    let voters = (1..=order.nodes.saturating_sub(order.learners) as u64)
+        .map(NodeId)
+        .collect();
+    let header = RunHeader::now(
+        order.seed,
+        ORIGIN,
+        TENANT,
+        voters,
+        schedule.distinct(),
+        env!("CARGO_PKG_VERSION"),
+    );
     let history = ground.directory.join("history.jsonl");
     let recorder = Recorder::create(&history, header)?;
-    let mut fleet = prepare(order, &ground.name, &ground.directory, ground.namespaces, &recorder)?;
-    eprintln!("founding a cluster of {} nodes, run {}", order.nodes, ground.name);
+    let mut fleet = prepare(
+        order,
+        &ground.name,
+        &ground.directory,
+        ground.namespaces,
+        &recorder,
+    )?;
+    eprintln!(
+        "founding a cluster of {} nodes, run {}",
+        order.nodes, ground.name
+    );
     fleet.found().await?;
     let observer = ClusterObserver::of(&fleet.plan.profile("admin"), order.nodes)?;
     fleet.add_learners(&observer, &ground.control).await?;
     let has_relay = !schedule.lane(Lane::Relay).is_empty();
-    let mut relay = if has_relay { Some(RelayLane::start(&fleet, &ground.name, order.seed).await?) } else { None };
+    let mut relay = if has_relay {
+        Some(RelayLane::start(&fleet, &ground.name, order.seed).await?)
+    } else {
+        None
+    };
 
     let work = WorkloadConfig::of_plan(&fleet.plan, order.seed, "run", WorkloadShape::USUAL)?;
-    let work = workload::start(work, recorder.clone()).await.context("no work for the cluster")?;
-    let has_payloads = schedule.distinct().iter().any(|fault| fault.threatens_payloads());
-    let payloads = if has_payloads { Some(PayloadWorkload::start(&fleet, &observer).await?) } else { None };
+    let work = workload::start(work, recorder.clone())
+        .await
+        .context("no work for the cluster")?;
+    let has_payloads = schedule
+        .distinct()
+        .iter()
+        .any(|fault| fault.threatens_payloads());
+    let payloads = if has_payloads {
+        Some(PayloadWorkload::start(&fleet, &observer).await?)
+    } else {
+        None
+    };
 
-    let broken = break_it(&schedule, order, &mut fleet, relay.as_mut(), &observer, &ground.control).await;
-    let recovered_ms = recover(&mut fleet, relay.as_mut(), &observer, &ground.control, (work, payloads)).await;
+    let broken = break_it(
+        &schedule,
+        order,
+        &mut fleet,
+        relay.as_mut(),
+        &observer,
+        &ground.control,
+    )
+    .await;
+    let recovered_ms = recover(
+        &mut fleet,
+        relay.as_mut(),
+        &observer,
+        &ground.control,
+        (work, payloads),
+    )
+    .await;
     let relay_failures = relay.map(|relay| relay.failures).unwrap_or_default();
     stop_all(&mut fleet).await?;
-    recorder.finish().await.context("the history is not whole")?;
+    recorder
+        .finish()
+        .await
+        .context("the history is not whole")?;
     let history = History::read(&history)?.by_tenant();
     let finals = finals(&fleet, &history)?;
     let measures = Measures::of(&history, recovered_ms.as_ref().ok().copied());
-    let case = RecordedRun { history, finals, bounds: Bounds::default() };
-    let judged = tokio::task::spawn_blocking(move || (judge(&case), second_opinion(&case), case)).await;
+    let case = RecordedRun {
+        history,
+        finals,
+        bounds: Bounds::default(),
+    };
+    let judged =
+        tokio::task::spawn_blocking(move || (judge(&case), second_opinion(&case), case)).await;
     let (report, opinion, case) = judged.context("the checks ended early")?;
     fs::write(ground.directory.join("report.txt"), report.to_string())?;
     export::write_all(&case, &ground.directory.join("export"))?;
-    let trouble = broken.err().into_iter().chain(recovered_ms.err()).map(|error| format!("{error:#}")).collect();
-    let verdict = Verdict::of(order, &case.history, measures, (&fleet.surprises, relay_failures), trouble, (&report, opinion));
+    let trouble = broken
+        .err()
+        .into_iter()
+        .chain(recovered_ms.err())
+        .map(|error| format!("{error:#}"))
+        .collect();
+    let verdict = Verdict::of(
+        order,
+        &case.history,
+        measures,
+        (&fleet.surprises, relay_failures),
+        trouble,
+        (&report, opinion),
+    );
     write_json(&ground.directory.join("verdict.json"), &verdict)?;
     Ok(verdict)
 }
@@ -122,31 +188,59 @@ pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> 
 /// Reads what the stopped nodes left on their disks.
 fn finals(fleet: &Fleet, history: &History) -> Result<FinalState> {
     let read = |station: &crate::nodes::NodeHost| {
-        offline::read_node(station.disk.path()).with_context(|| format!("{} cannot be read", station.node.name))
+        offline::read_node(station.disk.path())
+            .with_context(|| format!("{} cannot be read", station.node.name))
     };
-    let nodes = fleet.stations.iter().map(read).collect::<Result<Vec<_>>>()?;
+    let nodes = fleet
+        .stations
+        .iter()
+        .map(read)
+        .collect::<Result<Vec<_>>>()?;
     let started = history.marks.iter().filter_map(|mark| match mark.what {
         Mark::Started { node } => Some(node),
         _ => None,
     });
-    let gone: BTreeSet<NodeId> = started.filter(|node| nodes.iter().all(|present| present.node != *node)).collect();
-    let absent = gone.into_iter().map(|node| (node, "another node took its place".to_owned())).collect();
-    Ok(FinalState { nodes, absent, policies: fleet.policies.clone() })
+    let gone: BTreeSet<NodeId> = started
+        .filter(|node| nodes.iter().all(|present| present.node != *node))
+        .collect();
+    let absent = gone
+        .into_iter()
+        .map(|node| (node, "another node took its place".to_owned()))
+        .collect();
+    Ok(FinalState {
+        nodes,
+        absent,
+        policies: fleet.policies.clone(),
+    })
 }
 
-fn prepare(order: &RunOptions, name: &str, directory: &Path, namespaces: Vec<Namespace>, recorder: &Recorder) -> Result<Fleet> {
-    let wants_clocks = order.faults.iter().any(|fault| FaultGroup::of(*fault) == FaultGroup::Clock);
+fn prepare(
+    order: &RunOptions,
+    name: &str,
+    directory: &Path,
+    namespaces: Vec<Namespace>,
+    recorder: &Recorder,
+) -> Result<Fleet> {
+    let wants_clocks = order
+        .faults
+        .iter()
+        .any(|fault| FaultGroup::of(*fault) == FaultGroup::Clock);
     let plan = FleetPlan {
         run: name,
         directory,
         learners: order.learners,
         disk_mebibytes: order.disk_mebibytes,
         snapshot_entries: order.snapshot_entries,
-        clocks: if wants_clocks { WallClocks::Own } else { WallClocks::Machine },
+        clocks: if wants_clocks {
+            WallClocks::Own
+        } else {
+            WallClocks::Machine
+        },
         binaries: Binaries::beside_current()?,
         planted: order.planted.as_deref(),
         earlier: order.earlier.as_deref(),
-        // What is to be upgraded begins as every release can. Otherwise the earlier release is 0.2.0 or later.
+        // What is to be upgraded begins as every release can. Otherwise the earlier release is
+        // 0.2.0 or later.
         apply_version: match (order.faults.contains(&Fault::Upgrade), &order.earlier) {
             (true, _) => 1,
             (false, Some(_)) => 2,
@@ -172,8 +266,15 @@ async fn break_it(
         nodes: (0..order.nodes).map(Port).collect(),
         clients: Port(order.nodes),
     };
-    let pace = lanes::LaneClock { began, length: order.length, recorder: fleet.recorder().clone() };
-    let nodes = NodeLane { fleet, observer: observer.clone() };
+    let pace = lanes::LaneClock {
+        began,
+        length: order.length,
+        recorder: fleet.recorder().clone(),
+    };
+    let nodes = NodeLane {
+        fleet,
+        observer: observer.clone(),
+    };
     let (over_network, over_nodes, over_relay) = tokio::join!(
         lanes::network(network, schedule.lane(Lane::Network), &pace),
         lanes::nodes(nodes, schedule.lane(Lane::Nodes), &pace),
@@ -184,7 +285,8 @@ async fn break_it(
 
 /// Heals every fault, runs the workload a little longer, stops it, and waits until all nodes agree.
 ///
-/// Returns how many milliseconds after the heal all nodes had the same state for the first time, under work.
+/// Returns how many milliseconds after the heal all nodes had the same state for the first time,
+/// under work.
 async fn recover(
     fleet: &mut Fleet,
     relay: Option<&mut RelayLane>,
@@ -193,14 +295,28 @@ async fn recover(
     (work, payloads): (Workloads, Option<PayloadWorkload>),
 ) -> Result<u64> {
     control.clear()?;
-    NodeLane { fleet, observer: observer.clone() }.recover().await?;
+    NodeLane {
+        fleet,
+        observer: observer.clone(),
+    }
+    .recover()
+    .await?;
     fleet.look().await?;
-    let (recorder, nodes, verifying, healed) = (fleet.recorder().clone(), fleet.nodes(), fleet.verifying(), Instant::now());
+    let (recorder, nodes, verifying, healed) = (
+        fleet.recorder().clone(),
+        fleet.nodes(),
+        fleet.verifying(),
+        Instant::now(),
+    );
     recorder.mark(Mark::Healed).await;
     let size = catch_up(fleet, observer).await?;
     let caught_up = size.map(|_| u64::try_from(healed.elapsed().as_millis()).unwrap_or(u64::MAX));
-    let resumed = await_cosigners(fleet, &verifying, size.unwrap_or_default()).await?.unwrap_or(healed);
-    fleet.hold(WORKS_ON.saturating_sub(resumed.elapsed())).await?;
+    let resumed = await_cosigners(fleet, &verifying, size.unwrap_or_default())
+        .await?
+        .unwrap_or(healed);
+    fleet
+        .hold(WORKS_ON.saturating_sub(resumed.elapsed()))
+        .await?;
     if let Some(relay) = relay {
         relay.finish().await;
     }
@@ -208,18 +324,32 @@ async fn recover(
     if let Some(payloads) = payloads {
         workload::read_payloads(fleet, observer, &payloads.stop().await?).await?;
     }
-    let size = observer.agreed(&nodes, AGREED_WITHIN).await.context("the healed nodes do not agree")?;
+    let size = observer
+        .agreed(&nodes, AGREED_WITHIN)
+        .await
+        .context("the healed nodes do not agree")?;
     recorder.mark(Mark::Recovered { size }).await;
     fleet.check_learners(observer).await?;
-    workload::read_everything(&fleet.plan.profile("auditor"), &nodes, READ_WITHIN, &recorder).await?;
+    workload::read_everything(
+        &fleet.plan.profile("auditor"),
+        &nodes,
+        READ_WITHIN,
+        &recorder,
+    )
+    .await?;
     caught_up.context("the healed nodes did not catch up while they worked")
 }
 
-/// Waits until every node has what any has now, and records the snapshots that this takes. Returns that size, if it came in time.
+/// Waits until every node has what any has now, and records the snapshots that this takes. Returns
+/// that size, if it came in time.
 async fn catch_up(fleet: &mut Fleet, observer: &ClusterObserver) -> Result<Option<u64>> {
     let (observer, nodes) = (observer.clone(), fleet.nodes());
     let waiting = tokio::spawn(async move { observer.caught_up(&nodes, AGREED_WITHIN).await });
-    let mut databases: Vec<_> = fleet.places().into_iter().map(|place| (place, fleet.database(place))).collect();
+    let mut databases: Vec<_> = fleet
+        .places()
+        .into_iter()
+        .map(|place| (place, fleet.database(place)))
+        .collect();
     let mut is_finished = false;
     while !is_finished {
         fleet.hold(POLL_INTERVAL).await?;
@@ -229,19 +359,32 @@ async fn catch_up(fleet: &mut Fleet, observer: &ClusterObserver) -> Result<Optio
             let now = fleet.database(*place);
             if now > *before {
                 *before = now;
-                fleet.recorder().mark(Mark::SnapshotInstalled { node: fleet.node_at(*place)? }).await;
+                fleet
+                    .recorder()
+                    .mark(Mark::SnapshotInstalled {
+                        node: fleet.node_at(*place)?,
+                    })
+                    .await;
             }
         }
     }
-    let Some(size) = waiting.await? else { return Ok(None) };
+    let Some(size) = waiting.await? else {
+        return Ok(None);
+    };
     fleet.recorder().mark(Mark::CaughtUp { size }).await;
     Ok(Some(size))
 }
 
-/// If the nodes that verify a snapshot, now or `earlier`, leave no majority to cosign, waits until there is one and returns when.
+/// If the nodes that verify a snapshot, now or `earlier`, leave no majority to cosign, waits until
+/// there is one and returns when.
 ///
-/// Gives up after twice the bound. Nothing is marked then, so the missing checkpoints have no excuse.
-async fn await_cosigners(fleet: &mut Fleet, earlier: &BTreeSet<u64>, size: u64) -> Result<Option<Instant>> {
+/// Gives up after twice the bound. Nothing is marked then, so the missing checkpoints have no
+/// excuse.
+async fn await_cosigners(
+    fleet: &mut Fleet,
+    earlier: &BTreeSet<u64>,
+    size: u64,
+) -> Result<Option<Instant>> {
     let nodes = fleet.stations.len();
     let leaves_majority = |verifying: usize| 2 * verifying < nodes;
     fleet.look().await?;
@@ -249,15 +392,24 @@ async fn await_cosigners(fleet: &mut Fleet, earlier: &BTreeSet<u64>, size: u64) 
     if leaves_majority(verifying.len()) {
         return Ok(None);
     }
-    eprintln!("  no checkpoint until enough of the nodes {verifying:?} have verified their snapshots, of up to {size} entries");
-    let (began, limit) = (Instant::now(), Duration::from_millis(2 * Bounds::default().verified_ms(size)));
+    eprintln!(
+        "  no checkpoint until enough of the nodes {verifying:?} have verified their snapshots, \
+         of up to {size} entries"
+    );
+    let (began, limit) = (
+        Instant::now(),
+        Duration::from_millis(2 * Bounds::default().verified_ms(size)),
+    );
     while !leaves_majority(fleet.verifying().len()) {
         if began.elapsed() > limit {
             return Ok(None);
         }
         fleet.hold(POLL_INTERVAL).await?;
     }
-    eprintln!("  a majority cosigns again after {} ms", began.elapsed().as_millis());
+    eprintln!(
+        "  a majority cosigns again after {} ms",
+        began.elapsed().as_millis()
+    );
     fleet.recorder().mark(Mark::SnapshotsVerified).await;
     Ok(Some(Instant::now()))
 }
@@ -265,12 +417,18 @@ async fn await_cosigners(fleet: &mut Fleet, earlier: &BTreeSet<u64>, size: u64) 
 /// Stops every node in order: what it has not flushed is on the disk afterwards.
 async fn stop_all(fleet: &mut Fleet) -> Result<()> {
     fleet.look().await?;
-    for place in fleet.places().into_iter().filter(|place| fleet.runs(*place)).collect::<Vec<_>>() {
+    for place in fleet
+        .places()
+        .into_iter()
+        .filter(|place| fleet.runs(*place))
+        .collect::<Vec<_>>()
+    {
         fleet.stop(place).await?;
     }
     Ok(())
 }
 
 fn write_json(path: &Path, value: &impl serde::Serialize) -> Result<()> {
-    fs::write(path, serde_json::to_vec_pretty(value)?).with_context(|| format!("cannot write {}", path.display()))
+    fs::write(path, serde_json::to_vec_pretty(value)?)
+        .with_context(|| format!("cannot write {}", path.display()))
 }

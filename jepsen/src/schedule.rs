@@ -99,10 +99,18 @@ impl FaultGroup {
             | Fault::ReadOnlyDisk
             | Fault::SlowDisk
             | Fault::StuckDisk => Self::Disk,
-            Fault::ClockJump | Fault::ClockSkew | Fault::ClockRate | Fault::ClocksStep | Fault::ClocksRestart => Self::Clock,
-            Fault::BitFlip | Fault::PayloadBitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete | Fault::LostTails | Fault::Helix => {
-                Self::Corruption
-            }
+            Fault::ClockJump
+            | Fault::ClockSkew
+            | Fault::ClockRate
+            | Fault::ClocksStep
+            | Fault::ClocksRestart => Self::Clock,
+            Fault::BitFlip
+            | Fault::PayloadBitFlip
+            | Fault::Truncate
+            | Fault::OldCopy
+            | Fault::Delete
+            | Fault::LostTails
+            | Fault::Helix => Self::Corruption,
             Fault::RemoveLeader
             | Fault::ReplaceNode
             | Fault::InitAgain
@@ -137,8 +145,16 @@ impl FaultGroup {
     /// Returns all faults of some groups, in a fixed order and once each.
     #[must_use]
     pub fn faults(groups: &[Self]) -> Vec<Fault> {
-        let is_wanted = |fault: &Fault| groups.iter().any(|group| *group == Self::All || *group == Self::of(*fault));
-        Fault::value_variants().iter().copied().filter(is_wanted).collect()
+        let is_wanted = |fault: &Fault| {
+            groups
+                .iter()
+                .any(|group| *group == Self::All || *group == Self::of(*fault))
+        };
+        Fault::value_variants()
+            .iter()
+            .copied()
+            .filter(is_wanted)
+            .collect()
     }
 }
 
@@ -167,7 +183,9 @@ fn lasts_ms(fault: Fault) -> (u64, u64) {
         Fault::StuckDisk => (1_000, 5_000),
         Fault::DeafLeaderBriefly => (1_200, 2_400),
         Fault::LostTails => (4_000, 7_000),
-        Fault::OldCopy | Fault::BitFlip | Fault::Truncate | Fault::Delete | Fault::Helix => (3_000, 6_000),
+        Fault::OldCopy | Fault::BitFlip | Fault::Truncate | Fault::Delete | Fault::Helix => {
+            (3_000, 6_000)
+        }
         Fault::ReplaceNode | Fault::RollingRestart | Fault::Upgrade => (500, 2_000),
         Fault::RelayOversized | Fault::RelayOldCopy | Fault::RelayPowerLoss => (1_000, 3_000),
         Fault::InitAgain => (2_000, 4_000),
@@ -188,21 +206,36 @@ impl Schedule {
     pub fn draw(seed: u64, length: Duration, faults: &[Fault], places: usize) -> Self {
         let mut drawn = Vec::new();
         for lane in [Lane::Network, Lane::Nodes, Lane::Relay] {
-            let of_lane: Vec<Fault> = faults.iter().copied().filter(|fault| Lane::of(*fault) == lane && !LAST.contains(fault)).collect();
+            let of_lane: Vec<Fault> = faults
+                .iter()
+                .copied()
+                .filter(|fault| Lane::of(*fault) == lane && !LAST.contains(fault))
+                .collect();
             drawn.extend(draw_lane(seed, lane, length, &of_lane, places));
         }
         drawn.sort_by_key(|planned: &Planned| (planned.at, planned.fault));
-        drawn.extend(LAST.into_iter().filter(|fault| faults.contains(fault)).map(|fault| last(seed, length, fault)));
+        drawn.extend(
+            LAST.into_iter()
+                .filter(|fault| faults.contains(fault))
+                .map(|fault| last(seed, length, fault)),
+        );
         for (number, planned) in drawn.iter_mut().enumerate() {
             planned.number = number as u64;
         }
-        Self { seed, faults: drawn }
+        Self {
+            seed,
+            faults: drawn,
+        }
     }
 
     /// Returns the faults of one lane.
     #[must_use]
     pub fn lane(&self, lane: Lane) -> Vec<Planned> {
-        self.faults.iter().copied().filter(|planned| Lane::of(planned.fault) == lane).collect()
+        self.faults
+            .iter()
+            .copied()
+            .filter(|planned| Lane::of(planned.fault) == lane)
+            .collect()
     }
 
     /// Returns the faults that it holds, once each.
@@ -213,7 +246,13 @@ impl Schedule {
     }
 }
 
-fn draw_lane(seed: u64, lane: Lane, length: Duration, faults: &[Fault], places: usize) -> Vec<Planned> {
+fn draw_lane(
+    seed: u64,
+    lane: Lane,
+    length: Duration,
+    faults: &[Fault],
+    places: usize,
+) -> Vec<Planned> {
     let purpose = match lane {
         Lane::Network => "schedule of the network",
         Lane::Nodes => "schedule of the nodes",
@@ -226,10 +265,19 @@ fn draw_lane(seed: u64, lane: Lane, length: Duration, faults: &[Fault], places: 
             round = faults.to_vec();
             random.shuffle(&mut round);
         }
-        let Some(fault) = round.pop() else { return drawn };
+        let Some(fault) = round.pop() else {
+            return drawn;
+        };
         let (from, to) = lasts_ms(fault);
         let duration = Duration::from_millis(random.between(from, to));
-        let planned = Planned { number: 0, at, fault, place: Place(random.index_below(places)), duration, lot: random.next() };
+        let planned = Planned {
+            number: 0,
+            at,
+            fault,
+            place: Place(random.index_below(places)),
+            duration,
+            lot: random.next(),
+        };
         at += duration + Duration::from_millis(random.between(REST_MS.0, REST_MS.1));
         if at + QUIET > length {
             return drawn;
@@ -242,7 +290,14 @@ fn last(seed: u64, length: Duration, fault: Fault) -> Planned {
     let mut random = Random::of(seed, "last fault");
     let (from, to) = lasts_ms(fault);
     let duration = Duration::from_millis(random.between(from, to));
-    Planned { number: 0, at: length.saturating_sub(QUIET), fault, place: Place(0), duration, lot: random.next() }
+    Planned {
+        number: 0,
+        at: length.saturating_sub(QUIET),
+        fault,
+        place: Place(0),
+        duration,
+        lot: random.next(),
+    }
 }
 
 #[cfg(test)]
@@ -250,7 +305,12 @@ mod tests {
     use super::*;
 
     fn drawn(seed: u64, groups: &[FaultGroup]) -> Schedule {
-        Schedule::draw(seed, Duration::from_secs(600), &FaultGroup::faults(groups), 3)
+        Schedule::draw(
+            seed,
+            Duration::from_secs(600),
+            &FaultGroup::faults(groups),
+            3,
+        )
     }
 
     #[test]
@@ -265,24 +325,50 @@ mod tests {
         for lane in [Lane::Network, Lane::Nodes, Lane::Relay] {
             let faults = schedule.lane(lane);
             assert!(faults.len() > 10);
-            assert!(faults.windows(2).all(|pair| LAST.contains(&pair[1].fault) || pair[0].at + pair[0].duration < pair[1].at));
+            assert!(
+                faults.windows(2).all(|pair| LAST.contains(&pair[1].fault)
+                    || pair[0].at + pair[0].duration < pair[1].at)
+            );
         }
-        assert!(schedule.faults.iter().all(|planned| planned.place.0 < 3 && planned.at < Duration::from_secs(600)));
+        assert!(
+            schedule
+                .faults
+                .iter()
+                .all(|planned| planned.place.0 < 3 && planned.at < Duration::from_secs(600))
+        );
     }
 
     #[test]
     fn a_long_schedule_holds_every_fault_and_ends_with_those_that_last() {
         let schedule = drawn(7, &[FaultGroup::All]);
-        let held: std::collections::BTreeSet<Fault> = schedule.faults.iter().map(|planned| planned.fault).collect();
+        let held: std::collections::BTreeSet<Fault> = schedule
+            .faults
+            .iter()
+            .map(|planned| planned.fault)
+            .collect();
         assert_eq!(held.len(), Fault::value_variants().len());
-        assert!(schedule.lane(Lane::Nodes).iter().map(|planned| planned.fault).collect::<Vec<_>>().ends_with(&LAST));
+        assert!(
+            schedule
+                .lane(Lane::Nodes)
+                .iter()
+                .map(|planned| planned.fault)
+                .collect::<Vec<_>>()
+                .ends_with(&LAST)
+        );
     }
 
     #[test]
     fn groups_hold_what_their_names_say() {
-        assert!(FaultGroup::faults(&[FaultGroup::Clock]).iter().all(|fault| Lane::of(*fault) == Lane::Nodes));
+        assert!(
+            FaultGroup::faults(&[FaultGroup::Clock])
+                .iter()
+                .all(|fault| Lane::of(*fault) == Lane::Nodes)
+        );
         assert_eq!(FaultGroup::faults(&[FaultGroup::Clock]).len(), 5);
-        assert_eq!(FaultGroup::faults(&[FaultGroup::All]).len(), Fault::value_variants().len());
+        assert_eq!(
+            FaultGroup::faults(&[FaultGroup::All]).len(),
+            Fault::value_variants().len()
+        );
         assert_eq!(drawn(7, &[FaultGroup::Clock]).lane(Lane::Network), []);
     }
 }

@@ -41,13 +41,17 @@ pub struct SpanKey {
 /// # Errors
 /// When the file is missing, or a line is not what OTLP/JSON says.
 pub fn read(path: &Path) -> Result<BTreeMap<SpanKey, SpanKind>> {
-    let file = std::fs::File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
+    let file =
+        std::fs::File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let mut text = String::new();
     flate2::read::GzDecoder::new(file).read_to_string(&mut text)?;
     let mut spans = BTreeMap::new();
     for line in text.lines() {
         let request: Value = serde_json::from_str(line)?;
-        for span in list(&request, "resourceSpans").flat_map(|it| list(it, "scopeSpans")).flat_map(|it| list(it, "spans")) {
+        for span in list(&request, "resourceSpans")
+            .flat_map(|it| list(it, "scopeSpans"))
+            .flat_map(|it| list(it, "spans"))
+        {
             let (name, kind) = parse(span)?;
             spans.insert(name, kind);
         }
@@ -56,11 +60,21 @@ pub fn read(path: &Path) -> Result<BTreeMap<SpanKey, SpanKind>> {
 }
 
 fn list<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
-    value.get(name).and_then(Value::as_array).into_iter().flatten()
+    value
+        .get(name)
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
 }
 
 fn parse(span: &Value) -> Result<(SpanKey, SpanKind)> {
-    let id = |name: &str| Ok::<_, anyhow::Error>(hex::decode(span.get(name).and_then(Value::as_str).context("a span without an id")?)?);
+    let id = |name: &str| {
+        Ok::<_, anyhow::Error>(hex::decode(
+            span.get(name)
+                .and_then(Value::as_str)
+                .context("a span without an id")?,
+        )?)
+    };
     let operation = list(span, "attributes")
         .find(|it| it.get("key").and_then(Value::as_str) == Some("gen_ai.operation.name"))
         .and_then(|it| it.pointer("/value/stringValue"))
@@ -71,5 +85,11 @@ fn parse(span: &Value) -> Result<(SpanKey, SpanKind)> {
         Some("execute_tool") => SpanKind::ExecuteTool,
         other => anyhow::bail!("a span of an unknown operation: {other:?}"),
     };
-    Ok((SpanKey { trace_id: id("traceId")?, span_id: id("spanId")? }, kind))
+    Ok((
+        SpanKey {
+            trace_id: id("traceId")?,
+            span_id: id("spanId")?,
+        },
+        kind,
+    ))
 }

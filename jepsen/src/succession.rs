@@ -1,7 +1,8 @@
 //! Logs that end: planned changes under load and `kill -9`, and recoveries from a lost majority.
 //!
-//! Each scenario founds three real nodes on loopback, operates them with the product's commands, and writes with the library's
-//! collectors. At its end it reads every log from every node and judges them by its own predicates. It needs no root.
+//! Each scenario founds three real nodes on loopback, operates them with the product's commands,
+//! and writes with the library's collectors. At its end it reads every log from every node and
+//! judges them by its own predicates. It needs no root.
 
 mod backup;
 mod findings;
@@ -35,7 +36,8 @@ pub enum Scenario {
     WholeSurvivor,
     /// The survivor lags behind the newest checkpoint; one lost node comes back
     LaggingSurvivor,
-    /// The end of the survivor's journal was never committed; both lost nodes come back while it is down
+    /// The end of the survivor's journal was never committed; both lost nodes come back while it is
+    /// down
     UncommittedSurvivor,
     /// Two backups, the loss of all nodes and a restore, while collectors keep sending
     Backup,
@@ -46,38 +48,108 @@ pub type SuccessionBug = (&'static str, Scenario, Predicate);
 
 /// The bugs of `proofline-node-planted` that concern the end of a log.
 pub const BUGS: [SuccessionBug; 10] = [
-    ("lane-heads-left-behind", Scenario::Planned, Predicate::NoneTwice),
-    ("ended-log-acknowledges", Scenario::Planned, Predicate::NoneLost),
-    ("containments-left-behind", Scenario::Planned, Predicate::StillInForce),
-    ("session-begins-anew", Scenario::Planned, Predicate::SessionsGoOn),
-    ("uncommitted-journal-dropped", Scenario::UncommittedSurvivor, Predicate::WholeJournal),
-    ("newer-checkpoint-ignored", Scenario::LaggingSurvivor, Predicate::LossReported),
-    ("recovery-unconfirmed-allows", Scenario::LaggingSurvivor, Predicate::DeniedUntilConfirmed),
-    ("lost-node-runs-on", Scenario::LaggingSurvivor, Predicate::OldLogFenced),
-    ("backup-unrecorded", Scenario::Backup, Predicate::BackupRecorded),
-    ("restored-without-signatures", Scenario::Backup, Predicate::BackupWhole),
+    (
+        "lane-heads-left-behind",
+        Scenario::Planned,
+        Predicate::NoneTwice,
+    ),
+    (
+        "ended-log-acknowledges",
+        Scenario::Planned,
+        Predicate::NoneLost,
+    ),
+    (
+        "containments-left-behind",
+        Scenario::Planned,
+        Predicate::StillInForce,
+    ),
+    (
+        "session-begins-anew",
+        Scenario::Planned,
+        Predicate::SessionsGoOn,
+    ),
+    (
+        "uncommitted-journal-dropped",
+        Scenario::UncommittedSurvivor,
+        Predicate::WholeJournal,
+    ),
+    (
+        "newer-checkpoint-ignored",
+        Scenario::LaggingSurvivor,
+        Predicate::LossReported,
+    ),
+    (
+        "recovery-unconfirmed-allows",
+        Scenario::LaggingSurvivor,
+        Predicate::DeniedUntilConfirmed,
+    ),
+    (
+        "lost-node-runs-on",
+        Scenario::LaggingSurvivor,
+        Predicate::OldLogFenced,
+    ),
+    (
+        "backup-unrecorded",
+        Scenario::Backup,
+        Predicate::BackupRecorded,
+    ),
+    (
+        "restored-without-signatures",
+        Scenario::Backup,
+        Predicate::BackupWhole,
+    ),
 ];
 
 /// Runs a scenario in an empty directory, with a planted bug if one is named.
 ///
 /// # Errors
 /// When the cluster cannot be founded. What ends the scenario later is among the findings.
-pub async fn run(scenario: Scenario, seed: u64, bug: Option<&str>, directory: &Path) -> Result<Findings> {
+pub async fn run(
+    scenario: Scenario,
+    seed: u64,
+    bug: Option<&str>,
+    directory: &Path,
+) -> Result<Findings> {
     // Only the planted program can wait at a step to be killed there.
     let waits = matches!(scenario, Scenario::OneKill | Scenario::EveryKill);
-    let mut stage = ScenarioCluster::found(directory, seed, bug.or(waits.then_some(crate::planted::NONE))).await?;
+    let mut stage = ScenarioCluster::found(
+        directory,
+        seed,
+        bug.or(waits.then_some(crate::planted::NONE)),
+    )
+    .await?;
     let ended = match scenario {
         Scenario::Planned => planned::run(&mut stage, &[None; 3]).await,
         Scenario::OneKill | Scenario::EveryKill => {
             let mut kills = planned::every_kill();
             stage.rng.shuffle(&mut kills);
-            kills.truncate(if scenario == Scenario::OneKill { 1 } else { usize::MAX });
+            kills.truncate(if scenario == Scenario::OneKill {
+                1
+            } else {
+                usize::MAX
+            });
             planned::run(&mut stage, &kills).await
         }
         Scenario::Backup => backup::run(&mut stage).await,
-        Scenario::WholeSurvivor => loss::run(&mut stage, SurvivorState::Whole, AfterRecovery::Grows).await,
-        Scenario::LaggingSurvivor => loss::run(&mut stage, SurvivorState::Lagging, AfterRecovery::OneReturns).await,
-        Scenario::UncommittedSurvivor => loss::run(&mut stage, SurvivorState::Uncommitted, AfterRecovery::BothReturn).await,
+        Scenario::WholeSurvivor => {
+            loss::run(&mut stage, SurvivorState::Whole, AfterRecovery::Grows).await
+        }
+        Scenario::LaggingSurvivor => {
+            loss::run(
+                &mut stage,
+                SurvivorState::Lagging,
+                AfterRecovery::OneReturns,
+            )
+            .await
+        }
+        Scenario::UncommittedSurvivor => {
+            loss::run(
+                &mut stage,
+                SurvivorState::Uncommitted,
+                AfterRecovery::BothReturn,
+            )
+            .await
+        }
     };
     stage.findings.unfinished = ended.err().map(|error| format!("{error:#}"));
     Ok(stage.findings)

@@ -1,8 +1,10 @@
-//! The workloads that run concurrently while faults are injected: collectors, a responder, readers, watchers and witnesses.
+//! The workloads that run concurrently while faults are injected: collectors, a responder, readers,
+//! watchers and witnesses.
 //!
-//! [`start`] spawns them and [`Workloads::stop`] ends them. Every request and response goes into the history. No two events of a run have
-//! the same id, so the log can be matched with what was sent. The seed decides what each collector does next; timing and responses differ
-//! from run to run.
+//! [`start`] spawns them and [`Workloads::stop`] ends them. Every request and response goes into
+//! the history. No two events of a run have the same id, so the log can be matched with what was
+//! sent. The seed decides what each collector does next; timing and responses differ from run to
+//! run.
 //!
 //! The workloads inject no faults, do not wait for recovery, and check no response.
 
@@ -69,7 +71,10 @@ pub enum WorkloadError {
         reason: String,
     },
     /// There are more or fewer nodes than the profiles have endpoints.
-    #[error("{nodes} nodes and {endpoints} endpoints: give the nodes in the order of the profiles' endpoints")]
+    #[error(
+        "{nodes} nodes and {endpoints} endpoints: give the nodes in the order of the profiles' \
+         endpoints"
+    )]
     OtherNodes {
         /// As given.
         nodes: usize,
@@ -83,7 +88,8 @@ pub enum WorkloadError {
 pub struct WorkloadConfig {
     /// Seeds all random choices.
     pub seed: u64,
-    /// Before the names of collectors and sessions: two workloads at one cluster have different ones.
+    /// Before the names of collectors and sessions: two workloads at one cluster have different
+    /// ones.
     pub prefix: String,
     /// Name of the log.
     pub origin: String,
@@ -106,16 +112,25 @@ pub struct WorkloadConfig {
 }
 
 impl WorkloadConfig {
-    /// Takes the identities of a development cluster, and adds certificates and keys for the collectors.
+    /// Takes the identities of a development cluster, and adds certificates and keys for the
+    /// collectors.
     ///
     /// # Errors
     /// When files cannot be written.
-    pub fn of_plan(plan: &Plan, seed: u64, prefix: &str, shape: WorkloadShape) -> Result<Self, WorkloadError> {
+    pub fn of_plan(
+        plan: &Plan,
+        seed: u64,
+        prefix: &str,
+        shape: WorkloadShape,
+    ) -> Result<Self, WorkloadError> {
         let collectors = identities::add_collectors(plan, seed, prefix, &shape)?;
         let operator = |name: &str| (name.to_owned(), plan.operator_key(name));
         let witness_dir = plan.root.join("witnesses");
         let made = std::fs::create_dir_all(&witness_dir);
-        made.map_err(|error| WorkloadError::Identity { what: format!("creating {}", witness_dir.display()), source: error.into() })?;
+        made.map_err(|error| WorkloadError::Identity {
+            what: format!("creating {}", witness_dir.display()),
+            source: error.into(),
+        })?;
         Ok(Self {
             seed,
             prefix: prefix.to_owned(),
@@ -153,10 +168,15 @@ impl WorkloadContext {
         *self.stopping.borrow()
     }
 
-    /// Tells whether a checkpoint has the signatures that the policy asks for: the one of the beginning, or the one of now.
+    /// Tells whether a checkpoint has the signatures that the policy asks for: the one of the
+    /// beginning, or the one of now.
     fn verifies(&self, note: &[u8]) -> bool {
         let is_signed = |policy: &Policy| policy.verify_checkpoint(note).is_ok();
-        is_signed(&self.policy) || self.auditor.load_policy().is_ok_and(|policy| is_signed(&policy))
+        is_signed(&self.policy)
+            || self
+                .auditor
+                .load_policy()
+                .is_ok_and(|policy| is_signed(&policy))
     }
 
     /// Waits, but not beyond the end.
@@ -189,7 +209,8 @@ pub struct Workloads {
 /// Registers the collectors and sets every workload going.
 ///
 /// # Errors
-/// [`WorkloadError`] when the files cannot be used or no node accepts the registrations within a minute.
+/// [`WorkloadError`] when the files cannot be used or no node accepts the registrations within a
+/// minute.
 pub async fn start(config: WorkloadConfig, recorder: Recorder) -> Result<Workloads, WorkloadError> {
     let auditor = Profile::load(&config.auditor)?;
     let admin = NodeConnections::of(&Profile::load(&config.admin)?, &config.nodes)?;
@@ -235,7 +256,8 @@ pub async fn start(config: WorkloadConfig, recorder: Recorder) -> Result<Workloa
 impl Workloads {
     /// Ends every workload: nothing new is begun, and what is open may still be answered.
     ///
-    /// On return: nothing of it runs any more. Operations that had no answer within 45 s stay open in the history.
+    /// On return: nothing of it runs any more. Operations that had no answer within 45 s stay open
+    /// in the history.
     pub async fn stop(mut self) {
         self.stop.send_replace(true);
         let ended = async { while self.tasks.join_next().await.is_some() {} };

@@ -18,10 +18,15 @@ use crate::{
 #[derive(Debug, Error)]
 pub enum WorldError {
     /// The user is not root.
-    #[error("faults need root: namespaces, mounts and TUN devices are made. Start `proofline-jepsen` as root, on a machine of its own")]
+    #[error(
+        "faults need root: namespaces, mounts and TUN devices are made. Start `proofline-jepsen` \
+         as root, on a machine of its own"
+    )]
     NotRoot,
     /// There is no TUN device.
-    #[error("/dev/net/tun cannot be used: {0}. The kernel needs TUN, and a container needs the device")]
+    #[error(
+        "/dev/net/tun cannot be used: {0}. The kernel needs TUN, and a container needs the device"
+    )]
     NoTun(io::Error),
     /// Programs are missing.
     #[error("missing: {0}. `make setup` installs them")]
@@ -59,12 +64,16 @@ pub struct RunNetwork {
 }
 
 impl RunNetwork {
-    /// Removes what dead runs left behind, and makes the network of a new one: a namespace for each of `nodes` nodes, and one for
-    /// the clients.
+    /// Removes what dead runs left behind, and makes the network of a new one: a namespace for each
+    /// of `nodes` nodes, and one for the clients.
     ///
     /// # Errors
     /// [`WorldError`].
-    pub fn raise(directory: &Path, nodes: usize, seed: u64) -> Result<(Self, Vec<CleanupReport>), WorldError> {
+    pub fn raise(
+        directory: &Path,
+        nodes: usize,
+        seed: u64,
+    ) -> Result<(Self, Vec<CleanupReport>), WorldError> {
         check_machine()?;
         let removed = leftovers::sweep()?;
         let directory = empty(directory)?;
@@ -73,9 +82,20 @@ impl RunNetwork {
         let made = (0..nodes).map(make).collect::<Result<Vec<_>, _>>()?;
         let clients = make(nodes)?;
         let all = made.iter().chain([&clients]).enumerate();
-        let devices = all.map(|(place, namespace)| namespace.open_device(Port(place))).collect::<Result<Vec<_>, _>>()?;
+        let devices = all
+            .map(|(place, namespace)| namespace.open_device(Port(place)))
+            .collect::<Result<Vec<_>, _>>()?;
         let switch = Switch::start(seed, devices)?;
-        Ok((Self { switch, clients, nodes: made, directory, mark }, removed))
+        Ok((
+            Self {
+                switch,
+                clients,
+                nodes: made,
+                directory,
+                mark,
+            },
+            removed,
+        ))
     }
 
     /// Returns the name of the run.
@@ -129,15 +149,26 @@ pub fn check_machine() -> Result<(), WorldError> {
     if !missing.is_empty() {
         return Err(WorldError::MissingPrograms(missing.join(", ")));
     }
-    std::fs::File::options().read(true).write(true).open("/dev/net/tun").map_err(WorldError::NoTun)?;
+    std::fs::File::options()
+        .read(true)
+        .write(true)
+        .open("/dev/net/tun")
+        .map_err(WorldError::NoTun)?;
     Binaries::beside_current().map_err(WorldError::NoNode)?;
     Ok(())
 }
 
 fn empty(directory: &Path) -> Result<PathBuf, WorldError> {
-    let failed = |source| WorldError::Directory { path: directory.to_owned(), source };
+    let failed = |source| WorldError::Directory {
+        path: directory.to_owned(),
+        source,
+    };
     std::fs::create_dir_all(directory).map_err(failed)?;
-    if std::fs::read_dir(directory).map_err(failed)?.next().is_some() {
+    if std::fs::read_dir(directory)
+        .map_err(failed)?
+        .next()
+        .is_some()
+    {
         return Err(failed(io::ErrorKind::DirectoryNotEmpty.into()));
     }
     directory.canonicalize().map_err(failed)

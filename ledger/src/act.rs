@@ -27,7 +27,8 @@ pub(crate) struct EventSummary<'a> {
     pub(crate) ends_turn: bool,
     /// The same call was already reported; it counts only once.
     pub(crate) is_duplicate: bool,
-    /// The agent got a result that its collector could not read, so the call counts as having shown its resources.
+    /// The agent got a result that its collector could not read, so the call counts as having shown
+    /// its resources.
     pub(crate) is_unread_result: bool,
 }
 
@@ -84,23 +85,42 @@ impl<'a> EventSummary<'a> {
             Some(Body::ActionOutcome(it)) => Self::happened(it, intent),
             Some(Body::DataAccess(it)) => Self::accessed(it),
             Some(Body::ModelCall(it)) => Self::called_model(it),
-            Some(Body::RunEnded(it)) => {
-                Self { status: it.status(), error_type: &it.error_type, ends_turn: true, ..Self::named("run_ended") }
-            }
-            Some(Body::McpConnected(it)) => Self { server: &it.server_id, ..Self::named("mcp_connected") },
-            Some(Body::ToolDefined(it)) => Self { server: &it.server_id, ..Self::named("tool_defined") },
-            Some(Body::CredentialUsed(it)) => {
-                Self { resources: it.target.iter().filter(|it| !it.uri.is_empty()).collect(), ..Self::named("credential_used") }
-            }
-            Some(Body::MemoryAccess(it)) => Self { records: it.records, ..Self::named("memory_access") },
+            Some(Body::RunEnded(it)) => Self {
+                status: it.status(),
+                error_type: &it.error_type,
+                ends_turn: true,
+                ..Self::named("run_ended")
+            },
+            Some(Body::McpConnected(it)) => Self {
+                server: &it.server_id,
+                ..Self::named("mcp_connected")
+            },
+            Some(Body::ToolDefined(it)) => Self {
+                server: &it.server_id,
+                ..Self::named("tool_defined")
+            },
+            Some(Body::CredentialUsed(it)) => Self {
+                resources: it.target.iter().filter(|it| !it.uri.is_empty()).collect(),
+                ..Self::named("credential_used")
+            },
+            Some(Body::MemoryAccess(it)) => Self {
+                records: it.records,
+                ..Self::named("memory_access")
+            },
             Some(Body::IntentDeclared(_)) => Self::named("intent_declared"),
-            Some(Body::RunStarted(_)) => Self { ends_turn: true, ..Self::named("run_started") },
+            Some(Body::RunStarted(_)) => Self {
+                ends_turn: true,
+                ..Self::named("run_started")
+            },
             other => Self::named(bare_name(other.as_ref())),
         }
     }
 
     fn named(action: &'static str) -> Self {
-        Self { action, ..Self::default() }
+        Self {
+            action,
+            ..Self::default()
+        }
     }
 
     fn intended(intent: &'a v1::ActionIntent) -> Self {
@@ -119,8 +139,15 @@ impl<'a> EventSummary<'a> {
     }
 
     fn happened(outcome: &'a v1::ActionOutcome, intent: Option<&'a v1::ActionIntent>) -> Self {
-        let accessed = outcome.accesses.iter().filter_map(|access| access.resource.as_ref());
-        let resources = intent.into_iter().flat_map(|intent| &intent.resources).chain(accessed).collect();
+        let accessed = outcome
+            .accesses
+            .iter()
+            .filter_map(|access| access.resource.as_ref());
+        let resources = intent
+            .into_iter()
+            .flat_map(|intent| &intent.resources)
+            .chain(accessed)
+            .collect();
         let tool = intent.and_then(|intent| intent.tool.as_ref());
         Self {
             action: "action_outcome",
@@ -130,7 +157,12 @@ impl<'a> EventSummary<'a> {
             resources,
             status: outcome.status(),
             error_type: &outcome.error_type,
-            records: outcome.records.max(outcome.accesses.iter().fold(0, |sum, access| sum.saturating_add(access.records))),
+            records: outcome.records.max(
+                outcome
+                    .accesses
+                    .iter()
+                    .fold(0, |sum, access| sum.saturating_add(access.records)),
+            ),
             bytes_read: outcome.bytes_in,
             bytes_out: outcome.bytes_out,
             amount: outcome.amount_minor,
@@ -163,7 +195,11 @@ impl<'a> EventSummary<'a> {
 
     /// Whether the action modifies something.
     pub(crate) fn writes(&self) -> bool {
-        is_write(self.verb) || matches!(self.tier(), v1::RiskTier::Write | v1::RiskTier::Destructive | v1::RiskTier::Provision)
+        is_write(self.verb)
+            || matches!(
+                self.tier(),
+                v1::RiskTier::Write | v1::RiskTier::Destructive | v1::RiskTier::Provision
+            )
     }
 
     pub(crate) fn tier(&self) -> v1::RiskTier {
@@ -172,8 +208,13 @@ impl<'a> EventSummary<'a> {
 
     /// Whether the agent received data from the action.
     pub(crate) fn has_read(&self) -> bool {
-        let succeeded = matches!(self.status, OutcomeStatus::Succeeded | OutcomeStatus::Unspecified);
-        matches!(self.action, "action_outcome" | "data_access") && (succeeded || self.is_unread_result) && !self.writes()
+        let succeeded = matches!(
+            self.status,
+            OutcomeStatus::Succeeded | OutcomeStatus::Unspecified
+        );
+        matches!(self.action, "action_outcome" | "data_access")
+            && (succeeded || self.is_unread_result)
+            && !self.writes()
     }
 
     /// Whether the event is the outcome of a successful write.
@@ -182,14 +223,26 @@ impl<'a> EventSummary<'a> {
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.action == "action_outcome" && matches!(self.status, OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::TimedOut)
+        self.action == "action_outcome"
+            && matches!(
+                self.status,
+                OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::TimedOut
+            )
     }
 
-    /// Whether an untrusted source was read: one tagged as such, or anything reached by a tool that declares the open-world hint.
+    /// Whether an untrusted source was read: one tagged as such, or anything reached by a tool that
+    /// declares the open-world hint.
     pub(crate) fn has_read_untrusted(&self) -> bool {
-        let is_open = self.tool.and_then(|tool| tool.declared_hints.as_ref()).is_some_and(|hints| hints.open_world);
+        let is_open = self
+            .tool
+            .and_then(|tool| tool.declared_hints.as_ref())
+            .is_some_and(|hints| hints.open_world);
         (self.has_read() || self.has_written() || self.is_unread_result)
-            && (is_open || self.resources.iter().any(|it| it.tags.iter().any(|tag| tag == "untrusted")))
+            && (is_open
+                || self
+                    .resources
+                    .iter()
+                    .any(|it| it.tags.iter().any(|tag| tag == "untrusted")))
     }
 
     pub(crate) fn tool_name(&self) -> &'a str {
@@ -199,7 +252,10 @@ impl<'a> EventSummary<'a> {
 
 fn is_write(verb: ActionVerb) -> bool {
     use ActionVerb::{ConfigChange, MessageSend, Payment, ResourceDelete, ResourceWrite};
-    matches!(verb, ResourceWrite | ResourceDelete | Payment | MessageSend | ConfigChange)
+    matches!(
+        verb,
+        ResourceWrite | ResourceDelete | Payment | MessageSend | ConfigChange
+    )
 }
 
 /// A message counts as egress unless it is marked as internal.

@@ -1,8 +1,9 @@
 //! The replicated state machine.
 //!
-//! [`Ledger::apply_in_place`] is the only mutation of replicated state. It reads no clock, no file and no random number, and its
-//! outcome does not depend on how submissions were grouped: the same submissions in the same order, at the same times,
-//! give the same entries, the same trees and the same state digest.
+//! [`Ledger::apply_in_place`] is the only mutation of replicated state. It reads no clock, no file
+//! and no random number, and its outcome does not depend on how submissions were grouped: the same
+//! submissions in the same order, at the same times, give the same entries, the same trees and the
+//! same state digest.
 
 use proofline_proto::{logs, v1};
 
@@ -89,29 +90,52 @@ impl Ledger {
     /// Applies one group. Total over its input: every replicated item gets an outcome.
     ///
     /// # Errors
-    /// [`StoreFault`] when the local store fails. The replica must stop: its memory may be ahead of its store.
-    pub fn apply(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<ApplyOutput, StoreFault> {
+    /// [`StoreFault`] when the local store fails. The replica must stop: its memory may be ahead of
+    /// its store.
+    pub fn apply(
+        &mut self,
+        store: &impl Store,
+        group: &PreparedGroup,
+    ) -> Result<ApplyOutput, StoreFault> {
         let outcomes = self.apply_in_place(store, group)?;
-        let checkpoint = group.items.iter().zip(&outcomes).rev().find_map(|of| match of {
-            (PreparedItem::Checkpoint(note), Outcome::Published) => Some(note.to_vec()),
-            _ => None,
-        });
-        Ok(ApplyOutput { changes: self.written().collect(), outcomes, checkpoint })
+        let checkpoint = group
+            .items
+            .iter()
+            .zip(&outcomes)
+            .rev()
+            .find_map(|of| match of {
+                (PreparedItem::Checkpoint(note), Outcome::Published) => Some(note.to_vec()),
+                _ => None,
+            });
+        Ok(ApplyOutput {
+            changes: self.written().collect(),
+            outcomes,
+            checkpoint,
+        })
     }
 
-    /// Applies one group like [`Self::apply`] and returns its outcomes. The rows to commit are not copied: borrow them with
-    /// [`Self::written`].
+    /// Applies one group like [`Self::apply`] and returns its outcomes. The rows to commit are not
+    /// copied: borrow them with [`Self::written`].
     ///
     /// # Errors
     /// As [`Self::apply`].
-    pub fn apply_in_place(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<Vec<Outcome>, StoreFault> {
+    pub fn apply_in_place(
+        &mut self,
+        store: &impl Store,
+        group: &PreparedGroup,
+    ) -> Result<Vec<Outcome>, StoreFault> {
         let mut memory = std::mem::take(&mut self.memory);
         let outcomes = rules::on_deep_stack(|| self.apply_items(store, group, &mut memory));
         self.memory = memory;
         outcomes
     }
 
-    fn apply_items(&mut self, store: &impl Store, group: &PreparedGroup, memory: &mut RowCache) -> Result<Vec<Outcome>, StoreFault> {
+    fn apply_items(
+        &mut self,
+        store: &impl Store,
+        group: &PreparedGroup,
+        memory: &mut RowCache,
+    ) -> Result<Vec<Outcome>, StoreFault> {
         let mut writes = WriteSet::new(store, memory);
         let mut outcomes = Vec::with_capacity(group.items.len());
         self.sessions.trim();
@@ -160,48 +184,96 @@ impl Ledger {
         ending::check_open(&self.log, item)?;
         match item {
             PreparedItem::Batch(batch) => batch::apply(self, writes, batch).map(Outcome::Appended),
-            PreparedItem::OpenLane(open) => batch::open_lane(self, writes, open).map(Outcome::Opened),
-            PreparedItem::Command(command) => commands::apply(self, writes, command).map(Outcome::Commanded),
+            PreparedItem::OpenLane(open) => {
+                batch::open_lane(self, writes, open).map(Outcome::Opened)
+            }
+            PreparedItem::Command(command) => {
+                commands::apply(self, writes, command).map(Outcome::Commanded)
+            }
             PreparedItem::Checkpoint(note) => self.publish(writes, note),
-            PreparedItem::Commitment(said) => commitment::commit(self, writes, said).map(Outcome::Committed),
-            PreparedItem::Access(access) => access::record(self, writes, access).map(Outcome::Recorded),
-            PreparedItem::Delivery(delivery) => outbox::deliver(self, writes, delivery).map(Outcome::Delivered),
-            PreparedItem::Genesis(_) => Err(Refusal::AlreadyBegun { origin: self.log.origin.clone() }.into()),
+            PreparedItem::Commitment(said) => {
+                commitment::commit(self, writes, said).map(Outcome::Committed)
+            }
+            PreparedItem::Access(access) => {
+                access::record(self, writes, access).map(Outcome::Recorded)
+            }
+            PreparedItem::Delivery(delivery) => {
+                outbox::deliver(self, writes, delivery).map(Outcome::Delivered)
+            }
+            PreparedItem::Genesis(_) => Err(Refusal::AlreadyBegun {
+                origin: self.log.origin.clone(),
+            }
+            .into()),
             PreparedItem::Refused(refusal) => Err(refusal.clone().into()),
         }
     }
 
-    fn begin<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, proposed: UnixNanos, genesis: &v1::Genesis) -> Result<Outcome, ApplyError> {
+    fn begin<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        proposed: UnixNanos,
+        genesis: &v1::Genesis,
+    ) -> Result<Outcome, ApplyError> {
         if self.log.size() != TreeSize(0) {
-            return Err(Refusal::AlreadyBegun { origin: self.log.origin.clone() }.into());
+            return Err(Refusal::AlreadyBegun {
+                origin: self.log.origin.clone(),
+            }
+            .into());
         }
         genesis::check_genesis(genesis)?;
         self.log.advance(proposed);
         self.log.origin.clone_from(&genesis.origin);
         self.log.version = genesis.apply_version;
         genesis::write(writes, genesis);
-        self.log.append(writes, EntryDraft::of(v1::entry_core::Body::Genesis(genesis.clone())));
+        self.log.append(
+            writes,
+            EntryDraft::of(v1::entry_core::Body::Genesis(genesis.clone())),
+        );
         Ok(Outcome::Began)
     }
 
-    /// Stores a note cosigned by a majority of the registered nodes. The root is checked by the node that serves it: a replica with a
-    /// different root has diverged, and must not continue as if the note did not exist.
-    fn publish<S: Store>(&self, writes: &mut WriteSet<'_, S>, note: &[u8]) -> Result<Outcome, ApplyError> {
-        let parsed = Note::parse(note).filter(|parsed| parsed.origin == self.log.origin && parsed.size <= self.log.size().0);
-        let Some(parsed) = parsed else { return Err(Refusal::Malformed("checkpoint").into()) };
+    /// Stores a note cosigned by a majority of the registered nodes. The root is checked by the
+    /// node that serves it: a replica with a different root has diverged, and must not continue as
+    /// if the note did not exist.
+    fn publish<S: Store>(
+        &self,
+        writes: &mut WriteSet<'_, S>,
+        note: &[u8],
+    ) -> Result<Outcome, ApplyError> {
+        let parsed = Note::parse(note)
+            .filter(|parsed| parsed.origin == self.log.origin && parsed.size <= self.log.size().0);
+        let Some(parsed) = parsed else {
+            return Err(Refusal::Malformed("checkpoint").into());
+        };
         if self.log.has_ended() && note.len() > LAST_CHECKPOINT_BYTES_MAX {
-            return Err(Refusal::Malformed("the last checkpoint does not fit into the next genesis").into());
+            return Err(Refusal::Malformed(
+                "the last checkpoint does not fit into the next genesis",
+            )
+            .into());
         }
         let stored = writes.bytes(Table::Checkpoint, key::SINGLE)?;
         let published =
-            stored.as_deref().map_or(Some(0), note_size).ok_or(StoreFault::Damaged { table: Table::Checkpoint, key: Vec::new() })?;
+            stored
+                .as_deref()
+                .map_or(Some(0), note_size)
+                .ok_or(StoreFault::Damaged {
+                    table: Table::Checkpoint,
+                    key: Vec::new(),
+                })?;
         if parsed.size <= published {
             return Err(Refusal::CheckpointNotNewer { published }.into());
         }
         let nodes = registry::cosigners_now(writes)?;
-        let cosigned = nodes.iter().filter(|node| parsed.is_cosigned_by(node)).count();
+        let cosigned = nodes
+            .iter()
+            .filter(|node| parsed.is_cosigned_by(node))
+            .count();
         if cosigned <= nodes.len() / 2 {
-            return Err(Refusal::CheckpointNotCosigned { cosigned, nodes: nodes.len() }.into());
+            return Err(Refusal::CheckpointNotCosigned {
+                cosigned,
+                nodes: nodes.len(),
+            }
+            .into());
         }
         writes.put_bytes(Table::Checkpoint, key::SINGLE, note);
         Ok(Outcome::Published)
@@ -214,4 +286,7 @@ pub fn note_size(note: &[u8]) -> Option<u64> {
     logs::note_size(note)
 }
 
-const _: () = assert!(crate::limits::EVENT_BYTES_MAX + 5_120 < ENTRY_BYTES_MAX, "an event and its frame fit an entry");
+const _: () = assert!(
+    crate::limits::EVENT_BYTES_MAX + 5_120 < ENTRY_BYTES_MAX,
+    "an event and its frame fit an entry"
+);

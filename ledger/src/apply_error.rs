@@ -3,7 +3,8 @@
 use crate::refusal::Refusal;
 use crate::store::StoreFault;
 
-/// Why a submission was not applied. The two must stay distinct: a refusal is deterministic across replicas, but a store fault is local.
+/// Why a submission was not applied. The two must stay distinct: a refusal is deterministic across
+/// replicas, but a store fault is local.
 #[derive(Debug)]
 pub(crate) enum ApplyError {
     /// The submission is refused.

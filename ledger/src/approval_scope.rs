@@ -1,7 +1,8 @@
-//! What an approval covers beyond its own call, from apply version 3 on: later calls of the same agent and tool on the same `ask-first`
-//! resources, for a limited time.
+//! What an approval covers beyond its own call, from apply version 3 on: later calls of the same
+//! agent and tool on the same `ask-first` resources, for a limited time.
 //!
-//! Invariant: the scope follows from the approved intent and the time of its request, so the approver can read it before signing.
+//! Invariant: the scope follows from the approved intent and the time of its request, so the
+//! approver can read it before signing.
 
 use proofline_proto::{cut, v1};
 use prost::Message;
@@ -40,7 +41,8 @@ pub(crate) fn covers<S: Store>(
     now: UnixNanos,
 ) -> Result<bool, StoreFault> {
     for resource in asking(intent) {
-        let row = writes.read::<CoveredRow>(Table::Members, &row_key(writes, agent, intent, resource))?;
+        let row =
+            writes.read::<CoveredRow>(Table::Members, &row_key(writes, agent, intent, resource))?;
         if !is_coverable(resource) || row.is_none_or(|row| row.until_unix_ns <= now.0) {
             return Ok(false);
         }
@@ -49,9 +51,16 @@ pub(crate) fn covers<S: Store>(
 }
 
 /// Opens the scope of an approval that is being used.
-pub(crate) fn open<S: Store>(writes: &mut WriteSet<'_, S>, approval: &ApprovalRow, intent: &v1::ActionIntent) {
+pub(crate) fn open<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    approval: &ApprovalRow,
+    intent: &v1::ActionIntent,
+) {
     let agent = key::scoped(&approval.tenant_id, &approval.agent_id);
-    let row = CoveredRow { until_unix_ns: approval.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS), intent_index: approval.intent_index };
+    let row = CoveredRow {
+        until_unix_ns: approval.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS),
+        intent_index: approval.intent_index,
+    };
     for resource in approval_scope(intent) {
         let key = row_key(writes, &agent, intent, resource);
         writes.put(Table::Members, key, &row);
@@ -69,8 +78,17 @@ pub(crate) fn close<S: Store>(
     for resource in approval_scope(intent) {
         let key = row_key(writes, &agent, intent, resource);
         let row = writes.read::<CoveredRow>(Table::Members, &key)?;
-        if row.is_some_and(|row| row.intent_index == approval.intent_index && row.until_unix_ns > now.0) {
-            writes.put(Table::Members, key, &CoveredRow { until_unix_ns: now.0, intent_index: approval.intent_index });
+        if row.is_some_and(|row| {
+            row.intent_index == approval.intent_index && row.until_unix_ns > now.0
+        }) {
+            writes.put(
+                Table::Members,
+                key,
+                &CoveredRow {
+                    until_unix_ns: now.0,
+                    intent_index: approval.intent_index,
+                },
+            );
             was_open = true;
         }
     }
@@ -90,7 +108,14 @@ fn has_tag(resource: &v1::Resource, tag: &str) -> bool {
     resource.tags.iter().any(|it| it == tag)
 }
 
-fn row_key<S: Store>(writes: &WriteSet<'_, S>, agent: &[u8], intent: &v1::ActionIntent, resource: &v1::Resource) -> RowKey {
-    let tool = intent.tool.as_ref().map_or_else(String::new, |tool| sets::joined(&tool.server_id, &tool.name));
+fn row_key<S: Store>(
+    writes: &WriteSet<'_, S>,
+    agent: &[u8],
+    intent: &v1::ActionIntent,
+    resource: &v1::Resource,
+) -> RowKey {
+    let tool = intent.tool.as_ref().map_or_else(String::new, |tool| {
+        sets::joined(&tool.server_id, &tool.name)
+    });
     sets::approved(writes, agent, &sets::joined(&tool, &resource.uri))
 }

@@ -1,4 +1,5 @@
-//! Operator commands. Every command is signed, unexpired, used once, and recorded in the log with its exact bytes.
+//! Operator commands. Every command is signed, unexpired, used once, and recorded in the log with
+//! its exact bytes.
 
 pub(crate) mod access;
 pub(crate) mod activation;
@@ -81,17 +82,26 @@ pub(crate) fn apply<S: Store>(
         passkeys::check_expiry(now, signed.expires_unix_ns)?;
     }
     let signers = check_authority(writes, command, spec.authority)?;
-    let given = CommandContext { command, signers, index, now };
-    // Looked up first, because the command may remove what it refers to.
-    let tenant_id = match Referent::of(&command.action).filter(|_| ledger.log.version >= KINDS_VERSION) {
-        Some(referent) => owner::tenant_of_referent(writes, referent)?,
-        None => None,
+    let given = CommandContext {
+        command,
+        signers,
+        index,
+        now,
     };
+    // Looked up first, because the command may remove what it refers to.
+    let tenant_id =
+        match Referent::of(&command.action).filter(|_| ledger.log.version >= KINDS_VERSION) {
+            Some(referent) => owner::tenant_of_referent(writes, referent)?,
+            None => None,
+        };
     with_command!(&command.action, it => it.carry_out(ledger, writes, &given))?;
     nonces::remember(writes, signed, index, now)?;
     if let Some(tenant) = passkeys::passkey_tenant(&command.action).filter(|_| is_by_passkey) {
         // A console could hide what it had signed, so the nodes announce it.
-        let signal = v1::Signal { kind: v1::SignalKind::PasskeyCommand.into(), ..v1::Signal::default() };
+        let signal = v1::Signal {
+            kind: v1::SignalKind::PasskeyCommand.into(),
+            ..v1::Signal::default()
+        };
         outbox::put_for_all_webhooks(ledger, writes, tenant, &signal)?;
     }
     if matches!(spec.changed, spec::SignerChange::Nodes) {
@@ -104,11 +114,21 @@ pub(crate) fn apply<S: Store>(
         Action::SealSession(it) => sealing::in_session(&mut ledger.sessions, writes, it)?,
         _ => None,
     };
-    Ok(ledger.log.append(writes, EntryDraft { body: Body::Command(signed.clone()), session, tenant_id }))
+    Ok(ledger.log.append(
+        writes,
+        EntryDraft {
+            body: Body::Command(signed.clone()),
+            session,
+            tenant_id,
+        },
+    ))
 }
 
 /// Checks the signers of a command that is in no log: the order to recover after a loss.
-pub(crate) fn check_signers<S: Store>(writes: &WriteSet<'_, S>, command: &PreparedCommand) -> Result<usize, ApplyError> {
+pub(crate) fn check_signers<S: Store>(
+    writes: &WriteSet<'_, S>,
+    command: &PreparedCommand,
+) -> Result<usize, ApplyError> {
     check_authority(writes, command, spec_of(&command.action).authority)
 }
 
@@ -118,10 +138,21 @@ pub(crate) fn reapply_lost<S: Store>(
     writes: &mut WriteSet<'_, S>,
     command: &PreparedCommand,
 ) -> Result<(), ApplyError> {
-    if !matches!(spec_of(&command.action).changed, spec::SignerChange::Operators | spec::SignerChange::Passkeys(_)) {
-        return Err(Refusal::Malformed("a later command neither registers nor revokes an operator").into());
+    if !matches!(
+        spec_of(&command.action).changed,
+        spec::SignerChange::Operators | spec::SignerChange::Passkeys(_)
+    ) {
+        return Err(Refusal::Malformed(
+            "a later command neither registers nor revokes an operator",
+        )
+        .into());
     }
-    let given = CommandContext { command, signers: check_signers(writes, command)?, index: ledger.log.next(), now: ledger.log.now() };
+    let given = CommandContext {
+        command,
+        signers: check_signers(writes, command)?,
+        index: ledger.log.next(),
+        now: ledger.log.now(),
+    };
     with_command!(&command.action, it => it.carry_out(ledger, writes, &given))
 }
 
@@ -136,7 +167,11 @@ fn check_expiry(now: UnixNanos, expires: u64) -> Result<(), Refusal> {
 }
 
 /// Checks the signers, and returns the number of distinct operators.
-fn check_authority<S: Store>(writes: &WriteSet<'_, S>, command: &PreparedCommand, needed: SignerRequirement) -> Result<usize, ApplyError> {
+fn check_authority<S: Store>(
+    writes: &WriteSet<'_, S>,
+    command: &PreparedCommand,
+    needed: SignerRequirement,
+) -> Result<usize, ApplyError> {
     let mut signers = std::collections::BTreeSet::new();
     for one in &command.signed.signatures {
         signers.insert(&one.operator_id);
@@ -145,15 +180,24 @@ fn check_authority<S: Store>(writes: &WriteSet<'_, S>, command: &PreparedCommand
             continue;
         }
         let row = writes.read::<OperatorRow>(Table::Operators, &key::text(&one.operator_id))?;
-        let key = row.filter(|row| row.revoked_at.is_none()).and_then(|row| row.key);
+        let key = row
+            .filter(|row| row.revoked_at.is_none())
+            .and_then(|row| row.key);
         let Some(key) = key.filter(|key| key.public_key == one.public_key) else {
             return Err(Refusal::UnknownOperator(one.operator_id.clone()).into());
         };
         if !key.roles.contains(&needed.role.into()) {
-            return Err(Refusal::OperatorLacksRole { operator: one.operator_id.clone() }.into());
+            return Err(Refusal::OperatorLacksRole {
+                operator: one.operator_id.clone(),
+            }
+            .into());
         }
     }
-    if signers.len() < needed.signers { Err(Refusal::SecondOperatorNeeded.into()) } else { Ok(signers.len()) }
+    if signers.len() < needed.signers {
+        Err(Refusal::SecondOperatorNeeded.into())
+    } else {
+        Ok(signers.len())
+    }
 }
 
 #[cfg(test)]

@@ -27,10 +27,14 @@ pub struct Endpoint<'a> {
 }
 
 impl<'a> Endpoint<'a> {
-    /// Parses a URL: `https`, or `http` to loopback; visible ASCII; no userinfo, no fragment, no port 0.
+    /// Parses a URL: `https`, or `http` to loopback; visible ASCII; no userinfo, no fragment, no
+    /// port 0.
     #[must_use]
     pub fn parse(url: &'a str) -> Option<Self> {
-        if url.len() > URL_BYTES_MAX || !url.bytes().all(|byte| byte.is_ascii_graphic()) || url.contains(['#', '@', '\\', '"', '<', '>']) {
+        if url.len() > URL_BYTES_MAX
+            || !url.bytes().all(|byte| byte.is_ascii_graphic())
+            || url.contains(['#', '@', '\\', '"', '<', '>'])
+        {
             return None;
         }
         let (is_tls, rest) = match url.split_once("://")? {
@@ -42,7 +46,10 @@ impl<'a> Endpoint<'a> {
         let (authority, path) = rest.split_at_checked(at)?;
         let (host, port) = split_authority(authority)?;
         let port = match port {
-            Some(port) => port.parse().ok().filter(|number: &u16| *number > 0 && number.to_string() == port)?,
+            Some(port) => port
+                .parse()
+                .ok()
+                .filter(|number: &u16| *number > 0 && number.to_string() == port)?,
             None if is_tls => 443,
             None => 80,
         };
@@ -51,7 +58,13 @@ impl<'a> Endpoint<'a> {
             (false, true) => Scheme::HttpLoopback,
             (false, false) => return None,
         };
-        Some(Self { scheme, host, port, authority, path })
+        Some(Self {
+            scheme,
+            host,
+            port,
+            authority,
+            path,
+        })
     }
 }
 
@@ -65,14 +78,23 @@ fn split_authority(authority: &str) -> Option<(&str, Option<&str>)> {
             None => None,
         };
     }
-    let (host, port) = authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port)));
-    let is_label =
-        |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
+    let (host, port) = authority
+        .split_once(':')
+        .map_or((authority, None), |(host, port)| (host, Some(port)));
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+    };
     (host.split('.').all(is_label) && host.len() <= 253).then_some((host, port))
 }
 
 fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+    host == "localhost"
+        || host
+            .parse::<std::net::IpAddr>()
+            .is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]
@@ -85,11 +107,26 @@ mod tests {
 
     #[test]
     fn a_url_is_taken_apart() {
-        assert_eq!(parts("https://idp.example.com/ssf?tenant=1"), Some((Scheme::Https, "idp.example.com", 443, "/ssf?tenant=1")));
-        assert_eq!(parts("https://[2001:db8::1]:8443"), Some((Scheme::Https, "2001:db8::1", 8443, "")));
-        assert_eq!(parts("http://127.0.0.1:9/x"), Some((Scheme::HttpLoopback, "127.0.0.1", 9, "/x")));
-        assert_eq!(parts("http://localhost?x"), Some((Scheme::HttpLoopback, "localhost", 80, "?x")));
-        assert_eq!(Endpoint::parse("https://a.b:444/").map(|of| of.authority), Some("a.b:444"));
+        assert_eq!(
+            parts("https://idp.example.com/ssf?tenant=1"),
+            Some((Scheme::Https, "idp.example.com", 443, "/ssf?tenant=1"))
+        );
+        assert_eq!(
+            parts("https://[2001:db8::1]:8443"),
+            Some((Scheme::Https, "2001:db8::1", 8443, ""))
+        );
+        assert_eq!(
+            parts("http://127.0.0.1:9/x"),
+            Some((Scheme::HttpLoopback, "127.0.0.1", 9, "/x"))
+        );
+        assert_eq!(
+            parts("http://localhost?x"),
+            Some((Scheme::HttpLoopback, "localhost", 80, "?x"))
+        );
+        assert_eq!(
+            Endpoint::parse("https://a.b:444/").map(|of| of.authority),
+            Some("a.b:444")
+        );
     }
 
     #[test]

@@ -10,7 +10,8 @@ use crate::{
     store::{Direction, KeyRange, Store, StoreFault, Table},
 };
 
-/// Maximum events of a receipt that are compared with their entries. A gateway only waits on batches of one.
+/// Maximum events of a receipt that are compared with their entries. A gateway only waits on
+/// batches of one.
 const COMPARED_MAX: usize = 16;
 
 /// Parses an entry and its core.
@@ -33,27 +34,55 @@ pub fn entry(store: &impl Store, index: EntryIndex) -> Result<Option<Vec<u8>>, S
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn entries(store: &impl Store, from: EntryIndex, to: EntryIndex, limit: usize) -> Result<Vec<Vec<u8>>, StoreFault> {
-    let range = KeyRange { from: &key::entry(from), to: &key::entry(to) };
+pub fn entries(
+    store: &impl Store,
+    from: EntryIndex,
+    to: EntryIndex,
+    limit: usize,
+) -> Result<Vec<Vec<u8>>, StoreFault> {
+    let range = KeyRange {
+        from: &key::entry(from),
+        to: &key::entry(to),
+    };
     let rows = store.scan(Table::Entries, range, Direction::Ascending, limit)?;
     Ok(rows.into_iter().map(|row| row.value).collect())
 }
 
 /// Returns the fault for a missing or invalid entry row.
 pub(crate) fn damaged(index: EntryIndex) -> StoreFault {
-    StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() }
+    StoreFault::Damaged {
+        table: Table::Entries,
+        key: key::entry(index).to_vec(),
+    }
 }
 
-/// Returns whether a receipt matches this log: the batch's first entries are at the receipt's indexes and have its verdicts. Checks at most
-/// 16 events.
+/// Returns whether a receipt matches this log: the batch's first entries are at the receipt's
+/// indexes and have its verdicts. Checks at most 16 events.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn is_receipt_of(store: &impl Store, response: &v1::AppendResponse) -> Result<bool, StoreFault> {
-    let (first, compared) = (EntryIndex(response.first_index), response.events.len().clamp(1, COMPARED_MAX));
-    let entries = entries(store, first, EntryIndex(first.0.saturating_add(compared as u64)), compared)?;
-    let is_there = entries.len() == compared && entries.first().is_some_and(|entry| is_of(entry, response));
-    Ok(is_there && response.events.iter().zip(&entries).all(|(event, entry)| receipt(entry).as_ref() == Some(event)))
+pub fn is_receipt_of(
+    store: &impl Store,
+    response: &v1::AppendResponse,
+) -> Result<bool, StoreFault> {
+    let (first, compared) = (
+        EntryIndex(response.first_index),
+        response.events.len().clamp(1, COMPARED_MAX),
+    );
+    let entries = entries(
+        store,
+        first,
+        EntryIndex(first.0.saturating_add(compared as u64)),
+        compared,
+    )?;
+    let is_there =
+        entries.len() == compared && entries.first().is_some_and(|entry| is_of(entry, response));
+    Ok(is_there
+        && response
+            .events
+            .iter()
+            .zip(&entries)
+            .all(|(event, entry)| receipt(entry).as_ref() == Some(event)))
 }
 
 fn is_of(entry: &[u8], response: &v1::AppendResponse) -> bool {
@@ -70,9 +99,16 @@ fn is_of(entry: &[u8], response: &v1::AppendResponse) -> bool {
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn is_command_at(store: &impl Store, index: EntryIndex, command: &v1::SignedCommand) -> Result<bool, StoreFault> {
+pub fn is_command_at(
+    store: &impl Store,
+    index: EntryIndex,
+    command: &v1::SignedCommand,
+) -> Result<bool, StoreFault> {
     let entry = entry(store, index)?;
-    let body = entry.as_deref().and_then(parse).and_then(|(_, core)| core.body);
+    let body = entry
+        .as_deref()
+        .and_then(parse)
+        .and_then(|(_, core)| core.body);
     Ok(matches!(body, Some(Body::Command(found)) if found == *command))
 }
 
@@ -101,7 +137,11 @@ pub(crate) fn receipt_of(core: v1::EntryCore) -> Option<v1::EventReceipt> {
                 field: String::new(),
             })
         }
-        Body::Rejection(rejection) => Some(v1::EventReceipt { rejection: rejection.reason, field: rejection.field, ..Default::default() }),
+        Body::Rejection(rejection) => Some(v1::EventReceipt {
+            rejection: rejection.reason,
+            field: rejection.field,
+            ..Default::default()
+        }),
         Body::Genesis(_)
         | Body::Command(_)
         | Body::Equivocation(_)

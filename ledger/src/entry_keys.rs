@@ -1,4 +1,5 @@
-//! The keys that an entry carries, and the lineage edges of an event: docs/reference/formats.md, sections 17.3 and 17.5.
+//! The keys that an entry carries, and the lineage edges of an event: docs/reference/formats.md,
+//! sections 17.3 and 17.5.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -47,11 +48,19 @@ impl<'a> From<&'a str> for Value<'a> {
 
 impl Key {
     pub(crate) fn of(message: &v1::Key) -> Self {
-        Self { dimension: message.dimension(), tenant: message.tenant_id.clone(), value: message.value.clone() }
+        Self {
+            dimension: message.dimension(),
+            tenant: message.tenant_id.clone(),
+            value: message.value.clone(),
+        }
     }
 
     pub(crate) fn message(&self) -> v1::Key {
-        v1::Key { dimension: self.dimension.into(), tenant_id: self.tenant.clone(), value: self.value.clone() }
+        v1::Key {
+            dimension: self.dimension.into(),
+            tenant_id: self.tenant.clone(),
+            value: self.value.clone(),
+        }
     }
 
     pub(crate) fn hash(&self) -> Hash {
@@ -78,24 +87,41 @@ impl ParsedEntry {
 
     /// Reads an entry that must exist.
     pub(crate) fn read(store: &impl Store, index: u64) -> Result<Self, StoreFault> {
-        entry::entry(store, EntryIndex(index))?.and_then(|exact| Self::parse(exact.into())).ok_or_else(|| damaged(EntryIndex(index)))
+        entry::entry(store, EntryIndex(index))?
+            .and_then(|exact| Self::parse(exact.into()))
+            .ok_or_else(|| damaged(EntryIndex(index)))
     }
 }
 
 /// Calls `each` with the dimension, tenant and value of every key of an entry. Keys may repeat.
-pub(crate) fn carried_by(core: &v1::EntryCore, event: Option<&v1::Event>, mut each: impl FnMut(Dimension, &str, Value<'_>)) {
+pub(crate) fn carried_by(
+    core: &v1::EntryCore,
+    event: Option<&v1::Event>,
+    mut each: impl FnMut(Dimension, &str, Value<'_>),
+) {
     let mut found = |dimension, tenant: &str, value: Value<'_>| {
         if !value.is_empty() {
             each(dimension, tenant, value);
         }
     };
     if let Some(session) = &core.session {
-        found(Dimension::Session, &session.tenant_id, session.session_id.as_str().into());
+        found(
+            Dimension::Session,
+            &session.tenant_id,
+            session.session_id.as_str().into(),
+        );
     }
     match (event, &core.body) {
         (Some(event), body) => {
-            let at = if let Some(Body::Event(recorded)) = body { recorded.at.as_ref() } else { None };
-            let findings = core.decision.as_ref().map_or(&[][..], |decision| &decision.findings);
+            let at = if let Some(Body::Event(recorded)) = body {
+                recorded.at.as_ref()
+            } else {
+                None
+            };
+            let findings = core
+                .decision
+                .as_ref()
+                .map_or(&[][..], |decision| &decision.findings);
             carried_by_event(event, at.map_or("", |at| &at.collector_id), findings, found);
         }
         (None, Some(body)) => other_keys(body, found),
@@ -115,9 +141,17 @@ pub(crate) fn carried_by_event(
             each(dimension, tenant, value);
         }
     };
-    event_keys(event, |dimension, value| found(dimension, &event.tenant_id, value));
+    event_keys(event, |dimension, value| {
+        found(dimension, &event.tenant_id, value)
+    });
     found(Dimension::Collector, "", collector.into());
-    findings.iter().for_each(|finding| found(Dimension::Rule, &event.tenant_id, finding.rule_id.as_str().into()));
+    findings.iter().for_each(|finding| {
+        found(
+            Dimension::Rule,
+            &event.tenant_id,
+            finding.rule_id.as_str().into(),
+        )
+    });
 }
 
 fn collector(at: Option<&v1::BatchPosition>) -> Value<'_> {
@@ -130,16 +164,25 @@ fn other_keys(body: &Body, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
         Body::Rejection(it) => found(Dimension::Collector, "", collector(it.at.as_ref())),
         Body::LaneClosed(it) => found(Dimension::Collector, "", collector(it.at.as_ref())),
         Body::LaneOpened(it) => {
-            let request = it.request.as_ref().map_or("", |request| &request.collector_id);
+            let request = it
+                .request
+                .as_ref()
+                .map_or("", |request| &request.collector_id);
             found(Dimension::Collector, "", request.into());
         }
         Body::Equivocation(it) => {
             let second = it.second.as_ref().map_or("", |second| &second.collector_id);
             found(Dimension::Collector, "", second.into());
         }
-        Body::Containment(it) => it.targets.iter().for_each(|target| named(target, &mut found)),
+        Body::Containment(it) => it
+            .targets
+            .iter()
+            .for_each(|target| named(target, &mut found)),
         Body::Command(signed) => {
-            if let Some(action) = v1::Command::decode(&signed.command[..]).ok().and_then(|command| command.action) {
+            if let Some(action) = v1::Command::decode(&signed.command[..])
+                .ok()
+                .and_then(|command| command.action)
+            {
                 command_keys(&action, found);
             }
         }
@@ -162,11 +205,28 @@ fn command_keys(action: &Action, mut found: impl FnMut(Dimension, &str, Value<'_
         return;
     }
     let tenant = action.tenant_id().unwrap_or_default();
-    found(Dimension::Collector, "", action.collector_id().unwrap_or_default().into());
-    found(Dimension::Session, tenant, action.session_id().unwrap_or_default().into());
-    found(Dimension::Agent, tenant, action.agent_id().unwrap_or_default().into());
-    let (server, tool) = (action.server_id().unwrap_or_default(), action.tool_name().unwrap_or_default());
-    tool_keys(server, tool, &mut |dimension, value| found(dimension, tenant, value));
+    found(
+        Dimension::Collector,
+        "",
+        action.collector_id().unwrap_or_default().into(),
+    );
+    found(
+        Dimension::Session,
+        tenant,
+        action.session_id().unwrap_or_default().into(),
+    );
+    found(
+        Dimension::Agent,
+        tenant,
+        action.agent_id().unwrap_or_default().into(),
+    );
+    let (server, tool) = (
+        action.server_id().unwrap_or_default(),
+        action.tool_name().unwrap_or_default(),
+    );
+    tool_keys(server, tool, &mut |dimension, value| {
+        found(dimension, tenant, value)
+    });
     if let Some(target) = action.target() {
         named(target, &mut found);
     }
@@ -176,7 +236,10 @@ fn named(target: &v1::Target, found: &mut impl FnMut(Dimension, &str, Value<'_>)
     let (dimension, value) = match target.kind() {
         TargetKind::Session => (Dimension::Session, target.id.as_str()),
         TargetKind::Agent => (Dimension::Agent, target.id.as_str()),
-        TargetKind::AgentInstance => (Dimension::Agent, target.id.split('/').next().unwrap_or_default()),
+        TargetKind::AgentInstance => (
+            Dimension::Agent,
+            target.id.split('/').next().unwrap_or_default(),
+        ),
         TargetKind::Credential => (Dimension::Credential, target.id.as_str()),
         TargetKind::Server => (Dimension::Server, target.id.as_str()),
         TargetKind::Tenant | TargetKind::Unspecified => return,
@@ -190,22 +253,45 @@ fn event_keys(event: &v1::Event, mut found: impl FnMut(Dimension, Value<'_>)) {
     found(Dimension::ParentSession, parent_session(event).into());
     if let Some(attribution) = &event.attribution {
         found(Dimension::Agent, agent(attribution).into());
-        attribution_principals(attribution).for_each(|it| found(Dimension::Principal, principal(it)));
-        found(Dimension::Credential, credential(attribution.credential.as_ref()).into());
+        attribution_principals(attribution)
+            .for_each(|it| found(Dimension::Principal, principal(it)));
+        found(
+            Dimension::Credential,
+            credential(attribution.credential.as_ref()).into(),
+        );
     }
     touched(event, &mut found);
     given(event, &mut found);
     match &event.body {
-        Some(EventBody::SubAgentSpawned(it)) => found(Dimension::Agent, it.child_agent_id.as_str().into()),
-        Some(EventBody::HandedOff(it)) => it.to.iter().for_each(|it| found(Dimension::Principal, principal(it))),
-        Some(EventBody::ApprovalRequested(it)) => it.requester.iter().for_each(|it| found(Dimension::Principal, principal(it))),
-        Some(EventBody::ApprovalResolved(it)) => it.approver.iter().for_each(|it| found(Dimension::Principal, principal(it))),
+        Some(EventBody::SubAgentSpawned(it)) => {
+            found(Dimension::Agent, it.child_agent_id.as_str().into())
+        }
+        Some(EventBody::HandedOff(it)) => it
+            .to
+            .iter()
+            .for_each(|it| found(Dimension::Principal, principal(it))),
+        Some(EventBody::ApprovalRequested(it)) => it
+            .requester
+            .iter()
+            .for_each(|it| found(Dimension::Principal, principal(it))),
+        Some(EventBody::ApprovalResolved(it)) => it
+            .approver
+            .iter()
+            .for_each(|it| found(Dimension::Principal, principal(it))),
         Some(EventBody::IdentityLinked(it)) => {
-            it.principal.iter().chain(&it.linked).for_each(|it| found(Dimension::Principal, principal(it)));
+            it.principal
+                .iter()
+                .chain(&it.linked)
+                .for_each(|it| found(Dimension::Principal, principal(it)));
         }
         Some(EventBody::McpConnected(it)) => found(Dimension::Server, it.server_id.as_str().into()),
-        Some(EventBody::CredentialUsed(it)) => found(Dimension::Credential, credential(it.credential.as_ref()).into()),
-        Some(EventBody::CredentialRevoked(it)) => found(Dimension::Credential, it.credential_id.as_str().into()),
+        Some(EventBody::CredentialUsed(it)) => found(
+            Dimension::Credential,
+            credential(it.credential.as_ref()).into(),
+        ),
+        Some(EventBody::CredentialRevoked(it)) => {
+            found(Dimension::Credential, it.credential_id.as_str().into())
+        }
         _ => (),
     }
 }
@@ -214,17 +300,26 @@ fn event_keys(event: &v1::Event, mut found: impl FnMut(Dimension, Value<'_>)) {
 fn touched(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     match &event.body {
         Some(EventBody::ActionIntent(it)) => {
-            it.tool.iter().for_each(|tool| tool_keys(&tool.server_id, &tool.name, found));
+            it.tool
+                .iter()
+                .for_each(|tool| tool_keys(&tool.server_id, &tool.name, found));
             it.resources.iter().for_each(|it| resource(it, found));
         }
         Some(EventBody::ToolDefined(it)) => tool_keys(&it.server_id, &it.name, found),
-        Some(EventBody::ActionOutcome(it)) => it.accesses.iter().flat_map(|it| &it.resource).for_each(|it| resource(it, found)),
+        Some(EventBody::ActionOutcome(it)) => it
+            .accesses
+            .iter()
+            .flat_map(|it| &it.resource)
+            .for_each(|it| resource(it, found)),
         Some(EventBody::DataAccess(it)) => it.resource.iter().for_each(|it| resource(it, found)),
         Some(EventBody::CredentialUsed(it)) => it.target.iter().for_each(|it| resource(it, found)),
         Some(EventBody::MemoryAccess(it)) => {
             if !it.record_id.is_empty() {
                 let Value([store, slash, record, _]) = joined(&it.store_id, &it.record_id);
-                found(Dimension::Resource, Value(["memory:", store, slash, record]));
+                found(
+                    Dimension::Resource,
+                    Value(["memory:", store, slash, record]),
+                );
             }
             found(Dimension::System, it.store_id.as_str().into());
         }
@@ -235,12 +330,20 @@ fn touched(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
 /// Credentials and sessions that an event created or handed off to.
 fn given(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     match &event.body {
-        Some(EventBody::CredentialIssued(it)) => found(Dimension::Credential, credential(it.credential.as_ref()).into()),
+        Some(EventBody::CredentialIssued(it)) => found(
+            Dimension::Credential,
+            credential(it.credential.as_ref()).into(),
+        ),
         Some(EventBody::SubAgentSpawned(it)) => {
-            found(Dimension::Credential, credential(it.child_credential.as_ref()).into());
+            found(
+                Dimension::Credential,
+                credential(it.child_credential.as_ref()).into(),
+            );
             found(Dimension::Session, it.child_session_id.as_str().into());
         }
-        Some(EventBody::HandedOff(it)) => found(Dimension::Session, it.to_session_id.as_str().into()),
+        Some(EventBody::HandedOff(it)) => {
+            found(Dimension::Session, it.to_session_id.as_str().into())
+        }
         _ => (),
     }
 }
@@ -259,19 +362,32 @@ fn resource(resource_ref: &v1::Resource, found: &mut impl FnMut(Dimension, Value
 
 /// Joins two strings with a slash, or returns the second if the first is empty.
 fn joined<'a>(first: &'a str, second: &'a str) -> Value<'a> {
-    if first.is_empty() { second.into() } else { Value([first, "/", second, ""]) }
+    if first.is_empty() {
+        second.into()
+    } else {
+        Value([first, "/", second, ""])
+    }
 }
 
 fn own_session(event: &v1::Event) -> &str {
-    event.session.as_ref().map_or("", |session| &session.session_id)
+    event
+        .session
+        .as_ref()
+        .map_or("", |session| &session.session_id)
 }
 
 fn parent_session(event: &v1::Event) -> &str {
-    event.session.as_ref().map_or("", |session| &session.parent_session_id)
+    event
+        .session
+        .as_ref()
+        .map_or("", |session| &session.parent_session_id)
 }
 
 fn agent(attribution: &v1::Attribution) -> &str {
-    attribution.agent.as_ref().map_or("", |agent| &agent.agent_id)
+    attribution
+        .agent
+        .as_ref()
+        .map_or("", |agent| &agent.agent_id)
 }
 
 fn credential(named_credential: Option<&v1::Credential>) -> &str {
@@ -280,7 +396,12 @@ fn credential(named_credential: Option<&v1::Credential>) -> &str {
 
 /// The principals that an event acts for: the initiator, and both ends of every delegation.
 fn attribution_principals(attribution: &v1::Attribution) -> impl Iterator<Item = &v1::Principal> {
-    attribution.initiator.iter().chain(attribution.delegation.iter().flat_map(|hop| hop.from.iter().chain(&hop.to)))
+    attribution.initiator.iter().chain(
+        attribution
+            .delegation
+            .iter()
+            .flat_map(|hop| hop.from.iter().chain(&hop.to)),
+    )
 }
 
 fn principal(identity: &v1::Principal) -> Value<'_> {
@@ -307,14 +428,17 @@ pub(crate) enum EdgeKind {
 impl EdgeKind {
     /// Implements the table of section 17.5.
     pub(crate) fn of(dimension: Dimension, direction: LineageDirection) -> Self {
-        use Dimension::{Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server, Session, System, Tool};
+        use Dimension::{
+            Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server,
+            Session, System, Tool,
+        };
         use LineageDirection::{Both, Down, Unspecified, Up};
         match (dimension, direction) {
             (Session, Up) => Self::Authority,
             (Session, Down) => Self::Effects,
-            (Credential | Collector | Rule, Up | Down) | (Resource | Tool | Server | System, Up) | (Principal | Agent, Down) => {
-                Self::OwnSession
-            }
+            (Credential | Collector | Rule, Up | Down)
+            | (Resource | Tool | Server | System, Up)
+            | (Principal | Agent, Down) => Self::OwnSession,
             (Resource | Tool | Server | System, Down)
             | (Principal | Agent, Up)
             | (ParentSession | Dimension::Kind | Dimension::Activity | Dimension::Unspecified, _)
@@ -322,12 +446,17 @@ impl EdgeKind {
         }
     }
 
-    /// Returns the nodes reached through an event in one of the lists of `from`, sorted by dimension and value.
+    /// Returns the nodes reached through an event in one of the lists of `from`, sorted by
+    /// dimension and value.
     pub(crate) fn next(self, from: &Key, list: Dimension, event: &v1::Event) -> Vec<Key> {
         let mut next = Vec::new();
         let mut found = |dimension, value: Value<'_>| {
             if !value.is_empty() {
-                next.push(Key { dimension, tenant: event.tenant_id.clone(), value: value.text() });
+                next.push(Key {
+                    dimension,
+                    tenant: event.tenant_id.clone(),
+                    value: value.text(),
+                });
             }
         };
         let own = own_session(event);
@@ -354,9 +483,13 @@ impl EdgeKind {
 fn authority(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     found(Dimension::Session, parent_session(event).into());
     if let Some(attribution) = &event.attribution {
-        attribution_principals(attribution).for_each(|it| found(Dimension::Principal, principal(it)));
+        attribution_principals(attribution)
+            .for_each(|it| found(Dimension::Principal, principal(it)));
         found(Dimension::Agent, agent(attribution).into());
-        found(Dimension::Credential, credential(attribution.credential.as_ref()).into());
+        found(
+            Dimension::Credential,
+            credential(attribution.credential.as_ref()).into(),
+        );
     }
 }
 

@@ -51,12 +51,26 @@ impl ErasureScope {
     pub fn of_command(command: &v1::ErasePayloads) -> Vec<Self> {
         let (tenant, sessions) = (|| command.tenant_id.clone(), command.session_ids.iter());
         if command.entry_index == 0 {
-            return sessions.map(|session| Self::Session { tenant: tenant(), session: session.clone() }).collect();
+            return sessions
+                .map(|session| Self::Session {
+                    tenant: tenant(),
+                    session: session.clone(),
+                })
+                .collect();
         }
         let contents = sessions.flat_map(|session| {
-            command.digests.iter().map(move |digest| Self::Content { tenant: tenant(), session: session.clone(), digest: digest.clone() })
+            command.digests.iter().map(move |digest| Self::Content {
+                tenant: tenant(),
+                session: session.clone(),
+                digest: digest.clone(),
+            })
         });
-        contents.chain([Self::Entry { tenant: tenant(), index: EntryIndex(command.entry_index) }]).collect()
+        contents
+            .chain([Self::Entry {
+                tenant: tenant(),
+                index: EntryIndex(command.entry_index),
+            }])
+            .collect()
     }
 
     /// Returns the tenant.
@@ -64,7 +78,9 @@ impl ErasureScope {
     pub fn tenant(&self) -> &str {
         match self {
             Self::Subject(subject) | Self::Owner(subject) => &subject.tenant,
-            Self::Session { tenant, .. } | Self::Content { tenant, .. } | Self::Entry { tenant, .. } => tenant,
+            Self::Session { tenant, .. }
+            | Self::Content { tenant, .. }
+            | Self::Entry { tenant, .. } => tenant,
         }
     }
 
@@ -75,12 +91,23 @@ impl ErasureScope {
             Self::Subject(subject) => subject.key(),
             Self::Owner(subject) => [&NO_SUBJECT[..], &[1], &subject.key()].concat(),
             Self::Session { tenant, session } => session_key(tenant, session).into_vec(),
-            Self::Content { tenant, session, digest } => [&NO_SUBJECT[..], &[3], &key::scoped(tenant, session), digest].concat(),
-            Self::Entry { tenant, index } => [&NO_SUBJECT[..], &[4], &key::text(tenant), &key::entry(*index)].concat(),
+            Self::Content {
+                tenant,
+                session,
+                digest,
+            } => [&NO_SUBJECT[..], &[3], &key::scoped(tenant, session), digest].concat(),
+            Self::Entry { tenant, index } => [
+                &NO_SUBJECT[..],
+                &[4],
+                &key::text(tenant),
+                &key::entry(*index),
+            ]
+            .concat(),
         }
     }
 
-    /// Returns the entries whose payloads an erasure of this scope covers. Content stays erased when a call is repeated afterwards.
+    /// Returns the entries whose payloads an erasure of this scope covers. Content stays erased
+    /// when a call is repeated afterwards.
     pub(crate) fn covered(&self, erasure: EntryIndex, owners_from: u64) -> Range<u64> {
         match self {
             Self::Subject(_) | Self::Session { .. } | Self::Entry { .. } => 0..erasure.0,
@@ -92,5 +119,12 @@ impl ErasureScope {
 
 /// Returns the key of [`ErasureScope::Session`].
 pub(crate) fn session_key(tenant: &str, session: &str) -> key::RowKey {
-    key::join(&[&NO_SUBJECT, &[2], &key::length(tenant), tenant.as_bytes(), &key::length(session), session.as_bytes()])
+    key::join(&[
+        &NO_SUBJECT,
+        &[2],
+        &key::length(tenant),
+        tenant.as_bytes(),
+        &key::length(session),
+        session.as_bytes(),
+    ])
 }

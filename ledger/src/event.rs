@@ -11,16 +11,26 @@ use crate::limits::{ID_BYTES_MAX, KEY_NAME_BYTES_MAX, OUTLET_ID_BYTES_MAX};
 
 /// Returns an event's age by its collector's clock; 0 if it has no timestamp.
 pub(crate) fn age_ns(event: &v1::Event, now: UnixNanos) -> u64 {
-    if event.observed_unix_ns == 0 { 0 } else { now.0.saturating_sub(event.observed_unix_ns) }
+    if event.observed_unix_ns == 0 {
+        0
+    } else {
+        now.0.saturating_sub(event.observed_unix_ns)
+    }
 }
 
-/// Returns the name under which the rows for an event's facts are stored. History has rows of its own, so it never changes what a live
-/// event is judged by. No tenant has such a name, because ids have no control characters.
+/// Returns the name under which the rows for an event's facts are stored. History has rows of its
+/// own, so it never changes what a live event is judged by. No tenant has such a name, because ids
+/// have no control characters.
 pub(crate) fn facts_tenant(event: &v1::Event) -> Cow<'_, str> {
-    if event.history { format!("{}\0history", event.tenant_id).into() } else { event.tenant_id.as_str().into() }
+    if event.history {
+        format!("{}\0history", event.tenant_id).into()
+    } else {
+        event.tenant_id.as_str().into()
+    }
 }
 
-/// Returns whether a string is a valid identifier: non-empty, within the length limit, without control characters.
+/// Returns whether a string is a valid identifier: non-empty, within the length limit, without
+/// control characters.
 #[must_use]
 pub(crate) fn is_identifier(text: &str) -> bool {
     !text.is_empty() && text.len() <= ID_BYTES_MAX && !has_control(text)
@@ -28,22 +38,30 @@ pub(crate) fn is_identifier(text: &str) -> bool {
 
 fn has_control(text: &str) -> bool {
     // Nearly every name is printable ASCII. A loop without an early exit can be vectorized.
-    let is_plain = text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'));
+    let is_plain = text.bytes().fold(true, |is_plain, byte| {
+        is_plain & matches!(byte, b' '..=b'~')
+    });
     !is_plain && text.chars().any(char::is_control)
 }
 
-/// Returns whether a string is a valid log or node key name by the rules of the verifier and C2SP, so that any registered name fits a
-/// policy file.
+/// Returns whether a string is a valid log or node key name by the rules of the verifier and C2SP,
+/// so that any registered name fits a policy file.
 #[must_use]
 pub(crate) fn is_key_name(text: &str) -> bool {
     let is_forbidden = |it: char| it.is_whitespace() || it.is_control() || it == '+';
     !text.is_empty() && text.len() <= KEY_NAME_BYTES_MAX && !text.contains(is_forbidden)
 }
 
-/// Returns whether a string is a valid outlet or key id. It is also used as a file name on every node.
+/// Returns whether a string is a valid outlet or key id. It is also used as a file name on every
+/// node.
 pub(crate) fn is_outlet_name(text: &str) -> bool {
-    let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-');
-    let begins = text.bytes().next().is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    let is_inner = |byte: u8| {
+        byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-')
+    };
+    let begins = text
+        .bytes()
+        .next()
+        .is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     begins && text.len() <= OUTLET_ID_BYTES_MAX && text.bytes().all(is_inner)
 }
 
@@ -70,7 +88,10 @@ impl From<v1::RejectionReason> for EventRejection {
 
 impl EventRejection {
     fn malformed(field: &'static str) -> Self {
-        Self { reason: v1::RejectionReason::Malformed, field }
+        Self {
+            reason: v1::RejectionReason::Malformed,
+            field,
+        }
     }
 
     /// The bytes are not the canonical encoding of an event.
@@ -83,9 +104,15 @@ impl EventRejection {
         Self::malformed(field_of(LOSS_REPORT))
     }
 
-    /// Rebuilds a rejection from its entry. A field unknown to this release produces a different entry, which replay reports.
+    /// Rebuilds a rejection from its entry. A field unknown to this release produces a different
+    /// entry, which replay reports.
     pub(crate) fn recorded(reason: v1::RejectionReason, field: &str) -> Self {
-        let field = PARTS.iter().map(|(part, _)| field_of(part)).chain([ENCODING]).find(|name| *name == field).unwrap_or_default();
+        let field = PARTS
+            .iter()
+            .map(|(part, _)| field_of(part))
+            .chain([ENCODING])
+            .find(|name| *name == field)
+            .unwrap_or_default();
         Self { reason, field }
     }
 }
@@ -95,7 +122,11 @@ impl EventRejection {
 /// # Errors
 /// `TooManyValues`.
 pub(crate) fn check_lists(event: &v1::Event) -> Result<(), EventRejection> {
-    if lists::are_short(event) { Ok(()) } else { Err(v1::RejectionReason::TooManyValues.into()) }
+    if lists::are_short(event) {
+        Ok(())
+    } else {
+        Err(v1::RejectionReason::TooManyValues.into())
+    }
 }
 
 /// Checks the form and attribution of an event.
@@ -112,46 +143,90 @@ pub(crate) fn check(event: &v1::Event) -> Result<(), EventRejection> {
 /// The field reported for bytes that do not decode, or are not canonical.
 const ENCODING: &str = "encoding";
 
-const LOSS_REPORT: &str = "loss_report: a later acknowledged batch than the one that survived, outside any session, and not as history";
+const LOSS_REPORT: &str = "loss_report: a later acknowledged batch than the one that survived, \
+                           outside any session, and not as history";
 
 /// Returns whether a part of an event is valid.
 type Check = fn(&v1::Event) -> bool;
 
-/// The checks in order, each with its field and requirement. Field names are recorded in entries, so changing a name or the order needs a
-/// new apply version.
+/// The checks in order, each with its field and requirement. Field names are recorded in entries,
+/// so changing a name or the order needs a new apply version.
 const PARTS: [(&str, Check); 19] = [
     ("event_id: 16 bytes", |it| it.event_id.len() == 16),
     ("tenant_id: an id", |it| is_identifier(&it.tenant_id)),
-    ("vantage: one of the contract's", |it| v1::Vantage::try_from(it.vantage).is_ok_and(|it| it != v1::Vantage::Unspecified)),
+    ("vantage: one of the contract's", |it| {
+        v1::Vantage::try_from(it.vantage).is_ok_and(|it| it != v1::Vantage::Unspecified)
+    }),
     ("body: exactly one", |it| it.body.is_some()),
-    ("session.session_id: an id", |it| of_session(it, |it| is_identifier(&it.session_id))),
-    ("session.parent_session_id: an id, or none", |it| of_session(it, |it| is_optional_identifier(&it.parent_session_id))),
-    ("session.parent_event_id: 16 bytes, or none", |it| of_session(it, |it| matches!(it.parent_event_id.len(), 0 | 16))),
-    ("payloads: a digest of 32 bytes and an algorithm each", |it| it.payloads.iter().all(is_well_formed_commitment)),
-    ("payloads.digest: each once", |it| is_each_content_named_once(&it.payloads)),
+    ("session.session_id: an id", |it| {
+        of_session(it, |it| is_identifier(&it.session_id))
+    }),
+    ("session.parent_session_id: an id, or none", |it| {
+        of_session(it, |it| is_optional_identifier(&it.parent_session_id))
+    }),
+    ("session.parent_event_id: 16 bytes, or none", |it| {
+        of_session(it, |it| matches!(it.parent_event_id.len(), 0 | 16))
+    }),
+    (
+        "payloads: a digest of 32 bytes and an algorithm each",
+        |it| it.payloads.iter().all(is_well_formed_commitment),
+    ),
+    ("payloads.digest: each once", |it| {
+        is_each_content_named_once(&it.payloads)
+    }),
     ("attribution.unattributed: one of the contract's", |it| {
-        of_attribution(it, |it| v1::UnattributedReason::try_from(it.unattributed).is_ok())
+        of_attribution(it, |it| {
+            v1::UnattributedReason::try_from(it.unattributed).is_ok()
+        })
     }),
-    ("attribution.agent: ids of agent and instance, or none", |it| of_attribution(it, |it| it.agent.as_ref().is_none_or(has_ids))),
-    ("attribution.credential.credential_id: an id, or none", |it| {
-        of_attribution(it, |it| credential_id(it.credential.as_ref()).is_none_or(is_optional_identifier))
+    (
+        "attribution.agent: ids of agent and instance, or none",
+        |it| of_attribution(it, |it| it.agent.as_ref().is_none_or(has_ids)),
+    ),
+    (
+        "attribution.credential.credential_id: an id, or none",
+        |it| {
+            of_attribution(it, |it| {
+                credential_id(it.credential.as_ref()).is_none_or(is_optional_identifier)
+            })
+        },
+    ),
+    ("attribution.initiator.kind: one of the contract's", |it| {
+        of_initiator(it, has_kind)
     }),
-    ("attribution.initiator.kind: one of the contract's", |it| of_initiator(it, has_kind)),
-    ("attribution.initiator.subject: an id", |it| of_initiator(it, |it| is_identifier(&it.subject))),
-    ("attribution.initiator.issuer: an id, or none", |it| of_initiator(it, |it| is_optional_identifier(&it.issuer))),
-    ("attribution.delegation: a proof each, and the event that shows what is verified", |it| {
-        of_attribution(it, |it| it.delegation.iter().all(is_well_formed_hop))
+    ("attribution.initiator.subject: an id", |it| {
+        of_initiator(it, |it| is_identifier(&it.subject))
     }),
-    ("body.ids: ids, or none", |it| it.body.as_ref().is_none_or(|body| names(body).into_iter().flatten().all(is_optional_identifier))),
-    ("observed_unix_ns: a time, for history", |it| !it.history || it.observed_unix_ns != 0),
+    ("attribution.initiator.issuer: an id, or none", |it| {
+        of_initiator(it, |it| is_optional_identifier(&it.issuer))
+    }),
+    (
+        "attribution.delegation: a proof each, and the event that shows what is verified",
+        |it| of_attribution(it, |it| it.delegation.iter().all(is_well_formed_hop)),
+    ),
+    ("body.ids: ids, or none", |it| {
+        it.body.as_ref().is_none_or(|body| {
+            names(body)
+                .into_iter()
+                .flatten()
+                .all(is_optional_identifier)
+        })
+    }),
+    ("observed_unix_ns: a time, for history", |it| {
+        !it.history || it.observed_unix_ns != 0
+    }),
     (LOSS_REPORT, is_well_formed_loss_report),
 ];
 
-/// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id is 1 to 256 bytes without control
-/// characters. The ledger records an invalid event as rejected, with the field.
+/// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id
+/// is 1 to 256 bytes without control characters. The ledger records an invalid event as rejected,
+/// with the field.
 #[must_use]
 pub fn misformed(event: &v1::Event) -> Option<&'static str> {
-    PARTS.iter().find(|(_, is_right)| !is_right(event)).map(|(part, _)| *part)
+    PARTS
+        .iter()
+        .find(|(_, is_right)| !is_right(event))
+        .map(|(part, _)| *part)
 }
 
 fn field_of(part: &'static str) -> &'static str {
@@ -171,13 +246,17 @@ fn of_initiator(event: &v1::Event, is_right: impl Fn(&v1::Principal) -> bool) ->
 }
 
 fn is_well_formed_loss_report(event: &v1::Event) -> bool {
-    let Some(v1::event::Body::LossReport(report)) = &event.body else { return true };
-    let is_beyond = (report.acknowledged_epoch, report.acknowledged_sequence) > (report.survived_epoch, report.survived_sequence);
+    let Some(v1::event::Body::LossReport(report)) = &event.body else {
+        return true;
+    };
+    let is_beyond = (report.acknowledged_epoch, report.acknowledged_sequence)
+        > (report.survived_epoch, report.survived_sequence);
     is_beyond && event.session.is_none() && !event.history
 }
 
 fn has_kind(principal: &v1::Principal) -> bool {
-    v1::PrincipalKind::try_from(principal.kind).is_ok_and(|kind| kind != v1::PrincipalKind::Unspecified)
+    v1::PrincipalKind::try_from(principal.kind)
+        .is_ok_and(|kind| kind != v1::PrincipalKind::Unspecified)
 }
 
 fn has_ids(agent: &v1::Agent) -> bool {
@@ -194,7 +273,11 @@ fn names(body: &v1::event::Body) -> [Option<&str>; 3] {
         Body::ToolDefined(it) => one(Some(&it.server_id)),
         Body::CredentialUsed(it) => one(credential_id(it.credential.as_ref())),
         Body::CredentialIssued(it) => one(credential_id(it.credential.as_ref())),
-        Body::SubAgentSpawned(it) => [Some(&it.child_session_id), Some(&it.child_agent_id), credential_id(it.child_credential.as_ref())],
+        Body::SubAgentSpawned(it) => [
+            Some(&it.child_session_id),
+            Some(&it.child_agent_id),
+            credential_id(it.child_credential.as_ref()),
+        ],
         _ => one(None),
     }
 }
@@ -205,13 +288,18 @@ fn credential_id(credential: Option<&v1::Credential>) -> Option<&str> {
 
 fn is_well_formed_commitment(payload: &v1::Commitment) -> bool {
     payload.digest.len() == 32
-        && v1::CommitmentAlgorithm::try_from(payload.algorithm).is_ok_and(|it| it != v1::CommitmentAlgorithm::Unspecified)
+        && v1::CommitmentAlgorithm::try_from(payload.algorithm)
+            .is_ok_and(|it| it != v1::CommitmentAlgorithm::Unspecified)
 }
 
-/// Payloads are addressed by entry and digest. One committed to twice, for two subjects, would survive the erasure of one of them.
+/// Payloads are addressed by entry and digest. One committed to twice, for two subjects, would
+/// survive the erasure of one of them.
 fn is_each_content_named_once(commitments: &[v1::Commitment]) -> bool {
     let mut seen = BTreeSet::new();
-    commitments.len() < 2 || commitments.iter().all(|commitment| seen.insert(&commitment.digest))
+    commitments.len() < 2
+        || commitments
+            .iter()
+            .all(|commitment| seen.insert(&commitment.digest))
 }
 
 /// A hop that claims to be verified must name the recorded event that shows it.
@@ -229,6 +317,16 @@ fn check_attribution(event: &v1::Event) -> Result<(), EventRejection> {
         return Ok(());
     }
     let is_attributed = event.session.is_some()
-        && attribution.is_some_and(|it| it.initiator.is_some() && it.agent.as_ref().is_some_and(|agent| !agent.agent_id.is_empty()));
-    if is_attributed { Ok(()) } else { Err(v1::RejectionReason::Unattributed.into()) }
+        && attribution.is_some_and(|it| {
+            it.initiator.is_some()
+                && it
+                    .agent
+                    .as_ref()
+                    .is_some_and(|agent| !agent.agent_id.is_empty())
+        });
+    if is_attributed {
+        Ok(())
+    } else {
+        Err(v1::RejectionReason::Unattributed.into())
+    }
 }

@@ -105,7 +105,8 @@ pub(crate) struct SessionTraits {
     /// The purpose that the session is bound to, if that is not the first one.
     #[prost(string, tag = "14")]
     pub(crate) later_purpose: String,
-    /// The credential that the session is bound to. The whole of it is in [`crate::sets::Set::SessionCredential`].
+    /// The credential that the session is bound to. The whole of it is in
+    /// [`crate::sets::Set::SessionCredential`].
     #[prost(string, tag = "15")]
     pub(crate) credential_id: String,
 }
@@ -136,7 +137,8 @@ pub(crate) struct RefusedTool {
     pub(crate) failures: u64,
 }
 
-/// A row of [`Table::AgentCounts`]: what an agent did in one hour, over all sessions, and how large its sets are.
+/// A row of [`Table::AgentCounts`]: what an agent did in one hour, over all sessions, and how large
+/// its sets are.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct AgentCounts {
     #[prost(uint64, tag = "1")]
@@ -183,10 +185,12 @@ pub(crate) struct ToolRow {
     pub(crate) server: String,
     #[prost(string, tag = "5")]
     pub(crate) name: String,
-    /// Definitions pinned by operators. If there are any, the first is accepted only if it is among them.
+    /// Definitions pinned by operators. If there are any, the first is accepted only if it is among
+    /// them.
     #[prost(bytes = "vec", repeated, tag = "6")]
     pub(crate) pinned: Vec<Vec<u8>>,
-    /// The newest change that only an agent reported. It is listed, and judges no other agent's calls. From apply version 3.
+    /// The newest change that only an agent reported. It is listed, and judges no other agent's
+    /// calls. From apply version 3.
     #[prost(message, optional, tag = "7")]
     pub(crate) reported: Option<ReportedChange>,
 }
@@ -216,15 +220,23 @@ pub(crate) struct MemoryRow {
 impl SessionTraits {
     /// Returns the purpose that the session itself is bound to; empty if it has none.
     pub(crate) fn bound_purpose(&self) -> &str {
-        if self.later_purpose.is_empty() { &self.purpose } else { &self.later_purpose }
+        if self.later_purpose.is_empty() {
+            &self.purpose
+        } else {
+            &self.later_purpose
+        }
     }
 
-    /// Counts the first read of a resource in a system, and returns whether it fit within the limit.
+    /// Counts the first read of a resource in a system, and returns whether it fit within the
+    /// limit.
     pub(crate) fn count_read(&mut self, system: &str) -> bool {
         if let Some(known) = self.reads.iter_mut().find(|it| it.system == system) {
             known.resources = known.resources.saturating_add(1);
         } else if self.reads.len() < SESSION_LIST_MAX && system.len() <= ID_BYTES_MAX {
-            self.reads.push(SystemReads { system: system.to_owned(), resources: 1 });
+            self.reads.push(SystemReads {
+                system: system.to_owned(),
+                resources: 1,
+            });
         } else {
             return false;
         }
@@ -245,30 +257,50 @@ pub(crate) struct CachedTraits {
 impl CachedTraits {
     #[cfg(test)]
     pub(crate) fn of_row(row: Vec<u8>) -> Box<Self> {
-        Box::new(Self { row, ..Self::default() })
+        Box::new(Self {
+            row,
+            ..Self::default()
+        })
     }
 
     /// Returns their approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
         let of = &self.traits;
-        let texts = of.tools.len() + of.servers.len() + of.tags.len() + 2 * of.refusals.len() + of.reads.len();
+        let texts = of.tools.len()
+            + of.servers.len()
+            + of.tags.len()
+            + 2 * of.refusals.len()
+            + of.reads.len();
         size_of::<Self>() + 2 * self.row.len() + TEXT_BYTES * texts
     }
 
     /// Decodes the traits from a row, unless the row is unchanged.
-    pub(crate) fn read<S: Store>(&mut self, writes: &WriteSet<'_, S>, found: RowHandle) -> Result<(), StoreFault> {
+    pub(crate) fn read<S: Store>(
+        &mut self,
+        writes: &WriteSet<'_, S>,
+        found: RowHandle,
+    ) -> Result<(), StoreFault> {
         writes.see(found, |key, row| {
             // A missing row reads as all defaults.
             let row = row.unwrap_or_default();
             if row != self.row {
-                *self = Self { traits: row::decode(Table::SessionTraits, key, row)?, row: row.to_vec() };
+                *self = Self {
+                    traits: row::decode(Table::SessionTraits, key, row)?,
+                    row: row.to_vec(),
+                };
             }
             Ok(())
         })
     }
 
-    /// Writes the row if the traits changed since they were read. `buffer` is scratch space for encoding.
-    pub(crate) fn write<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, key: &[u8], buffer: &mut Vec<u8>) {
+    /// Writes the row if the traits changed since they were read. `buffer` is scratch space for
+    /// encoding.
+    pub(crate) fn write<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        key: &[u8],
+        buffer: &mut Vec<u8>,
+    ) {
         buffer.clear();
         self.traits.encode_raw(buffer);
         if *buffer != self.row {
@@ -287,10 +319,20 @@ pub(crate) struct TrackedRow<T> {
 
 impl<T: Message + Default> TrackedRow<T> {
     #[inline]
-    pub(crate) fn read<S: Store>(writes: &WriteSet<'_, S>, table: Table, key: &[u8]) -> Result<Self, StoreFault> {
-        let mut held = Self { found: writes.find(table, key)?, now: T::default() };
+    pub(crate) fn read<S: Store>(
+        writes: &WriteSet<'_, S>,
+        table: Table,
+        key: &[u8],
+    ) -> Result<Self, StoreFault> {
+        let mut held = Self {
+            found: writes.find(table, key)?,
+            now: T::default(),
+        };
         let merged = writes.see(held.found, |_, row| held.now.merge(row.unwrap_or_default()));
-        merged.map(|()| held).map_err(|_| StoreFault::Damaged { table, key: key.to_vec() })
+        merged.map(|()| held).map_err(|_| StoreFault::Damaged {
+            table,
+            key: key.to_vec(),
+        })
     }
 
     pub(crate) fn write<S: Store>(&self, writes: &mut WriteSet<'_, S>) {

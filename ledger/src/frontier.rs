@@ -1,4 +1,5 @@
-//! The append-only edge of a Merkle tree: enough to add leaves and to know the root, and nothing more.
+//! The append-only edge of a Merkle tree: enough to add leaves and to know the root, and nothing
+//! more.
 
 use std::marker::PhantomData;
 
@@ -34,15 +35,24 @@ impl<H> PartialEq for Frontier<H> {
 
 impl<H: TreeHash> Default for Frontier<H> {
     fn default() -> Self {
-        Self { size: 0, peaks: Vec::new(), hash: PhantomData }
+        Self {
+            size: 0,
+            peaks: Vec::new(),
+            hash: PhantomData,
+        }
     }
 }
 
 impl<H: TreeHash> Frontier<H> {
-    /// Restores a frontier of `size` leaves; `None` when the number of peaks cannot be that of such a tree.
+    /// Restores a frontier of `size` leaves; `None` when the number of peaks cannot be that of such
+    /// a tree.
     #[must_use]
     pub fn restore(size: u64, peaks: Vec<Hash>) -> Option<Self> {
-        (u32::try_from(peaks.len()).ok()? == size.count_ones()).then_some(Self { size, peaks, hash: PhantomData })
+        (u32::try_from(peaks.len()).ok()? == size.count_ones()).then_some(Self {
+            size,
+            peaks,
+            hash: PhantomData,
+        })
     }
 
     /// Returns the number of leaves.
@@ -57,7 +67,8 @@ impl<H: TreeHash> Frontier<H> {
         &self.peaks
     }
 
-    /// Adds a leaf hash and calls `completed(height, root)` for every full subtree that it closes, lowest first.
+    /// Adds a leaf hash and calls `completed(height, root)` for every full subtree that it closes,
+    /// lowest first.
     pub fn push(&mut self, leaf: Hash, mut completed: impl FnMut(u32, Hash)) {
         let mut root = leaf;
         completed(0, root);
@@ -70,8 +81,9 @@ impl<H: TreeHash> Frontier<H> {
         self.size += 1;
     }
 
-    /// Adds leaf hashes level by level, so that each level is hashed as a batch. Calls `completed(height, number, root)` for every full
-    /// subtree that they close, lowest first; subtrees of a height are numbered from the left.
+    /// Adds leaf hashes level by level, so that each level is hashed as a batch. Calls
+    /// `completed(height, number, root)` for every full subtree that they close, lowest first;
+    /// subtrees of a height are numbered from the left.
     pub fn extend(&mut self, leaves: Vec<Hash>, completed: impl FnMut(u32, u64, Hash)) {
         match leaves[..] {
             [leaf] => self.push_numbered(leaf, completed),
@@ -82,24 +94,43 @@ impl<H: TreeHash> Frontier<H> {
     /// Fast path for one leaf, where building the levels would cost more than the hashes.
     fn push_numbered(&mut self, leaf: Hash, mut completed: impl FnMut(u32, u64, Hash)) {
         let place = self.size;
-        self.push(leaf, |height, root| completed(height, place >> height, root));
+        self.push(leaf, |height, root| {
+            completed(height, place >> height, root)
+        });
     }
 
-    /// Adds leaf hashes as [`Self::extend`] does, and returns the root of the tree after each of them.
-    pub fn extend_with_roots(&mut self, leaves: Vec<Hash>, mut completed: impl FnMut(u32, u64, Hash)) -> Vec<Hash> {
+    /// Adds leaf hashes as [`Self::extend`] does, and returns the root of the tree after each of
+    /// them.
+    pub fn extend_with_roots(
+        &mut self,
+        leaves: Vec<Hash>,
+        mut completed: impl FnMut(u32, u64, Hash),
+    ) -> Vec<Hash> {
         if let [leaf] = leaves[..] {
             self.push_numbered(leaf, &mut completed);
             return vec![self.root()];
         }
-        let before = Self { size: self.size, peaks: self.peaks.clone(), hash: PhantomData };
+        let before = Self {
+            size: self.size,
+            peaks: self.peaks.clone(),
+            hash: PhantomData,
+        };
         let levels = self.grow(leaves, completed);
         let mut roots = vec![None; usize::try_from(self.size - before.size).unwrap_or_default()];
         for height in 0..u64::BITS - self.size.leading_zeros() {
-            // The peaks of this height and, for roots already in progress, the partial hash to their right.
+            // The peaks of this height and, for roots already in progress, the partial hash to
+            // their right.
             let (mut begun, mut children) = (Vec::new(), Vec::new());
-            for (size, root) in (before.size + 1..).zip(&mut roots).filter(|(size, _)| size >> height & 1 == 1) {
-                let peak = levels.get(height as usize).and_then(|level| level.get((size >> height) - 1));
-                let Some(peak) = peak.or_else(|| before.peak(height)) else { continue };
+            for (size, root) in (before.size + 1..)
+                .zip(&mut roots)
+                .filter(|(size, _)| size >> height & 1 == 1)
+            {
+                let peak = levels
+                    .get(height as usize)
+                    .and_then(|level| level.get((size >> height) - 1));
+                let Some(peak) = peak.or_else(|| before.peak(height)) else {
+                    continue;
+                };
                 match root {
                     None => *root = Some(peak),
                     Some(right) => {
@@ -118,10 +149,18 @@ impl<H: TreeHash> Frontier<H> {
     /// Adds leaf hashes and returns the nodes of every level that they reach.
     fn grow(&mut self, leaves: Vec<Hash>, mut completed: impl FnMut(u32, u64, Hash)) -> Vec<Level> {
         let (mut levels, mut height) = (Vec::new(), 0);
-        let (mut level, mut rest) = (Level { first: self.size, nodes: leaves }, Vec::new());
+        let (mut level, mut rest) = (
+            Level {
+                first: self.size,
+                nodes: leaves,
+            },
+            Vec::new(),
+        );
         self.size += level.nodes.len() as u64;
         while !level.nodes.is_empty() {
-            (level.first..).zip(&level.nodes).for_each(|(number, root)| completed(height, number, *root));
+            (level.first..)
+                .zip(&level.nodes)
+                .for_each(|(number, root)| completed(height, number, *root));
             if !level.first.is_multiple_of(2)
                 && let Some(left) = self.peaks.pop()
             {
@@ -130,7 +169,10 @@ impl<H: TreeHash> Frontier<H> {
             }
             let (pairs, odd) = level.nodes.split_at(level.nodes.len() / 2 * 2);
             rest.extend(odd);
-            let above = Level { first: level.first / 2, nodes: H::nodes(pairs) };
+            let above = Level {
+                first: level.first / 2,
+                nodes: H::nodes(pairs),
+            };
             levels.push(std::mem::replace(&mut level, above));
             height += 1;
         }
@@ -140,7 +182,11 @@ impl<H: TreeHash> Frontier<H> {
 
     /// Returns the root of the full subtree of a height, where the tree ends in one.
     fn peak(&self, height: u32) -> Option<Hash> {
-        let greater = self.size.checked_shr(height + 1).unwrap_or_default().count_ones();
+        let greater = self
+            .size
+            .checked_shr(height + 1)
+            .unwrap_or_default()
+            .count_ones();
         self.peaks.get(greater as usize).copied()
     }
 
@@ -148,14 +194,20 @@ impl<H: TreeHash> Frontier<H> {
     #[must_use]
     pub fn root(&self) -> Hash {
         let mut peaks = self.peaks.iter().rev();
-        let Some(last) = peaks.next() else { return H::empty() };
+        let Some(last) = peaks.next() else {
+            return H::empty();
+        };
         peaks.fold(*last, |right, left| H::node(left, &right))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
+    #![allow(
+        clippy::unwrap_used,
+        clippy::indexing_slicing,
+        clippy::cast_possible_truncation
+    )]
     use std::collections::BTreeMap;
 
     use super::*;
@@ -180,7 +232,8 @@ mod tests {
             let leaf = H::leaf(&n.to_be_bytes());
             leaves.push(leaf);
             frontier.push(leaf, |_, _| ());
-            let restored = Frontier::<H>::restore(frontier.size(), frontier.peaks().to_vec()).unwrap();
+            let restored =
+                Frontier::<H>::restore(frontier.size(), frontier.peaks().to_vec()).unwrap();
             assert_eq!(restored.root(), frontier.root());
         }
     }
@@ -200,7 +253,9 @@ mod tests {
         let mut frontier = Frontier::<LogHash>::default();
         let mut full = [0_u64; 12];
         for n in 0..2048_u64 {
-            frontier.push(LogHash::leaf(&n.to_be_bytes()), |height, _| full[height as usize] += 1);
+            frontier.push(LogHash::leaf(&n.to_be_bytes()), |height, _| {
+                full[height as usize] += 1
+            });
         }
         for (height, count) in full.iter().enumerate() {
             assert_eq!(*count, 2048 >> height);
@@ -212,10 +267,15 @@ mod tests {
         for size in 0..40 {
             for more in (0..40).chain([63, 64, 65, 127, 160]) {
                 let mut one_by_one = Frontier::<H>::default();
-                leaves[..size].iter().for_each(|leaf| one_by_one.push(*leaf, |_, _| ()));
-                let copy = |of: &Frontier<H>| Frontier::<H>::restore(of.size(), of.peaks().to_vec()).unwrap();
+                leaves[..size]
+                    .iter()
+                    .for_each(|leaf| one_by_one.push(*leaf, |_, _| ()));
+                let copy = |of: &Frontier<H>| {
+                    Frontier::<H>::restore(of.size(), of.peaks().to_vec()).unwrap()
+                };
                 let (mut together, mut with_roots) = (copy(&one_by_one), copy(&one_by_one));
-                let (mut closed, mut closed_together, mut roots) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+                let (mut closed, mut closed_together, mut roots) =
+                    (BTreeMap::new(), BTreeMap::new(), Vec::new());
                 let more = leaves[size..size + more].to_vec();
                 for (behind, leaf) in (size + 1..).zip(&more) {
                     one_by_one.push(*leaf, |height, root| {
@@ -227,8 +287,17 @@ mod tests {
                     assert_eq!(closed_together.insert((height, number), root), None);
                 });
                 assert_eq!(closed_together, closed, "{} behind {size}", more.len());
-                assert_eq!(with_roots.extend_with_roots(more.clone(), |_, _, _| ()), roots, "{} behind {size}", more.len());
-                assert!(together == one_by_one && with_roots == one_by_one, "{} behind {size}", more.len());
+                assert_eq!(
+                    with_roots.extend_with_roots(more.clone(), |_, _, _| ()),
+                    roots,
+                    "{} behind {size}",
+                    more.len()
+                );
+                assert!(
+                    together == one_by_one && with_roots == one_by_one,
+                    "{} behind {size}",
+                    more.len()
+                );
             }
         }
     }

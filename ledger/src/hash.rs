@@ -1,4 +1,5 @@
-//! The hashes of the ledger: SHA-256 for the log tree, BLAKE3 with one `derive_key` context per purpose for the rest.
+//! The hashes of the ledger: SHA-256 for the log tree, BLAKE3 with one `derive_key` context per
+//! purpose for the rest.
 
 use std::sync::LazyLock;
 
@@ -33,18 +34,21 @@ impl std::fmt::Debug for Hash {
     }
 }
 
-/// A set member, identified by a 128-bit BLAKE3 digest of its possibly long name. Collisions are infeasible.
+/// A set member, identified by a 128-bit BLAKE3 digest of its possibly long name. Collisions are
+/// infeasible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Member(pub(crate) [u8; 16]);
 
 impl Member {
     pub(crate) fn of(name: &str) -> Self {
-        let [member @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] = *blake3::hash(name.as_bytes()).as_bytes();
+        let [member @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] =
+            *blake3::hash(name.as_bytes()).as_bytes();
         Self(member)
     }
 }
 
-/// How one kind of tree hashes its leaves and nodes. Both kinds have the shape of RFC 6962 section 2.1.
+/// How one kind of tree hashes its leaves and nodes. Both kinds have the shape of RFC 6962 section
+/// 2.1.
 pub trait TreeHash {
     /// Hashes the exact bytes of a leaf.
     fn leaf(data: &[u8]) -> Hash;
@@ -53,7 +57,10 @@ pub trait TreeHash {
     /// Hashes consecutive pairs of children like [`Self::node`], possibly as a SIMD batch.
     fn nodes(children: &[Hash]) -> Vec<Hash> {
         let (pairs, _) = children.as_chunks();
-        pairs.iter().map(|[left, right]| Self::node(left, right)).collect()
+        pairs
+            .iter()
+            .map(|[left, right]| Self::node(left, right))
+            .collect()
     }
     /// Returns the root of the tree without leaves.
     fn empty() -> Hash;
@@ -65,7 +72,13 @@ pub enum LogHash {}
 
 impl TreeHash for LogHash {
     fn leaf(data: &[u8]) -> Hash {
-        Hash(Sha256::new().chain_update([0]).chain_update(data).finalize().into())
+        Hash(
+            Sha256::new()
+                .chain_update([0])
+                .chain_update(data)
+                .finalize()
+                .into(),
+        )
     }
 
     fn node(left: &Hash, right: &Hash) -> Hash {
@@ -89,20 +102,33 @@ static MANY_FACTS: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&FA
 static STATES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&STATE));
 static KEY_ENTRIES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&KEY_ENTRY));
 static MANY_KEYS: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&MAP_KEY));
-static LEAF: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 tree leaf"));
-static NODE: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 tree node"));
-static BATCH: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 batch statement"));
-static STATE: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 state digest"));
-static FACTS: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 facts"));
-static RULES: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 rule set"));
-static ACTION: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 action"));
-static READING: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 reading"));
-static MAP_KEY: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 map key"));
-static KEY_ENTRY: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 key entry"));
-static MAP_LEAF: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 map leaf"));
-static MAP_NODE: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 map node"));
+static LEAF: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 tree leaf"));
+static NODE: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 tree node"));
+static BATCH: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 batch statement"));
+static STATE: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 state digest"));
+static FACTS: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 facts"));
+static RULES: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 rule set"));
+static ACTION: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 action"));
+static READING: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 reading"));
+static MAP_KEY: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 map key"));
+static KEY_ENTRY: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 key entry"));
+static MAP_LEAF: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 map leaf"));
+static MAP_NODE: LazyLock<ContextKey> =
+    LazyLock::new(|| hash_derive_key_context("proofline/v1 map node"));
 
-/// Hashes a few bytes. Building a hasher from its key is cheaper than cloning a prepared one, which is two kilobytes.
+/// Hashes a few bytes. Building a hasher from its key is cheaper than cloning a prepared one, which
+/// is two kilobytes.
 fn keyed(context: &ContextKey, parts: &[&[u8]]) -> Hash {
     let mut hasher = Hasher::new_from_context_key(context);
     for part in parts {
@@ -162,21 +188,35 @@ pub(crate) fn facts_digests(inputs: &[impl AsRef<[u8]>]) -> Vec<Hash> {
 fn of_texts(context: &LazyLock<ContextKey>, texts: &[&[u8]]) -> Hash {
     let mut hasher = Hasher::new_from_context_key(context);
     for text in texts {
-        hasher.update(&(text.len() as u64).to_be_bytes()).update(text);
+        hasher
+            .update(&(text.len() as u64).to_be_bytes())
+            .update(text);
     }
     Hash(hasher.finalize().into())
 }
 
-/// Digests a rule set: the engine that evaluates it, the schema that it was checked against, its exact text.
+/// Digests a rule set: the engine that evaluates it, the schema that it was checked against, its
+/// exact text.
 #[must_use]
 pub(crate) fn rule_set_digest(engine: &str, schema: &str, rules: &str) -> Hash {
-    of_texts(&RULES, &[engine.as_bytes(), schema.as_bytes(), rules.as_bytes()])
+    of_texts(
+        &RULES,
+        &[engine.as_bytes(), schema.as_bytes(), rules.as_bytes()],
+    )
 }
 
 /// Digests an action for approval: tenant, session, agent, and the intent without its call id.
 #[must_use]
 pub(crate) fn action_digest(tenant: &str, session: &str, agent: &str, intent: &[u8]) -> Hash {
-    of_texts(&ACTION, &[tenant.as_bytes(), session.as_bytes(), agent.as_bytes(), intent])
+    of_texts(
+        &ACTION,
+        &[
+            tenant.as_bytes(),
+            session.as_bytes(),
+            agent.as_bytes(),
+            intent,
+        ],
+    )
 }
 
 /// Digests a log reader and their purpose.
@@ -188,11 +228,20 @@ pub(crate) fn log_read_digest(reader: &str, purpose: &str) -> Hash {
 /// What [`state_digest`] puts before the writes of an entry.
 pub(crate) const STATE_HEAD_BYTES: usize = 80;
 
-/// Computes the state digest after an entry from the previous digest, its leaf and its writes. `written` begins with space reserved for the
-/// header.
+/// Computes the state digest after an entry from the previous digest, its leaf and its writes.
+/// `written` begins with space reserved for the header.
 #[must_use]
-pub(crate) fn state_digest(before: &Hash, index: EntryIndex, leaf: &Hash, next_session: u64, written: &mut [u8]) -> Hash {
-    debug_assert!(written.len() >= STATE_HEAD_BYTES, "the digest would not cover the entry");
+pub(crate) fn state_digest(
+    before: &Hash,
+    index: EntryIndex,
+    leaf: &Hash,
+    next_session: u64,
+    written: &mut [u8],
+) -> Hash {
+    debug_assert!(
+        written.len() >= STATE_HEAD_BYTES,
+        "the digest would not cover the entry"
+    );
     if let Some(head) = written.first_chunk_mut::<STATE_HEAD_BYTES>() {
         head[..32].copy_from_slice(&before.0);
         head[32..40].copy_from_slice(&index.0.to_be_bytes());
@@ -211,7 +260,12 @@ pub(crate) fn map_key(dimension: Dimension, tenant: &str, value: &str) -> Hash {
 }
 
 /// Encodes a key for hashing. The value is given in pieces.
-pub(crate) fn encode_map_key(dimension: Dimension, tenant: &str, value: &[&str], spelled: &mut Vec<u8>) {
+pub(crate) fn encode_map_key(
+    dimension: Dimension,
+    tenant: &str,
+    value: &[&str],
+    spelled: &mut Vec<u8>,
+) {
     map_key_parts(dimension, tenant, value, |part| {
         spelled.extend_from_slice(part);
         true
@@ -220,19 +274,37 @@ pub(crate) fn encode_map_key(dimension: Dimension, tenant: &str, value: &[&str],
 
 /// Returns whether [`encode_map_key`] produces these bytes.
 #[inline]
-pub(crate) fn is_encoded_key(dimension: Dimension, tenant: &str, value: &[&str], mut spelled: &[u8]) -> bool {
-    map_key_parts(dimension, tenant, value, |part| spelled.strip_prefix(part).map(|rest| spelled = rest).is_some()) && spelled.is_empty()
+pub(crate) fn is_encoded_key(
+    dimension: Dimension,
+    tenant: &str,
+    value: &[&str],
+    mut spelled: &[u8],
+) -> bool {
+    map_key_parts(dimension, tenant, value, |part| {
+        spelled
+            .strip_prefix(part)
+            .map(|rest| spelled = rest)
+            .is_some()
+    }) && spelled.is_empty()
 }
 
-/// Passes each part of a key to `visit` until it returns false, and returns whether all were accepted.
+/// Passes each part of a key to `visit` until it returns false, and returns whether all were
+/// accepted.
 #[inline(always)]
-fn map_key_parts(dimension: Dimension, tenant: &str, value: &[&str], mut visit: impl FnMut(&[u8]) -> bool) -> bool {
+fn map_key_parts(
+    dimension: Dimension,
+    tenant: &str,
+    value: &[&str],
+    mut visit: impl FnMut(&[u8]) -> bool,
+) -> bool {
     let length = |bytes: usize| u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes();
     visit(&[u8::try_from(i32::from(dimension)).unwrap_or_default()])
         && visit(&length(tenant.len()))
         && visit(tenant.as_bytes())
         && visit(&length(value.iter().map(|piece| piece.len()).sum()))
-        && value.iter().all(|piece| piece.is_empty() || visit(piece.as_bytes()))
+        && value
+            .iter()
+            .all(|piece| piece.is_empty() || visit(piece.as_bytes()))
 }
 
 /// Hashes keys encoded by [`encode_map_key`].

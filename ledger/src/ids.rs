@@ -15,11 +15,13 @@ macro_rules! coordinate {
 }
 
 coordinate!(
-    /// The index of an entry, from 0 in the first log. It identifies its log: see [`proofline_proto::logs`]. Not a Raft log index.
+    /// The index of an entry, from 0 in the first log. It identifies its log: see
+    /// [`proofline_proto::logs`]. Not a Raft log index.
     EntryIndex(u64)
 );
 coordinate!(
-    /// The index after the last entry of a log tree. In the first log, that is the number of its leaves.
+    /// The index after the last entry of a log tree. In the first log, that is the number of its
+    /// leaves.
     TreeSize(u64)
 );
 coordinate!(

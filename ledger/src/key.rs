@@ -1,4 +1,5 @@
-//! Row keys. Integers are big-endian, strings carry their length, so that no key is a prefix of another by accident.
+//! Row keys. Integers are big-endian, strings carry their length, so that no key is a prefix of
+//! another by accident.
 
 use smallvec::SmallVec;
 
@@ -19,7 +20,9 @@ pub(crate) fn join(pieces: &[&[u8]]) -> RowKey {
     let mut short = [0; SHORT_BYTES];
     let mut room = short.as_mut_slice();
     for piece in pieces {
-        let Some((place, rest)) = room.split_at_mut_checked(piece.len()) else { return pieces.concat().into() };
+        let Some((place, rest)) = room.split_at_mut_checked(piece.len()) else {
+            return pieces.concat().into();
+        };
         place.copy_from_slice(piece);
         room = rest;
     }
@@ -44,11 +47,16 @@ pub(crate) fn text(one: &str) -> RowKey {
 
 /// Tenant and an identifier within it.
 pub(crate) fn scoped(tenant: &str, id: &str) -> RowKey {
-    join(&[&length(tenant), tenant.as_bytes(), &length(id), id.as_bytes()])
+    join(&[
+        &length(tenant),
+        tenant.as_bytes(),
+        &length(id),
+        id.as_bytes(),
+    ])
 }
 
-/// The prefixes of the three kinds of rows in the table of operators. A signing key is under the operator's id alone, whose length begins
-/// with a zero byte.
+/// The prefixes of the three kinds of rows in the table of operators. A signing key is under the
+/// operator's id alone, whose length begins with a zero byte.
 pub(crate) const SIGNING_KEYS: &[u8] = &[0];
 pub(crate) const PASSKEYS: &[u8] = &[1];
 const PASSKEY_OWNERS: &[u8] = &[2];
@@ -67,7 +75,8 @@ pub(crate) fn entry(index: EntryIndex) -> [u8; 8] {
     index.0.to_be_bytes()
 }
 
-/// The key for the proof of an earlier log's last entry. It sorts after every entry index in the same table.
+/// The key for the proof of an earlier log's last entry. It sorts after every entry index in the
+/// same table.
 pub(crate) fn last_entry(log: u32) -> RowKey {
     join(&[&[u8::MAX], &log.to_be_bytes()])
 }
@@ -84,7 +93,12 @@ pub(crate) fn lane_epoch(collector: &str, lane_id: Lane, epoch: Epoch) -> RowKey
     key
 }
 
-pub(crate) fn statement(collector: &str, lane_id: Lane, epoch: Epoch, sequence: Sequence) -> RowKey {
+pub(crate) fn statement(
+    collector: &str,
+    lane_id: Lane,
+    epoch: Epoch,
+    sequence: Sequence,
+) -> RowKey {
     let mut key = lane_epoch(collector, lane_id, epoch);
     key.extend_from_slice(&sequence.0.to_be_bytes());
     key
@@ -146,7 +160,8 @@ pub(crate) fn parse_grant(key: &[u8]) -> Option<(String, i32, String)> {
     let (spiffe_id, rest) = split_text(key)?;
     let (role, rest) = rest.split_first_chunk()?;
     let (tenant, rest) = split_text(rest)?;
-    rest.is_empty().then(|| (spiffe_id, i32::from_be_bytes(*role), tenant))
+    rest.is_empty()
+        .then(|| (spiffe_id, i32::from_be_bytes(*role), tenant))
 }
 
 fn split_text(key: &[u8]) -> Option<(String, &[u8])> {
@@ -155,7 +170,8 @@ fn split_text(key: &[u8]) -> Option<(String, &[u8])> {
     Some((String::from_utf8(text.to_vec()).ok()?, rest))
 }
 
-/// The key of a queued message: its outlet, the change, and its ordinal among that change's messages.
+/// The key of a queued message: its outlet, the change, and its ordinal among that change's
+/// messages.
 pub(crate) fn outbox(outlet: &str, index: EntryIndex, ordinal: u32) -> RowKey {
     let mut key = text(outlet);
     key.extend_from_slice(&index.0.to_be_bytes());
@@ -167,7 +183,10 @@ pub(crate) fn outbox(outlet: &str, index: EntryIndex, ordinal: u32) -> RowKey {
 pub(crate) fn parse_outbox(key: &[u8]) -> Option<(EntryIndex, u32)> {
     let (rest, ordinal) = key.split_last_chunk()?;
     let index = rest.last_chunk()?;
-    Some((EntryIndex(u64::from_be_bytes(*index)), u32::from_be_bytes(*ordinal)))
+    Some((
+        EntryIndex(u64::from_be_bytes(*index)),
+        u32::from_be_bytes(*ordinal),
+    ))
 }
 
 pub(crate) fn after_containment(containment: u64, index: EntryIndex) -> [u8; 16] {
@@ -208,9 +227,21 @@ mod tests {
 
     #[test]
     fn a_key_is_its_pieces_whatever_their_length() {
-        for length in [0, 1, SHORT_BYTES - 4, SHORT_BYTES - 3, SHORT_BYTES - 2, SHORT_BYTES, 600] {
+        for length in [
+            0,
+            1,
+            SHORT_BYTES - 4,
+            SHORT_BYTES - 3,
+            SHORT_BYTES - 2,
+            SHORT_BYTES,
+            600,
+        ] {
             let long = vec![7; length];
-            for pieces in [[&[1, 2][..], &long, &[3]], [&long[..], &[1], &[2, 3]], [&[1], &[2, 3], &long]] {
+            for pieces in [
+                [&[1, 2][..], &long, &[3]],
+                [&long[..], &[1], &[2, 3]],
+                [&[1], &[2, 3], &long],
+            ] {
                 assert_eq!(join(&pieces).as_slice(), pieces.concat(), "{length}");
             }
         }

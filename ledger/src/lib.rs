@@ -1,9 +1,10 @@
 //! The replicated state machine of Proofline and its proof builder.
 //!
-//! It holds collectors' chains, the registry, sessions, and two kinds of Merkle trees over committed entries. It is deterministic: the same
-//! submissions in the same order at the same times give the same bytes everywhere. Every state change that can influence a later entry is
-//! itself an entry, so all state can be re-derived from the entries. It uses no I/O, clock, randomness or threads, and reads state through
-//! a [`Store`].
+//! It holds collectors' chains, the registry, sessions, and two kinds of Merkle trees over
+//! committed entries. It is deterministic: the same submissions in the same order at the same times
+//! give the same bytes everywhere. Every state change that can influence a later entry is itself an
+//! entry, so all state can be re-derived from the entries. It uses no I/O, clock, randomness or
+//! threads, and reads state through a [`Store`].
 
 mod act;
 mod apply;
@@ -75,13 +76,15 @@ pub use ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, TreeS
 pub use lists::ListFilter;
 pub use postings::{KeyPostings, RecentKeys};
 pub use prepare::{
-    PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery, PreparedGroup, PreparedItem, PreparedOpenLane,
+    PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery,
+    PreparedGroup, PreparedItem, PreparedOpenLane,
 };
 pub use purpose::{PurposeLimit, exceeded_limits};
 pub use query::{QuestionProblem, tenant_query_problem};
 pub use reads::completeness::{
-    CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, TenantRecord, confirmed_commitment, count_keys, first_at,
-    indexed_commitment, newest_commitment, next_commitment, reach,
+    CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, TenantRecord,
+    confirmed_commitment, count_keys, first_at, indexed_commitment, newest_commitment,
+    next_commitment, reach,
 };
 pub use reads::listing::ContainmentEntry;
 pub use reads::log_proof::LogTree;
@@ -95,10 +98,15 @@ pub use rehearsal::Rehearsal;
 pub use renamed::*;
 pub use replay::{CheckedSignatures, Divergence, MapCheck, Replay, ReplayEntry};
 pub use row_map::RowMap;
-pub use rules::{Consequence, ENGINE, ImpossibleLiteral, Mode, Rule, RuleFault, RuleProblem, RuleSet};
+pub use rules::{
+    Consequence, ENGINE, ImpossibleLiteral, Mode, Rule, RuleFault, RuleProblem, RuleSet,
+};
 pub use simulation::{RuleComparison, RuleDifference, Simulation};
 pub use state::Ledger;
-pub use store::{Change, ChangeRef, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault, Table, WritableStore};
+pub use store::{
+    Change, ChangeRef, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault,
+    Table, WritableStore,
+};
 pub use subject::Subject;
 pub use succession::{ChunkHasher, Inheritance, LogEnd, SuccessionError, Sweep, close_log};
 pub use target::event_targets;

@@ -2,7 +2,8 @@
 
 /// Longest entry, in bytes: an entry bundle of tlog-tiles carries 16-bit lengths.
 pub const ENTRY_BYTES_MAX: usize = 65_535;
-/// Longest event, in bytes. Leaves space in its entry for the position, the decision and the session root.
+/// Longest event, in bytes. Leaves space in its entry for the position, the decision and the
+/// session root.
 pub const EVENT_BYTES_MAX: usize = 60_000;
 /// Most values in any repeated field of an event, at any depth.
 pub const EVENT_LIST_MAX: usize = 64;
@@ -46,12 +47,13 @@ pub const CLIENT_DATA_BYTES_MAX: usize = 1_024;
 pub const PASSKEY_OPERATORS_PER_REQUEST_MAX: usize = 100;
 /// Timeout of an approval request, in nanoseconds: 24 hours. Before apply version 2 there was none.
 pub const APPROVAL_WAITS_NS: u64 = 24 * 3_600 * 1_000_000_000;
-/// How long an approval covers later calls on its `ask-first` resources, from its request, in nanoseconds: 30 days. From apply version 3
-/// on.
+/// How long an approval covers later calls on its `ask-first` resources, from its request, in
+/// nanoseconds: 30 days. From apply version 3 on.
 pub const APPROVAL_COVERS_NS: u64 = 30 * 24 * 3_600 * 1_000_000_000;
 /// How long a denial or a spawn counts as recent, in nanoseconds: ten minutes.
 pub const RECENT_NS: u64 = 600 * 1_000_000_000;
-/// Difference between observed time and commit time that triggers a finding, in nanoseconds: one hour.
+/// Difference between observed time and commit time that triggers a finding, in nanoseconds: one
+/// hour.
 pub const OBSERVED_GAP_MAX_NS: u64 = 3_600 * 1_000_000_000;
 /// Default hourly quota of events per collector.
 pub const EVENTS_PER_HOUR_DEFAULT: u64 = 3_600_000;
@@ -65,7 +67,8 @@ pub const CONTAINMENT_TARGETS_MAX: usize = 256;
 pub const CONTAINMENT_CASES_MAX: usize = 64;
 /// Most credentials, and most agent instances, stored per session.
 pub const SESSION_USES_MAX: usize = 16;
-/// Most credentials stored per session that only its self-reported events name. The newest are kept.
+/// Most credentials stored per session that only its self-reported events name. The newest are
+/// kept.
 pub const REPORTED_CREDENTIALS_MAX: usize = 64;
 /// Most spawning sessions stored per session.
 pub const SPAWNERS_MAX: usize = 4;
@@ -77,7 +80,8 @@ pub const REASON_BYTES_MAX: usize = 1_024;
 pub const COUNT_MAX: u64 = 1 << 53;
 /// Members of one set of a session.
 pub const SESSION_SET_MAX: u64 = 4_096;
-/// Most resources and systems that one event inserts into the sets of its session and its ancestors.
+/// Most resources and systems that one event inserts into the sets of its session and its
+/// ancestors.
 pub const MEMBERS_PER_EVENT_MAX: usize = 128;
 /// Most rule findings per entry; the most severe are kept.
 pub const FINDINGS_MAX: usize = 40;
@@ -119,7 +123,8 @@ pub const URL_BYTES_MAX: usize = 1_024;
 pub const OUTLET_ID_BYTES_MAX: usize = 64;
 /// Outlets that can be registered.
 pub const OUTLETS_MAX: usize = 64;
-/// Queue capacity of one outlet. Further messages are counted and dropped, except for one `stream-updated`.
+/// Queue capacity of one outlet. Further messages are counted and dropped, except for one
+/// `stream-updated`.
 pub const OUTBOX_MAX: u64 = 4_096;
 /// Queue length at which a stream's verification is refused.
 pub const VERIFIED_BEHIND_MAX: u64 = 16;
@@ -139,9 +144,11 @@ pub const LINEAGE_STARTS_MAX: usize = 64;
 pub const LINEAGE_DEPTH_MAX: u32 = 32;
 /// Most keys that one lineage query can reach, counted once per direction.
 pub const LINEAGE_STATES_MAX: usize = 100_000;
-/// Most activities that a tenant's record counts separately, for each log. An activity is one agent, purpose, tool and verdict.
+/// Most activities that a tenant's record counts separately, for each log. An activity is one
+/// agent, purpose, tool and verdict.
 pub const ACTIVITIES_MAX: usize = 10_000;
-/// Most entries from before apply version 3 that a tenant's record sends without a gap, for each log, to prove them complete.
+/// Most entries from before apply version 3 that a tenant's record sends without a gap, for each
+/// log, to prove them complete.
 pub const UNKEYED_ENTRIES_MAX: u64 = 100_000;
 /// Most actions in the sample of an audit pack.
 pub const SAMPLE_SIZE_MAX: usize = 1_000;
@@ -155,7 +162,8 @@ pub const SUBJECTS_PER_EVENT_MAX: usize = 8;
 pub const SUBJECT_TIES_MAX: usize = 4_096;
 /// Most holds of one tenant that an erasure scans.
 pub const HOLDS_LOOKED_AT_MAX: usize = 4_096;
-/// Most distinct owners among the payloads of one event. The payloads of an event with more are not stored.
+/// Most distinct owners among the payloads of one event. The payloads of an event with more are not
+/// stored.
 pub const OWNERS_PER_EVENT_MAX: usize = 256;
 /// Most sessions that one erasure names.
 pub const ERASED_SESSIONS_MAX: usize = 128;
@@ -171,7 +179,8 @@ pub const ACCESS_QUESTION_BYTES_MAX: usize = 16 * 1_024;
 pub const LAST_CHECKPOINT_BYTES_MAX: usize = 24 * 1024;
 /// Bytes of the keys of operators and nodes in the genesis of a successor.
 pub const SUCCESSOR_KEYS_BYTES_MAX: usize = 32 * 1024;
-/// The last entries of a log that its successor inherits even if nothing refers to them, so that late reports still find their intents.
+/// The last entries of a log that its successor inherits even if nothing refers to them, so that
+/// late reports still find their intents.
 pub const RECENT_ENTRIES_INHERITED: u64 = 20_000;
 /// The newest events whose facts a node keeps, for a simulation of rules without a replay.
 pub const RECENT_EVENTS_MAX: usize = 20_000;

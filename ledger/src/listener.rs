@@ -14,7 +14,8 @@ pub(crate) struct NoticeSubscriber {
 
 impl NoticeSubscriber {
     pub(crate) fn of(outlet: &v1::Outlet) -> Option<Self> {
-        let findings_from = Some(outlet.findings_from()).filter(|from| *from != Severity::Unspecified);
+        let findings_from =
+            Some(outlet.findings_from()).filter(|from| *from != Severity::Unspecified);
         wants_notices(outlet).then(|| Self {
             outlet_id: outlet.outlet_id.clone(),
             tenant_id: outlet.tenant_id.clone(),
@@ -28,7 +29,8 @@ impl NoticeSubscriber {
     }
 
     pub(crate) fn wants(&self, finding: &v1::Finding) -> bool {
-        self.findings_from.is_some_and(|from| finding.severity() >= from)
+        self.findings_from
+            .is_some_and(|from| finding.severity() >= from)
     }
 }
 

@@ -1,7 +1,8 @@
-//! Secondary indexes for listings: for each tenant, the ordered numbers of open rows and of closed rows.
+//! Secondary indexes for listings: for each tenant, the ordered numbers of open rows and of closed
+//! rows.
 //!
-//! Invariants: a listed row has exactly one position, and a page reads no more index rows from each range than it returns. No verdict
-//! reads these indexes; they are derived from the entries alone.
+//! Invariants: a listed row has exactly one position, and a page reads no more index rows from each
+//! range than it returns. No verdict reads these indexes; they are derived from the entries alone.
 
 use crate::key::{self, RowKey};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
@@ -21,15 +22,18 @@ pub(crate) enum ListKind {
     ContainmentsOfAll = 4,
     /// Rejections for a sealed session, by entry, under [`session`]. From apply version 2 on.
     Rejected = 5,
-    /// Approval requests whose wait ended in an earlier log, by intent. The value is the index of the entry that ended it.
+    /// Approval requests whose wait ended in an earlier log, by intent. The value is the index of
+    /// the entry that ended it.
     Over = 6,
-    /// Loss reports, by entry, under their tenant and under `*`. The value is a `RecordedLossReport`.
+    /// Loss reports, by entry, under their tenant and under `*`. The value is a
+    /// `RecordedLossReport`.
     LossReports = 7,
     /// The logs that a collector has reported on, under [`session`] of its tenant and its id.
     LossReporters = 8,
 }
 
-/// Returns a session's scope, used in place of a tenant. It is unambiguous because ids have no control characters.
+/// Returns a session's scope, used in place of a tenant. It is unambiguous because ids have no
+/// control characters.
 pub(crate) fn session(tenant: &str, id: &str) -> String {
     format!("{tenant}\n{id}")
 }
@@ -86,7 +90,8 @@ impl ListPosition<'_> {
     }
 }
 
-/// Returns at most `limit` numbers greater than `after` from the tenants' lists, in order, each with its value.
+/// Returns at most `limit` numbers greater than `after` from the tenants' lists, in order, each
+/// with its value.
 pub(crate) fn page(
     store: &impl Store,
     list: ListKind,
@@ -102,11 +107,25 @@ pub(crate) fn page(
     let mut found = Vec::new();
     for tenant in tenants.iter().copied() {
         for state in states.iter().copied() {
-            let from = ListPosition { list, tenant, state, number: after.saturating_add(1) };
-            let range = KeyRange { from: &from.key(), to: &key::prefix_end(&from.range()) };
+            let from = ListPosition {
+                list,
+                tenant,
+                state,
+                number: after.saturating_add(1),
+            };
+            let range = KeyRange {
+                from: &from.key(),
+                to: &key::prefix_end(&from.range()),
+            };
             for row in store.scan(Table::Listed, range, Direction::Ascending, limit)? {
-                let number = row.key.last_chunk().map(|number| u64::from_be_bytes(*number));
-                let damaged = || StoreFault::Damaged { table: Table::Listed, key: row.key.clone() };
+                let number = row
+                    .key
+                    .last_chunk()
+                    .map(|number| u64::from_be_bytes(*number));
+                let damaged = || StoreFault::Damaged {
+                    table: Table::Listed,
+                    key: row.key.clone(),
+                };
                 found.push((number.ok_or_else(damaged)?, row.value));
             }
         }

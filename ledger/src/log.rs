@@ -1,7 +1,7 @@
 //! The log: assigns each entry its index and tree positions, and folds it into the state digest.
 //!
-//! An entry's content is fixed when it is appended, but hashing is deferred and batched: BLAKE3 hashes many inputs in little more than the
-//! time of one, and no decision depends on a hash.
+//! An entry's content is fixed when it is appended, but hashing is deferred and batched: BLAKE3
+//! hashes many inputs in little more than the time of one, and no decision depends on a hash.
 
 mod encoding;
 
@@ -12,7 +12,9 @@ use self::encoding::{EntryLayout, Position};
 use crate::entry::{self, damaged};
 use crate::entry_kinds::KINDS_VERSION;
 use crate::frontier::Frontier;
-use crate::hash::{ContentHash, Hash, LogHash, STATE_HEAD_BYTES, TreeHash, facts_digests, state_digest};
+use crate::hash::{
+    ContentHash, Hash, LogHash, STATE_HEAD_BYTES, TreeHash, facts_digests, state_digest,
+};
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
 use crate::limits::RECENT_ENTRIES_INHERITED;
@@ -25,7 +27,10 @@ use crate::writes::WriteSet;
 /// Hashes in a tile row: C2SP tlog-tiles.
 pub(crate) const TILE_HASHES: u64 = 256;
 
-const _: () = assert!(logs::SPAN.is_multiple_of(TILE_HASHES), "every log begins at the edge of a tile");
+const _: () = assert!(
+    logs::SPAN.is_multiple_of(TILE_HASHES),
+    "every log begins at the edge of a tile"
+);
 /// Buffer capacity retained between completions, in bytes.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 
@@ -61,7 +66,8 @@ pub(crate) struct Log {
     edge: Vec<Hash>,
     digest: Hash,
     now: UnixNanos,
-    /// The leader's clock at the group that is being applied. No replay knows it, unless an entry records it.
+    /// The leader's clock at the group that is being applied. No replay knows it, unless an entry
+    /// records it.
     proposed: UnixNanos,
     appended: Vec<PendingEntry>,
     /// The appended entries, concatenated, with zeros in place of pending hashes.
@@ -99,7 +105,11 @@ pub(crate) struct EntryDraft<'a> {
 impl EntryDraft<'_> {
     /// An entry of no session.
     pub(crate) fn of(body: v1::entry_core::Body) -> Self {
-        Self { body, session: None, tenant_id: None }
+        Self {
+            body,
+            session: None,
+            tenant_id: None,
+        }
     }
 }
 
@@ -113,7 +123,10 @@ pub(crate) struct InSession<'a> {
 impl Log {
     pub(crate) fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-        let damaged = || StoreFault::Damaged { table: Table::Head, key: Vec::new() };
+        let damaged = || StoreFault::Damaged {
+            table: Table::Head,
+            key: Vec::new(),
+        };
         let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
         let digest = Hash::from_slice(&head.state_digest);
         if digest.is_none() && head.size != 0 {
@@ -153,7 +166,9 @@ impl Log {
 
     /// Returns whether the last entry of the log is appended.
     pub(crate) fn has_ended(&self) -> bool {
-        self.end.as_ref().is_some_and(|end| self.committed > end.order_index)
+        self.end
+            .as_ref()
+            .is_some_and(|end| self.committed > end.order_index)
     }
 
     /// Switches to the next log, before its genesis. The counters and the state digest continue.
@@ -164,7 +179,8 @@ impl Log {
         }
         origin.clone_into(&mut self.origin);
         self.first = logs::first(logs::number(origin));
-        (self.tree, self.committed, self.end, self.now) = (Frontier::default(), self.first, None, now);
+        (self.tree, self.committed, self.end, self.now) =
+            (Frontier::default(), self.first, None, now);
         self.edge.clear();
         self.keys = self.keys.take().map(|_| KeyPostings::default());
     }
@@ -198,12 +214,23 @@ impl Log {
     }
 
     /// Appends one entry. It is written once [`Self::complete`] made its hashes.
-    pub(crate) fn append<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, draft: EntryDraft<'_>) -> EntryIndex {
+    pub(crate) fn append<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        draft: EntryDraft<'_>,
+    ) -> EntryIndex {
         let index = self.next();
         let (session, slot) = draft.session.map(|of| of.enter(index)).unzip();
         let session = session.map(Position::into_message);
         let (tenant_id, body) = (draft.tenant_id.unwrap_or_default(), Some(draft.body));
-        let core = v1::EntryCore { index: index.0, committed_unix_ns: self.now.0, session, decision: None, tenant_id, body };
+        let core = v1::EntryCore {
+            index: index.0,
+            committed_unix_ns: self.now.0,
+            session,
+            decision: None,
+            tenant_id,
+            body,
+        };
         if let Some(keys) = &mut self.keys {
             keys.add(&core, None);
             if self.version >= KINDS_VERSION {
@@ -225,30 +252,64 @@ impl Log {
         let index = self.next();
         let (session, slot) = session.map(|session| session.enter(index)).unzip();
         if let Some(keys) = &mut self.keys {
-            keys.add_event(index, recorded.event, &recorded.statement.collector_id, &recorded.decision.findings);
+            keys.add_event(
+                index,
+                recorded.event,
+                &recorded.statement.collector_id,
+                &recorded.decision.findings,
+            );
             if self.version >= KINDS_VERSION {
                 keys.add_event_kinds(index, recorded.event, recorded.decision);
             }
         }
         recorded.facts.write_to(&mut self.facts);
-        let layout = encoding::event(&mut self.entries, (index, self.now), session.as_ref(), recorded);
+        let layout = encoding::event(
+            &mut self.entries,
+            (index, self.now),
+            session.as_ref(),
+            recorded,
+        );
         self.end_entry(writes, layout, slot);
     }
 
-    fn end_entry<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, layout: EntryLayout, session: Option<Slot>) {
+    fn end_entry<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        layout: EntryLayout,
+        session: Option<Slot>,
+    ) {
         self.written.extend_from_slice(&[0; STATE_HEAD_BYTES]);
         writes.end_entry(&mut self.written);
         let (facts, written) = (self.facts.len(), self.written.len());
-        self.appended.push(PendingEntry { layout, facts, session, next_session: self.next_session, written });
+        self.appended.push(PendingEntry {
+            layout,
+            facts,
+            session,
+            next_session: self.next_session,
+            written,
+        });
     }
 
     /// Returns an entry's core. Its facts digest is zeros until the entry is complete.
-    pub(crate) fn core<S: Store>(&self, writes: &WriteSet<'_, S>, index: EntryIndex) -> Result<Option<v1::EntryCore>, StoreFault> {
-        let parsed = |exact: &[u8]| entry::parse(exact).map(|(_, core)| core).ok_or_else(|| damaged(index));
-        let at = index.0.checked_sub(self.first + self.tree.size()).and_then(|at| usize::try_from(at).ok());
+    pub(crate) fn core<S: Store>(
+        &self,
+        writes: &WriteSet<'_, S>,
+        index: EntryIndex,
+    ) -> Result<Option<v1::EntryCore>, StoreFault> {
+        let parsed = |exact: &[u8]| {
+            entry::parse(exact)
+                .map(|(_, core)| core)
+                .ok_or_else(|| damaged(index))
+        };
+        let at = index
+            .0
+            .checked_sub(self.first + self.tree.size())
+            .and_then(|at| usize::try_from(at).ok());
         match at.and_then(|at| self.appended.get(at)) {
             Some(of) => parsed(of.layout.entry(&self.entries)).map(Some),
-            None => writes.look(Table::Entries, &key::entry(index), |exact| exact.map(parsed).transpose()),
+            None => writes.look(Table::Entries, &key::entry(index), |exact| {
+                exact.map(parsed).transpose()
+            }),
         }
     }
 
@@ -258,30 +319,64 @@ impl Log {
     }
 
     /// Computes the leaves and digests of the appended entries, and writes them.
-    pub(crate) fn complete<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, sessions: &mut SessionCache) {
+    pub(crate) fn complete<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        sessions: &mut SessionCache,
+    ) {
         let mut appended = std::mem::take(&mut self.appended);
         let facts = between(&self.facts, appended.iter().map(|of| of.facts));
         let digests = facts_digests(&facts);
         if let Some(new) = &mut self.new_facts {
-            let of_events = (self.first + self.tree.size()..).zip(facts).filter(|(_, facts)| !facts.is_empty());
-            new.extend(of_events.map(|(index, facts)| v1::IndexedEntry { index, entry: facts.to_vec().into() }));
+            let of_events = (self.first + self.tree.size()..)
+                .zip(facts)
+                .filter(|(_, facts)| !facts.is_empty());
+            new.extend(of_events.map(|(index, facts)| v1::IndexedEntry {
+                index,
+                entry: facts.to_vec().into(),
+            }));
         }
-        appended.iter().zip(digests).for_each(|(of, digest)| of.layout.set_facts_digest(&mut self.entries, &digest));
-        let leaves = ContentHash::leaves(&appended.iter().map(|of| of.layout.core(&self.entries)).collect::<Vec<_>>());
+        appended
+            .iter()
+            .zip(digests)
+            .for_each(|(of, digest)| of.layout.set_facts_digest(&mut self.entries, &digest));
+        let leaves = ContentHash::leaves(
+            &appended
+                .iter()
+                .map(|of| of.layout.core(&self.entries))
+                .collect::<Vec<_>>(),
+        );
         let indexes = || (self.first + self.tree.size()..).map(EntryIndex);
-        let roots =
-            sessions.extend(writes, appended.iter().zip(indexes()).zip(leaves).map(|((of, index), leaf)| (of.session, index, leaf)));
+        let roots = sessions.extend(
+            writes,
+            appended
+                .iter()
+                .zip(indexes())
+                .zip(leaves)
+                .map(|((of, index), leaf)| (of.session, index, leaf)),
+        );
         let mut began = 0;
         for ((of, index), root) in appended.iter().zip(indexes()).zip(roots) {
-            root.iter().for_each(|root| of.layout.set_session_root(&mut self.entries, root));
+            root.iter()
+                .for_each(|root| of.layout.set_session_root(&mut self.entries, root));
             let entry = of.layout.entry(&self.entries);
             let leaf = LogHash::leaf(entry);
             writes.put_bytes(Table::Entries, key::entry(index), entry);
             self.grow(writes, leaf);
-            let written = self.written.get_mut(std::mem::replace(&mut began, of.written)..of.written);
-            self.digest = state_digest(&self.digest, index, &leaf, of.next_session, written.unwrap_or_default());
+            let written = self
+                .written
+                .get_mut(std::mem::replace(&mut began, of.written)..of.written);
+            self.digest = state_digest(
+                &self.digest,
+                index,
+                &leaf,
+                of.next_session,
+                written.unwrap_or_default(),
+            );
         }
-        [&mut self.entries, &mut self.written, &mut self.facts].into_iter().for_each(empty);
+        [&mut self.entries, &mut self.written, &mut self.facts]
+            .into_iter()
+            .for_each(empty);
         appended.clear();
         self.appended = appended;
     }
@@ -329,7 +424,15 @@ impl Log {
 impl<'a> InSession<'a> {
     fn enter(self, index: EntryIndex) -> (Position<'a>, Slot) {
         let (position, slot) = self.session.enter(index);
-        (Position { tenant: self.tenant, session: self.id, position: position.0, continues: self.session.earlier.take() }, slot)
+        (
+            Position {
+                tenant: self.tenant,
+                session: self.id,
+                position: position.0,
+                continues: self.session.earlier.take(),
+            },
+            slot,
+        )
     }
 }
 
@@ -357,8 +460,15 @@ fn edge(store: &impl Store, size: u64) -> Result<Vec<Hash>, StoreFault> {
 }
 
 /// Hashes the entries `from..to`, at most one tile of them.
-pub(crate) fn leaf_hashes(store: &impl Store, from: EntryIndex, to: EntryIndex) -> Result<Vec<Hash>, StoreFault> {
-    let range = KeyRange { from: &key::entry(from), to: &key::entry(to) };
+pub(crate) fn leaf_hashes(
+    store: &impl Store,
+    from: EntryIndex,
+    to: EntryIndex,
+) -> Result<Vec<Hash>, StoreFault> {
+    let range = KeyRange {
+        from: &key::entry(from),
+        to: &key::entry(to),
+    };
     let limit = usize::try_from(to.0 - from.0).unwrap_or(usize::MAX);
     let rows = store.scan(Table::Entries, range, Direction::Ascending, limit)?;
     if rows.len() != limit {

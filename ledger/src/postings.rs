@@ -1,7 +1,8 @@
-//! Postings for the key index: the keys that entries carry, collected during apply or read back from the entries.
+//! Postings for the key index: the keys that entries carry, collected during apply or read back
+//! from the entries.
 //!
-//! Invariant: both sources yield the same postings. Those collected during apply wait in a bounded queue for the indexer; an indexer that
-//! lags further reads the entries.
+//! Invariant: both sources yield the same postings. Those collected during apply wait in a bounded
+//! queue for the indexer; an indexer that lags further reads the entries.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,14 +35,16 @@ const APPLY_BYTES: usize = 320;
 /// Upper bound on the number of dimensions, and on that of kinds.
 const DIMENSIONS: usize = 16;
 
-/// Postings for a run of consecutive entries. Each key is stored in its encoded form, whose hash is its position in the map.
+/// Postings for a run of consecutive entries. Each key is stored in its encoded form, whose hash is
+/// its position in the map.
 #[derive(Clone, Debug, Default)]
 pub struct KeyPostings {
     first: TreeSize,
     end: TreeSize,
     /// For each key, the ascending offsets from `first` of the entries that carry it.
     lists: IndexMap<Box<[u8]>, Vec<u32>, RandomState>,
-    /// For each dimension and then for each kind, the most recently used list. Adjacent entries share most of their keys.
+    /// For each dimension and then for each kind, the most recently used list. Adjacent entries
+    /// share most of their keys.
     last: [usize; 2 * DIMENSIONS],
     spelled: Vec<u8>,
     activity: String,
@@ -51,19 +54,34 @@ pub struct KeyPostings {
 
 impl KeyPostings {
     fn from(first: TreeSize) -> Self {
-        Self { first, end: first, bytes: APPLY_BYTES, ..Self::default() }
+        Self {
+            first,
+            end: first,
+            bytes: APPLY_BYTES,
+            ..Self::default()
+        }
     }
 
     /// Adds the keys of `core`, which must be the next entry.
     pub(crate) fn add(&mut self, core: &v1::EntryCore, event: Option<&v1::Event>) {
         let behind = self.enter(EntryIndex(core.index));
-        carried_by(core, event, |dimension, tenant, value| self.post(dimension, tenant, value, behind));
+        carried_by(core, event, |dimension, tenant, value| {
+            self.post(dimension, tenant, value, behind)
+        });
     }
 
     /// Like `add`, for an event entry given by its parts.
-    pub(crate) fn add_event(&mut self, index: EntryIndex, event: &v1::Event, collector: &str, findings: &[v1::Finding]) {
+    pub(crate) fn add_event(
+        &mut self,
+        index: EntryIndex,
+        event: &v1::Event,
+        collector: &str,
+        findings: &[v1::Finding],
+    ) {
         let behind = self.enter(index);
-        carried_by_event(event, collector, findings, |dimension, tenant, value| self.post(dimension, tenant, value, behind));
+        carried_by_event(event, collector, findings, |dimension, tenant, value| {
+            self.post(dimension, tenant, value, behind)
+        });
     }
 
     /// Adds the keys of the last entry that begin with apply version 3.
@@ -78,12 +96,24 @@ impl KeyPostings {
     }
 
     /// Like `add_kinds`, for an event entry given by its parts.
-    pub(crate) fn add_event_kinds(&mut self, index: EntryIndex, event: &v1::Event, decision: &v1::Decision) {
+    pub(crate) fn add_event_kinds(
+        &mut self,
+        index: EntryIndex,
+        event: &v1::Event,
+        decision: &v1::Decision,
+    ) {
         let offset = self.enter(index);
-        kinds_of_event(event, decision).iter().for_each(|kind| self.post_kind(&event.tenant_id, kind, offset));
+        kinds_of_event(event, decision)
+            .iter()
+            .for_each(|kind| self.post_kind(&event.tenant_id, kind, offset));
         let mut activity = std::mem::take(&mut self.activity);
         write_activity(event, decision, &mut activity);
-        self.post(Dimension::Activity, &event.tenant_id, activity.as_str().into(), offset);
+        self.post(
+            Dimension::Activity,
+            &event.tenant_id,
+            activity.as_str().into(),
+            offset,
+        );
         self.activity = activity;
     }
 
@@ -101,16 +131,44 @@ impl KeyPostings {
     }
 
     fn post_kind(&mut self, tenant: &str, kind: v1::EntryKind, offset: u32) {
-        self.post_cached(DIMENSIONS + kind as usize, Dimension::Kind, tenant, kind.label().into(), offset);
+        self.post_cached(
+            DIMENSIONS + kind as usize,
+            Dimension::Kind,
+            tenant,
+            kind.label().into(),
+            offset,
+        );
     }
 
-    fn post_cached(&mut self, slot: usize, dimension: Dimension, tenant: &str, value: Value<'_>, offset: u32) {
-        let is_it =
-            |place: &usize| self.lists.get_index(*place).is_some_and(|(key, _)| is_encoded_key(dimension, tenant, value.pieces(), key));
-        let place = self.last.get(slot).copied().filter(is_it).unwrap_or_else(|| self.list_of(dimension, tenant, value));
-        self.last.get_mut(slot).into_iter().for_each(|last| *last = place);
+    fn post_cached(
+        &mut self,
+        slot: usize,
+        dimension: Dimension,
+        tenant: &str,
+        value: Value<'_>,
+        offset: u32,
+    ) {
+        let is_it = |place: &usize| {
+            self.lists
+                .get_index(*place)
+                .is_some_and(|(key, _)| is_encoded_key(dimension, tenant, value.pieces(), key))
+        };
+        let place = self
+            .last
+            .get(slot)
+            .copied()
+            .filter(is_it)
+            .unwrap_or_else(|| self.list_of(dimension, tenant, value));
+        self.last
+            .get_mut(slot)
+            .into_iter()
+            .for_each(|last| *last = place);
         // An entry may name a key more than once.
-        if let Some((_, list)) = self.lists.get_index_mut(place).filter(|(_, list)| list.last() != Some(&offset)) {
+        if let Some((_, list)) = self
+            .lists
+            .get_index_mut(place)
+            .filter(|(_, list)| list.last() != Some(&offset))
+        {
             list.push(offset);
             self.postings += 1;
             self.bytes += size_of::<u32>();
@@ -121,10 +179,14 @@ impl KeyPostings {
     fn list_of(&mut self, dimension: Dimension, tenant: &str, value: Value<'_>) -> usize {
         self.spelled.clear();
         encode_map_key(dimension, tenant, value.pieces(), &mut self.spelled);
-        self.lists.get_index_of(self.spelled.as_slice()).unwrap_or_else(|| {
-            self.bytes += KEY_BYTES + self.spelled.len();
-            self.lists.insert_full(self.spelled.as_slice().into(), Vec::new()).0
-        })
+        self.lists
+            .get_index_of(self.spelled.as_slice())
+            .unwrap_or_else(|| {
+                self.bytes += KEY_BYTES + self.spelled.len();
+                self.lists
+                    .insert_full(self.spelled.as_slice().into(), Vec::new())
+                    .0
+            })
     }
 
     /// Takes the postings collected so far, if any, and starts a new run after them.
@@ -165,13 +227,25 @@ impl RecentKeys {
         while waiting.found.front().is_some_and(|of| of.first < next) {
             waiting.pop();
         }
-        if waiting.found.front().is_some_and(|of| of.first == next && of.end <= to) { waiting.pop() } else { None }
+        if waiting
+            .found
+            .front()
+            .is_some_and(|of| of.first == next && of.end <= to)
+        {
+            waiting.pop()
+        } else {
+            None
+        }
     }
 
     /// Returns the start of the first queued run after `next`.
     fn first_start_after(&self, next: TreeSize) -> Option<TreeSize> {
         let waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.found.iter().map(|of| of.first).find(|first| *first > next)
+        waiting
+            .found
+            .iter()
+            .map(|of| of.first)
+            .find(|first| *first > next)
     }
 }
 
@@ -186,7 +260,8 @@ impl PostingsQueue {
 /// Key hashes, each with the ascending indexes of the entries that carry the key.
 pub(crate) type PostingLists = Vec<(Hash, Vec<u64>)>;
 
-/// Collects the postings of the entries starting at `from`. Also returns where it stopped: at `to`, or earlier at a step limit.
+/// Collects the postings of the entries starting at `from`. Also returns where it stopped: at `to`,
+/// or earlier at a step limit.
 pub(crate) fn collect_postings(
     store: &impl Store,
     recent: &RecentKeys,
@@ -198,10 +273,19 @@ pub(crate) fn collect_postings(
     while next < to && next.0 - from.0 < STEP_ENTRIES && postings < STEP_POSTINGS {
         let found = match recent.take(next, to) {
             Some(found) => found,
-            None => read(store, next, recent.first_start_after(next).map_or(to, |begin| begin.min(to)))?,
+            None => read(
+                store,
+                next,
+                recent
+                    .first_start_after(next)
+                    .map_or(to, |begin| begin.min(to)),
+            )?,
         };
         for (key, list) in found.lists {
-            lists.entry(key).or_default().extend(list.into_iter().map(|behind| found.first.0 + u64::from(behind)));
+            lists.entry(key).or_default().extend(
+                list.into_iter()
+                    .map(|behind| found.first.0 + u64::from(behind)),
+            );
         }
         postings += found.postings;
         next = found.end;
@@ -214,18 +298,28 @@ pub(crate) fn collect_postings(
 fn read(store: &impl Store, next: TreeSize, to: TreeSize) -> Result<KeyPostings, StoreFault> {
     let (mut found, kinds_from) = (KeyPostings::from(next), kinds_from(store)?);
     for entry in entry::entries(store, EntryIndex(next.0), EntryIndex(to.0), READ_ENTRIES)? {
-        let carrier = ParsedEntry::parse(Bytes::from(entry)).filter(|carrier| carrier.core.index == found.end.0);
+        let carrier = ParsedEntry::parse(Bytes::from(entry))
+            .filter(|carrier| carrier.core.index == found.end.0);
         let carrier = carrier.ok_or_else(|| damaged(EntryIndex(found.end.0)))?;
         found.add(&carrier.core, carrier.event.as_ref());
         if carrier.core.index >= kinds_from {
             found.add_kinds(&carrier.core, carrier.event.as_ref());
         }
     }
-    if found.end == next { Err(damaged(EntryIndex(next.0))) } else { Ok(found) }
+    if found.end == next {
+        Err(damaged(EntryIndex(next.0)))
+    } else {
+        Ok(found)
+    }
 }
 
-/// Returns whether any entry between two sizes carries a key. Usually one of the first does, or none.
-pub(crate) fn carries_keys(store: &impl Store, from: TreeSize, to: TreeSize) -> Result<bool, StoreFault> {
+/// Returns whether any entry between two sizes carries a key. Usually one of the first does, or
+/// none.
+pub(crate) fn carries_keys(
+    store: &impl Store,
+    from: TreeSize,
+    to: TreeSize,
+) -> Result<bool, StoreFault> {
     let mut next = from;
     while next < to {
         let found = read(store, next, TreeSize(to.0.min(next.0 + LOOK_ENTRIES)))?;

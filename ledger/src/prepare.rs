@@ -1,8 +1,8 @@
-//! Parses a group and verifies its signatures. This work is expensive and a pure function of the bytes, so it runs in parallel before the
-//! serial apply. Nothing here reads replicated state.
+//! Parses a group and verifies its signatures. This work is expensive and a pure function of the
+//! bytes, so it runs in parallel before the serial apply. Nothing here reads replicated state.
 //!
-//! Events are decoded by the apply that decides on them. Decoding them earlier on another thread would cause cache misses and cross-thread
-//! deallocation.
+//! Events are decoded by the apply that decides on them. Decoding them earlier on another thread
+//! would cause cache misses and cross-thread deallocation.
 
 use proofline_proto::{logs, peer, v1};
 use prost::Message;
@@ -13,8 +13,9 @@ use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash, TreeHash, batch_digest};
 use crate::ids::{Epoch, Lane, Sequence, UnixNanos};
 use crate::limits::{
-    ACCESS_QUESTION_BYTES_MAX, ACCESS_TEXT_BYTES_MAX, AUTHENTICATOR_DATA_BYTES_MAX, BATCH_BYTES_MAX, BATCH_EVENTS_MAX,
-    CLIENT_DATA_BYTES_MAX, COMMAND_BYTES_MAX, DELIVERY_ERROR_BYTES_MAX, LANES_MAX, SIGNER_ID_BYTES_MAX,
+    ACCESS_QUESTION_BYTES_MAX, ACCESS_TEXT_BYTES_MAX, AUTHENTICATOR_DATA_BYTES_MAX,
+    BATCH_BYTES_MAX, BATCH_EVENTS_MAX, CLIENT_DATA_BYTES_MAX, COMMAND_BYTES_MAX,
+    DELIVERY_ERROR_BYTES_MAX, LANES_MAX, SIGNER_ID_BYTES_MAX,
 };
 use crate::query::{check_question, tenant_query_problem};
 use crate::refusal::Refusal;
@@ -112,7 +113,8 @@ pub struct PreparedAccess {
 }
 
 impl PreparedGroup {
-    /// Returns whether all signatures were checked for this log of the ledger. If not, the log changed meanwhile: decode the group again.
+    /// Returns whether all signatures were checked for this log of the ledger. If not, the log
+    /// changed meanwhile: decode the group again.
     #[must_use]
     pub fn is_for(&self, origin: &str) -> bool {
         let log = logs::number(origin);
@@ -123,7 +125,10 @@ impl PreparedGroup {
             PreparedItem::Access(it) => it.log == log,
             PreparedItem::Command(it) => it.signed.origin == origin,
             PreparedItem::Refused(Refusal::Forged { origin: checked }) => checked == origin,
-            PreparedItem::Genesis(_) | PreparedItem::Checkpoint(_) | PreparedItem::Commitment(_) | PreparedItem::Refused(_) => true,
+            PreparedItem::Genesis(_)
+            | PreparedItem::Checkpoint(_)
+            | PreparedItem::Commitment(_)
+            | PreparedItem::Refused(_) => true,
         })
     }
 
@@ -131,8 +136,14 @@ impl PreparedGroup {
     #[must_use]
     pub fn decode(bytes: &Bytes, origin: &str) -> Self {
         match peer::Group::decode(bytes.clone()) {
-            Ok(group) => Self { proposed: UnixNanos(group.proposed_unix_ns), items: check_together(group.items, origin) },
-            Err(_) => Self { proposed: UnixNanos(0), items: vec![PreparedItem::Refused(Refusal::Malformed("group"))] },
+            Ok(group) => Self {
+                proposed: UnixNanos(group.proposed_unix_ns),
+                items: check_together(group.items, origin),
+            },
+            Err(_) => Self {
+                proposed: UnixNanos(0),
+                items: vec![PreparedItem::Refused(Refusal::Malformed("group"))],
+            },
         }
     }
 }
@@ -143,10 +154,13 @@ enum ParsedItem {
     Signed(SignedBatch),
 }
 
-/// Parses a group's items and batch-verifies their batch signatures, which takes half the time of checking each. On failure, falls back to
-/// individual checks.
+/// Parses a group's items and batch-verifies their batch signatures, which takes half the time of
+/// checking each. On failure, falls back to individual checks.
 fn check_together(items: Vec<peer::Item>, origin: &str) -> Vec<PreparedItem> {
-    let parsed: Vec<ParsedItem> = items.into_iter().map(|item| ParsedItem::new(item, origin)).collect();
+    let parsed: Vec<ParsedItem> = items
+        .into_iter()
+        .map(|item| ParsedItem::new(item, origin))
+        .collect();
     let claims = parsed.iter().filter_map(|parsed| match parsed {
         ParsedItem::Signed(batch) => Some(batch.claim()),
         ParsedItem::Done(_) => None,
@@ -154,8 +168,12 @@ fn check_together(items: Vec<peer::Item>, origin: &str) -> Vec<PreparedItem> {
     let together = signed::check_together(&claims.collect::<Vec<_>>());
     let item = |parsed| match (parsed, together) {
         (ParsedItem::Done(item), _) => item,
-        (ParsedItem::Signed(batch), SignatureCheck::Authentic) => PreparedItem::Batch(batch.authentic()),
-        (ParsedItem::Signed(batch), SignatureCheck::Forged) => batch.check(origin).map_or_else(PreparedItem::Refused, PreparedItem::Batch),
+        (ParsedItem::Signed(batch), SignatureCheck::Authentic) => {
+            PreparedItem::Batch(batch.authentic())
+        }
+        (ParsedItem::Signed(batch), SignatureCheck::Forged) => batch
+            .check(origin)
+            .map_or_else(PreparedItem::Refused, PreparedItem::Batch),
     };
     parsed.into_iter().map(item).collect()
 }
@@ -163,9 +181,10 @@ fn check_together(items: Vec<peer::Item>, origin: &str) -> Vec<PreparedItem> {
 impl ParsedItem {
     fn new(item: peer::Item, origin: &str) -> Self {
         match item.item {
-            Some(peer::item::Item::Batch(batch)) => {
-                SignedBatch::parse(batch, origin).map_or_else(|refusal| Self::Done(PreparedItem::Refused(refusal)), Self::Signed)
-            }
+            Some(peer::item::Item::Batch(batch)) => SignedBatch::parse(batch, origin).map_or_else(
+                |refusal| Self::Done(PreparedItem::Refused(refusal)),
+                Self::Signed,
+            ),
             other => Self::Done(PreparedItem::new(peer::Item { item: other }, origin)),
         }
     }
@@ -183,8 +202,14 @@ impl SignedBatch {
         limit("events in the batch", batch.events.len(), BATCH_EVENTS_MAX)?;
         limit("bytes of events in the batch", size, BATCH_BYTES_MAX)?;
         let leaves = ContentHash::leaves(&batch.events);
-        let events: Vec<_> = batch.events.into_iter().zip(leaves).map(|(exact, leaf)| PreparedEvent::of(exact, leaf)).collect();
-        let event_count = u32::try_from(events.len()).map_err(|_| Refusal::Malformed("event count"))?;
+        let events: Vec<_> = batch
+            .events
+            .into_iter()
+            .zip(leaves)
+            .map(|(exact, leaf)| PreparedEvent::of(exact, leaf))
+            .collect();
+        let event_count =
+            u32::try_from(events.len()).map_err(|_| Refusal::Malformed("event count"))?;
         let statement = v1::BatchStatement {
             public_key: batch.public_key,
             collector_id: batch.collector_id,
@@ -199,7 +224,11 @@ impl SignedBatch {
         Self::of(statement, events, origin)
     }
 
-    fn of(statement: v1::BatchStatement, events: Vec<PreparedEvent>, origin: &str) -> Result<Self, Refusal> {
+    fn of(
+        statement: v1::BatchStatement,
+        events: Vec<PreparedEvent>,
+        origin: &str,
+    ) -> Result<Self, Refusal> {
         let batch = PreparedBatch::unchecked(statement, events, logs::number(origin))?;
         let message = batch.signed_bytes(origin)?;
         Ok(Self { batch, message })
@@ -207,18 +236,27 @@ impl SignedBatch {
 
     fn claim(&self) -> signed::Claim<'_> {
         let of = &self.batch.statement;
-        signed::Claim { public_key: &of.public_key, message: &self.message, signature: &of.signature }
+        signed::Claim {
+            public_key: &of.public_key,
+            message: &self.message,
+            signature: &of.signature,
+        }
     }
 
     fn check(self, origin: &str) -> Result<PreparedBatch, Refusal> {
         match self.claim().check() {
             SignatureCheck::Authentic => Ok(self.authentic()),
-            SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
+            SignatureCheck::Forged => Err(Refusal::Forged {
+                origin: origin.to_owned(),
+            }),
         }
     }
 
     fn authentic(self) -> PreparedBatch {
-        PreparedBatch { digest: batch_digest(&self.message), ..self.batch }
+        PreparedBatch {
+            digest: batch_digest(&self.message),
+            ..self.batch
+        }
     }
 }
 
@@ -228,14 +266,26 @@ impl PreparedItem {
     pub fn new(item: peer::Item, origin: &str) -> Self {
         use peer::item::Item;
         match item.item {
-            Some(Item::Batch(batch)) => PreparedBatch::new(batch, origin).map_or_else(Self::Refused, Self::Batch),
-            Some(Item::OpenLane(open)) => PreparedOpenLane::new(open, origin).map_or_else(Self::Refused, Self::OpenLane),
-            Some(Item::Command(command)) => PreparedCommand::new(command, origin).map_or_else(Self::Refused, Self::Command),
+            Some(Item::Batch(batch)) => {
+                PreparedBatch::new(batch, origin).map_or_else(Self::Refused, Self::Batch)
+            }
+            Some(Item::OpenLane(open)) => {
+                PreparedOpenLane::new(open, origin).map_or_else(Self::Refused, Self::OpenLane)
+            }
+            Some(Item::Command(command)) => {
+                PreparedCommand::new(command, origin).map_or_else(Self::Refused, Self::Command)
+            }
             Some(Item::Genesis(genesis)) => Self::Genesis(Box::new(genesis)),
             Some(Item::Checkpoint(note)) => Self::Checkpoint(note.into()),
-            Some(Item::Delivery(it)) => PreparedDelivery::new(it, origin).map_or_else(Self::Refused, Self::Delivery),
-            Some(Item::Commitment(it)) => PreparedCommitment::new(it).map_or_else(Self::Refused, Self::Commitment),
-            Some(Item::Access(it)) => PreparedAccess::new(it, origin).map_or_else(Self::Refused, Self::Access),
+            Some(Item::Delivery(it)) => {
+                PreparedDelivery::new(it, origin).map_or_else(Self::Refused, Self::Delivery)
+            }
+            Some(Item::Commitment(it)) => {
+                PreparedCommitment::new(it).map_or_else(Self::Refused, Self::Commitment)
+            }
+            Some(Item::Access(it)) => {
+                PreparedAccess::new(it, origin).map_or_else(Self::Refused, Self::Access)
+            }
             None => Self::Refused(Refusal::Malformed("empty item")),
         }
     }
@@ -251,23 +301,36 @@ impl PreparedBatch {
     }
 
     /// Checks a statement whose events are supplied separately or unavailable (`events` empty).
-    pub(crate) fn with_statement(statement: v1::BatchStatement, events: Vec<PreparedEvent>, origin: &str) -> Result<Self, Refusal> {
+    pub(crate) fn with_statement(
+        statement: v1::BatchStatement,
+        events: Vec<PreparedEvent>,
+        origin: &str,
+    ) -> Result<Self, Refusal> {
         SignedBatch::of(statement, events, origin)?.check(origin)
     }
 
     /// Rebuilds a batch from committed entries: its signature was checked before it was committed.
-    pub(crate) fn committed(statement: v1::BatchStatement, events: Vec<PreparedEvent>, origin: &str) -> Result<Self, Refusal> {
+    pub(crate) fn committed(
+        statement: v1::BatchStatement,
+        events: Vec<PreparedEvent>,
+        origin: &str,
+    ) -> Result<Self, Refusal> {
         Ok(SignedBatch::of(statement, events, origin)?.authentic())
     }
 
-    fn unchecked(statement: v1::BatchStatement, events: Vec<PreparedEvent>, log: u32) -> Result<Self, Refusal> {
+    fn unchecked(
+        statement: v1::BatchStatement,
+        events: Vec<PreparedEvent>,
+        log: u32,
+    ) -> Result<Self, Refusal> {
         signer_id(&statement.collector_id)?;
         Ok(Self {
             log,
             lane: lane(statement.lane)?,
             epoch: Epoch(statement.epoch),
             sequence: Sequence(statement.sequence),
-            previous: Hash::from_slice(&statement.previous).ok_or(Refusal::Malformed("previous is not 32 bytes"))?,
+            previous: Hash::from_slice(&statement.previous)
+                .ok_or(Refusal::Malformed("previous is not 32 bytes"))?,
             digest: Hash::ZERO,
             statement,
             events,
@@ -286,7 +349,8 @@ impl PreparedBatch {
                 sequence: of.sequence,
                 previous: &of.previous,
                 event_count: of.event_count,
-                events_root: Hash::from_slice(&of.events_root).ok_or(Refusal::Malformed("events_root is not 32 bytes"))?,
+                events_root: Hash::from_slice(&of.events_root)
+                    .ok_or(Refusal::Malformed("events_root is not 32 bytes"))?,
             },
         ))
     }
@@ -295,7 +359,10 @@ impl PreparedBatch {
 /// Returns the root of the tree over a batch's events.
 pub(crate) fn events_root(events: &[PreparedEvent]) -> Hash {
     let mut tree = Frontier::<ContentHash>::default();
-    tree.extend(events.iter().map(|event| event.leaf).collect(), |_, _, _| ());
+    tree.extend(
+        events.iter().map(|event| event.leaf).collect(),
+        |_, _, _| (),
+    );
     tree.root()
 }
 
@@ -306,7 +373,12 @@ impl PreparedEvent {
     }
 
     fn of(exact: Bytes, leaf: Hash) -> Self {
-        Self { leaf, bytes: exact.len() as u64, exact: Ok(exact), sealed_session: String::new() }
+        Self {
+            leaf,
+            bytes: exact.len() as u64,
+            exact: Ok(exact),
+            sealed_session: String::new(),
+        }
     }
 }
 
@@ -325,34 +397,60 @@ impl PreparedOpenLane {
         if request.nonce.len() != 16 {
             return Err(Refusal::Malformed("nonce is not 16 bytes"));
         }
-        match signed::check(&request.public_key, &signed::open_lane(origin, &request), &request.signature) {
-            SignatureCheck::Authentic => Ok(Self { log: logs::number(origin), request, lane }),
-            SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
+        match signed::check(
+            &request.public_key,
+            &signed::open_lane(origin, &request),
+            &request.signature,
+        ) {
+            SignatureCheck::Authentic => Ok(Self {
+                log: logs::number(origin),
+                request,
+                lane,
+            }),
+            SignatureCheck::Forged => Err(Refusal::Forged {
+                origin: origin.to_owned(),
+            }),
         }
     }
 }
 
 impl PreparedCommand {
-    /// Parses a command and checks its Ed25519 signatures. That of a passkey names no key, so only apply can check it.
+    /// Parses a command and checks its Ed25519 signatures. That of a passkey names no key, so only
+    /// apply can check it.
     ///
     /// # Errors
     /// [`Refusal`] when it is malformed, unsigned, or not authentic.
     pub fn new(mut signed: v1::SignedCommand, origin: &str) -> Result<Self, Refusal> {
-        limit("bytes of the command", signed.command.len(), COMMAND_BYTES_MAX)?;
+        limit(
+            "bytes of the command",
+            signed.command.len(),
+            COMMAND_BYTES_MAX,
+        )?;
         limit("signatures of the command", signed.signatures.len(), 8)?;
         if signed.origin != origin {
-            return Err(Refusal::Forged { origin: origin.to_owned() });
+            return Err(Refusal::Forged {
+                origin: origin.to_owned(),
+            });
         }
         if signed.nonce.len() != 16 {
             return Err(Refusal::Malformed("nonce is not 16 bytes"));
         }
-        let command = v1::Command::decode(&signed.command[..]).map_err(|_| Refusal::Malformed("command"))?;
+        let command =
+            v1::Command::decode(&signed.command[..]).map_err(|_| Refusal::Malformed("command"))?;
         if command.encode_to_vec() != signed.command {
-            return Err(Refusal::Malformed("the command is not in its canonical encoding"));
+            return Err(Refusal::Malformed(
+                "the command is not in its canonical encoding",
+            ));
         }
-        let action = command.action.ok_or(Refusal::Malformed("the command names no action"))?;
+        let action = command
+            .action
+            .ok_or(Refusal::Malformed("the command names no action"))?;
         // Nothing covers an assertion beside a key, and nodes that do not know the field drop it.
-        signed.signatures.iter_mut().filter(|one| one.assertion().is_none()).for_each(|one| one.passkey = None);
+        signed
+            .signatures
+            .iter_mut()
+            .filter(|one| one.assertion().is_none())
+            .for_each(|one| one.passkey = None);
         check_signatures(&signed, origin)?;
         Ok(Self { signed, action })
     }
@@ -364,17 +462,36 @@ impl PreparedDelivery {
     /// # Errors
     /// [`Refusal`] when it is malformed or not authentic.
     pub fn new(delivery: v1::OutletDelivery, origin: &str) -> Result<Self, Refusal> {
-        let is_code = |code: &str| code.is_empty() || (code.len() <= DELIVERY_ERROR_BYTES_MAX && crate::event::is_identifier(code));
-        let is_id = delivery.jti.len() == 32 && delivery.jti.bytes().all(|it| it.is_ascii_digit() || (b'a'..=b'f').contains(&it));
-        if !crate::event::is_outlet_name(&delivery.outlet_id) || !is_id || !is_code(&delivery.error) {
-            return Err(Refusal::Malformed("the delivery names no outlet or no message, or its error is no code"));
+        let is_code = |code: &str| {
+            code.is_empty()
+                || (code.len() <= DELIVERY_ERROR_BYTES_MAX && crate::event::is_identifier(code))
+        };
+        let is_id = delivery.jti.len() == 32
+            && delivery
+                .jti
+                .bytes()
+                .all(|it| it.is_ascii_digit() || (b'a'..=b'f').contains(&it));
+        if !crate::event::is_outlet_name(&delivery.outlet_id) || !is_id || !is_code(&delivery.error)
+        {
+            return Err(Refusal::Malformed(
+                "the delivery names no outlet or no message, or its error is no code",
+            ));
         }
         if delivery.result() == v1::DeliveryResult::Unspecified {
             return Err(Refusal::Malformed("the delivery has no result"));
         }
-        match signed::check(&delivery.public_key, &signed::outlet_delivery(origin, &delivery), &delivery.signature) {
-            SignatureCheck::Authentic => Ok(Self { log: logs::number(origin), delivery }),
-            SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
+        match signed::check(
+            &delivery.public_key,
+            &signed::outlet_delivery(origin, &delivery),
+            &delivery.signature,
+        ) {
+            SignatureCheck::Authentic => Ok(Self {
+                log: logs::number(origin),
+                delivery,
+            }),
+            SignatureCheck::Forged => Err(Refusal::Forged {
+                origin: origin.to_owned(),
+            }),
         }
     }
 }
@@ -386,7 +503,9 @@ impl PreparedCommitment {
     /// [`Refusal`] when it is malformed.
     pub fn new(commitment: v1::StateCommitment) -> Result<Self, Refusal> {
         if commitment.map_root.len() != 32 || commitment.state_digest.len() != 32 {
-            return Err(Refusal::Malformed("the state commitment has a hash that is not 32 bytes"));
+            return Err(Refusal::Malformed(
+                "the state commitment has a hash that is not 32 bytes",
+            ));
         }
         Ok(Self { commitment })
     }
@@ -398,29 +517,68 @@ impl PreparedAccess {
     /// # Errors
     /// [`Refusal`] when it is malformed or not authentic.
     pub fn new(access: v1::AccessRecorded, origin: &str) -> Result<Self, Refusal> {
-        limit("bytes of the reader's name", access.reader.len(), ACCESS_TEXT_BYTES_MAX)?;
-        limit("bytes of the purpose", access.purpose.len(), ACCESS_TEXT_BYTES_MAX)?;
-        limit("bytes of the question", access.question.len(), ACCESS_QUESTION_BYTES_MAX)?;
-        if !crate::event::is_identifier(&access.reader) || access.purpose.chars().any(char::is_control) {
-            return Err(Refusal::Malformed("the access names no reader, or its purpose has control characters"));
+        limit(
+            "bytes of the reader's name",
+            access.reader.len(),
+            ACCESS_TEXT_BYTES_MAX,
+        )?;
+        limit(
+            "bytes of the purpose",
+            access.purpose.len(),
+            ACCESS_TEXT_BYTES_MAX,
+        )?;
+        limit(
+            "bytes of the question",
+            access.question.len(),
+            ACCESS_QUESTION_BYTES_MAX,
+        )?;
+        if !crate::event::is_identifier(&access.reader)
+            || access.purpose.chars().any(char::is_control)
+        {
+            return Err(Refusal::Malformed(
+                "the access names no reader, or its purpose has control characters",
+            ));
         }
         let is_question = match access.kind() {
-            v1::AccessKind::Lineage | v1::AccessKind::EvidenceExport => is_canonical_question(&access.question),
+            v1::AccessKind::Lineage | v1::AccessKind::EvidenceExport => {
+                is_canonical_question(&access.question)
+            }
             v1::AccessKind::PayloadRead => access.question.len() == 32,
             v1::AccessKind::LogRead => access.question.is_empty(),
-            v1::AccessKind::Membership => is_canonical::<v1::ChangeMembershipRequest>(&access.question),
-            v1::AccessKind::PayloadBatchRead => !access.question.is_empty() && is_canonical::<v1::PayloadSelection>(&access.question),
-            v1::AccessKind::PayloadSearch => !access.question.is_empty() && is_canonical::<v1::SearchScope>(&access.question),
+            v1::AccessKind::Membership => {
+                is_canonical::<v1::ChangeMembershipRequest>(&access.question)
+            }
+            v1::AccessKind::PayloadBatchRead => {
+                !access.question.is_empty()
+                    && is_canonical::<v1::PayloadSelection>(&access.question)
+            }
+            v1::AccessKind::PayloadSearch => {
+                !access.question.is_empty() && is_canonical::<v1::SearchScope>(&access.question)
+            }
             v1::AccessKind::TenantRecord => v1::TenantQuery::decode(access.question.as_slice())
-                .is_ok_and(|query| query.encode_to_vec() == access.question && tenant_query_problem(&query).is_none()),
+                .is_ok_and(|query| {
+                    query.encode_to_vec() == access.question
+                        && tenant_query_problem(&query).is_none()
+                }),
             v1::AccessKind::Unspecified => false,
         };
         if !is_question {
-            return Err(Refusal::Malformed("the access has no kind, or its question is not what that kind asks"));
+            return Err(Refusal::Malformed(
+                "the access has no kind, or its question is not what that kind asks",
+            ));
         }
-        match signed::check(&access.public_key, &signed::access(origin, &access), &access.signature) {
-            SignatureCheck::Authentic => Ok(Self { log: logs::number(origin), access }),
-            SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
+        match signed::check(
+            &access.public_key,
+            &signed::access(origin, &access),
+            &access.signature,
+        ) {
+            SignatureCheck::Authentic => Ok(Self {
+                log: logs::number(origin),
+                access,
+            }),
+            SignatureCheck::Forged => Err(Refusal::Forged {
+                origin: origin.to_owned(),
+            }),
         }
     }
 }
@@ -430,7 +588,9 @@ fn is_canonical<M: Message + Default>(bytes: &[u8]) -> bool {
 }
 
 fn is_canonical_question(bytes: &[u8]) -> bool {
-    v1::LineageQuestion::decode(bytes).is_ok_and(|question| question.encode_to_vec() == bytes && check_question(&question).is_ok())
+    v1::LineageQuestion::decode(bytes).is_ok_and(|question| {
+        question.encode_to_vec() == bytes && check_question(&question).is_ok()
+    })
 }
 
 fn check_signatures(signed_command: &v1::SignedCommand, origin: &str) -> Result<(), Refusal> {
@@ -438,11 +598,26 @@ fn check_signatures(signed_command: &v1::SignedCommand, origin: &str) -> Result<
     for one in &signed_command.signatures {
         signer_id(&one.operator_id)?;
         if let Some(assertion) = one.assertion() {
-            limit("signatures of a command that a passkey signs", signed_command.signatures.len(), 1)?;
-            limit("bytes of the authenticator data", assertion.authenticator_data.len(), AUTHENTICATOR_DATA_BYTES_MAX)?;
-            limit("bytes of the client data", assertion.client_data_json.len(), CLIENT_DATA_BYTES_MAX)?;
-        } else if signed::check(&one.public_key, &message, &one.signature) == SignatureCheck::Forged {
-            return Err(Refusal::Forged { origin: origin.to_owned() });
+            limit(
+                "signatures of a command that a passkey signs",
+                signed_command.signatures.len(),
+                1,
+            )?;
+            limit(
+                "bytes of the authenticator data",
+                assertion.authenticator_data.len(),
+                AUTHENTICATOR_DATA_BYTES_MAX,
+            )?;
+            limit(
+                "bytes of the client data",
+                assertion.client_data_json.len(),
+                CLIENT_DATA_BYTES_MAX,
+            )?;
+        } else if signed::check(&one.public_key, &message, &one.signature) == SignatureCheck::Forged
+        {
+            return Err(Refusal::Forged {
+                origin: origin.to_owned(),
+            });
         }
     }
     if signed_command.signatures.is_empty() {
@@ -455,15 +630,33 @@ fn lane(number: u32) -> Result<Lane, Refusal> {
     if number < LANES_MAX {
         Ok(Lane(number))
     } else {
-        Err(Refusal::TooLarge { what: "lane", actual: number.into(), limit: u64::from(LANES_MAX) - 1 })
+        Err(Refusal::TooLarge {
+            what: "lane",
+            actual: number.into(),
+            limit: u64::from(LANES_MAX) - 1,
+        })
     }
 }
 
 fn signer_id(id: &str) -> Result<(), Refusal> {
     limit("bytes of the signer's id", id.len(), SIGNER_ID_BYTES_MAX)?;
-    if crate::event::is_identifier(id) { Ok(()) } else { Err(Refusal::Malformed("the signer's id is empty or has control characters")) }
+    if crate::event::is_identifier(id) {
+        Ok(())
+    } else {
+        Err(Refusal::Malformed(
+            "the signer's id is empty or has control characters",
+        ))
+    }
 }
 
 fn limit(what: &'static str, actual: usize, limit: usize) -> Result<(), Refusal> {
-    if actual <= limit { Ok(()) } else { Err(Refusal::TooLarge { what, actual: actual as u64, limit: limit as u64 }) }
+    if actual <= limit {
+        Ok(())
+    } else {
+        Err(Refusal::TooLarge {
+            what,
+            actual: actual as u64,
+            limit: limit as u64,
+        })
+    }
 }

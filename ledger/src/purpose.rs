@@ -34,11 +34,24 @@ impl PurposeLimit {
 
 /// Returns the limits of a purpose that an intent exceeds.
 #[must_use]
-pub fn exceeded_limits(declared: &v1::DeclarePurpose, intent: &v1::ActionIntent) -> Vec<PurposeLimit> {
+pub fn exceeded_limits(
+    declared: &v1::DeclarePurpose,
+    intent: &v1::ActionIntent,
+) -> Vec<PurposeLimit> {
     use PurposeLimit::{Amount, Classification, Regions, Resources, Tools};
-    let (tool, resources) = (intent.tool.as_ref().map_or("", |tool| &tool.name), Vec::from_iter(&intent.resources));
-    let action = PurposeCheck { tool, resources: &resources, amount_minor: intent.amount_minor };
-    [Tools, Resources, Classification, Regions, Amount].into_iter().filter(|limit| action.exceeds(declared, *limit)).collect()
+    let (tool, resources) = (
+        intent.tool.as_ref().map_or("", |tool| &tool.name),
+        Vec::from_iter(&intent.resources),
+    );
+    let action = PurposeCheck {
+        tool,
+        resources: &resources,
+        amount_minor: intent.amount_minor,
+    };
+    [Tools, Resources, Classification, Regions, Amount]
+        .into_iter()
+        .filter(|limit| action.exceeds(declared, *limit))
+        .collect()
 }
 
 /// What purposes limit of an event.
@@ -53,12 +66,20 @@ impl PurposeCheck<'_> {
         let mut resources = self.resources.iter();
         match limit {
             PurposeLimit::Tools => is_outside(self.tool, &declared.allowed_tools, str::eq),
-            PurposeLimit::Resources => resources.any(|it| is_outside(&it.uri, &declared.allowed_resources, covers)),
-            PurposeLimit::Regions => resources.any(|it| is_outside(&it.region, &declared.regions, str::eq)),
-            PurposeLimit::Classification => {
-                declared.classification_max != 0 && resources.map(|it| it.classification).max().unwrap_or(0) > declared.classification_max
+            PurposeLimit::Resources => {
+                resources.any(|it| is_outside(&it.uri, &declared.allowed_resources, covers))
             }
-            PurposeLimit::Amount => declared.amount_max_minor != 0 && self.amount_minor > declared.amount_max_minor,
+            PurposeLimit::Regions => {
+                resources.any(|it| is_outside(&it.region, &declared.regions, str::eq))
+            }
+            PurposeLimit::Classification => {
+                declared.classification_max != 0
+                    && resources.map(|it| it.classification).max().unwrap_or(0)
+                        > declared.classification_max
+            }
+            PurposeLimit::Amount => {
+                declared.amount_max_minor != 0 && self.amount_minor > declared.amount_max_minor
+            }
         }
     }
 }
@@ -69,5 +90,7 @@ fn is_outside(name: &str, allowed: &[String], matches: fn(&str, &str) -> bool) -
 
 /// Whether an allowed URI, or a prefix followed by a star, matches a URI.
 fn covers(allowed: &str, uri: &str) -> bool {
-    allowed.strip_suffix('*').map_or(allowed == uri, |beginning| uri.starts_with(beginning))
+    allowed
+        .strip_suffix('*')
+        .map_or(allowed == uri, |beginning| uri.starts_with(beginning))
 }

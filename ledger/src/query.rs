@@ -22,7 +22,8 @@ pub enum QuestionProblem {
     TooDeep(u32),
     /// A key that no entry can carry.
     #[error(
-        "start {0} is not a key: it needs a known dimension other than PARENT_SESSION, KIND and ACTIVITY, a value, and a tenant unless it is a collector"
+        "start {0} is not a key: it needs a known dimension other than PARENT_SESSION, KIND and \
+         ACTIVITY, a value, and a tenant unless it is a collector"
     )]
     NoKey(usize),
     /// The same key twice.
@@ -75,7 +76,11 @@ pub(crate) fn check_question(query: &v1::LineageQuestion) -> Result<(), Question
     let mut seen = BTreeSet::new();
     for (number, start) in query.starts.iter().enumerate() {
         let is_collector = start.dimension() == Dimension::Collector;
-        if !is_node(start.dimension()) || start.value.is_empty() || start.tenant_id.is_empty() != is_collector || is_long(start) {
+        if !is_node(start.dimension())
+            || start.value.is_empty()
+            || start.tenant_id.is_empty() != is_collector
+            || is_long(start)
+        {
             return Err(QuestionProblem::NoKey(number));
         }
         if !seen.insert(Key::of(start)) {
@@ -88,13 +93,18 @@ pub(crate) fn check_question(query: &v1::LineageQuestion) -> Result<(), Question
 /// Says what is wrong with a query for a tenant's record; `None` if it is valid.
 #[must_use]
 pub fn tenant_query_problem(query: &v1::TenantQuery) -> Option<&'static str> {
-    let is_kind = |kind: &i32| v1::EntryKind::try_from(*kind).is_ok_and(|kind| kind != v1::EntryKind::Unspecified);
+    let is_kind = |kind: &i32| {
+        v1::EntryKind::try_from(*kind).is_ok_and(|kind| kind != v1::EntryKind::Unspecified)
+    };
     let is_backwards = |from: u64, to: u64| to != 0 && to < from;
     if !is_identifier(&query.tenant_id) || query.tenant_id == ALL_TENANTS {
         Some("the query must name one tenant")
-    } else if !query.kinds.iter().all(is_kind) || !query.kinds.is_sorted_by(|one, next| one < next) {
+    } else if !query.kinds.iter().all(is_kind) || !query.kinds.is_sorted_by(|one, next| one < next)
+    {
         Some("the kinds must be known, ascending and distinct")
-    } else if is_backwards(query.from_unix_ns, query.to_unix_ns) || is_backwards(query.from_index, query.to_index) {
+    } else if is_backwards(query.from_unix_ns, query.to_unix_ns)
+        || is_backwards(query.from_index, query.to_index)
+    {
         Some("the period ends before it begins")
     } else {
         None
@@ -103,7 +113,10 @@ pub fn tenant_query_problem(query: &v1::TenantQuery) -> Option<&'static str> {
 
 /// Returns whether keys of a dimension are nodes of the graph.
 fn is_node(dimension: Dimension) -> bool {
-    !matches!(dimension, Dimension::Unspecified | Dimension::ParentSession | Dimension::Kind | Dimension::Activity)
+    !matches!(
+        dimension,
+        Dimension::Unspecified | Dimension::ParentSession | Dimension::Kind | Dimension::Activity
+    )
 }
 
 fn is_long(start: &v1::Key) -> bool {

@@ -1,4 +1,5 @@
-//! Why the ledger refused a submission. A refusal changes nothing, except that an equivocation is recorded.
+//! Why the ledger refused a submission. A refusal changes nothing, except that an equivocation is
+//! recorded.
 
 use proofline_proto::v1;
 use thiserror::Error;
@@ -22,14 +23,18 @@ pub enum Refusal {
         /// The limit.
         limit: u64,
     },
-    /// The signature does not verify under the key that came with it, or it was made for another origin.
+    /// The signature does not verify under the key that came with it, or it was made for another
+    /// origin.
     #[error("the signature is not valid for the log {origin}")]
     Forged {
         /// Origin of this ledger.
         origin: String,
     },
     /// The item needs a later apply version than the active one.
-    #[error("this needs apply version {needed}, but version {in_force} is in force: `proofline cluster upgrade` switches to a newer one")]
+    #[error(
+        "this needs apply version {needed}, but version {in_force} is in force: `proofline \
+         cluster upgrade` switches to a newer one"
+    )]
     LaterVersion {
         /// The first version that accepts it.
         needed: u32,
@@ -97,15 +102,22 @@ pub enum Refusal {
         previous: Hash,
     },
     /// The batch continues another chain.
-    #[error("the batch names {actual:?} as the previous batch, but the newest batch of the lane is {expected:?}")]
+    #[error(
+        "the batch names {actual:?} as the previous batch, but the newest batch of the lane is \
+         {expected:?}"
+    )]
     WrongPrevious {
         /// The batch's `previous` digest.
         actual: Hash,
         /// The digest of the lane's last batch.
         expected: Hash,
     },
-    /// Another batch with a valid signature holds this position. The first such conflict of an epoch is recorded in the log.
-    #[error("another batch was signed at epoch {epoch}, sequence {sequence}; recorded in entry {recorded}")]
+    /// Another batch with a valid signature holds this position. The first such conflict of an
+    /// epoch is recorded in the log.
+    #[error(
+        "another batch was signed at epoch {epoch}, sequence {sequence}; recorded in entry \
+         {recorded}"
+    )]
     Equivocation {
         /// Epoch of both.
         epoch: Epoch,
@@ -114,8 +126,12 @@ pub enum Refusal {
         /// The entry that records the first conflict of the epoch.
         recorded: EntryIndex,
     },
-    /// A state commitment does not advance past the previous one, or covers entries that do not exist.
-    #[error("a state commitment over {size} entries cannot follow one over {committed}, in a log of {tree_size} entries")]
+    /// A state commitment does not advance past the previous one, or covers entries that do not
+    /// exist.
+    #[error(
+        "a state commitment over {size} entries cannot follow one over {committed}, in a log of \
+         {tree_size} entries"
+    )]
     CommitmentOutOfPlace {
         /// The size that it covers.
         size: u64,
@@ -134,8 +150,11 @@ pub enum Refusal {
         /// Until the next hour, by committed time.
         retry_after_s: u64,
     },
-    /// The batch exceeds its collector's entire hourly quota. Retries fail until the registered quota is raised.
-    #[error("the batch has {actual} {what}, but the quota is {limit} per hour, so it can never fit")]
+    /// The batch exceeds its collector's entire hourly quota. Retries fail until the registered
+    /// quota is raised.
+    #[error(
+        "the batch has {actual} {what}, but the quota is {limit} per hour, so it can never fit"
+    )]
     BeyondQuota {
         /// Events or new sessions.
         what: &'static str,
@@ -155,7 +174,10 @@ pub enum Refusal {
         to: v1::AgentState,
     },
     /// The agent lacks an owner or a revocation path.
-    #[error("agent {agent:?} needs a business owner, a technical owner and a revocation path before it goes into production")]
+    #[error(
+        "agent {agent:?} needs a business owner, a technical owner and a revocation path before \
+         it goes into production"
+    )]
     NotOwned {
         /// The agent's id.
         agent: String,
@@ -175,7 +197,8 @@ pub enum Refusal {
     },
     /// The incident cannot be marked contained, because it has no containment.
     #[error(
-        "incident {incident:?} has no containment: contain something with --incident, or link an earlier containment with --containment"
+        "incident {incident:?} has no containment: contain something with --incident, or link an \
+         earlier containment with --containment"
     )]
     NothingContained {
         /// The incident's id.
@@ -190,7 +213,10 @@ pub enum Refusal {
         first: String,
     },
     /// The rules would deny every event, and the command does not confirm that this is intended.
-    #[error("the rules deny every event, even the most harmless one, and the command does not say that this is intended")]
+    #[error(
+        "the rules deny every event, even the most harmless one, and the command does not say \
+         that this is intended"
+    )]
     RulesDenyEverything,
     /// The rules were written for another engine.
     #[error("the rules are for {asked:?}, but this ledger evaluates with {here:?}")]
@@ -204,19 +230,28 @@ pub enum Refusal {
     #[error("an approval must expire in the future, and within 24 hours")]
     ApprovalLife,
     /// Requesters cannot approve their own requests.
-    #[error("the agent acts for operator {operator:?}, who cannot approve the action: somebody else must")]
+    #[error(
+        "the agent acts for operator {operator:?}, who cannot approve the action: somebody else \
+         must"
+    )]
     ApproverIsRequester {
         /// The signer.
         operator: String,
     },
     /// An approver needs a registered subject, so that self-approval can be ruled out.
-    #[error("operator {operator:?} may not approve without a registered subject, because the agent could be acting for them")]
+    #[error(
+        "operator {operator:?} may not approve without a registered subject, because the agent \
+         could be acting for them"
+    )]
     ApproverWithoutSubject {
         /// The signer.
         operator: String,
     },
     /// A hold blocks the erasure. The request is recorded.
-    #[error("hold {hold} covers payloads of the subject: nothing was erased, and entry {recorded} records the request")]
+    #[error(
+        "hold {hold} covers payloads of the subject: nothing was erased, and entry {recorded} \
+         records the request"
+    )]
     ErasureDeferred {
         /// The hold, or the first of them.
         hold: u64,
@@ -237,7 +272,8 @@ pub enum Refusal {
     /// The command's expiry is more than 24 hours ahead.
     #[error("the command is valid for more than 24 hours")]
     CommandLivesTooLong,
-    /// A command with this nonce was already accepted. For a caller who retries after a lost response, `at` is the result.
+    /// A command with this nonce was already accepted. For a caller who retries after a lost
+    /// response, `at` is the result.
     #[error("this command was accepted before, as entry {at}")]
     CommandReplayed {
         /// The entry that it became.
@@ -304,7 +340,10 @@ pub enum Refusal {
         published: u64,
     },
     /// Too few registered nodes cosigned the note to publish.
-    #[error("only {cosigned} of {nodes} registered nodes cosigned the checkpoint; more than half are needed")]
+    #[error(
+        "only {cosigned} of {nodes} registered nodes cosigned the checkpoint; more than half are \
+         needed"
+    )]
     CheckpointNotCosigned {
         /// Nodes whose cosignature verifies.
         cosigned: usize,

@@ -1,6 +1,8 @@
-//! An in-memory ledger that accepts unsigned events and commands, for a dry run of rules before they are enforced.
+//! An in-memory ledger that accepts unsigned events and commands, for a dry run of rules before
+//! they are enforced.
 //!
-//! It runs the real state machine, so its decisions are the same. Only signatures are skipped, and the caller controls time.
+//! It runs the real state machine, so its decisions are the same. Only signatures are skipped, and
+//! the caller controls time.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +15,10 @@ use crate::commands::needed_role;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, Lane, UnixNanos};
 use crate::limits::APPLY_VERSION;
-use crate::prepare::{PreparedBatch, PreparedCommand, PreparedEvent, PreparedGroup, PreparedItem, PreparedOpenLane, events_root};
+use crate::prepare::{
+    PreparedBatch, PreparedCommand, PreparedEvent, PreparedGroup, PreparedItem, PreparedOpenLane,
+    events_root,
+};
 use crate::reads::listing;
 use crate::refusal::Refusal;
 use crate::state::Ledger;
@@ -40,7 +45,13 @@ impl Rehearsal {
     pub fn new(now: UnixNanos, rules: &str) -> Result<Self, Refusal> {
         let store = MapStore::default();
         let ledger = Ledger::open(&store).map_err(no_fault)?;
-        let mut rehearsal = Self { ledger, store, now, tenants: BTreeSet::new(), nonces: 0 };
+        let mut rehearsal = Self {
+            ledger,
+            store,
+            now,
+            tenants: BTreeSet::new(),
+            nonces: 0,
+        };
         rehearsal.apply(PreparedItem::Genesis(Box::new(genesis())))?;
         let activation = v1::ActivateRules {
             bundle: None,
@@ -65,7 +76,8 @@ impl Rehearsal {
         self.now
     }
 
-    /// Executes a command as if both operators of its role had signed it, which is enough for any command in any state.
+    /// Executes a command as if both operators of its role had signed it, which is enough for any
+    /// command in any state.
     ///
     /// # Errors
     /// The ledger's [`Refusal`].
@@ -78,12 +90,18 @@ impl Rehearsal {
             signature: Vec::new(),
             passkey: None,
         };
-        let with_role = genesis().operators.into_iter().filter(|it| it.roles.contains(&role.into()));
+        let with_role = genesis()
+            .operators
+            .into_iter()
+            .filter(|it| it.roles.contains(&role.into()));
         let signed = v1::SignedCommand {
             origin: ORIGIN.to_owned(),
             nonce: self.nonces.to_be_bytes().to_vec(),
             expires_unix_ns: self.now.0.saturating_add(COMMAND_LIFE_NS),
-            command: v1::Command { action: Some(action.clone()) }.encode_to_vec(),
+            command: v1::Command {
+                action: Some(action.clone()),
+            }
+            .encode_to_vec(),
             signatures: with_role.map(signature).collect(),
         };
         match self.apply(PreparedItem::Command(PreparedCommand { signed, action }))? {
@@ -105,7 +123,8 @@ impl Rehearsal {
     /// The ledger's [`Refusal`].
     pub fn append(&mut self, event: &v1::Event) -> Result<(EntryIndex, v1::EventReceipt), Refusal> {
         self.admit(&event.tenant_id)?;
-        let head = listing::collector_head(&self.store, &event.tenant_id, Lane(0)).map_err(no_fault)?;
+        let head =
+            listing::collector_head(&self.store, &event.tenant_id, Lane(0)).map_err(no_fault)?;
         let events = vec![PreparedEvent::new(event.encode_to_vec().into())];
         let last = head.last.unwrap_or_default();
         let statement = v1::BatchStatement {
@@ -114,7 +133,11 @@ impl Rehearsal {
             lane: 0,
             epoch: 1,
             sequence: last.sequence + 1,
-            previous: if last.digest.is_empty() { Hash::ZERO.0.to_vec() } else { last.digest },
+            previous: if last.digest.is_empty() {
+                Hash::ZERO.0.to_vec()
+            } else {
+                last.digest
+            },
             event_count: 1,
             events_root: events_root(&events).0.to_vec(),
             signature: Vec::new(),
@@ -155,7 +178,12 @@ impl Rehearsal {
         if tenant.is_empty() || !self.tenants.insert(tenant.to_owned()) {
             return Ok(());
         }
-        let vantages = [v1::Vantage::SelfReported, v1::Vantage::GatewayObserved, v1::Vantage::TargetObserved, v1::Vantage::IdpObserved];
+        let vantages = [
+            v1::Vantage::SelfReported,
+            v1::Vantage::GatewayObserved,
+            v1::Vantage::TargetObserved,
+            v1::Vantage::IdpObserved,
+        ];
         self.govern(Action::RegisterCollector(v1::RegisterCollector {
             collector_id: tenant.to_owned(),
             public_key: key(GATEWAY),
@@ -175,13 +203,31 @@ impl Rehearsal {
             nonce: vec![0; 16],
             signature: Vec::new(),
         };
-        self.apply(PreparedItem::OpenLane(PreparedOpenLane { log: 0, request, lane: Lane(0) })).map(drop)
+        self.apply(PreparedItem::OpenLane(PreparedOpenLane {
+            log: 0,
+            request,
+            lane: Lane(0),
+        }))
+        .map(drop)
     }
 
     fn apply(&mut self, item: PreparedItem) -> Result<Outcome, Refusal> {
-        let applied = self.ledger.apply(&self.store, &PreparedGroup { proposed: self.now, items: vec![item] }).map_err(no_fault)?;
+        let applied = self
+            .ledger
+            .apply(
+                &self.store,
+                &PreparedGroup {
+                    proposed: self.now,
+                    items: vec![item],
+                },
+            )
+            .map_err(no_fault)?;
         self.store.commit(applied.changes);
-        applied.outcomes.into_iter().next().ok_or(Refusal::Malformed("nothing came of it"))
+        applied
+            .outcomes
+            .into_iter()
+            .next()
+            .ok_or(Refusal::Malformed("nothing came of it"))
     }
 }
 
@@ -194,7 +240,10 @@ const GATEWAY: u8 = 1;
 
 /// Placeholder keys: valid curve points that never sign anything.
 fn key(seed: u8) -> Vec<u8> {
-    ed25519_dalek::SigningKey::from_bytes(&[seed; 32]).verifying_key().to_bytes().to_vec()
+    ed25519_dalek::SigningKey::from_bytes(&[seed; 32])
+        .verifying_key()
+        .to_bytes()
+        .to_vec()
 }
 
 fn genesis() -> v1::Genesis {
@@ -209,8 +258,17 @@ fn genesis() -> v1::Genesis {
         origin: ORIGIN.to_owned(),
         apply_version: APPLY_VERSION,
         log_public_key: key(10),
-        operators: vec![operator(2, Registrar), operator(3, Registrar), operator(4, Responder), operator(5, Responder)],
-        nodes: vec![v1::NodeKey { node_id: 1, name: "node.rehearsal".to_owned(), public_key: key(11) }],
+        operators: vec![
+            operator(2, Registrar),
+            operator(3, Registrar),
+            operator(4, Responder),
+            operator(5, Responder),
+        ],
+        nodes: vec![v1::NodeKey {
+            node_id: 1,
+            name: "node.rehearsal".to_owned(),
+            public_key: key(11),
+        }],
         grants: Vec::new(),
         predecessor: None,
     }

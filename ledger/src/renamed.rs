@@ -1,10 +1,12 @@
 //! The names that public types had in earlier releases.
 //!
-//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in imports and patterns.
+//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in
+//! imports and patterns.
 
 #[doc(hidden)]
 pub use crate::{
-    ListFilter as Wanted, QueryCoverage as Reach, RetentionStatus as Standing, SignalRoute as Said, SuccessionError as NoSuccessor,
+    ListFilter as Wanted, QueryCoverage as Reach, RetentionStatus as Standing, SignalRoute as Said,
+    SuccessionError as NoSuccessor,
 };
 
 #[doc(hidden)]

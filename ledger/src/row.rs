@@ -130,7 +130,11 @@ impl AgentRow {
     /// Whether the agent has owners and a revocation path.
     pub(crate) fn is_owned(&self) -> bool {
         let of = self.registration.as_ref();
-        of.is_some_and(|it| !it.business_owner.is_empty() && !it.technical_owner.is_empty() && !it.revocation_paths.is_empty())
+        of.is_some_and(|it| {
+            !it.business_owner.is_empty()
+                && !it.technical_owner.is_empty()
+                && !it.revocation_paths.is_empty()
+        })
     }
 }
 
@@ -143,7 +147,8 @@ pub(crate) struct OperatorRow {
     pub(crate) revoked_at: Option<u64>,
 }
 
-/// A row of [`Table::Operators`]: the passkeys of one person. They are apart from the signing keys, which a genesis must hold.
+/// A row of [`Table::Operators`]: the passkeys of one person. They are apart from the signing keys,
+/// which a genesis must hold.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct PasskeysRow {
     #[prost(string, tag = "1")]
@@ -206,8 +211,9 @@ pub(crate) struct UsesRow {
     /// The issuer of each credential that is a token.
     #[prost(btree_map = "string, string", tag = "4")]
     pub(crate) issuers: BTreeMap<String, String>,
-    /// From apply version 3 on: the newest credentials that only self-reported events named, oldest first. Their containment stops the
-    /// session, but the session's containment never reaches them.
+    /// From apply version 3 on: the newest credentials that only self-reported events named, oldest
+    /// first. Their containment stops the session, but the session's containment never reaches
+    /// them.
     #[prost(string, repeated, tag = "5")]
     pub(crate) reported_credentials: Vec<String>,
 }
@@ -220,10 +226,14 @@ pub(crate) struct SpawnsRow {
 }
 
 impl SpawnsRow {
-    /// Returns the sessions that spawned this one for its agent. Until the session starts, its agent is unknown, so all spawners count as
-    /// parents; otherwise a descendant that starts first would escape containment.
+    /// Returns the sessions that spawned this one for its agent. Until the session starts, its
+    /// agent is unknown, so all spawners count as parents; otherwise a descendant that starts first
+    /// would escape containment.
     pub(crate) fn above(self, agent: Option<&str>) -> impl Iterator<Item = String> {
-        let spawned = self.spawners.into_iter().filter(move |of| agent.is_none_or(|agent| of.child_agent == agent));
+        let spawned = self
+            .spawners
+            .into_iter()
+            .filter(move |of| agent.is_none_or(|agent| of.child_agent == agent));
         spawned.map(|of| of.session_id)
     }
 }
@@ -461,13 +471,27 @@ pub(crate) struct AwaitedRow {
 }
 
 /// Reads a row as its type.
-pub(crate) fn decode<T: Message + Default>(table: Table, key: &[u8], value: &[u8]) -> Result<T, StoreFault> {
-    T::decode(value).map_err(|_| StoreFault::Damaged { table, key: key.to_vec() })
+pub(crate) fn decode<T: Message + Default>(
+    table: Table,
+    key: &[u8],
+    value: &[u8],
+) -> Result<T, StoreFault> {
+    T::decode(value).map_err(|_| StoreFault::Damaged {
+        table,
+        key: key.to_vec(),
+    })
 }
 
 /// Reads the row under `key` as its type.
-pub(crate) fn read<T: Message + Default>(store: &impl Store, table: Table, key: &[u8]) -> Result<Option<T>, StoreFault> {
-    store.get(table, key)?.map(|value| decode(table, key, &value)).transpose()
+pub(crate) fn read<T: Message + Default>(
+    store: &impl Store,
+    table: Table,
+    key: &[u8],
+) -> Result<Option<T>, StoreFault> {
+    store
+        .get(table, key)?
+        .map(|value| decode(table, key, &value))
+        .transpose()
 }
 
 /// Joins hashes into one value.

@@ -1,4 +1,5 @@
-//! An arena of one table's rows: adding a row needs no allocation of its own, and all rows are freed at once.
+//! An arena of one table's rows: adding a row needs no allocation of its own, and all rows are
+//! freed at once.
 
 use std::hash::BuildHasher as _;
 
@@ -33,13 +34,21 @@ struct Extent {
     capacity_end: usize,
 }
 
-#[allow(clippy::indexing_slicing, reason = "extents are made only here, of bytes that are there")]
+#[allow(
+    clippy::indexing_slicing,
+    reason = "extents are made only here, of bytes that are there"
+)]
 impl Extent {
     fn append(bytes: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) -> Self {
         let begin = bytes.len();
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(value.unwrap_or_default());
-        Self { key: begin, value: begin + key.len(), end: value.map(|_| bytes.len()), capacity_end: bytes.len() }
+        Self {
+            key: begin,
+            value: begin + key.len(),
+            end: value.map(|_| bytes.len()),
+            capacity_end: bytes.len(),
+        }
     }
 
     #[inline]
@@ -67,7 +76,10 @@ impl Extent {
     }
 }
 
-#[allow(clippy::indexing_slicing, reason = "places are made only here, of rows that are there")]
+#[allow(
+    clippy::indexing_slicing,
+    reason = "places are made only here, of rows that are there"
+)]
 impl RowMap {
     /// Returns the value under `key`, if the map has the key.
     #[must_use]
@@ -82,7 +94,9 @@ impl RowMap {
 
     /// Returns keys and values.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        self.rows.iter().map(|row| (row.key(&self.bytes), row.value(&self.bytes)))
+        self.rows
+            .iter()
+            .map(|row| (row.key(&self.bytes), row.value(&self.bytes)))
     }
 
     /// Returns whether the map is empty.
@@ -98,7 +112,9 @@ impl RowMap {
 
     #[inline]
     pub(crate) fn find(&self, key: &[u8]) -> Option<RowId> {
-        self.index.find(self.hasher.hash_one(key), |place| self.key(*place) == key).copied()
+        self.index
+            .find(self.hasher.hash_one(key), |place| self.key(*place) == key)
+            .copied()
     }
 
     #[inline]
@@ -116,9 +132,18 @@ impl RowMap {
     }
 
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> RowId {
-        let Self { bytes, rows, index, hasher } = self;
+        let Self {
+            bytes,
+            rows,
+            index,
+            hasher,
+        } = self;
         let key_at = |place: &RowId| rows[place.0].key(bytes);
-        match index.entry(hasher.hash_one(key), |place| key_at(place) == key, |place| hasher.hash_one(key_at(place))) {
+        match index.entry(
+            hasher.hash_one(key),
+            |place| key_at(place) == key,
+            |place| hasher.hash_one(key_at(place)),
+        ) {
             Entry::Occupied(found) => {
                 let place = *found.get();
                 self.set(place, value);
@@ -137,7 +162,8 @@ impl RowMap {
         RowId(self.rows.len() - 1)
     }
 
-    /// Removes all rows. Keeps the capacity unless it is unusually large, because released pages must be faulted in again.
+    /// Removes all rows. Keeps the capacity unless it is unusually large, because released pages
+    /// must be faulted in again.
     pub fn clear(&mut self) {
         if self.bytes() > RETAINED_BYTES_MAX {
             *self = Self::default();

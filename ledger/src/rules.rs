@@ -1,8 +1,9 @@
 //! Rule sets: Cedar policies that determine the ledger's response to an event from its facts.
 //!
-//! A rule is a `forbid` whose annotations give its id and consequence. Invariant: a checked set yields the same findings everywhere,
-//! because conditions are shallow, evaluation always has a deep stack, counters cannot overflow, and matches are sorted. An evaluation
-//! error produces a finding; it is never ignored.
+//! A rule is a `forbid` whose annotations give its id and consequence. Invariant: a checked set
+//! yields the same findings everywhere, because conditions are shallow, evaluation always has a
+//! deep stack, counters cannot overflow, and matches are sorted. An evaluation error produces a
+//! finding; it is never ignored.
 
 mod annotations;
 mod attributes;
@@ -14,7 +15,10 @@ mod statement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cedar_policy::{Authorizer, Context, Decision, Entities, EntityId, EntityTypeName, EntityUid, Policy, PolicyId, PolicySet, Request};
+use cedar_policy::{
+    Authorizer, Context, Decision, Entities, EntityId, EntityTypeName, EntityUid, Policy, PolicyId,
+    PolicySet, Request,
+};
 use foldhash::HashMap;
 use proofline_proto::v1;
 
@@ -28,7 +32,8 @@ use crate::act::ACTIONS;
 use crate::hash::{Hash, rule_set_digest};
 use crate::limits::APPLY_VERSION;
 
-/// The engine of this apply version: crate and version. Another one may decide differently, and needs an apply version of its own.
+/// The engine of this apply version: crate and version. Another one may decide differently, and
+/// needs an apply version of its own.
 pub const ENGINE: &str = "cedar-policy 4.14.1";
 
 /// The minimum free stack for an evaluation.
@@ -36,7 +41,8 @@ const STACK_FREE_MIN: usize = 8 << 20;
 /// The stack allocated when less is free.
 const STACK_BYTES: usize = 16 << 20;
 
-/// The stack for parsing a rule set. No rule within [`RULE_BYTES_MAX`](crate::limits::RULE_BYTES_MAX) can exhaust it.
+/// The stack for parsing a rule set. No rule within
+/// [`RULE_BYTES_MAX`](crate::limits::RULE_BYTES_MAX) can exhaust it.
 const PARSING_STACK_BYTES: usize = 128 << 20;
 
 /// Runs with the stack that evaluation needs: Cedar skips a rule when its stack runs short.
@@ -132,7 +138,10 @@ impl RuleSet {
     /// Returns whether a rule reads an attribute of the context.
     #[must_use]
     pub fn reads(&self, attribute: &str) -> bool {
-        self.candidates.iter().flat_map(|it| &it.attributes).any(|it| it.name == attribute)
+        self.candidates
+            .iter()
+            .flat_map(|it| &it.attributes)
+            .any(|it| it.name == attribute)
     }
 
     fn build(text: &str, version: u32) -> Result<Self, Vec<RuleProblem>> {
@@ -141,8 +150,16 @@ impl RuleSet {
         let mut by_action = HashMap::default();
         for (action, _) in ACTIONS {
             let uid = checked.action(action)?;
-            let applies = |(_, (policy, _)): &(usize, &(Policy, Rule))| check::applies(policy, &uid, &checked.groups);
-            let candidates: Vec<usize> = checked.policies.iter().enumerate().filter(applies).map(|(at, _)| at).collect();
+            let applies = |(_, (policy, _)): &(usize, &(Policy, Rule))| {
+                check::applies(policy, &uid, &checked.groups)
+            };
+            let candidates: Vec<usize> = checked
+                .policies
+                .iter()
+                .enumerate()
+                .filter(applies)
+                .map(|(at, _)| at)
+                .collect();
             if !candidates.is_empty() {
                 by_action.insert(action, ActionRules { uid, candidates });
             }
@@ -153,11 +170,22 @@ impl RuleSet {
                 id: rule.id.clone(),
                 guard: Guard::of(policy),
                 policies: checked.with_permit(policy)?,
-                attributes: ATTRIBUTES.iter().filter(|it| read.contains(it.name)).collect(),
+                attributes: ATTRIBUTES
+                    .iter()
+                    .filter(|it| read.contains(it.name))
+                    .collect(),
             })
         };
-        let candidates = checked.policies.iter().map(candidate).collect::<Result<_, Vec<RuleProblem>>>()?;
-        let rules = checked.policies.into_iter().map(|(_, rule)| (rule.id.clone(), rule)).collect();
+        let candidates = checked
+            .policies
+            .iter()
+            .map(candidate)
+            .collect::<Result<_, Vec<RuleProblem>>>()?;
+        let rules = checked
+            .policies
+            .into_iter()
+            .map(|(_, rule)| (rule.id.clone(), rule))
+            .collect();
         Ok(Self {
             text: text.to_owned(),
             digest,
@@ -199,11 +227,22 @@ impl RuleSet {
     /// Returns the rules that can match an action, by id.
     #[must_use]
     pub fn rules_of(&self, action: &str) -> BTreeSet<&str> {
-        self.by_action.get(action).into_iter().flat_map(|of| self.of_action(of)).map(|candidate| candidate.id.as_str()).collect()
+        self.by_action
+            .get(action)
+            .into_iter()
+            .flat_map(|of| self.of_action(of))
+            .map(|candidate| candidate.id.as_str())
+            .collect()
     }
 
-    fn of_action<'a>(&'a self, action_rules: &'a ActionRules) -> impl Iterator<Item = &'a Candidate> {
-        action_rules.candidates.iter().filter_map(|at| self.candidates.get(*at))
+    fn of_action<'a>(
+        &'a self,
+        action_rules: &'a ActionRules,
+    ) -> impl Iterator<Item = &'a Candidate> {
+        action_rules
+            .candidates
+            .iter()
+            .filter_map(|at| self.candidates.get(*at))
     }
 
     /// Returns the schema that rules are checked against, in Cedar's notation.
@@ -215,13 +254,24 @@ impl RuleSet {
     /// Returns whether the set denies even an unremarkable event, for every action.
     #[must_use]
     pub fn denies_everything(&self) -> bool {
-        on_deep_stack(|| ACTIONS.iter().all(|(action, _)| self.fired(&unremarkable(action)).iter().any(FiredRule::denies)))
+        on_deep_stack(|| {
+            ACTIONS.iter().all(|(action, _)| {
+                self.fired(&unremarkable(action))
+                    .iter()
+                    .any(FiredRule::denies)
+            })
+        })
     }
 
     /// Returns the ids of the rules that fire on these facts, whatever their consequence.
     #[must_use]
     pub fn evaluate(&self, facts: &v1::Facts) -> BTreeSet<String> {
-        on_deep_stack(|| self.fired(facts).iter().map(|it| it.rule.id.clone()).collect())
+        on_deep_stack(|| {
+            self.fired(facts)
+                .iter()
+                .map(|it| it.rule.id.clone())
+                .collect()
+        })
     }
 
     /// Returns whether a rule denies an event with these facts.
@@ -232,10 +282,15 @@ impl RuleSet {
 
     /// Evaluates the rules for the facts' action, and returns those that fire, sorted by id.
     pub(crate) fn fired(&self, facts: &v1::Facts) -> Vec<FiredRule<'_>> {
-        let Some(of) = self.by_action.get(facts.action.as_str()) else { return Vec::new() };
+        let Some(of) = self.by_action.get(facts.action.as_str()) else {
+            return Vec::new();
+        };
         let mut fired: BTreeMap<&str, FiredRule<'_>> = BTreeMap::new();
         for candidate in self.of_action(of).filter(|it| it.guard.may_match(facts)) {
-            if let (Some(because), Some(rule)) = (self.evaluate_rule(&of.uid, candidate, facts), self.rules.get(&candidate.id)) {
+            if let (Some(because), Some(rule)) = (
+                self.evaluate_rule(&of.uid, candidate, facts),
+                self.rules.get(&candidate.id),
+            ) {
                 fired.insert(&rule.id, FiredRule { rule, because });
             }
         }
@@ -243,9 +298,16 @@ impl RuleSet {
     }
 
     /// Evaluates one rule with the engine.
-    fn evaluate_rule(&self, action: &EntityUid, candidate: &Candidate, facts: &v1::Facts) -> Option<FireReason> {
+    fn evaluate_rule(
+        &self,
+        action: &EntityUid,
+        candidate: &Candidate,
+        facts: &v1::Facts,
+    ) -> Option<FireReason> {
         // Building the request cannot fail for any facts. If it did, that would be a rule error.
-        let Some(request) = self.request(action, candidate, facts) else { return Some(FireReason::Erred) };
+        let Some(request) = self.request(action, candidate, facts) else {
+            return Some(FireReason::Erred);
+        };
         let response = Authorizer::new().is_authorized(&request, &candidate.policies, &self.groups);
         let has_erred = response.diagnostics().errors().next().is_some();
         match response.decision() {
@@ -254,12 +316,27 @@ impl RuleSet {
         }
     }
 
-    fn request(&self, action: &EntityUid, candidate: &Candidate, facts: &v1::Facts) -> Option<Request> {
-        let present = candidate.attributes.iter().filter(|it| it.is_present(facts));
-        let context = Context::from_pairs(present.map(|it| (it.name.to_owned(), it.value(facts)))).ok()?;
-        let named = |kind: &EntityTypeName, id: &str| EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id));
-        let (agent, session) = (named(&self.agent, &facts.agent), named(&self.session, &facts.session));
-        // No schema is needed: the attributes are the schema's, minus those that the rule does not read.
+    fn request(
+        &self,
+        action: &EntityUid,
+        candidate: &Candidate,
+        facts: &v1::Facts,
+    ) -> Option<Request> {
+        let present = candidate
+            .attributes
+            .iter()
+            .filter(|it| it.is_present(facts));
+        let context =
+            Context::from_pairs(present.map(|it| (it.name.to_owned(), it.value(facts)))).ok()?;
+        let named = |kind: &EntityTypeName, id: &str| {
+            EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id))
+        };
+        let (agent, session) = (
+            named(&self.agent, &facts.agent),
+            named(&self.session, &facts.session),
+        );
+        // No schema is needed: the attributes are the schema's, minus those that the rule does not
+        // read.
         Request::new(agent, action.clone(), session, context, None).ok()
     }
 }

@@ -13,7 +13,9 @@ use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash};
 use crate::ids::{EntryIndex, Position, SessionOrdinal};
 use crate::key::{self, RowKey};
-use crate::limits::{REPORTED_CREDENTIALS_MAX, SESSION_CHUNK_LEAVES, SESSION_DEPTH_MAX, SESSION_USES_MAX};
+use crate::limits::{
+    REPORTED_CREDENTIALS_MAX, SESSION_CHUNK_LEAVES, SESSION_DEPTH_MAX, SESSION_USES_MAX,
+};
 use crate::row::{self, AwaitedRow, SessionHeadRow, SessionRow, UsesRow};
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::WriteSet;
@@ -67,21 +69,39 @@ impl OpenSession {
     }
 
     fn load<S: Store>(writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<Self>, StoreFault> {
-        let Some(binding) = writes.read::<SessionRow>(Table::Sessions, key)? else { return Ok(None) };
+        let Some(binding) = writes.read::<SessionRow>(Table::Sessions, key)? else {
+            return Ok(None);
+        };
         let head_key = key::session_head(SessionOrdinal(binding.ordinal));
-        let head: SessionHeadRow = writes.read(Table::SessionHeads, &head_key)?.unwrap_or_default();
+        let head: SessionHeadRow = writes
+            .read(Table::SessionHeads, &head_key)?
+            .unwrap_or_default();
         let tree = row::split(&head.peaks).and_then(|peaks| Frontier::restore(head.size, peaks));
-        let tree = tree.ok_or_else(|| StoreFault::Damaged { table: Table::SessionHeads, key: head_key.to_vec() })?;
-        let uses = writes.read(Table::SessionUses, &head_key)?.unwrap_or_default();
-        Ok(Some(Self { tree, last: EntryIndex(head.last_index), sealed_at: head.sealed_at, uses, ..Self::new(binding) }))
+        let tree = tree.ok_or_else(|| StoreFault::Damaged {
+            table: Table::SessionHeads,
+            key: head_key.to_vec(),
+        })?;
+        let uses = writes
+            .read(Table::SessionUses, &head_key)?
+            .unwrap_or_default();
+        Ok(Some(Self {
+            tree,
+            last: EntryIndex(head.last_index),
+            sealed_at: head.sealed_at,
+            uses,
+            ..Self::new(binding)
+        }))
     }
 
     /// Begins a new tree if the last entry is in an earlier log.
     fn continued_in(mut self, log: u32) -> Self {
         if self.tree.size() > 0 && logs::log_of(self.last.0) < log {
             let tree = std::mem::take(&mut self.tree);
-            self.earlier =
-                Some(Box::new(v1::EarlierSession { last_index: self.last.0, entries: tree.size(), root: tree.root().0.to_vec() }));
+            self.earlier = Some(Box::new(v1::EarlierSession {
+                last_index: self.last.0,
+                entries: tree.size(),
+                root: tree.root().0.to_vec(),
+            }));
         }
         self
     }
@@ -107,17 +127,33 @@ impl OpenSession {
 
     /// Returns the credentials and agent instances that the session used.
     pub(crate) fn uses(&self) -> impl Iterator<Item = (v1::TargetKind, &str)> {
-        let credentials = self.uses.credentials.iter().map(|id| (v1::TargetKind::Credential, id.as_str()));
-        credentials.chain(self.uses.instances.iter().map(|id| (v1::TargetKind::AgentInstance, id.as_str())))
+        let credentials = self
+            .uses
+            .credentials
+            .iter()
+            .map(|id| (v1::TargetKind::Credential, id.as_str()));
+        credentials.chain(
+            self.uses
+                .instances
+                .iter()
+                .map(|id| (v1::TargetKind::AgentInstance, id.as_str())),
+        )
     }
 
     /// Returns the credentials that the session claims to have used.
     pub(crate) fn reported_uses(&self) -> impl Iterator<Item = (v1::TargetKind, &str)> {
-        self.uses.reported_credentials.iter().map(|id| (v1::TargetKind::Credential, id.as_str()))
+        self.uses
+            .reported_credentials
+            .iter()
+            .map(|id| (v1::TargetKind::Credential, id.as_str()))
     }
 
     /// Records a credential that a self-reported event names.
-    pub(crate) fn note_reported_use<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, credential_id: &String) {
+    pub(crate) fn note_reported_use<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        credential_id: &String,
+    ) {
         let reported = &mut self.uses.reported_credentials;
         if reported.contains(credential_id) || self.uses.credentials.contains(credential_id) {
             return;
@@ -127,7 +163,11 @@ impl OpenSession {
         }
         reported.push(credential_id.clone());
         self.shared = None;
-        writes.put(Table::SessionUses, key::session_head(SessionOrdinal(self.binding.ordinal)), &self.uses);
+        writes.put(
+            Table::SessionUses,
+            key::session_head(SessionOrdinal(self.binding.ordinal)),
+            &self.uses,
+        );
     }
 
     /// Returns the issuers of the session's tokens, each from the first event that named one.
@@ -135,7 +175,8 @@ impl OpenSession {
         &self.uses.issuers
     }
 
-    /// Records credentials and agent instances up to the limit, and returns those that are new to the session.
+    /// Records credentials and agent instances up to the limit, and returns those that are new to
+    /// the session.
     pub(crate) fn note_uses<'a, S: Store>(
         &mut self,
         writes: &mut WriteSet<'_, S>,
@@ -146,7 +187,11 @@ impl OpenSession {
         let mut is_new = false;
         for identity in shown {
             let (kind, id) = identity;
-            let known = if *kind == v1::TargetKind::Credential { &mut self.uses.credentials } else { &mut self.uses.instances };
+            let known = if *kind == v1::TargetKind::Credential {
+                &mut self.uses.credentials
+            } else {
+                &mut self.uses.instances
+            };
             if known.contains(id) {
                 continue;
             }
@@ -167,7 +212,11 @@ impl OpenSession {
         }
         if is_new {
             self.shared = None;
-            writes.put(Table::SessionUses, key::session_head(SessionOrdinal(self.binding.ordinal)), &self.uses);
+            writes.put(
+                Table::SessionUses,
+                key::session_head(SessionOrdinal(self.binding.ordinal)),
+                &self.uses,
+            );
         }
         added
     }
@@ -177,9 +226,13 @@ impl OpenSession {
         self.uses.incomplete
     }
 
-    /// Returns the cached containments of the session's identities, if they were looked up in `generation`.
+    /// Returns the cached containments of the session's identities, if they were looked up in
+    /// `generation`.
     pub(crate) fn shared(&self, generation: u64) -> Option<Vec<u64>> {
-        self.shared.as_ref().filter(|(at, _)| *at == generation).map(|(_, cases)| cases.clone())
+        self.shared
+            .as_ref()
+            .filter(|(at, _)| *at == generation)
+            .map(|(_, cases)| cases.clone())
     }
 
     /// Caches a lookup, until the containments or the session's identities change.
@@ -205,16 +258,28 @@ impl OpenSession {
     }
 
     /// Adds the leaves of the pending entries, and returns the session root after each.
-    fn extend<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, entries: &[(EntryIndex, Hash)]) -> Vec<Hash> {
+    fn extend<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        entries: &[(EntryIndex, Hash)],
+    ) -> Vec<Hash> {
         let ordinal = SessionOrdinal(self.binding.ordinal);
         for (position, (index, leaf)) in (self.tree.size()..).zip(entries) {
             let value = key::join(&[&index.0.to_be_bytes(), &leaf.0]);
-            writes.add(Table::SessionLeaves, key::session_leaf(ordinal, Position(position)), value);
+            writes.add(
+                Table::SessionLeaves,
+                key::session_leaf(ordinal, Position(position)),
+                value,
+            );
         }
         let leaves = entries.iter().map(|(_, leaf)| *leaf).collect();
         let roots = self.tree.extend_with_roots(leaves, |height, number, root| {
             if 1 << height == SESSION_CHUNK_LEAVES {
-                writes.add(Table::SessionChunks, key::session_chunk(ordinal, number), root.0);
+                writes.add(
+                    Table::SessionChunks,
+                    key::session_chunk(ordinal, number),
+                    root.0,
+                );
             }
         });
         self.entered = 0;
@@ -250,7 +315,10 @@ pub(crate) struct SessionCache {
 
 impl SessionCache {
     pub(crate) fn of_log(log: u32) -> Self {
-        Self { log, ..Self::default() }
+        Self {
+            log,
+            ..Self::default()
+        }
     }
 
     /// Bounds the cache; between two applies every cached session equals its rows.
@@ -259,7 +327,9 @@ impl SessionCache {
             (self.slots, self.open, self.traits_bytes) = (HashMap::new(), Vec::new(), 0);
         }
         if self.traits_bytes > TRAITS_BYTES_MAX {
-            self.open.iter_mut().for_each(|session| session.traits = None);
+            self.open
+                .iter_mut()
+                .for_each(|session| session.traits = None);
             self.traits_bytes = 0;
         }
     }
@@ -267,12 +337,19 @@ impl SessionCache {
     /// Writes the heads of the sessions that grew; once per apply.
     pub(crate) fn save<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
         for slot in std::mem::take(&mut self.grown) {
-            self.open.get_mut(slot.0).into_iter().for_each(|session| session.save(writes));
+            self.open
+                .get_mut(slot.0)
+                .into_iter()
+                .for_each(|session| session.save(writes));
         }
     }
 
     /// Returns a session that exists, to which an entry is added next.
-    pub(crate) fn grow<S: Store>(&mut self, writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<&mut OpenSession>, StoreFault> {
+    pub(crate) fn grow<S: Store>(
+        &mut self,
+        writes: &WriteSet<'_, S>,
+        key: &[u8],
+    ) -> Result<Option<&mut OpenSession>, StoreFault> {
         Ok(self.slot(writes, key)?.and_then(|slot| self.grow_at(slot)))
     }
 
@@ -293,7 +370,9 @@ impl SessionCache {
 
     /// Caches the traits of the session in a slot, if they are small.
     pub(crate) fn keep_traits(&mut self, slot: Slot, known: Box<CachedTraits>) {
-        let Some(session) = self.open.get_mut(slot.0) else { return };
+        let Some(session) = self.open.get_mut(slot.0) else {
+            return;
+        };
         let bytes = known.bytes();
         if bytes <= TRAITS_OF_ONE_MAX {
             self.traits_bytes += bytes;
@@ -304,12 +383,19 @@ impl SessionCache {
     /// Takes the cached traits of the session in a slot, to be returned later.
     pub(crate) fn take_traits(&mut self, slot: Slot) -> Box<CachedTraits> {
         // Uncached traits were not counted.
-        let Some(known) = self.open.get_mut(slot.0).and_then(|session| session.traits.take()) else { return Box::default() };
+        let Some(known) = self
+            .open
+            .get_mut(slot.0)
+            .and_then(|session| session.traits.take())
+        else {
+            return Box::default();
+        };
         self.traits_bytes = self.traits_bytes.saturating_sub(known.bytes());
         known
     }
 
-    /// Adds the leaves of entries to their sessions, and returns the session root after each entry that has a session.
+    /// Adds the leaves of entries to their sessions, and returns the session root after each entry
+    /// that has a session.
     pub(crate) fn extend<S: Store>(
         &mut self,
         writes: &mut WriteSet<'_, S>,
@@ -322,27 +408,49 @@ impl SessionCache {
         }
         of_sessions.sort_unstable_by_key(|(slot, at, _)| (*slot, *at));
         let open = self.open.len();
-        debug_assert!(of_sessions.iter().all(|(slot, ..)| slot.0 < open), "an entry would miss the root of its session");
+        debug_assert!(
+            of_sessions.iter().all(|(slot, ..)| slot.0 < open),
+            "an entry would miss the root of its session"
+        );
         for entries in of_sessions.chunk_by(|(one, ..), (other, ..)| one == other) {
-            let Some(session) = entries.first().and_then(|(slot, ..)| self.open.get_mut(slot.0)) else { continue };
+            let Some(session) = entries
+                .first()
+                .and_then(|(slot, ..)| self.open.get_mut(slot.0))
+            else {
+                continue;
+            };
             let leaves: Vec<_> = entries.iter().map(|(_, _, leaf)| *leaf).collect();
             for ((_, at, _), root) in entries.iter().zip(session.extend(writes, &leaves)) {
-                roots.get_mut(*at).into_iter().for_each(|place| *place = Some(root));
+                roots
+                    .get_mut(*at)
+                    .into_iter()
+                    .for_each(|place| *place = Some(root));
             }
         }
         roots
     }
 
     /// Returns a session that exists.
-    pub(crate) fn find<S: Store>(&mut self, writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<&mut OpenSession>, StoreFault> {
-        Ok(self.slot(writes, key)?.and_then(|slot| self.open.get_mut(slot.0)))
+    pub(crate) fn find<S: Store>(
+        &mut self,
+        writes: &WriteSet<'_, S>,
+        key: &[u8],
+    ) -> Result<Option<&mut OpenSession>, StoreFault> {
+        Ok(self
+            .slot(writes, key)?
+            .and_then(|slot| self.open.get_mut(slot.0)))
     }
 
-    fn slot<S: Store>(&mut self, writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<Slot>, StoreFault> {
+    fn slot<S: Store>(
+        &mut self,
+        writes: &WriteSet<'_, S>,
+        key: &[u8],
+    ) -> Result<Option<Slot>, StoreFault> {
         if let Some(slot) = self.slots.get(key) {
             return Ok(Some(*slot));
         }
-        Ok(OpenSession::load(writes, key)?.map(|session| self.hold(key, session.continued_in(self.log))))
+        Ok(OpenSession::load(writes, key)?
+            .map(|session| self.hold(key, session.continued_in(self.log))))
     }
 
     fn hold(&mut self, key: &[u8], session: OpenSession) -> Slot {
@@ -352,7 +460,8 @@ impl SessionCache {
         slot
     }
 
-    /// Returns the slot of a claim's session, creating the session on its first entry, or the reason for rejecting the claim.
+    /// Returns the slot of a claim's session, creating the session on its first entry, or the
+    /// reason for rejecting the claim.
     pub(crate) fn enter<S: Store>(
         &mut self,
         writes: &mut WriteSet<'_, S>,
@@ -370,7 +479,10 @@ impl SessionCache {
             slot = Some(self.hold(&key, OpenSession::new(binding)));
         }
         let Some(session) = slot.and_then(|slot| self.open.get_mut(slot.0)) else {
-            return Err(StoreFault::Damaged { table: Table::Sessions, key: key.to_vec() });
+            return Err(StoreFault::Damaged {
+                table: Table::Sessions,
+                key: key.to_vec(),
+            });
         };
         Ok(match session.admit(claim) {
             Ok(BindingChange::Nothing) => Ok(session.slot),
@@ -382,15 +494,18 @@ impl SessionCache {
         })
     }
 
-    /// Checks the ancestor chain of a new session. A parent may arrive after its children (other collectors, other clocks), so the height
-    /// of its subtree is stored. Its arrival can then neither close a cycle nor exceed the depth limit.
+    /// Checks the ancestor chain of a new session. A parent may arrive after its children (other
+    /// collectors, other clocks), so the height of its subtree is stored. Its arrival can then
+    /// neither close a cycle nor exceed the depth limit.
     fn place_below_parent<S: Store>(
         &mut self,
         writes: &mut WriteSet<'_, S>,
         claim: SessionClaim<'_>,
         key: &[u8],
     ) -> Result<Result<(), v1::RejectionReason>, StoreFault> {
-        let below = writes.read::<AwaitedRow>(Table::AwaitedParents, key)?.map_or(0, |row| row.height);
+        let below = writes
+            .read::<AwaitedRow>(Table::AwaitedParents, key)?
+            .map_or(0, |row| row.height);
         let mut depth = 1;
         let mut above = claim.parent.to_owned();
         while !above.is_empty() {
@@ -417,8 +532,14 @@ impl SessionCache {
     }
 }
 
-fn await_parent<S: Store>(writes: &mut WriteSet<'_, S>, key: RowKey, height: u32) -> Result<(), StoreFault> {
-    let known = writes.read::<AwaitedRow>(Table::AwaitedParents, &key)?.map_or(0, |row| row.height);
+fn await_parent<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    key: RowKey,
+    height: u32,
+) -> Result<(), StoreFault> {
+    let known = writes
+        .read::<AwaitedRow>(Table::AwaitedParents, &key)?
+        .map_or(0, |row| row.height);
     if height > known {
         writes.put(Table::AwaitedParents, key, &AwaitedRow { height });
     }
@@ -430,7 +551,10 @@ mod tests {
     use super::*;
 
     fn hold(sessions: &mut SessionCache, number: usize) -> Slot {
-        sessions.hold(&number.to_be_bytes(), OpenSession::new(SessionRow::default()))
+        sessions.hold(
+            &number.to_be_bytes(),
+            OpenSession::new(SessionRow::default()),
+        )
     }
 
     #[test]
@@ -444,7 +568,10 @@ mod tests {
             let unknown = sessions.take_traits(other);
             assert_eq!(unknown.bytes(), CachedTraits::default().bytes());
             sessions.keep_traits(other, CachedTraits::of_row(vec![1; TRAITS_OF_ONE_MAX]));
-            assert_eq!(sessions.traits_bytes, held, "what is not held is not counted, in or out");
+            assert_eq!(
+                sessions.traits_bytes, held,
+                "what is not held is not counted, in or out"
+            );
         }
         assert_eq!(sessions.take_traits(one).bytes(), held);
         assert_eq!(sessions.traits_bytes, 0);
@@ -458,7 +585,11 @@ mod tests {
             let slot = hold(&mut sessions, number);
             sessions.keep_traits(slot, CachedTraits::of_row(row.clone()));
         }
-        assert!(sessions.traits_bytes > TRAITS_BYTES_MAX, "{}", sessions.traits_bytes);
+        assert!(
+            sessions.traits_bytes > TRAITS_BYTES_MAX,
+            "{}",
+            sessions.traits_bytes
+        );
         sessions.trim();
         assert_eq!(sessions.traits_bytes, 0);
         assert!(sessions.open.iter().all(|session| session.traits.is_none()));

@@ -14,27 +14,53 @@ impl Subtree {
     /// Splits at the largest power of two below the count. Only for two leaves and more.
     pub(crate) fn split(self) -> (Self, Self) {
         let left = 1 << (self.count - 1).ilog2();
-        (Self { count: left, ..self }, Self { first: self.first + left, count: self.count - left })
+        (
+            Self {
+                count: left,
+                ..self
+            },
+            Self {
+                first: self.first + left,
+                count: self.count - left,
+            },
+        )
     }
 }
 
-/// Returns the set proof of the `listed` leaves in a tree of `leaves`. `listed` must be strictly ascending and below `leaves`; an empty
-/// list gives an empty proof.
+/// Returns the set proof of the `listed` leaves in a tree of `leaves`. `listed` must be strictly
+/// ascending and below `leaves`; an empty list gives an empty proof.
 ///
 /// # Errors
 /// Any error of `hash`, which returns the root of a subtree.
-pub(crate) fn set_proof<F>(leaves: u64, listed: &[u64], hash: &mut F) -> Result<Vec<Hash>, StoreFault>
+pub(crate) fn set_proof<F>(
+    leaves: u64,
+    listed: &[u64],
+    hash: &mut F,
+) -> Result<Vec<Hash>, StoreFault>
 where
     F: FnMut(Subtree) -> Result<Hash, StoreFault>,
 {
     let mut path = Vec::new();
     if !listed.is_empty() {
-        descend(Subtree { first: 0, count: leaves }, listed, hash, &mut path)?;
+        descend(
+            Subtree {
+                first: 0,
+                count: leaves,
+            },
+            listed,
+            hash,
+            &mut path,
+        )?;
     }
     Ok(path)
 }
 
-fn descend<F>(span: Subtree, listed: &[u64], hash: &mut F, path: &mut Vec<Hash>) -> Result<(), StoreFault>
+fn descend<F>(
+    span: Subtree,
+    listed: &[u64],
+    hash: &mut F,
+    path: &mut Vec<Hash>,
+) -> Result<(), StoreFault>
 where
     F: FnMut(Subtree) -> Result<Hash, StoreFault>,
 {
@@ -46,7 +72,8 @@ where
         return Ok(());
     }
     let (left, right) = span.split();
-    let (in_left, in_right) = listed.split_at(listed.partition_point(|position| *position < right.first));
+    let (in_left, in_right) =
+        listed.split_at(listed.partition_point(|position| *position < right.first));
     descend(left, in_left, hash, path)?;
     descend(right, in_right, hash, path)
 }

@@ -25,7 +25,8 @@ pub(crate) enum Set {
     AgentTools = 7,
     AgentServers = 8,
     AgentCredentials = 9,
-    /// Sessions that were seen with a credential or an agent instance; each is a target of containments.
+    /// Sessions that were seen with a credential or an agent instance; each is a target of
+    /// containments.
     IdentitySessions = 10,
     /// Calls of a session by id and by content, with their reporters.
     SessionCalls = 11,
@@ -39,7 +40,8 @@ pub(crate) enum Set {
     SessionCredential = 15,
 }
 
-const _: () = assert!(matches!(crate::store::CALLS.1.from, [set] if *set == Set::SessionCalls as u8));
+const _: () =
+    assert!(matches!(crate::store::CALLS.1.from, [set] if *set == Set::SessionCalls as u8));
 
 /// Whether a session or only its descendants accessed a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,24 +76,56 @@ pub(crate) fn touched<S: Store>(
     scope: &[u8],
     member: Member,
 ) -> Result<Option<AccessScope>, StoreFault> {
-    let by = |value: &[u8]| if value.first() == Some(&AccessScope::Here.byte()) { AccessScope::Here } else { AccessScope::Below };
-    writes.look(Table::Members, &row_key(set, scope, member), |row| Ok(row.map(by)))
+    let by = |value: &[u8]| {
+        if value.first() == Some(&AccessScope::Here.byte()) {
+            AccessScope::Here
+        } else {
+            AccessScope::Below
+        }
+    };
+    writes.look(Table::Members, &row_key(set, scope, member), |row| {
+        Ok(row.map(by))
+    })
 }
 
-pub(crate) fn touch<S: Store>(writes: &mut WriteSet<'_, S>, set: Set, scope: &[u8], member: Member, by: AccessScope) {
+pub(crate) fn touch<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    member: Member,
+    by: AccessScope,
+) {
     writes.put_bytes(Table::Members, row_key(set, scope, member), vec![by.byte()]);
 }
 
 /// Returns every member of a set of a session.
-pub(crate) fn members<S: Store>(writes: &WriteSet<'_, S>, set: Set, scope: &[u8]) -> Result<Vec<Member>, StoreFault> {
-    first_members(writes, set, scope, usize::try_from(SESSION_SET_MAX).unwrap_or(usize::MAX))
+pub(crate) fn members<S: Store>(
+    writes: &WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+) -> Result<Vec<Member>, StoreFault> {
+    first_members(
+        writes,
+        set,
+        scope,
+        usize::try_from(SESSION_SET_MAX).unwrap_or(usize::MAX),
+    )
 }
 
 /// Returns members of a set, at most `limit` of them.
-pub(crate) fn first_members<S: Store>(writes: &WriteSet<'_, S>, set: Set, scope: &[u8], limit: usize) -> Result<Vec<Member>, StoreFault> {
+pub(crate) fn first_members<S: Store>(
+    writes: &WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    limit: usize,
+) -> Result<Vec<Member>, StoreFault> {
     let prefix = prefix(set, scope);
     let rows = writes.members_under(&prefix, limit)?;
-    let member = |key: &Vec<u8>| key.get(prefix.len()..).and_then(|tail| tail.try_into().ok()).map(Member);
+    let member = |key: &Vec<u8>| {
+        key.get(prefix.len()..)
+            .and_then(|tail| tail.try_into().ok())
+            .map(Member)
+    };
     Ok(rows.iter().filter_map(member).collect())
 }
 
@@ -105,7 +139,12 @@ pub(crate) enum InsertOutcome {
 }
 
 /// Returns whether a member is in a set.
-pub(crate) fn knows<S: Store>(writes: &WriteSet<'_, S>, set: Set, scope: &[u8], member: Member) -> Result<bool, StoreFault> {
+pub(crate) fn knows<S: Store>(
+    writes: &WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    member: Member,
+) -> Result<bool, StoreFault> {
     writes.has(Table::Members, &row_key(set, scope, member))
 }
 
@@ -121,8 +160,17 @@ pub(crate) fn enter<S: Store>(
     if writes.has(Table::Members, &key)? {
         return Ok(InsertOutcome::Known);
     }
-    let is_of_agent = matches!(set, Set::AgentResources | Set::AgentTools | Set::AgentServers | Set::AgentCredentials);
-    if size >= if is_of_agent { AGENT_SET_MAX } else { SESSION_SET_MAX } {
+    let is_of_agent = matches!(
+        set,
+        Set::AgentResources | Set::AgentTools | Set::AgentServers | Set::AgentCredentials
+    );
+    if size
+        >= if is_of_agent {
+            AGENT_SET_MAX
+        } else {
+            SESSION_SET_MAX
+        }
+    {
         return Ok(InsertOutcome::Full);
     }
     writes.put_bytes(Table::Members, key, vec![AccessScope::Here.byte()]);
@@ -133,16 +181,32 @@ pub(crate) fn enter<S: Store>(
 const OWN_WRITE: u64 = u64::MAX;
 
 /// Returns the turn in which a session first read a resource, or `OWN_WRITE`.
-pub(crate) fn turn_of_read<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], uri: &str) -> Result<Option<u64>, StoreFault> {
-    turn_at(writes, &row_key(Set::SessionReads, scope, writes.member(uri)))
+pub(crate) fn turn_of_read<S: Store>(
+    writes: &WriteSet<'_, S>,
+    scope: &[u8],
+    uri: &str,
+) -> Result<Option<u64>, StoreFault> {
+    turn_at(
+        writes,
+        &row_key(Set::SessionReads, scope, writes.member(uri)),
+    )
 }
 
 fn turn_at<S: Store>(writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<u64>, StoreFault> {
-    writes.look(Table::Members, key, |row| Ok(row.and_then(|value| value.try_into().ok()).map(u64::from_be_bytes)))
+    writes.look(Table::Members, key, |row| {
+        Ok(row
+            .and_then(|value| value.try_into().ok())
+            .map(u64::from_be_bytes))
+    })
 }
 
 /// Records the first read of a resource, and returns whether this was it.
-pub(crate) fn note_read<S: Store>(writes: &mut WriteSet<'_, S>, scope: &[u8], uri: &str, turn: u64) -> Result<bool, StoreFault> {
+pub(crate) fn note_read<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    scope: &[u8],
+    uri: &str,
+    turn: u64,
+) -> Result<bool, StoreFault> {
     let key = row_key(Set::SessionReads, scope, writes.member(uri));
     let is_first = turn_at(writes, &key)?.is_none_or(|known| known == OWN_WRITE);
     if is_first {
@@ -152,7 +216,11 @@ pub(crate) fn note_read<S: Store>(writes: &mut WriteSet<'_, S>, scope: &[u8], ur
 }
 
 /// Records a resource returned by the outcome of the session's own write.
-pub(crate) fn note_shown<S: Store>(writes: &mut WriteSet<'_, S>, scope: &[u8], uri: &str) -> Result<(), StoreFault> {
+pub(crate) fn note_shown<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    scope: &[u8],
+    uri: &str,
+) -> Result<(), StoreFault> {
     let key = row_key(Set::SessionReads, scope, writes.member(uri));
     if turn_at(writes, &key)?.is_none() {
         writes.put_bytes(Table::Members, key, OWN_WRITE.to_be_bytes());
@@ -192,7 +260,11 @@ pub(crate) fn short(name: &str) -> String {
 
 /// Like `short`, but borrows where possible.
 pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
-    if name.len() <= ID_BYTES_MAX { name.into() } else { format!("blake3:{}", blake3::hash(name.as_bytes()).to_hex()).into() }
+    if name.len() <= ID_BYTES_MAX {
+        name.into()
+    } else {
+        format!("blake3:{}", blake3::hash(name.as_bytes()).to_hex()).into()
+    }
 }
 
 /// Space for a name's length digits and the separators.
@@ -218,8 +290,20 @@ pub(crate) enum IntentAllowed {
 }
 
 /// The key of an intent.
-pub(crate) fn intent(tenant: &str, session: &str, event_id: &[u8], granted: IntentAllowed) -> RowKey {
-    key::join(&[&key::length(tenant), tenant.as_bytes(), &key::length(session), session.as_bytes(), event_id, &[granted as u8]])
+pub(crate) fn intent(
+    tenant: &str,
+    session: &str,
+    event_id: &[u8],
+    granted: IntentAllowed,
+) -> RowKey {
+    key::join(&[
+        &key::length(tenant),
+        tenant.as_bytes(),
+        &key::length(session),
+        session.as_bytes(),
+        event_id,
+        &[granted as u8],
+    ])
 }
 
 pub(crate) fn unresolved(tenant: &str, index: EntryIndex) -> RowKey {

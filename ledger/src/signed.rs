@@ -1,5 +1,5 @@
-//! The fixed layouts that keys sign, and signature verification: strict, as by `verify_strict`, and batched where a strict check was
-//! already made.
+//! The fixed layouts that keys sign, and signature verification: strict, as by `verify_strict`, and
+//! batched where a strict check was already made.
 
 mod combined;
 
@@ -156,22 +156,30 @@ impl Claim<'_> {
     /// Checks the signature as `verify_strict` does. A pure function of the claim.
     #[must_use]
     pub fn check(&self) -> SignatureCheck {
-        // `verify` passes only the canonical encoding of R, so its bytes tell whether it has small order. `verify_strict` takes a
-        // square root for that: a fifth of the check.
-        let holds = |(key, signature): &(VerifyingKey, Signature)| key.verify(self.message, signature).is_ok();
+        // `verify` passes only the canonical encoding of R, so its bytes tell whether it has small
+        // order. `verify_strict` takes a square root for that: a fifth of the check.
+        let holds = |(key, signature): &(VerifyingKey, Signature)| {
+            key.verify(self.message, signature).is_ok()
+        };
         match self.parse().filter(holds) {
-            Some((_, signature)) if !OF_SMALL_ORDER.contains(signature.r_bytes()) => SignatureCheck::Authentic,
+            Some((_, signature)) if !OF_SMALL_ORDER.contains(signature.r_bytes()) => {
+                SignatureCheck::Authentic
+            }
             _ => SignatureCheck::Forged,
         }
     }
 
     /// `None` for a weak key too.
     fn parse(&self) -> Option<(VerifyingKey, Signature)> {
-        Some((decompressed(self.public_key.try_into().ok()?)?, Signature::from_slice(self.signature).ok()?))
+        Some((
+            decompressed(self.public_key.try_into().ok()?)?,
+            Signature::from_slice(self.signature).ok()?,
+        ))
     }
 }
 
-static OF_SMALL_ORDER: LazyLock<[[u8; 32]; 8]> = LazyLock::new(|| EIGHT_TORSION.map(|point| point.compress().0));
+static OF_SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
+    LazyLock::new(|| EIGHT_TORSION.map(|point| point.compress().0));
 
 /// Maximum cached key points; past this they are recomputed.
 const KEYS_MAX: usize = 1_024;
@@ -180,14 +188,16 @@ thread_local! {
     static KEYS: RefCell<HashMap<[u8; 32], VerifyingKey>> = RefCell::default();
 }
 
-/// Returns the point that a key encodes, unless it is weak. Cached, because this costs a fifth of a check and is the same for each batch of
-/// a collector.
+/// Returns the point that a key encodes, unless it is weak. Cached, because this costs a fifth of a
+/// check and is the same for each batch of a collector.
 fn decompressed(bytes: &[u8; 32]) -> Option<VerifyingKey> {
     KEYS.with_borrow_mut(|keys| {
         if let Some(key) = keys.get(bytes) {
             return Some(*key);
         }
-        let key = VerifyingKey::from_bytes(bytes).ok().filter(|key| !key.is_weak())?;
+        let key = VerifyingKey::from_bytes(bytes)
+            .ok()
+            .filter(|key| !key.is_weak())?;
         if keys.len() >= KEYS_MAX {
             keys.clear();
         }
@@ -199,27 +209,41 @@ fn decompressed(bytes: &[u8; 32]) -> Option<VerifyingKey> {
 /// Checks one Ed25519 signature as `verify_strict` does. A pure function of its arguments.
 #[must_use]
 pub fn check(public_key: &[u8], message: &[u8], signature: &[u8]) -> SignatureCheck {
-    Claim { public_key, message, signature }.check()
+    Claim {
+        public_key,
+        message,
+        signature,
+    }
+    .check()
 }
 
 /// Below this many claims, individual checks are as fast.
 const TOGETHER_MIN: usize = 4;
 
-/// Batch-verifies the claims with one random linear combination of their equations, at less than half the cost of individual checks. The
-/// coefficients are derived from the claims, so this is a pure function of them.
+/// Batch-verifies the claims with one random linear combination of their equations, at less than
+/// half the cost of individual checks. The coefficients are derived from the claims, so this is a
+/// pure function of them.
 ///
-/// `Forged` means that the batch check failed or there are too few claims: check each individually. Individually valid claims can fail if a
-/// key has a small-order component. A passing batch implies that each claim is valid, with one exception that only the key holder can
-/// create: a signature that differs from a valid one by a small-order point. So this may repeat a strict check, but not replace it.
+/// `Forged` means that the batch check failed or there are too few claims: check each individually.
+/// Individually valid claims can fail if a key has a small-order component. A passing batch implies
+/// that each claim is valid, with one exception that only the key holder can create: a signature
+/// that differs from a valid one by a small-order point. So this may repeat a strict check, but not
+/// replace it.
 #[must_use]
 pub fn check_together(claims: &[Claim<'_>]) -> SignatureCheck {
     if claims.len() < TOGETHER_MIN {
         return SignatureCheck::Forged;
     }
     let parsed = claims.iter().map(Claim::parse);
-    let Some((keys, signatures)) = parsed.collect::<Option<(Vec<_>, Vec<_>)>>() else { return SignatureCheck::Forged };
+    let Some((keys, signatures)) = parsed.collect::<Option<(Vec<_>, Vec<_>)>>() else {
+        return SignatureCheck::Forged;
+    };
     let messages: Vec<&[u8]> = claims.iter().map(|claim| claim.message).collect();
-    if combined::holds(&messages, &signatures, &keys) { SignatureCheck::Authentic } else { SignatureCheck::Forged }
+    if combined::holds(&messages, &signatures, &keys) {
+        SignatureCheck::Authentic
+    } else {
+        SignatureCheck::Forged
+    }
 }
 
 /// Returns whether a key may be registered: a canonical point that is not of small order.
@@ -258,13 +282,21 @@ mod tests {
     fn made(count: u8) -> Vec<Made> {
         let make = |n: u8| {
             let (key, message) = (SigningKey::from_bytes(&[n + 1; 32]), vec![n; 200]);
-            Made { public_key: key.verifying_key().to_bytes(), signature: key.sign(&message).to_bytes(), message }
+            Made {
+                public_key: key.verifying_key().to_bytes(),
+                signature: key.sign(&message).to_bytes(),
+                message,
+            }
         };
         (0..count).map(make).collect()
     }
 
     fn together(made: &[Made]) -> SignatureCheck {
-        let claims = made.iter().map(|of| Claim { public_key: &of.public_key, message: &of.message, signature: &of.signature });
+        let claims = made.iter().map(|of| Claim {
+            public_key: &of.public_key,
+            message: &of.message,
+            signature: &of.signature,
+        });
         check_together(&claims.collect::<Vec<_>>())
     }
 
@@ -272,27 +304,44 @@ mod tests {
     fn a_check_agrees_with_the_strict_one_of_the_library_on_points_of_small_order() {
         use curve25519_dalek::{EdwardsPoint, Scalar};
         use sha2::{Digest as _, Sha512};
-        let point = |of: u8, torsion: usize| (EdwardsPoint::mul_base(&of.into()) + EIGHT_TORSION[torsion]).compress().0;
+        let point = |of: u8, torsion: usize| {
+            (EdwardsPoint::mul_base(&of.into()) + EIGHT_TORSION[torsion])
+                .compress()
+                .0
+        };
         let (mut passed, mut only_lax) = (0, std::collections::BTreeSet::new());
         // A secret or a nonce of zero leaves a point of small order.
         for (secret, nonce) in [(7, 9), (7, 0), (0, 9)] {
-            for (of_key, of_r, message) in (0..8).flat_map(|key| (0..8).flat_map(move |r| (0..8).map(move |message| (key, r, [message])))) {
+            for (of_key, of_r, message) in (0..8).flat_map(|key| {
+                (0..8).flat_map(move |r| (0..8).map(move |message| (key, r, [message])))
+            }) {
                 let (public_key, r) = (point(secret, of_key), point(nonce, of_r));
-                let k = Scalar::from_bytes_mod_order_wide(&Sha512::digest([&r[..], &public_key, &message].concat()).into());
-                let signature = Signature::from_components(r, (Scalar::from(nonce) + k * Scalar::from(secret)).to_bytes());
+                let k = Scalar::from_bytes_mod_order_wide(
+                    &Sha512::digest([&r[..], &public_key, &message].concat()).into(),
+                );
+                let signature = Signature::from_components(
+                    r,
+                    (Scalar::from(nonce) + k * Scalar::from(secret)).to_bytes(),
+                );
                 let key = VerifyingKey::from_bytes(&public_key).unwrap();
                 let is_strict = key.verify_strict(&message, &signature).is_ok();
                 assert_eq!(
-                    check(&public_key, &message, &signature.to_bytes()) == SignatureCheck::Authentic,
+                    check(&public_key, &message, &signature.to_bytes())
+                        == SignatureCheck::Authentic,
                     is_strict,
                     "{key:?} {signature:?}"
                 );
                 passed += usize::from(is_strict);
-                only_lax.extend((nonce == 0 && key.verify(&message, &signature).is_ok()).then_some(r));
+                only_lax
+                    .extend((nonce == 0 && key.verify(&message, &signature).is_ok()).then_some(r));
             }
         }
         assert!(passed > 8);
-        assert_eq!(only_lax.len(), 8, "each point of small order was the R of a signature that `verify` passes");
+        assert_eq!(
+            only_lax.len(),
+            8,
+            "each point of small order was the R of a signature that `verify` passes"
+        );
     }
 
     #[test]
@@ -308,7 +357,11 @@ mod tests {
             for byte in [0, 31, 32, 63] {
                 let mut claims = made(9);
                 claims[place].signature[byte] ^= 1;
-                assert_eq!(together(&claims), SignatureCheck::Forged, "signature {place}, byte {byte}");
+                assert_eq!(
+                    together(&claims),
+                    SignatureCheck::Forged,
+                    "signature {place}, byte {byte}"
+                );
             }
             let mut claims = made(9);
             claims[place].message[7] ^= 1;
@@ -325,7 +378,11 @@ mod tests {
         // Under a key of small order this signature, the identity and zero, fits every message.
         let mut signature = [0; 64];
         signature[0] = 1;
-        claims[4] = Made { public_key: WEAK_KEY, message: b"anything".to_vec(), signature };
+        claims[4] = Made {
+            public_key: WEAK_KEY,
+            message: b"anything".to_vec(),
+            signature,
+        };
         assert_eq!(together(&claims), SignatureCheck::Forged);
     }
 }

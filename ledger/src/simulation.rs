@@ -1,7 +1,8 @@
-//! Backtests a candidate rule set against the log: which findings it would add, and which it would remove.
+//! Backtests a candidate rule set against the log: which findings it would add, and which it would
+//! remove.
 //!
-//! The facts are those of the actual log, although a candidate that contains more would have changed later events. Each event is evaluated
-//! independently.
+//! The facts are those of the actual log, although a candidate that contains more would have
+//! changed later events. Each event is evaluated independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,13 +31,15 @@ pub struct RuleDifference {
     pub examples: Vec<EntryIndex>,
 }
 
-/// A simulation in progress. All entries of a log are pushed in order; those in the window are evaluated.
+/// A simulation in progress. All entries of a log are pushed in order; those in the window are
+/// evaluated.
 #[derive(Debug)]
 pub struct Simulation<'a> {
     comparison: RuleComparison<'a>,
     replay: Replay,
     window: std::ops::Range<u64>,
-    /// The recorded findings of events in the window, held until their batch is complete and their facts are known.
+    /// The recorded findings of events in the window, held until their batch is complete and their
+    /// facts are known.
     found: BTreeMap<EntryIndex, BTreeSet<String>>,
 }
 
@@ -46,7 +49,12 @@ impl<'a> Simulation<'a> {
     /// # Errors
     /// None in practice: the store is a map in memory.
     pub fn new(candidate: &'a RuleSet, window: std::ops::Range<u64>) -> Result<Self, Divergence> {
-        Ok(Self { comparison: RuleComparison::new(candidate), replay: Replay::observing()?, window, found: BTreeMap::new() })
+        Ok(Self {
+            comparison: RuleComparison::new(candidate),
+            replay: Replay::observing()?,
+            window,
+            found: BTreeMap::new(),
+        })
     }
 
     /// Takes the next entry.
@@ -58,7 +66,8 @@ impl<'a> Simulation<'a> {
             && let Some(decision) = &core.decision
             && self.window.contains(&core.index)
         {
-            self.found.insert(EntryIndex(core.index), of_rules(decision));
+            self.found
+                .insert(EntryIndex(core.index), of_rules(decision));
         }
         self.replay.push(exact)?;
         for (index, facts) in self.replay.observed() {
@@ -76,7 +85,8 @@ impl<'a> Simulation<'a> {
     }
 }
 
-/// Compares a candidate with the recorded findings of events whose facts are given. It needs no earlier entries.
+/// Compares a candidate with the recorded findings of events whose facts are given. It needs no
+/// earlier entries.
 #[derive(Debug)]
 pub struct RuleComparison<'a> {
     candidate: &'a RuleSet,
@@ -88,14 +98,31 @@ impl<'a> RuleComparison<'a> {
     /// Starts without any event.
     #[must_use]
     pub fn new(candidate: &'a RuleSet) -> Self {
-        Self { candidate, differences: candidate.rules().map(|rule| (rule.id.clone(), RuleDifference::default())).collect(), judged: 0 }
+        Self {
+            candidate,
+            differences: candidate
+                .rules()
+                .map(|rule| (rule.id.clone(), RuleDifference::default()))
+                .collect(),
+            judged: 0,
+        }
     }
 
-    /// Evaluates an event by the exact bytes of its facts. Returns false, and counts nothing, unless its decision has their digest.
+    /// Evaluates an event by the exact bytes of its facts. Returns false, and counts nothing,
+    /// unless its decision has their digest.
     #[must_use]
-    pub fn judge(&mut self, index: EntryIndex, decision: &v1::Decision, exact_facts: &[u8]) -> bool {
-        let facts = v1::Facts::decode(exact_facts).ok().filter(|_| facts_digest(exact_facts).0[..] == decision.facts_digest);
-        facts.map(|facts| self.compare(index, &of_rules(decision), &facts)).is_some()
+    pub fn judge(
+        &mut self,
+        index: EntryIndex,
+        decision: &v1::Decision,
+        exact_facts: &[u8],
+    ) -> bool {
+        let facts = v1::Facts::decode(exact_facts)
+            .ok()
+            .filter(|_| facts_digest(exact_facts).0[..] == decision.facts_digest);
+        facts
+            .map(|facts| self.compare(index, &of_rules(decision), &facts))
+            .is_some()
     }
 
     fn compare(&mut self, index: EntryIndex, found: &BTreeSet<String>, facts: &v1::Facts) {
@@ -108,7 +135,9 @@ impl<'a> RuleComparison<'a> {
                 (false, _) => difference.added += 1,
                 (true, false) => difference.removed += 1,
             }
-            if found.contains(rule) != would.contains(rule) && difference.examples.len() < EXAMPLES_MAX {
+            if found.contains(rule) != would.contains(rule)
+                && difference.examples.len() < EXAMPLES_MAX
+            {
                 difference.examples.push(index);
             }
         }
@@ -124,5 +153,10 @@ impl<'a> RuleComparison<'a> {
 /// Returns the rules that fired, excluding built-in findings.
 fn of_rules(decision: &v1::Decision) -> BTreeSet<String> {
     let is_of_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
-    decision.findings.iter().filter(is_of_rules).map(|finding| finding.rule_id.clone()).collect()
+    decision
+        .findings
+        .iter()
+        .filter(is_of_rules)
+        .map(|finding| finding.rule_id.clone())
+        .collect()
 }

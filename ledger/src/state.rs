@@ -15,7 +15,8 @@ use crate::session::SessionCache;
 use crate::store::{ChangeRef, Changes, Store};
 use crate::writes::{RowCache, WriteSet};
 
-/// Entries hashed per batch. Sixteen hashes run in parallel, and those of session roots come from several entries.
+/// Entries hashed per batch. Sixteen hashes run in parallel, and those of session roots come from
+/// several entries.
 const HASH_BATCH_ENTRIES: usize = 64;
 
 /// The state machine between two applies.
@@ -50,8 +51,8 @@ pub(crate) struct ScratchBuffers {
 }
 
 impl Ledger {
-    /// Completes the appended entries once they fill a hash batch; waiting longer would evict them from the CPU cache. Code that appends
-    /// many entries must call this.
+    /// Completes the appended entries once they fill a hash batch; waiting longer would evict them
+    /// from the CPU cache. Code that appends many entries must call this.
     pub(crate) fn complete_many<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
         if self.log.incomplete() >= HASH_BATCH_ENTRIES {
             self.log.complete(writes, &mut self.sessions);
@@ -63,7 +64,8 @@ impl Ledger {
         self.log.keys = Some(KeyPostings::default());
     }
 
-    /// Takes the postings collected since the last call; `None` if collection is off or there are no new entries.
+    /// Takes the postings collected since the last call; `None` if collection is off or there are
+    /// no new entries.
     pub fn take_keys(&mut self) -> Option<KeyPostings> {
         self.log.keys.as_mut().and_then(KeyPostings::take)
     }
@@ -75,7 +77,11 @@ impl Ledger {
 
     /// Takes the facts collected since the last call, each with the index of its event.
     pub fn take_facts(&mut self) -> Vec<v1::IndexedEntry> {
-        self.log.new_facts.as_mut().map(std::mem::take).unwrap_or_default()
+        self.log
+            .new_facts
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
     }
 
     /// Frees committed changes. [`Self::apply_in_place`] avoids allocating them.

@@ -1,23 +1,28 @@
-//! The key-value interface through which the state machine reads its state, and the change set that it writes.
+//! The key-value interface through which the state machine reads its state, and the change set that
+//! it writes.
 //!
-//! There are two real implementations: RocksDB in the node, and [`MapStore`] for tests, replay and audit.
+//! There are two real implementations: RocksDB in the node, and [`MapStore`] for tests, replay and
+//! audit.
 
 use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-/// Declares the tables, each with its number, its name in a store, and four attributes. Numbers and names appear in digests and on disk, so
-/// they never change.
+/// Declares the tables, each with its number, its name in a store, and four attributes. Numbers and
+/// names appear in digests and on disk, so they never change.
 ///
-/// - `Digested`: the state digest covers the rows, because later decisions read them. `Omitted`: the entries alone determine them, or no
-///   decision reads them.
+/// - `Digested`: the state digest covers the rows, because later decisions read them. `Omitted`:
+///   the entries alone determine them, or no decision reads them.
 /// - `Present` or `Absent`: whether lookups usually hit or miss.
-/// - `Held`: nearly every batch rereads the rows, so they are cached between applies. `Read`: they are not cached.
-/// - `Inherited`: the next log begins with the rows. `Left`: they stay with their log, except those that `succession` picks. `Swept`: they
-///   remain in the state, and each node garbage-collects unreferenced rows in the background.
+/// - `Held`: nearly every batch rereads the rows, so they are cached between applies. `Read`: they
+///   are not cached.
+/// - `Inherited`: the next log begins with the rows. `Left`: they stay with their log, except those
+///   that `succession` picks. `Swept`: they remain in the state, and each node garbage-collects
+///   unreferenced rows in the background.
 macro_rules! tables {
     ($($(#[$about:meta])* $table:ident = $number:literal $name:literal $digest:ident $lookups:ident $memory:ident $fate:ident;)*) => {
-        /// Names one keyspace. Keys sort as bytes; every integer in a key is big-endian, every string is length-prefixed.
+        /// Names one keyspace. Keys sort as bytes; every integer in a key is big-endian, every
+        /// string is length-prefixed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum Table {
@@ -137,10 +142,11 @@ tables! {
     SessionLeaves = 18 "session_leaves" Omitted Present Read Left;
     /// Session ordinal and chunk -> root of 1,024 leaves.
     SessionChunks = 19 "session_chunks" Omitted Present Read Left;
-    /// Tenant and id of a declared parent session that has not been seen yet -> height of its subtree.
+    /// Tenant and id of a declared parent session that has not been seen yet -> height of its
+    /// subtree.
     AwaitedParents = 20 "awaited_parents" Digested Absent Read Inherited;
-    /// The newest published checkpoint; and entry index of a change of nodes -> the one that was the newest then.
-    /// Also the number of an earlier log -> the proof of its last entry.
+    /// The newest published checkpoint; and entry index of a change of nodes -> the one that was
+    /// the newest then. Also the number of an earlier log -> the proof of its last entry.
     Checkpoint = 21 "checkpoint" Omitted Present Read Left;
     /// Session ordinal -> credentials and agent instances that the session was seen with.
     SessionUses = 22 "session_uses" Digested Absent Read Inherited;
@@ -172,7 +178,8 @@ tables! {
     MemoryRecords = 35 "memory_records" Digested Absent Read Inherited;
     /// Tenant, session and event id of an intent, and whether it was allowed -> its entry.
     Intents = 36 "intents" Digested Absent Read Swept;
-    /// Tenant and entry index of an intent that was allowed and has no outcome -> when it was committed.
+    /// Tenant and entry index of an intent that was allowed and has no outcome -> when it was
+    /// committed.
     Unresolved = 37 "unresolved" Omitted Present Read Inherited;
     /// Tenant and purpose id -> what was declared.
     Purposes = 38 "purposes" Digested Absent Read Inherited;
@@ -190,7 +197,8 @@ tables! {
     Outlets = 44 "outlets" Digested Present Read Inherited;
     /// Outlet id, entry index of a change and ordinal -> a queued message.
     Outbox = 45 "outbox" Digested Absent Read Inherited;
-    /// Number of a containment and entry index -> nothing: an event that it covered, or a delivery that reports it.
+    /// Number of a containment and entry index -> nothing: an event that it covered, or a delivery
+    /// that reports it.
     AfterContainment = 46 "after_containment" Omitted Present Read Inherited;
     /// Outlet id and entry index -> nothing: a delivery of the outlet.
     Deliveries = 47 "deliveries" Omitted Present Read Inherited;
@@ -198,7 +206,8 @@ tables! {
     StateCommitments = 48 "state_commitments" Digested Present Read Left;
     /// One node-local row: the log size that the tables below cover.
     KeyIndex = 49 "key_index" Omitted Present Read Left;
-    /// Hash of a key -> its count, the frontier of its list, and the indexes of the block that is not full.
+    /// Hash of a key -> its count, the frontier of its list, and the indexes of the block that is
+    /// not full.
     KeyHeads = 50 "key_heads" Omitted Absent Read Left;
     /// Hash of a key and number -> 64 indexes of its list.
     KeyBlocks = 51 "key_blocks" Omitted Present Read Left;
@@ -210,9 +219,11 @@ tables! {
     Listed = 54 "listed" Omitted Present Read Inherited;
     /// Tenant, what a hold is on, and number of the hold -> nothing.
     HeldTargets = 55 "held_targets" Digested Absent Read Inherited;
-    /// Tenant, issuer, subject, and a target linked to the subject's payloads -> nothing. Also the same for a session.
+    /// Tenant, issuer, subject, and a target linked to the subject's payloads -> nothing. Also the
+    /// same for a session.
     SubjectTies = 56 "subject_ties" Digested Absent Held Inherited;
-    /// An erasure scope -> its newest erasure. Also one row: the entry that raised the apply version to 3.
+    /// An erasure scope -> its newest erasure. Also one row: the entry that raised the apply
+    /// version to 3.
     Erasures = 57 "erasures" Digested Absent Read Inherited;
     /// Ordinal of an erasure, from 1 -> the erasure.
     ErasureLog = 58 "erasure_log" Omitted Present Read Inherited;
@@ -221,8 +232,15 @@ tables! {
 }
 
 impl Table {
-    /// The tables that each node builds locally from the entries, and never accepts from another node.
-    pub const OF_ONE_NODE: [Self; 5] = [Self::KeyIndex, Self::KeyHeads, Self::KeyBlocks, Self::KeyHashes, Self::KeyMap];
+    /// The tables that each node builds locally from the entries, and never accepts from another
+    /// node.
+    pub const OF_ONE_NODE: [Self; 5] = [
+        Self::KeyIndex,
+        Self::KeyHeads,
+        Self::KeyBlocks,
+        Self::KeyHashes,
+        Self::KeyMap,
+    ];
 
     /// Returns whether the state digest covers the rows of the table.
     pub(crate) const fn is_digested(self) -> bool {
@@ -247,7 +265,8 @@ impl Table {
     }
 }
 
-/// A failure of the local store. It says nothing about the input, and the replica that sees it must stop.
+/// A failure of the local store. It says nothing about the input, and the replica that sees it must
+/// stop.
 #[derive(Debug, Error)]
 pub enum StoreFault {
     /// The disk or the database failed.
@@ -303,7 +322,8 @@ pub struct KeyRange<'a> {
     pub to: &'a [u8],
 }
 
-/// Reads state. An implementation serves one consistent state: the result of the last committed [`Changes`].
+/// Reads state. An implementation serves one consistent state: the result of the last committed
+/// [`Changes`].
 pub trait Store {
     /// Returns the value under `key`.
     ///
@@ -315,11 +335,23 @@ pub trait Store {
     ///
     /// # Errors
     /// [`StoreFault`] when the store itself fails; an empty range gives an empty result.
-    fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault>;
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault>;
 }
 
 /// The rows of an inherited table that are swept: there is one for each call.
-pub(crate) const CALLS: (Table, KeyRange<'static>) = (Table::Members, KeyRange { from: &[11], to: &[12] });
+pub(crate) const CALLS: (Table, KeyRange<'static>) = (
+    Table::Members,
+    KeyRange {
+        from: &[11],
+        to: &[12],
+    },
+);
 
 /// A store that a replay can fill.
 pub trait WritableStore: Store {
@@ -360,14 +392,22 @@ pub type ChangeRef<'a> = (Table, &'a [u8], Option<&'a [u8]>);
 impl Changes {
     /// Returns the rows, borrowed.
     pub fn iter(&self) -> impl Iterator<Item = ChangeRef<'_>> + Clone {
-        self.rows.iter().map(|row| (row.table, row.key.as_slice(), row.value.as_deref()))
+        self.rows
+            .iter()
+            .map(|row| (row.table, row.key.as_slice(), row.value.as_deref()))
     }
 }
 
 impl<'a> FromIterator<ChangeRef<'a>> for Changes {
     fn from_iter<I: IntoIterator<Item = ChangeRef<'a>>>(rows: I) -> Self {
-        let owned = |(table, key, value): ChangeRef<'_>| Change { table, key: key.to_vec(), value: value.map(<[u8]>::to_vec) };
-        Self { rows: rows.into_iter().map(owned).collect() }
+        let owned = |(table, key, value): ChangeRef<'_>| Change {
+            table,
+            key: key.to_vec(),
+            value: value.map(<[u8]>::to_vec),
+        };
+        Self {
+            rows: rows.into_iter().map(owned).collect(),
+        }
     }
 }
 
@@ -412,12 +452,23 @@ impl Store for MapStore {
         Ok(self.tables.get(&(table, key.to_vec())).cloned())
     }
 
-    fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault> {
         if range.from >= range.to {
             return Ok(Vec::new());
         }
-        let rows = self.tables.range((table, range.from.to_vec())..(table, range.to.to_vec()));
-        let row = |((_, key), value): (&(Table, Vec<u8>), &Vec<u8>)| Row { key: key.clone(), value: value.clone() };
+        let rows = self
+            .tables
+            .range((table, range.from.to_vec())..(table, range.to.to_vec()));
+        let row = |((_, key), value): (&(Table, Vec<u8>), &Vec<u8>)| Row {
+            key: key.clone(),
+            value: value.clone(),
+        };
         Ok(match direction {
             Direction::Ascending => rows.map(row).take(limit).collect(),
             Direction::Descending => rows.rev().map(row).take(limit).collect(),

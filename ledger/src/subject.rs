@@ -1,5 +1,5 @@
-//! The data subject of a payload. It is determined by the entry alone, so an erasure can be matched to what it destroyed without outside
-//! information.
+//! The data subject of a payload. It is determined by the entry alone, so an erasure can be matched
+//! to what it destroyed without outside information.
 
 use std::collections::BTreeSet;
 
@@ -35,24 +35,43 @@ impl Subject {
         })
     }
 
-    /// Returns the subject of an event's commitment: the one in its reference, or else the event's initiator. `None` if neither is named,
-    /// or if the subject is beyond the event's limit of subjects.
+    /// Returns the subject of an event's commitment: the one in its reference, or else the event's
+    /// initiator. `None` if neither is named, or if the subject is beyond the event's limit of
+    /// subjects.
     #[must_use]
     pub fn of(event: &v1::Event, commitment: &v1::Commitment) -> Option<Self> {
         let (issuer, subject) = names(event, commitment)?;
         let named = first_named(event).contains(&(issuer, subject));
-        named.then(|| Self { tenant: event.tenant_id.clone(), issuer: issuer.to_owned(), subject: subject.to_owned() })
+        named.then(|| Self {
+            tenant: event.tenant_id.clone(),
+            issuer: issuer.to_owned(),
+            subject: subject.to_owned(),
+        })
     }
 
-    /// Returns the owners that some of an event's commitments name. Their issuer is the initiator's.
+    /// Returns the owners that some of an event's commitments name. Their issuer is the
+    /// initiator's.
     pub(crate) fn owners(event: &v1::Event, commitments: &[v1::Commitment]) -> BTreeSet<Self> {
-        let Some(initiator) = event.attribution.as_ref().and_then(|it| it.initiator.as_ref()) else { return BTreeSet::new() };
-        commitments.iter().flat_map(content::owners).filter_map(|owner| Self::new(&event.tenant_id, &initiator.issuer, &owner)).collect()
+        let Some(initiator) = event
+            .attribution
+            .as_ref()
+            .and_then(|it| it.initiator.as_ref())
+        else {
+            return BTreeSet::new();
+        };
+        commitments
+            .iter()
+            .flat_map(content::owners)
+            .filter_map(|owner| Self::new(&event.tenant_id, &initiator.issuer, &owner))
+            .collect()
     }
 
-    /// Returns the keys of rows about the first subjects that the commitments of an event name, each once.
+    /// Returns the keys of rows about the first subjects that the commitments of an event name,
+    /// each once.
     pub(crate) fn row_keys(event: &v1::Event) -> impl Iterator<Item = RowKey> {
-        first_named(event).into_iter().map(|(issuer, subject)| row_key(&event.tenant_id, issuer, subject))
+        first_named(event)
+            .into_iter()
+            .map(|(issuer, subject)| row_key(&event.tenant_id, issuer, subject))
     }
 
     /// Returns the key of rows about the subject.
@@ -64,17 +83,32 @@ impl Subject {
 
 fn row_key(tenant: &str, issuer: &str, subject: &str) -> RowKey {
     let [one, two, three] = [tenant, issuer, subject].map(key::length);
-    key::join(&[&one, tenant.as_bytes(), &two, issuer.as_bytes(), &three, subject.as_bytes()])
+    key::join(&[
+        &one,
+        tenant.as_bytes(),
+        &two,
+        issuer.as_bytes(),
+        &three,
+        subject.as_bytes(),
+    ])
 }
 
 fn is_subject(tenant: &str, issuer: &str, subject: &str) -> bool {
-    is_identifier(tenant) && tenant != "*" && is_identifier(subject) && (issuer.is_empty() || is_identifier(issuer))
+    is_identifier(tenant)
+        && tenant != "*"
+        && is_identifier(subject)
+        && (issuer.is_empty() || is_identifier(issuer))
 }
 
-/// Returns issuer and subject of the first subjects that the commitments of an event name, each once.
+/// Returns issuer and subject of the first subjects that the commitments of an event name, each
+/// once.
 fn first_named(event: &v1::Event) -> SmallVec<[(&str, &str); 4]> {
     let mut found = SmallVec::new();
-    for (issuer, subject) in event.payloads.iter().filter_map(|commitment| names(event, commitment)) {
+    for (issuer, subject) in event
+        .payloads
+        .iter()
+        .filter_map(|commitment| names(event, commitment))
+    {
         // Most events have payloads of one subject.
         let is_new = found.len() < SUBJECTS_PER_EVENT_MAX && !found.contains(&(issuer, subject));
         if is_new && is_subject(&event.tenant_id, issuer, subject) {

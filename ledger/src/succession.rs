@@ -1,8 +1,8 @@
 //! Begins the next log from the state of one that has ended.
 //!
-//! Most tables are inherited unchanged, because an index identifies its log. Old entries stay in place until a [`Sweep`] drops them, so
-//! almost nothing is copied. The successor is a function of the old entries and the [`LogEnd`], so every node and every replay derives it
-//! independently.
+//! Most tables are inherited unchanged, because an index identifies its log. Old entries stay in
+//! place until a [`Sweep`] drops them, so almost nothing is copied. The successor is a function of
+//! the old entries and the [`LogEnd`], so every node and every replay derives it independently.
 
 mod chunks;
 mod inheritance;
@@ -69,38 +69,59 @@ impl From<ApplyError> for SuccessionError {
 }
 
 impl Ledger {
-    /// Returns how the log ended, once its last entry is published. The successor must begin before the next apply.
+    /// Returns how the log ended, once its last entry is published. The successor must begin before
+    /// the next apply.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
     pub fn ending(&self, store: &impl Store) -> Result<Option<LogEnd>, StoreFault> {
-        let Some(order) = self.planned_order(store)? else { return Ok(None) };
-        let last = listing::checkpoint(store)?.filter(|note| note_size(note) == Some(self.log.size().0));
+        let Some(order) = self.planned_order(store)? else {
+            return Ok(None);
+        };
+        let last =
+            listing::checkpoint(store)?.filter(|note| note_size(note) == Some(self.log.size().0));
         Ok(last.map(|checkpoint| LogEnd { order, checkpoint }))
     }
 
     fn planned_order(&self, store: &impl Store) -> Result<Option<v1::SignedCommand>, StoreFault> {
-        let Some(end) = self.log.end.as_ref().filter(|_| self.log.has_ended()) else { return Ok(None) };
+        let Some(end) = self.log.end.as_ref().filter(|_| self.log.has_ended()) else {
+            return Ok(None);
+        };
         match outlets::core(store, EntryIndex(end.order_index))?.and_then(|core| core.body) {
             Some(Body::Command(order)) => Ok(Some(order)),
             _ => Err(damaged(EntryIndex(end.order_index))),
         }
     }
 
-    /// Switches to the next log. Returns the rows to commit after [`WritableStore::leave_log`]. A `tally` that has tracked the store saves
-    /// time.
+    /// Switches to the next log. Returns the rows to commit after [`WritableStore::leave_log`]. A
+    /// `tally` that has tracked the store saves time.
     ///
     /// # Errors
     /// [`SuccessionError`]. Reopen the ledger afterwards: its memory may be ahead of its store.
-    pub fn succeed(&mut self, store: &impl Store, tally: ChunkHasher, ending: LogEnd) -> Result<Changes, SuccessionError> {
+    pub fn succeed(
+        &mut self,
+        store: &impl Store,
+        tally: ChunkHasher,
+        ending: LogEnd,
+    ) -> Result<Changes, SuccessionError> {
         let order = PreparedCommand::new(ending.order.clone(), &self.log.origin)?;
         let end = self.check_order(store, &order, &ending.checkpoint)?;
-        let (size, last) = (self.log.size(), EntryIndex(self.log.size().0.saturating_sub(1)));
-        let misdated = self.log.end.as_ref().filter(|_| end.loss.is_none()).and_then(|closing| closing.misdated);
+        let (size, last) = (
+            self.log.size(),
+            EntryIndex(self.log.size().0.saturating_sub(1)),
+        );
+        let misdated = self
+            .log
+            .end
+            .as_ref()
+            .filter(|_| end.loss.is_none())
+            .and_then(|closing| closing.misdated);
         let inheritance = Inheritance::of(store, tally)?;
         let predecessor = v1::Predecessor {
             origin: self.log.origin.clone(),
-            log_public_key: listing::genesis(store, size.log())?.ok_or_else(|| damaged(EntryIndex(size.start().0)))?.log_public_key,
+            log_public_key: listing::genesis(store, size.log())?
+                .ok_or_else(|| damaged(EntryIndex(size.start().0)))?
+                .log_public_key,
             size: size.0,
             root: self.log.root().0.to_vec(),
             checkpoint: ending.checkpoint,
@@ -114,8 +135,13 @@ impl Ledger {
         ending::check_successor(&self.log, &writes, end)?;
         // Not the time of the head: refusals advance that, and a replay does not see them.
         let now = listing::committed(store, last)?.ok_or_else(|| damaged(last))?;
-        let now = now.max(UnixNanos(end.loss.as_ref().map_or(0, |loss| loss.at_unix_ns)));
-        self.log.succeed(&end.successor_origin, misdated.map_or(now, |stretch| UnixNanos(stretch.until_unix_ns)));
+        let now = now.max(UnixNanos(
+            end.loss.as_ref().map_or(0, |loss| loss.at_unix_ns),
+        ));
+        self.log.succeed(
+            &end.successor_origin,
+            misdated.map_or(now, |stretch| UnixNanos(stretch.until_unix_ns)),
+        );
         (self.sessions, self.memory) = (SessionCache::of_log(size.log() + 1), RowCache::default());
         if let Some(loss) = &end.loss {
             self.recover(&mut writes, &order, loss)?;
@@ -131,24 +157,46 @@ impl Ledger {
         Ok(changes)
     }
 
-    fn check_order<'a>(&self, store: &impl Store, order: &'a PreparedCommand, checkpoint: &[u8]) -> Result<&'a v1::EndLog, ApplyError> {
-        let v1::command::Action::EndLog(end) = &order.action else { return Err(Refusal::Malformed("the order ends no log").into()) };
+    fn check_order<'a>(
+        &self,
+        store: &impl Store,
+        order: &'a PreparedCommand,
+        checkpoint: &[u8],
+    ) -> Result<&'a v1::EndLog, ApplyError> {
+        let v1::command::Action::EndLog(end) = &order.action else {
+            return Err(Refusal::Malformed("the order ends no log").into());
+        };
         if end.loss.is_some() && end.time_repair.is_some() {
-            return Err(Refusal::Malformed("a recovery cannot repair time: do that in its successor").into());
+            return Err(Refusal::Malformed(
+                "a recovery cannot repair time: do that in its successor",
+            )
+            .into());
         }
         let ends_here = match &end.loss {
             None => self.planned_order(store)?.as_ref() == Some(&order.signed),
             Some(loss) => loss.size == self.log.size().0 && loss.root == self.log.root().0,
         };
         if !ends_here || note_size(checkpoint) != Some(self.log.size().0) {
-            return Err(Refusal::Malformed("the order or the checkpoint is for another end than this log has").into());
+            return Err(Refusal::Malformed(
+                "the order or the checkpoint is for another end than this log has",
+            )
+            .into());
         }
         Ok(end)
     }
 
-    fn recover<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, order: &PreparedCommand, loss: &v1::Loss) -> Result<(), ApplyError> {
+    fn recover<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        order: &PreparedCommand,
+        loss: &v1::Loss,
+    ) -> Result<(), ApplyError> {
         for later in &loss.later_commands {
-            commands::reapply_lost(self, writes, &PreparedCommand::new(later.clone(), &order.signed.origin)?)?;
+            commands::reapply_lost(
+                self,
+                writes,
+                &PreparedCommand::new(later.clone(), &order.signed.origin)?,
+            )?;
         }
         commands::check_signers(writes, order)?;
         self.log.version = self.log.version.max(2);
@@ -157,7 +205,8 @@ impl Ledger {
         registry::replace_nodes(writes, &loss.nodes, self.log.next())
     }
 
-    /// Appends the genesis, the collectors and the passkeys: evidence from this log must not need an earlier one to know their keys.
+    /// Appends the genesis, the collectors and the passkeys: evidence from this log must not need
+    /// an earlier one to know their keys.
     fn begin_successor<S: Store>(
         &mut self,
         writes: &mut WriteSet<'_, S>,
@@ -171,21 +220,44 @@ impl Ledger {
             predecessor: Some(Box::new(predecessor)),
             ..ending::signers(writes)?
         };
-        let (actual, limit) = ((genesis.encoded_len() + FRAME_BYTES) as u64, ENTRY_BYTES_MAX as u64);
+        let (actual, limit) = (
+            (genesis.encoded_len() + FRAME_BYTES) as u64,
+            ENTRY_BYTES_MAX as u64,
+        );
         if actual > limit {
-            return Err(Refusal::TooLarge { what: "bytes of the genesis", actual, limit }.into());
+            return Err(Refusal::TooLarge {
+                what: "bytes of the genesis",
+                actual,
+                limit,
+            }
+            .into());
         }
-        self.log.append(writes, EntryDraft::of(Body::Genesis(genesis)));
+        self.log
+            .append(writes, EntryDraft::of(Body::Genesis(genesis)));
         let collectors = listing::collectors(writes.store(), "", usize::MAX)?;
-        for collector in collectors.into_iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.registration) {
+        for collector in collectors
+            .into_iter()
+            .filter(|it| it.revoked_at_index == 0)
+            .filter_map(|it| it.registration)
+        {
             let subject = format!("collector/{}", collector.collector_id);
-            writes.put_bytes(Table::Commands, key::command(&subject, self.log.next()), Vec::new());
-            self.log.append(writes, EntryDraft::of(Body::InheritedCollector(collector)));
+            writes.put_bytes(
+                Table::Commands,
+                key::command(&subject, self.log.next()),
+                Vec::new(),
+            );
+            self.log
+                .append(writes, EntryDraft::of(Body::InheritedCollector(collector)));
         }
         for passkey in passkeys::all(writes)? {
             let subject = format!("passkeys/{}", passkey.operator_id);
-            writes.put_bytes(Table::Commands, key::command(&subject, self.log.next()), Vec::new());
-            self.log.append(writes, EntryDraft::of(Body::InheritedPasskey(passkey)));
+            writes.put_bytes(
+                Table::Commands,
+                key::command(&subject, self.log.next()),
+                Vec::new(),
+            );
+            self.log
+                .append(writes, EntryDraft::of(Body::InheritedPasskey(passkey)));
         }
         self.log.complete(writes, &mut self.sessions);
         self.log.save(writes);
@@ -193,15 +265,22 @@ impl Ledger {
     }
 }
 
-/// Makes a log's final state serve queries over all its entries under `checkpoint`, and returns the map root. A `lost` log has no
-/// commitment over its last entries, so it gets one that is in no entry.
+/// Makes a log's final state serve queries over all its entries under `checkpoint`, and returns the
+/// map root. A `lost` log has no commitment over its last entries, so it gets one that is in no
+/// entry.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn close_log(store: &mut impl WritableStore, checkpoint: Vec<u8>, lost: bool) -> Result<Hash, StoreFault> {
+pub fn close_log(
+    store: &mut impl WritableStore,
+    checkpoint: Vec<u8>,
+    lost: bool,
+) -> Result<Hash, StoreFault> {
     let head = listing::head(store)?;
     let last = newest_commitment(store, head.size)?.filter(|_| !lost);
-    let (index, size) = last.map_or((EntryIndex(head.size.0), head.size), |it| (it.index, it.size));
+    let (index, size) = last.map_or((EntryIndex(head.size.0), head.size), |it| {
+        (it.index, it.size)
+    });
     let mut keys = KeyIndex::open(store)?;
     while keys.size() < size {
         keys.advance(store, size)?;
@@ -209,10 +288,20 @@ pub fn close_log(store: &mut impl WritableStore, checkpoint: Vec<u8>, lost: bool
     }
     let mut changes = keys.take_changes(Some(index));
     // The loss ends a set of nodes, too. Readers who trust only that set need its last checkpoint.
-    if let Some(cosigned) = listing::checkpoint(store)?.filter(|before| lost && *before != checkpoint) {
-        changes.rows.push(Change { table: Table::Checkpoint, key: key::entry(index).to_vec(), value: Some(cosigned) });
+    if let Some(cosigned) =
+        listing::checkpoint(store)?.filter(|before| lost && *before != checkpoint)
+    {
+        changes.rows.push(Change {
+            table: Table::Checkpoint,
+            key: key::entry(index).to_vec(),
+            value: Some(cosigned),
+        });
     }
-    changes.rows.push(Change { table: Table::Checkpoint, key: key::SINGLE.to_vec(), value: Some(checkpoint) });
+    changes.rows.push(Change {
+        table: Table::Checkpoint,
+        key: key::SINGLE.to_vec(),
+        value: Some(checkpoint),
+    });
     if last.is_none() {
         let said = v1::StateCommitment {
             size: size.0,
@@ -220,7 +309,11 @@ pub fn close_log(store: &mut impl WritableStore, checkpoint: Vec<u8>, lost: bool
             state_digest: head.state_digest.0.to_vec(),
             clock_unix_ns: 0,
         };
-        changes.rows.push(Change { table: Table::StateCommitments, key: key::entry(index).to_vec(), value: Some(said.encode_to_vec()) });
+        changes.rows.push(Change {
+            table: Table::StateCommitments,
+            key: key::entry(index).to_vec(),
+            value: Some(said.encode_to_vec()),
+        });
     }
     store.write(changes)?;
     Ok(keys.root())

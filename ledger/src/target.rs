@@ -8,14 +8,22 @@ use crate::key;
 use crate::limits::REASON_BYTES_MAX;
 use crate::refusal::Refusal;
 
-/// Returns the targets whose containment covers an event whatever its session: all tenants, its tenant, its agent, and the credentials,
-/// instance and MCP server that it names. `agent` is the event's, or else its session's.
+/// Returns the targets whose containment covers an event whatever its session: all tenants, its
+/// tenant, its agent, and the credentials, instance and MCP server that it names. `agent` is the
+/// event's, or else its session's.
 #[must_use]
 pub fn event_targets(event: &v1::Event, agent: &str) -> Vec<v1::Target> {
     let tenant = event.tenant_id.as_str();
-    let mut targets = vec![target(TargetKind::Tenant, "*", ""), target(TargetKind::Tenant, tenant, "")];
+    let mut targets = vec![
+        target(TargetKind::Tenant, "*", ""),
+        target(TargetKind::Tenant, tenant, ""),
+    ];
     targets.extend((!agent.is_empty()).then(|| target(TargetKind::Agent, tenant, agent)));
-    targets.extend(shown(event, agent).iter().map(|(kind, id)| target(*kind, tenant, id)));
+    targets.extend(
+        shown(event, agent)
+            .iter()
+            .map(|(kind, id)| target(*kind, tenant, id)),
+    );
     targets.extend(server(event).map(|id| target(TargetKind::Server, tenant, id)));
     targets
 }
@@ -23,12 +31,18 @@ pub fn event_targets(event: &v1::Event, agent: &str) -> Vec<v1::Target> {
 /// Returns the identities that an event acted as, which its session may share with others.
 pub(crate) fn shown(event: &v1::Event, agent: &str) -> Vec<(TargetKind, String)> {
     let attribution = event.attribution.as_ref();
-    let credentials = credentials(event).map(|it| &it.credential_id).filter(|id| !id.is_empty());
-    let instance = attribution.and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.instance_id);
+    let credentials = credentials(event)
+        .map(|it| &it.credential_id)
+        .filter(|id| !id.is_empty());
+    let instance = attribution
+        .and_then(|it| it.agent.as_ref())
+        .map_or("", |agent| &agent.instance_id);
     let instance = Some(instance).filter(|instance| !instance.is_empty() && !agent.is_empty());
     let mut shown = Vec::new();
     credentials.for_each(|id| shown.push((TargetKind::Credential, id.clone())));
-    shown.extend(instance.map(|instance| (TargetKind::AgentInstance, format!("{agent}/{instance}"))));
+    shown.extend(
+        instance.map(|instance| (TargetKind::AgentInstance, format!("{agent}/{instance}"))),
+    );
     shown.sort_unstable();
     shown.dedup();
     shown
@@ -42,14 +56,24 @@ fn credentials(event: &v1::Event) -> impl Iterator<Item = &v1::Credential> {
         Some(Body::SubAgentSpawned(it)) => it.child_credential.as_ref(),
         _ => None,
     };
-    event.attribution.as_ref().and_then(|it| it.credential.as_ref()).into_iter().chain(named)
+    event
+        .attribution
+        .as_ref()
+        .and_then(|it| it.credential.as_ref())
+        .into_iter()
+        .chain(named)
 }
 
-/// Returns id and issuer of the credentials in an event that may be JWTs. Apply version 1 remembers no issuer.
+/// Returns id and issuer of the credentials in an event that may be JWTs. Apply version 1 remembers
+/// no issuer.
 pub(crate) fn tokens(event: &v1::Event, version: u32) -> impl Iterator<Item = (&String, &String)> {
     use v1::CredentialKind::{ApiKey, CloudSts, None, WorkloadSvidX509};
     credentials(event)
-        .filter(move |it| version >= 2 && !matches!(it.kind(), ApiKey | CloudSts | None | WorkloadSvidX509) && is_identifier(&it.issuer))
+        .filter(move |it| {
+            version >= 2
+                && !matches!(it.kind(), ApiKey | CloudSts | None | WorkloadSvidX509)
+                && is_identifier(&it.issuer)
+        })
         .map(|it| (&it.credential_id, &it.issuer))
 }
 
@@ -66,7 +90,11 @@ pub(crate) fn server(event: &v1::Event) -> Option<&str> {
 }
 
 pub(crate) fn target(kind: TargetKind, tenant: &str, id: &str) -> v1::Target {
-    v1::Target { kind: kind.into(), tenant_id: tenant.to_owned(), id: id.to_owned() }
+    v1::Target {
+        kind: kind.into(),
+        tenant_id: tenant.to_owned(),
+        id: id.to_owned(),
+    }
 }
 
 pub(crate) fn target_key(target: &v1::Target) -> Vec<u8> {
@@ -81,33 +109,52 @@ pub(crate) fn is_short(reason: &str, incident: &str) -> bool {
 
 /// Checks that a command names a target that its action can stop.
 pub(crate) fn check(request: &v1::Contain) -> Result<&v1::Target, Refusal> {
-    let target = request.target.as_ref().ok_or(Refusal::Malformed("the containment names no target"))?;
+    let target = request
+        .target
+        .as_ref()
+        .ok_or(Refusal::Malformed("the containment names no target"))?;
     if request.reason.is_empty() || !is_short(&request.reason, &request.incident_id) {
-        return Err(Refusal::Malformed("a containment gives no reason, or a reason or an incident that is too long"));
+        return Err(Refusal::Malformed(
+            "a containment gives no reason, or a reason or an incident that is too long",
+        ));
     }
     let fits = match request.action() {
-        ContainmentAction::SuspendSession | ContainmentAction::RevokeSession => target.kind() == TargetKind::Session,
+        ContainmentAction::SuspendSession | ContainmentAction::RevokeSession => {
+            target.kind() == TargetKind::Session
+        }
         ContainmentAction::RevokeCredential => target.kind() == TargetKind::Credential,
-        ContainmentAction::QuarantineAgent => matches!(target.kind(), TargetKind::Agent | TargetKind::AgentInstance),
+        ContainmentAction::QuarantineAgent => {
+            matches!(target.kind(), TargetKind::Agent | TargetKind::AgentInstance)
+        }
         ContainmentAction::BlockServer => target.kind() == TargetKind::Server,
         ContainmentAction::HaltAgents => target.kind() == TargetKind::Tenant,
         ContainmentAction::Unspecified => false,
     };
     if !fits {
-        return Err(Refusal::Malformed("the action of the containment does not fit its target"));
+        return Err(Refusal::Malformed(
+            "the action of the containment does not fit its target",
+        ));
     }
-    if names_something(target) { Ok(target) } else { Err(Refusal::Malformed("the containment names no target")) }
+    if names_something(target) {
+        Ok(target)
+    } else {
+        Err(Refusal::Malformed("the containment names no target"))
+    }
 }
 
-/// Returns whether an event could name this target. Otherwise a containment or hold on it would have no effect.
+/// Returns whether an event could name this target. Otherwise a containment or hold on it would
+/// have no effect.
 pub(crate) fn names_something(target: &v1::Target) -> bool {
     let is_id = match target.kind() {
         TargetKind::Unspecified => false,
         TargetKind::Tenant => return target.id.is_empty() && is_identifier(&target.tenant_id),
-        TargetKind::AgentInstance => {
-            target.id.split_once('/').is_some_and(|(agent, instance)| is_identifier(agent) && is_identifier(instance))
+        TargetKind::AgentInstance => target
+            .id
+            .split_once('/')
+            .is_some_and(|(agent, instance)| is_identifier(agent) && is_identifier(instance)),
+        TargetKind::Session | TargetKind::Credential | TargetKind::Agent | TargetKind::Server => {
+            is_identifier(&target.id)
         }
-        TargetKind::Session | TargetKind::Credential | TargetKind::Agent | TargetKind::Server => is_identifier(&target.id),
     };
     is_id && target.tenant_id != "*" && is_identifier(&target.tenant_id)
 }

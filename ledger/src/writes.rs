@@ -1,4 +1,5 @@
-//! The write set of one apply: readable before it is committed, and split by entry for the state digest.
+//! The write set of one apply: readable before it is committed, and split by entry for the state
+//! digest.
 
 mod cache;
 
@@ -36,7 +37,13 @@ pub(crate) struct WriteSet<'a, S> {
 impl<'a, S: Store> WriteSet<'a, S> {
     pub(crate) fn new(store: &'a S, memory: &'a mut RowCache) -> Self {
         memory.begin();
-        Self { store, memory: RefCell::new(memory), of_entry: Vec::new(), members: BTreeSet::new(), encoded: Vec::new() }
+        Self {
+            store,
+            memory: RefCell::new(memory),
+            of_entry: Vec::new(),
+            members: BTreeSet::new(),
+            encoded: Vec::new(),
+        }
     }
 
     pub(crate) fn store(&self) -> &'a S {
@@ -44,8 +51,16 @@ impl<'a, S: Store> WriteSet<'a, S> {
     }
 
     /// Returns the row under `key`, including uncommitted writes.
-    pub(crate) fn read<T: Message + Default>(&self, table: Table, key: &[u8]) -> Result<Option<T>, StoreFault> {
-        self.look(table, key, |value| value.map(|value| row::decode(table, key, value)).transpose())
+    pub(crate) fn read<T: Message + Default>(
+        &self,
+        table: Table,
+        key: &[u8],
+    ) -> Result<Option<T>, StoreFault> {
+        self.look(table, key, |value| {
+            value
+                .map(|value| row::decode(table, key, value))
+                .transpose()
+        })
     }
 
     /// Returns the exact value under `key`, including uncommitted writes.
@@ -75,22 +90,37 @@ impl<'a, S: Store> WriteSet<'a, S> {
         self.see(found, |_, value| see(value))
     }
 
-    /// Loads the row under `key` into the cache, so that it can be read and written without another lookup.
+    /// Loads the row under `key` into the cache, so that it can be read and written without another
+    /// lookup.
     #[inline]
     pub(crate) fn find(&self, table: Table, key: &[u8]) -> Result<RowHandle, StoreFault> {
         let known = self.memory.borrow().of(table).map.find(key);
-        known.map_or_else(|| self.load(table, key), |place| Ok(RowHandle(table, place)))
+        known.map_or_else(
+            || self.load(table, key),
+            |place| Ok(RowHandle(table, place)),
+        )
     }
 
     #[cold]
     fn load(&self, table: Table, key: &[u8]) -> Result<RowHandle, StoreFault> {
         let value = self.store.get(table, key)?;
-        Ok(RowHandle(table, self.memory.borrow_mut().of_mut(table).map.put(key, value.as_deref())))
+        Ok(RowHandle(
+            table,
+            self.memory
+                .borrow_mut()
+                .of_mut(table)
+                .map
+                .put(key, value.as_deref()),
+        ))
     }
 
     /// Passes a row's key and value to `see`, which must not do lookups itself.
     #[inline]
-    pub(crate) fn see<T>(&self, RowHandle(table, place): RowHandle, see: impl FnOnce(&[u8], Option<&[u8]>) -> T) -> T {
+    pub(crate) fn see<T>(
+        &self,
+        RowHandle(table, place): RowHandle,
+        see: impl FnOnce(&[u8], Option<&[u8]>) -> T,
+    ) -> T {
         let memory = self.memory.borrow();
         let rows = &memory.of(table).map;
         see(rows.key(place), rows.value(place))
@@ -98,32 +128,72 @@ impl<'a, S: Store> WriteSet<'a, S> {
 
     /// Decodes a row.
     #[inline]
-    pub(crate) fn decode<T: Message + Default>(&self, found: RowHandle) -> Result<Option<T>, StoreFault> {
-        self.see(found, |key, value| value.map(|value| row::decode(found.0, key, value)).transpose())
+    pub(crate) fn decode<T: Message + Default>(
+        &self,
+        found: RowHandle,
+    ) -> Result<Option<T>, StoreFault> {
+        self.see(found, |key, value| {
+            value
+                .map(|value| row::decode(found.0, key, value))
+                .transpose()
+        })
     }
 
     /// Returns a row of a cached table that many events read and few change. It is decoded once.
-    pub(crate) fn shared<T: Message + Default + Any>(&self, found: RowHandle) -> Result<Option<Arc<T>>, StoreFault> {
+    pub(crate) fn shared<T: Message + Default + Any>(
+        &self,
+        found: RowHandle,
+    ) -> Result<Option<Arc<T>>, StoreFault> {
         let RowHandle(table, place) = found;
-        debug_assert!(table.is_cached(), "places of other tables are given out again");
+        debug_assert!(
+            table.is_cached(),
+            "places of other tables are given out again"
+        );
         if let Some(known) = self.memory.borrow().of(table).decoded(place) {
             return Ok(Some(known));
         }
         let row = self.decode(found)?.map(Arc::new);
-        Ok(row.inspect(|row| self.memory.borrow_mut().of_mut(table).keep_decoded(place, Arc::clone(row))))
+        Ok(row.inspect(|row| {
+            self.memory
+                .borrow_mut()
+                .of_mut(table)
+                .keep_decoded(place, Arc::clone(row))
+        }))
     }
 
     /// Returns every row of a small table in key order, including uncommitted writes.
-    pub(crate) fn whole(&self, table: Table, limit: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
+    pub(crate) fn whole(
+        &self,
+        table: Table,
+        limit: usize,
+    ) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
         self.scan_prefix(table, &[], limit)
     }
 
-    /// Returns the rows whose keys begin with `prefix` in key order, including uncommitted writes. `limit` must be at least their number.
-    pub(crate) fn scan_prefix(&self, table: Table, prefix: &[u8], limit: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
-        let range = KeyRange { from: prefix, to: &key::prefix_end(prefix) };
+    /// Returns the rows whose keys begin with `prefix` in key order, including uncommitted writes.
+    /// `limit` must be at least their number.
+    pub(crate) fn scan_prefix(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        limit: usize,
+    ) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
+        let range = KeyRange {
+            from: prefix,
+            to: &key::prefix_end(prefix),
+        };
         let committed = self.store.scan(table, range, Direction::Ascending, limit)?;
-        let mut rows: BTreeMap<_, _> = committed.into_iter().map(|row| (row.key, row.value)).collect();
-        for (key, value) in self.memory.borrow().of(table).written().filter(|(key, _)| key.starts_with(prefix)) {
+        let mut rows: BTreeMap<_, _> = committed
+            .into_iter()
+            .map(|row| (row.key, row.value))
+            .collect();
+        for (key, value) in self
+            .memory
+            .borrow()
+            .of(table)
+            .written()
+            .filter(|(key, _)| key.starts_with(prefix))
+        {
             match value {
                 Some(value) => rows.insert(key.to_vec(), value.to_vec()),
                 None => rows.remove(key),
@@ -132,28 +202,61 @@ impl<'a, S: Store> WriteSet<'a, S> {
         Ok(rows)
     }
 
-    /// Returns the member keys under a prefix in order, including uncommitted writes. Members are never removed.
-    pub(crate) fn members_under(&self, prefix: &[u8], limit: usize) -> Result<BTreeSet<Vec<u8>>, StoreFault> {
-        let range = KeyRange { from: prefix, to: &key::prefix_end(prefix) };
-        let committed = self.store.scan(Table::Members, range, Direction::Ascending, limit)?;
-        let staged = self.members.range(prefix.to_vec()..key::prefix_end(prefix).into_vec()).cloned();
-        Ok(committed.into_iter().map(|row| row.key).chain(staged).collect())
+    /// Returns the member keys under a prefix in order, including uncommitted writes. Members are
+    /// never removed.
+    pub(crate) fn members_under(
+        &self,
+        prefix: &[u8],
+        limit: usize,
+    ) -> Result<BTreeSet<Vec<u8>>, StoreFault> {
+        let range = KeyRange {
+            from: prefix,
+            to: &key::prefix_end(prefix),
+        };
+        let committed = self
+            .store
+            .scan(Table::Members, range, Direction::Ascending, limit)?;
+        let staged = self
+            .members
+            .range(prefix.to_vec()..key::prefix_end(prefix).into_vec())
+            .cloned();
+        Ok(committed
+            .into_iter()
+            .map(|row| row.key)
+            .chain(staged)
+            .collect())
     }
 
     /// Returns the keys of a small table that were removed since the apply began.
     pub(crate) fn removed(&self, table: Table) -> BTreeSet<Vec<u8>> {
-        self.memory.borrow().of(table).written().filter(|(_, value)| value.is_none()).map(|(key, _)| key.to_vec()).collect()
+        self.memory
+            .borrow()
+            .of(table)
+            .written()
+            .filter(|(_, value)| value.is_none())
+            .map(|(key, _)| key.to_vec())
+            .collect()
     }
 
     /// Writes a row. It is part of the state digest where that covers the table.
     pub(crate) fn put(&mut self, table: Table, key: impl AsRef<[u8]>, row: &impl Message) {
         self.encoded.clear();
         row.encode_raw(&mut self.encoded);
-        let place = self.memory.get_mut().of_mut(table).map.put(key.as_ref(), Some(&self.encoded));
+        let place = self
+            .memory
+            .get_mut()
+            .of_mut(table)
+            .map
+            .put(key.as_ref(), Some(&self.encoded));
         self.note(RowHandle(table, place));
     }
 
-    pub(crate) fn put_bytes(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+    pub(crate) fn put_bytes(
+        &mut self,
+        table: Table,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) {
         self.write(table, key.as_ref(), Some(value.as_ref()));
     }
 
@@ -190,7 +293,8 @@ impl<'a, S: Store> WriteSet<'a, S> {
         }
     }
 
-    /// Writes a row that the entries alone determine, once, and that no apply looks up before it is committed.
+    /// Writes a row that the entries alone determine, once, and that no apply looks up before it is
+    /// committed.
     pub(crate) fn add(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         debug_assert!(!table.is_digested(), "what is digested belongs to an entry");
         let rows = self.memory.get_mut().of_mut(table);
@@ -203,11 +307,14 @@ impl<'a, S: Store> WriteSet<'a, S> {
         self.memory.borrow_mut().names.member(name)
     }
 
-    /// Adds the entry's sorted write set to `written`, as the state digest covers it, and starts the next entry's.
+    /// Adds the entry's sorted write set to `written`, as the state digest covers it, and starts
+    /// the next entry's.
     pub(crate) fn end_entry(&mut self, written: &mut Vec<u8>) {
         let memory = &**self.memory.get_mut();
         let key = |RowHandle(table, place): &RowHandle| memory.of(*table).map.key(*place);
-        self.of_entry.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| key(one).cmp(key(other))));
+        self.of_entry.sort_unstable_by(|one, other| {
+            one.0.cmp(&other.0).then_with(|| key(one).cmp(key(other)))
+        });
         self.of_entry.dedup();
         for found in self.of_entry.drain(..) {
             let value = memory.of(found.0).map.value(found.1);
@@ -220,7 +327,10 @@ impl<'a, S: Store> WriteSet<'a, S> {
 
     /// Ends the apply. Its [writes](RowCache::written) must be committed before the next one.
     pub(crate) fn finish(self) {
-        debug_assert!(self.of_entry.is_empty(), "every digested write belongs to an entry");
+        debug_assert!(
+            self.of_entry.is_empty(),
+            "every digested write belongs to an entry"
+        );
         self.memory.into_inner().finish();
     }
 }

@@ -1,4 +1,5 @@
-//! What the node serves: the gRPC services, tiles and metrics over HTTP, and the access control in front of both.
+//! What the node serves: the gRPC services, tiles and metrics over HTTP, and the access control in
+//! front of both.
 
 pub mod access;
 pub(crate) mod gauges;

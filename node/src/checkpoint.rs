@@ -1,5 +1,5 @@
-//! Checkpoints: the leader's `publisher` collects signatures from each node's `cosigner` and from `witnesses`, and `gossip` compares the
-//! published results between nodes.
+//! Checkpoints: the leader's `publisher` collects signatures from each node's `cosigner` and from
+//! `witnesses`, and `gossip` compares the published results between nodes.
 
 pub mod cosigner;
 pub(crate) mod divergence_record;

@@ -1,6 +1,7 @@
 //! Node configuration: the command line and file as parsed, and the validated `Config`.
 //!
-//! Flags override the environment, which overrides the file. Unknown keys in the file are errors. Secrets are given by path.
+//! Flags override the environment, which overrides the file. Unknown keys in the file are errors.
+//! Secrets are given by path.
 
 use std::{
     fs, io,
@@ -58,7 +59,8 @@ struct NodeConfigFile {
     data_dir: PathBuf,
     /// The genesis file, the same on every node.
     genesis: PathBuf,
-    /// The log's private key, the same on every node. A node without the file fetches it from the other members.
+    /// The log's private key, the same on every node. A node without the file fetches it from the
+    /// other members.
     log_key: PathBuf,
     /// This node's own private key, which cosigns checkpoints.
     node_key: PathBuf,
@@ -68,7 +70,8 @@ struct NodeConfigFile {
     client_listen: SocketAddr,
     /// The IP address and port for tiles, metrics and health checks.
     tiles_listen: SocketAddr,
-    /// Mutual TLS between nodes. Both TLS tables are required unless the node runs with `--insecure-loopback`.
+    /// Mutual TLS between nodes. Both TLS tables are required unless the node runs with
+    /// `--insecure-loopback`.
     #[serde(default)]
     peer_tls: Option<TlsPaths>,
     /// Mutual TLS for clients.
@@ -77,23 +80,28 @@ struct NodeConfigFile {
     /// Settings for notifications. See docs/guides/send-notifications.md.
     #[serde(default)]
     outlets: OutletEntry,
-    /// How often the leader commits to the state, which verified queries need: 100 to 60,000. Default: 1,000.
+    /// How often the leader commits to the state, which verified queries need: 100 to 60,000.
+    /// Default: 1,000.
     commitment_interval_ms: Option<u64>,
     /// Witnesses outside the cluster. See docs/operating/change-members.md#witnesses.
     #[serde(default)]
     witnesses: Vec<WitnessEntry>,
-    /// Raft entries between snapshots, of which half stay in the Raft log: 100 to 1,000,000. Default: 20,000.
+    /// Raft entries between snapshots, of which half stay in the Raft log: 100 to 1,000,000.
+    /// Default: 20,000.
     snapshot_entries: Option<u64>,
-    /// Raft's heartbeat interval and append timeout, the same on every node: 100 to 1,000. The other timeouts between nodes scale with it.
-    /// See docs/operating/deploy.md#slow-networks. Default: 250.
+    /// Raft's heartbeat interval and append timeout, the same on every node: 100 to 1,000. The
+    /// other timeouts between nodes scale with it. See docs/operating/deploy.md#slow-networks.
+    /// Default: 250.
     raft_heartbeat_ms: Option<u64>,
-    /// Disk space that payloads leave free. Default: a twentieth of the disk, between 1 GiB and 16 GiB.
+    /// Disk space that payloads leave free. Default: a twentieth of the disk, between 1 GiB and 16
+    /// GiB.
     payload_reserve_mib: Option<u32>,
     /// Client connections: 16 to 65,536, and at most half of the open files. Default: 2,048.
     client_connections_max: Option<u64>,
-    /// Every node of the cluster. The first start founds the membership from them. Later, the addresses here replace those of a member
-    /// with the same id and name. Their number also sets the election timeout (1.1 to 1.6 s by default), so give a node that joins later
-    /// the full list too.
+    /// Every node of the cluster. The first start founds the membership from them. Later, the
+    /// addresses here replace those of a member with the same id and name. Their number also sets
+    /// the election timeout (1.1 to 1.6 s by default), so give a node that joins later the full
+    /// list too.
     members: Vec<MemberEntry>,
 }
 
@@ -110,7 +118,11 @@ pub(crate) struct TlsPaths {
 
 impl TlsPaths {
     pub(crate) fn below(self, base: &Path) -> TlsFiles {
-        TlsFiles { certificate: base.join(self.certificate), key: base.join(self.key), roots: base.join(self.roots) }
+        TlsFiles {
+            certificate: base.join(self.certificate),
+            key: base.join(self.key),
+            roots: base.join(self.roots),
+        }
     }
 }
 
@@ -118,9 +130,11 @@ impl TlsPaths {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct OutletEntry {
-    /// The directory of `<key id>.key.pem`, `<key id>.secret`, `<key id>.url` and `<outlet id>.token`, the same on every node.
+    /// The directory of `<key id>.key.pem`, `<key id>.secret`, `<key id>.url` and
+    /// `<outlet id>.token`, the same on every node.
     keys: Option<PathBuf>,
-    /// The issuer of security event streams. With it, the node serves `/.well-known/ssf-configuration`.
+    /// The issuer of security event streams. With it, the node serves
+    /// `/.well-known/ssf-configuration`.
     issuer: Option<String>,
     /// Root certificates of receivers, in place of the system's.
     roots: Option<PathBuf>,
@@ -148,7 +162,11 @@ pub struct MemberEntry {
 
 impl From<&MemberEntry> for Member {
     fn from(entry: &MemberEntry) -> Self {
-        Self { name: entry.name.clone(), peer_address: entry.peer_address.clone(), client_address: entry.client_address.clone() }
+        Self {
+            name: entry.name.clone(),
+            peer_address: entry.peer_address.clone(),
+            client_address: entry.client_address.clone(),
+        }
     }
 }
 
@@ -234,7 +252,10 @@ pub enum ConfigError {
         reason: String,
     },
     /// A key file holds no Ed25519 key in PKCS#8 PEM.
-    #[error("{path} is not an Ed25519 private key (PKCS#8 PEM); `proofline access keys generate` makes one")]
+    #[error(
+        "{path} is not an Ed25519 private key (PKCS#8 PEM); `proofline access keys generate` \
+         makes one"
+    )]
     Key {
         /// The file.
         path: PathBuf,
@@ -254,7 +275,10 @@ pub enum ConfigError {
         refusal: Box<Refusal>,
     },
     /// TLS is neither configured nor turned off.
-    #[error("peer_tls and client_tls are missing: add them, or start with --insecure-loopback for development on this machine")]
+    #[error(
+        "peer_tls and client_tls are missing: add them, or start with --insecure-loopback for \
+         development on this machine"
+    )]
     NoTls,
     /// The issuer is no URL that receivers could look up.
     #[error("the issuer of outlets must be an https URL without a path or a query: {0:?}")]
@@ -278,7 +302,10 @@ pub enum ConfigError {
     #[error("client_connections_max must be 16 to 65536")]
     ClientConnections,
     /// A key differs from the one in the genesis.
-    #[error("the {which} key is not the one in the genesis file: use the right key file, or the right genesis")]
+    #[error(
+        "the {which} key is not the one in the genesis file: use the right key file, or the right \
+         genesis"
+    )]
     ForeignKey {
         /// Which one.
         which: &'static str,
@@ -290,18 +317,27 @@ impl Config {
     #[must_use]
     pub fn election_slice(&self) -> ElectionSlice {
         let nodes = NonZeroU64::new(self.members.len() as u64).unwrap_or(NonZeroU64::MIN);
-        ElectionSlice { position: self.node_id.saturating_sub(1), nodes, timeouts: self.raft_timeouts }
+        ElectionSlice {
+            position: self.node_id.saturating_sub(1),
+            nodes,
+            timeouts: self.raft_timeouts,
+        }
     }
 
     /// Returns the addresses of the members.
     #[must_use]
     pub fn address_book(&self) -> AddressBook {
-        self.members.iter().map(|member| (member.node_id, Member::from(member))).collect()
+        self.members
+            .iter()
+            .map(|member| (member.node_id, Member::from(member)))
+            .collect()
     }
 
     /// Returns the members but this node.
     pub fn other_members(&self) -> impl Iterator<Item = &MemberEntry> {
-        self.members.iter().filter(|member| member.node_id != self.node_id)
+        self.members
+            .iter()
+            .filter(|member| member.node_id != self.node_id)
     }
 
     /// Reads the configuration that `source` names.
@@ -322,16 +358,37 @@ impl Config {
 
     fn read(source: &ConfigSource, is_recovery: bool) -> Result<Self, ConfigError> {
         let text = String::from_utf8_lossy(&read(&source.config)?).into_owned();
-        let syntax = |error: toml::de::Error| ConfigError::Syntax { path: source.config.clone(), reason: error.to_string() };
+        let syntax = |error: toml::de::Error| ConfigError::Syntax {
+            path: source.config.clone(),
+            reason: error.to_string(),
+        };
         let file: NodeConfigFile = toml::from_str(&text).map_err(syntax)?;
         let base = source.config.parent().unwrap_or(Path::new("."));
         let genesis_path = base.join(&file.genesis);
-        let genesis = Genesis::decode(&read(&genesis_path)?[..]).map_err(|_| ConfigError::Genesis { path: genesis_path.clone() })?;
-        check_genesis(&genesis).map_err(|refusal| ConfigError::GenesisRefused { path: genesis_path, refusal: Box::new(refusal) })?;
-        let data_dir = source.data_dir.clone().unwrap_or_else(|| base.join(&file.data_dir));
+        let genesis =
+            Genesis::decode(&read(&genesis_path)?[..]).map_err(|_| ConfigError::Genesis {
+                path: genesis_path.clone(),
+            })?;
+        check_genesis(&genesis).map_err(|refusal| ConfigError::GenesisRefused {
+            path: genesis_path,
+            refusal: Box::new(refusal),
+        })?;
+        let data_dir = source
+            .data_dir
+            .clone()
+            .unwrap_or_else(|| base.join(&file.data_dir));
         let log_key = match base.join(&file.log_key) {
-            path if !path.exists() && (is_recovery || LogKeyFiles::of(&data_dir).has_first_ended()) => LogKey::Ended,
-            path => log_key(&path, file.members.iter().any(|member| member.node_id != file.node_id))?,
+            path if !path.exists()
+                && (is_recovery || LogKeyFiles::of(&data_dir).has_first_ended()) =>
+            {
+                LogKey::Ended
+            }
+            path => log_key(
+                &path,
+                file.members
+                    .iter()
+                    .any(|member| member.node_id != file.node_id),
+            )?,
         };
         let config = Self {
             node_id: file.node_id,
@@ -348,7 +405,11 @@ impl Config {
             witnesses: Witness::of(&file.witnesses, plaintext(source))?,
             snapshot_entries: snapshot_entries(file.snapshot_entries)?,
             raft_timeouts: raft_timeouts(file.raft_heartbeat_ms)?,
-            payload_reserve: file.payload_reserve_mib.map_or(DiskReserve::Default, |mib| DiskReserve::Bytes(u64::from(mib) << 20)),
+            payload_reserve: file
+                .payload_reserve_mib
+                .map_or(DiskReserve::Default, |mib| {
+                    DiskReserve::Bytes(u64::from(mib) << 20)
+                }),
             client_connections: client_connections(file.client_connections_max)?,
             members: file.members,
         };
@@ -356,15 +417,22 @@ impl Config {
         Ok(config)
     }
 
-    /// A node with another log key would publish unverifiable checkpoints. Its own key may have been registered later.
+    /// A node with another log key would publish unverifiable checkpoints. Its own key may have
+    /// been registered later.
     fn check_keys(&self) -> Result<(), ConfigError> {
         if let LogKey::Here(key) = &self.log_key
             && self.genesis.log_public_key != key.verifying_key().as_bytes()
         {
             return Err(ConfigError::ForeignKey { which: "log" });
         }
-        let registered = self.genesis.nodes.iter().find(|node| node.node_id == self.node_id);
-        if registered.is_some_and(|node| node.public_key != self.node_key.verifying_key().as_bytes()) {
+        let registered = self
+            .genesis
+            .nodes
+            .iter()
+            .find(|node| node.node_id == self.node_id);
+        if registered
+            .is_some_and(|node| node.public_key != self.node_key.verifying_key().as_bytes())
+        {
             return Err(ConfigError::ForeignKey { which: "node" });
         }
         Ok(())
@@ -380,11 +448,15 @@ fn commitment_interval(milliseconds: Option<u64>) -> Result<Duration, ConfigErro
 }
 
 fn snapshot_entries(given: Option<u64>) -> Result<SnapshotEntries, ConfigError> {
-    given.map_or(Some(SnapshotEntries::DEFAULT), SnapshotEntries::new).ok_or(ConfigError::SnapshotEntries)
+    given
+        .map_or(Some(SnapshotEntries::DEFAULT), SnapshotEntries::new)
+        .ok_or(ConfigError::SnapshotEntries)
 }
 
 fn raft_timeouts(heartbeat_ms: Option<u64>) -> Result<RaftTimeouts, ConfigError> {
-    let Some(heartbeat_ms) = heartbeat_ms else { return Ok(RaftTimeouts::DEFAULT) };
+    let Some(heartbeat_ms) = heartbeat_ms else {
+        return Ok(RaftTimeouts::DEFAULT);
+    };
     RaftTimeouts::new(heartbeat_ms).ok_or(ConfigError::RaftHeartbeat(heartbeat_ms))
 }
 
@@ -392,8 +464,11 @@ fn raft_timeouts(heartbeat_ms: Option<u64>) -> Result<RaftTimeouts, ConfigError>
 pub(crate) const CLIENT_CONNECTIONS: u64 = 2_048;
 
 fn client_connections(given: Option<u64>) -> Result<usize, ConfigError> {
-    let given = Some(given.unwrap_or(CLIENT_CONNECTIONS)).filter(|given| (16..=65_536).contains(given));
-    given.and_then(|given| usize::try_from(given).ok()).ok_or(ConfigError::ClientConnections)
+    let given =
+        Some(given.unwrap_or(CLIENT_CONNECTIONS)).filter(|given| (16..=65_536).contains(given));
+    given
+        .and_then(|given| usize::try_from(given).ok())
+        .ok_or(ConfigError::ClientConnections)
 }
 
 fn secured(
@@ -404,31 +479,55 @@ fn secured(
 ) -> Result<TransportSecurity, ConfigError> {
     match (source.insecure_loopback, peers, clients) {
         (true, _, _) => Ok(TransportSecurity::Loopback),
-        (false, Some(peers), Some(clients)) => Ok(TransportSecurity::Mutual { peers: peers.below(base), clients: clients.below(base) }),
+        (false, Some(peers), Some(clients)) => Ok(TransportSecurity::Mutual {
+            peers: peers.below(base),
+            clients: clients.below(base),
+        }),
         (false, _, _) => Err(ConfigError::NoTls),
     }
 }
 
 const fn plaintext(source: &ConfigSource) -> PlaintextPolicy {
-    if source.insecure_loopback { PlaintextPolicy::Loopback } else { PlaintextPolicy::Refused }
+    if source.insecure_loopback {
+        PlaintextPolicy::Loopback
+    } else {
+        PlaintextPolicy::Refused
+    }
 }
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
-fn outlets(source: &ConfigSource, base: &Path, entry: OutletEntry) -> Result<OutletSettings, ConfigError> {
-    let is_issuer = |url: &String| Endpoint::parse(url).is_some_and(|url| matches!(url.path, "" | "/"));
+fn outlets(
+    source: &ConfigSource,
+    base: &Path,
+    entry: OutletEntry,
+) -> Result<OutletSettings, ConfigError> {
+    let is_issuer =
+        |url: &String| Endpoint::parse(url).is_some_and(|url| matches!(url.path, "" | "/"));
     if let Some(issuer) = entry.issuer.as_ref().filter(|issuer| !is_issuer(issuer)) {
         return Err(ConfigError::Issuer(issuer.clone()));
     }
     let time = |name, given: Option<u64>, unit: Duration, default: Duration, max: Duration| {
-        let time = given.map_or(Some(default), |given| unit.checked_mul(u32::try_from(given).ok()?));
-        time.filter(|time| !time.is_zero() && *time <= max).ok_or(ConfigError::OutletTime(name))
+        let time = given.map_or(Some(default), |given| {
+            unit.checked_mul(u32::try_from(given).ok()?)
+        });
+        time.filter(|time| !time.is_zero() && *time <= max)
+            .ok_or(ConfigError::OutletTime(name))
     };
     Ok(OutletSettings {
-        keys: source.outlet_keys.clone().or_else(|| entry.keys.map(|keys| base.join(keys))),
+        keys: source
+            .outlet_keys
+            .clone()
+            .or_else(|| entry.keys.map(|keys| base.join(keys))),
         issuer: entry.issuer,
         roots: entry.roots.map(|roots| base.join(roots)),
-        retry_first: time("retry_first_ms", entry.retry_first_ms, MILLISECOND, 5_000 * MILLISECOND, 60_000 * MILLISECOND)?,
+        retry_first: time(
+            "retry_first_ms",
+            entry.retry_first_ms,
+            MILLISECOND,
+            5_000 * MILLISECOND,
+            60_000 * MILLISECOND,
+        )?,
         give_up_after: time(
             "give_up_after_s",
             entry.give_up_after_s,
@@ -436,20 +535,31 @@ fn outlets(source: &ConfigSource, base: &Path, entry: OutletEntry) -> Result<Out
             Duration::from_hours(72),
             Duration::from_hours(720),
         )?,
-        timeout: time("timeout_ms", entry.timeout_ms, MILLISECOND, 10_000 * MILLISECOND, 60_000 * MILLISECOND)?,
+        timeout: time(
+            "timeout_ms",
+            entry.timeout_ms,
+            MILLISECOND,
+            10_000 * MILLISECOND,
+            60_000 * MILLISECOND,
+        )?,
         plaintext: plaintext(source),
     })
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
-    fs::read(path).map_err(|source| ConfigError::File { path: path.to_owned(), source })
+    fs::read(path).map_err(|source| ConfigError::File {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// A missing file is not an error if another member may have the key.
 fn log_key(path: &Path, has_others: bool) -> Result<LogKey, ConfigError> {
     match signing_key(path) {
         Ok(key) => Ok(LogKey::Here(Box::new(key))),
-        Err(ConfigError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound && has_others => {
+        Err(ConfigError::File { source, .. })
+            if source.kind() == io::ErrorKind::NotFound && has_others =>
+        {
             Ok(LogKey::Awaited(path.to_owned()))
         }
         Err(error) => Err(error),
@@ -458,7 +568,9 @@ fn log_key(path: &Path, has_others: bool) -> Result<LogKey, ConfigError> {
 
 fn signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
     let pem = zeroize::Zeroizing::new(String::from_utf8_lossy(&read(path)?).into_owned());
-    SigningKey::from_pkcs8_pem(&pem).map_err(|_| ConfigError::Key { path: path.to_owned() })
+    SigningKey::from_pkcs8_pem(&pem).map_err(|_| ConfigError::Key {
+        path: path.to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -466,37 +578,86 @@ mod tests {
     use super::*;
 
     fn of(text: &str) -> Result<OutletSettings, ConfigError> {
-        let source = ConfigSource { config: "node.toml".into(), data_dir: None, outlet_keys: None, insecure_loopback: false };
-        outlets(&source, Path::new("/etc/proofline"), toml::from_str(text).unwrap())
+        let source = ConfigSource {
+            config: "node.toml".into(),
+            data_dir: None,
+            outlet_keys: None,
+            insecure_loopback: false,
+        };
+        outlets(
+            &source,
+            Path::new("/etc/proofline"),
+            toml::from_str(text).unwrap(),
+        )
     }
 
     #[test]
     fn outlets_have_defaults_and_paths_beside_the_file() {
         let settings = of("").unwrap();
-        assert_eq!((settings.keys, settings.issuer, settings.plaintext), (None, None, PlaintextPolicy::Refused));
-        assert_eq!((settings.retry_first, settings.timeout), (Duration::from_secs(5), Duration::from_secs(10)));
+        assert_eq!(
+            (settings.keys, settings.issuer, settings.plaintext),
+            (None, None, PlaintextPolicy::Refused)
+        );
+        assert_eq!(
+            (settings.retry_first, settings.timeout),
+            (Duration::from_secs(5), Duration::from_secs(10))
+        );
         assert_eq!(settings.give_up_after, Duration::from_hours(72));
-        let settings = of("keys = 'outlets'\nissuer = 'https://ledger.example/'\nretry_first_ms = 50").unwrap();
+        let settings =
+            of("keys = 'outlets'\nissuer = 'https://ledger.example/'\nretry_first_ms = 50")
+                .unwrap();
         assert_eq!(settings.keys.unwrap(), Path::new("/etc/proofline/outlets"));
-        assert_eq!((settings.issuer.as_deref(), settings.retry_first), (Some("https://ledger.example/"), Duration::from_millis(50)));
+        assert_eq!(
+            (settings.issuer.as_deref(), settings.retry_first),
+            (Some("https://ledger.example/"), Duration::from_millis(50))
+        );
     }
 
     #[test]
     fn an_issuer_without_its_own_host_and_times_that_make_no_sense_are_refused() {
-        for issuer in ["http://ledger.example", "https://ledger.example/log", "https://ledger.example?x", "ledger.example", ""] {
-            assert!(matches!(of(&format!("issuer = '{issuer}'")), Err(ConfigError::Issuer(_))), "{issuer:?}");
+        for issuer in [
+            "http://ledger.example",
+            "https://ledger.example/log",
+            "https://ledger.example?x",
+            "ledger.example",
+            "",
+        ] {
+            assert!(
+                matches!(
+                    of(&format!("issuer = '{issuer}'")),
+                    Err(ConfigError::Issuer(_))
+                ),
+                "{issuer:?}"
+            );
         }
-        for time in ["retry_first_ms = 0", "retry_first_ms = 60001", "give_up_after_s = 99999999", "timeout_ms = 18446744073709551"] {
-            assert!(matches!(of(time), Err(ConfigError::OutletTime(_))), "{time}");
+        for time in [
+            "retry_first_ms = 0",
+            "retry_first_ms = 60001",
+            "give_up_after_s = 99999999",
+            "timeout_ms = 18446744073709551",
+        ] {
+            assert!(
+                matches!(of(time), Err(ConfigError::OutletTime(_))),
+                "{time}"
+            );
         }
     }
 
     #[test]
     fn commitments_come_every_second_unless_the_file_says_otherwise_within_reason() {
         assert_eq!(commitment_interval(None).unwrap(), Duration::from_secs(1));
-        assert_eq!(commitment_interval(Some(100)).unwrap(), Duration::from_millis(100));
+        assert_eq!(
+            commitment_interval(Some(100)).unwrap(),
+            Duration::from_millis(100)
+        );
         for wrong in [0, 99, 60_001] {
-            assert!(matches!(commitment_interval(Some(wrong)), Err(ConfigError::CommitmentInterval)), "{wrong}");
+            assert!(
+                matches!(
+                    commitment_interval(Some(wrong)),
+                    Err(ConfigError::CommitmentInterval)
+                ),
+                "{wrong}"
+            );
         }
     }
 }

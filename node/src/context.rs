@@ -1,4 +1,5 @@
-//! The state that all parts of a node share. It depends on none of its users: `rpc` implements the client and peer services on it.
+//! The state that all parts of a node share. It depends on none of its users: `rpc` implements the
+//! client and peer services on it.
 
 mod forward_limiter;
 mod log_servers;
@@ -18,8 +19,8 @@ use tokio::sync::watch;
 
 pub(crate) use self::query_limiter::{QueryLimitError, QueryPermit};
 pub use self::{
-    forward_limiter::ForwardLimiter, log_servers::LogServers, query_limiter::QueryLimiter, readers::RecentReaderCache,
-    waiters::ApplyWaiters,
+    forward_limiter::ForwardLimiter, log_servers::LogServers, query_limiter::QueryLimiter,
+    readers::RecentReaderCache, waiters::ApplyWaiters,
 };
 use crate::checkpoint::{gossip::CheckpointGossip, pending::PendingCheckpoints};
 use crate::{

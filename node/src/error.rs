@@ -14,7 +14,10 @@ use crate::{
         log::RaftLogError,
         replica::{ApplyError, RecoveryError},
     },
-    storage::{data_dir::DataDirError, shared_keys::SharedKeysError, signed_tree::SignedTreeError, state::StoreError},
+    storage::{
+        data_dir::DataDirError, shared_keys::SharedKeysError, signed_tree::SignedTreeError,
+        state::StoreError,
+    },
 };
 
 /// Why a node could not start, or ended by itself.
@@ -25,8 +28,9 @@ pub enum NodeError {
     DataDir(#[from] DataDirError),
     /// The node was never initialised, or its directory is lost or not mounted.
     #[error(
-        "{0} is not initialised. For a node that never ran, run `proofline-node init` once. If this node ran before, its disk is lost or not \
-         mounted: mount it, or replace the node by one with a new node id and a new key. Never run `init` for it, because its votes are lost"
+        "{0} is not initialised. For a node that never ran, run `proofline-node init` once. If \
+         this node ran before, its disk is lost or not mounted: mount it, or replace the node by \
+         one with a new node id and a new key. Never run `init` for it, because its votes are lost"
     )]
     NotInitialised(String),
     /// The Raft log cannot be used.
@@ -74,7 +78,9 @@ pub enum NodeError {
     #[error("{0}")]
     Refused(String),
     /// A restore or its rehearsal is done, without some payloads.
-    #[error("the backup lacks {missing} payloads that the log commits to; everything else is restored")]
+    #[error(
+        "the backup lacks {missing} payloads that the log commits to; everything else is restored"
+    )]
     PayloadsMissing {
         /// How many.
         missing: u64,
@@ -109,18 +115,27 @@ impl From<&NodeError> for ExitCode {
     fn from(error: &NodeError) -> Self {
         match error {
             NodeError::DataDir(error) => error.into(),
-            NodeError::RaftLog(error) | NodeError::Recovery(RecoveryError::Journal(error)) => error.into(),
+            NodeError::RaftLog(error) | NodeError::Recovery(RecoveryError::Journal(error)) => {
+                error.into()
+            }
             NodeError::Store(error)
             | NodeError::Recovery(RecoveryError::Store(error))
             | NodeError::Apply(ApplyError::Store(error))
             | NodeError::Recovery(RecoveryError::Apply(ApplyError::Store(error))) => error.into(),
-            NodeError::SignedTree(SignedTreeError::Damaged { .. } | SignedTreeError::Missing { .. }) => Self::StorageDamaged,
+            NodeError::SignedTree(
+                SignedTreeError::Damaged { .. } | SignedTreeError::Missing { .. },
+            ) => Self::StorageDamaged,
             NodeError::SignedTree(SignedTreeError::File { .. }) => Self::DiskFailed,
             NodeError::Failed(failure) => failure.into(),
             NodeError::PayloadsMissing { .. } => Self::PayloadsMissing,
             NodeError::Genesis(GenesisError::Other { .. }) => Self::ForeignDataDirectory,
-            NodeError::Genesis(GenesisError::NoGenesis | GenesisError::Store(_)) => Self::StorageDamaged,
-            NodeError::Apply(_) | NodeError::Recovery(RecoveryError::Apply(_) | RecoveryError::Read(_)) => Self::StorageDamaged,
+            NodeError::Genesis(GenesisError::NoGenesis | GenesisError::Store(_)) => {
+                Self::StorageDamaged
+            }
+            NodeError::Apply(_)
+            | NodeError::Recovery(RecoveryError::Apply(_) | RecoveryError::Read(_)) => {
+                Self::StorageDamaged
+            }
             NodeError::NotInitialised(_)
             | NodeError::Witnesses(_)
             | NodeError::Credentials(_)

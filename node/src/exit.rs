@@ -1,7 +1,7 @@
 //! The exit codes of `proofline-node`: each tells a supervisor what it may do next.
 //!
-//! Nothing else in this crate names an exit code. No code below `main` exits the process: a part that detects a fatal condition reports a
-//! [`Failure`], and `main` turns it into one of these.
+//! Nothing else in this crate names an exit code. No code below `main` exits the process: a part
+//! that detects a fatal condition reports a [`Failure`], and `main` turns it into one of these.
 
 use std::process;
 
@@ -21,16 +21,19 @@ pub enum ExitCode {
     Generic = 1,
     /// Bytes on the disk are not what this node wrote. Restarting does not help.
     StorageDamaged = 10,
-    /// The disk holds less than this node acknowledged. Replace the node, with an empty directory, a new node id and a new key.
+    /// The disk holds less than this node acknowledged. Replace the node, with an empty directory,
+    /// a new node id and a new key.
     StorageRegressed = 11,
-    /// The data directory belongs to another cluster or another node, or the log began with another genesis.
+    /// The data directory belongs to another cluster or another node, or the log began with another
+    /// genesis.
     ForeignDataDirectory = 12,
-    /// A write or an fsync failed: what the disk holds is unknown until the next start has verified it.
+    /// A write or an fsync failed: what the disk holds is unknown until the next start has verified
+    /// it.
     DiskFailed = 13,
     /// This node has another tree than the cluster published. It must not continue.
     Diverged = 14,
-    /// A state commitment names another map over the keys than this node computed. It must not continue, and cosigns nothing that covers
-    /// the commitment.
+    /// A state commitment names another map over the keys than this node computed. It must not
+    /// continue, and cosigns nothing that covers the commitment.
     OtherMap = 15,
     /// A state commitment names another state than this node had. It must not continue.
     OtherState = 16,
@@ -57,10 +60,12 @@ impl From<&RaftLogError> for ExitCode {
             | RaftLogError::Gone { .. }
             | RaftLogError::MarkDamaged { .. }
             | RaftLogError::MarkContradicted { .. } => Self::StorageDamaged,
-            RaftLogError::Regressed { .. } | RaftLogError::VoteRegressed { .. } | RaftLogError::StateBehind { .. } => {
-                Self::StorageRegressed
-            }
-            RaftLogError::File { .. } | RaftLogError::Database { .. } | RaftLogError::StateNotFlushed { .. } => Self::DiskFailed,
+            RaftLogError::Regressed { .. }
+            | RaftLogError::VoteRegressed { .. }
+            | RaftLogError::StateBehind { .. } => Self::StorageRegressed,
+            RaftLogError::File { .. }
+            | RaftLogError::Database { .. }
+            | RaftLogError::StateNotFlushed { .. } => Self::DiskFailed,
             RaftLogError::OutOfOrder { .. }
             | RaftLogError::NotInLog { .. }
             | RaftLogError::Payload { .. }
@@ -74,7 +79,9 @@ impl From<&DataDirError> for ExitCode {
     fn from(error: &DataDirError) -> Self {
         match error {
             DataDirError::Foreign { .. } => Self::ForeignDataDirectory,
-            DataDirError::Damaged { .. } | DataDirError::Unidentified { .. } => Self::StorageDamaged,
+            DataDirError::Damaged { .. } | DataDirError::Unidentified { .. } => {
+                Self::StorageDamaged
+            }
             DataDirError::File { .. } => Self::DiskFailed,
             DataDirError::InUse { .. } => Self::Generic,
         }
@@ -84,7 +91,9 @@ impl From<&DataDirError> for ExitCode {
 impl From<&StoreError> for ExitCode {
     fn from(error: &StoreError) -> Self {
         match error {
-            StoreError::Corrupted { .. } | StoreError::PositionDamaged { .. } | StoreError::PointerDamaged { .. } => Self::StorageDamaged,
+            StoreError::Corrupted { .. }
+            | StoreError::PositionDamaged { .. }
+            | StoreError::PointerDamaged { .. } => Self::StorageDamaged,
             StoreError::File { .. } | StoreError::Database { .. } => Self::DiskFailed,
             StoreError::SnapshotUnlike { .. } | StoreError::LaterVersion(_) => Self::Generic,
         }
@@ -95,7 +104,9 @@ impl From<&Failure> for ExitCode {
     fn from(failure: &Failure) -> Self {
         match failure {
             Failure::DiskFailed { .. } => Self::DiskFailed,
-            Failure::StorageDamaged { .. } | Failure::PayloadsDamaged { .. } => Self::StorageDamaged,
+            Failure::StorageDamaged { .. } | Failure::PayloadsDamaged { .. } => {
+                Self::StorageDamaged
+            }
             Failure::DirectoryReplaced { .. } => Self::StorageRegressed,
             Failure::Diverged { .. } => Self::Diverged,
             Failure::LogEnded { .. } => Self::LogEnded,

@@ -1,7 +1,7 @@
 //! The one-shot channel on which a part of the node reports that the process must exit.
 //!
-//! The first failure wins; later ones are consequences and are dropped. Reporting never blocks and never fails, so that
-//! it can be called from any thread at the worst moment.
+//! The first failure wins; later ones are consequences and are dropped. Reporting never blocks and
+//! never fails, so that it can be called from any thread at the worst moment.
 
 pub(crate) mod damage;
 
@@ -16,7 +16,10 @@ use crate::failure::damage::REPLACE;
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Failure {
     /// A write or an fsync did not succeed.
-    #[error("{action} failed: {reason}; this node stops, because the content of its disk is now uncertain")]
+    #[error(
+        "{action} failed: {reason}; this node stops, because the content of its disk is now \
+         uncertain"
+    )]
     DiskFailed {
         /// What was being made durable.
         action: &'static str,
@@ -25,9 +28,10 @@ pub enum Failure {
     },
     /// Members know another directory under this node's id.
     #[error(
-        "node {node_id} of this cluster had another data directory, which has what it acknowledged and voted for, so a new one must not take \
-         its place. If the old disk is intact, mount it. If it is lost, remove node {node_id} from the cluster, and add a node with an empty \
-         data directory, a new node id and a new key"
+        "node {node_id} of this cluster had another data directory, which has what it \
+         acknowledged and voted for, so a new one must not take its place. If the old disk is \
+         intact, mount it. If it is lost, remove node {node_id} from the cluster, and add a node \
+         with an empty data directory, a new node id and a new key"
     )]
     DirectoryReplaced {
         /// The node.
@@ -41,8 +45,8 @@ pub enum Failure {
     },
     /// The payload store is damaged; the rest of the node is intact.
     #[error(
-        "{reason}; the rest of this node is intact: remove `payloads` from its data directory, and nothing else, and start it. It fetches \
-         the payloads from the other nodes"
+        "{reason}; the rest of this node is intact: remove `payloads` from its data directory, \
+         and nothing else, and start it. It fetches the payloads from the other nodes"
     )]
     PayloadsDamaged {
         /// What was found.
@@ -74,8 +78,9 @@ pub enum Failure {
     },
     /// The registrars declared this node lost, and continued without it.
     #[error(
-        "the registrars ended this node's log after the loss of its majority, and continued it as {successor}. Do not start this node \
-         again. Keep its directory if entries were lost: it may have them. To use the machine, add it as a new node with a new id"
+        "the registrars ended this node's log after the loss of its majority, and continued it as \
+         {successor}. Do not start this node again. Keep its directory if entries were lost: it \
+         may have them. To use the machine, add it as a new node with a new id"
     )]
     LogEnded {
         /// Origin of the successor log.
@@ -145,7 +150,10 @@ mod tests {
     use crate::{exit::ExitCode, payloads::VaultError};
 
     fn disk(reason: &str) -> Failure {
-        Failure::DiskFailed { action: "writing", reason: reason.to_owned() }
+        Failure::DiskFailed {
+            action: "writing",
+            reason: reason.to_owned(),
+        }
     }
 
     #[tokio::test]
@@ -161,6 +169,9 @@ mod tests {
         let failure = Failure::from(&VaultError::Damaged { what: "a payload" });
         assert_eq!(ExitCode::from(&failure), ExitCode::StorageDamaged);
         let said = failure.to_string();
-        assert!(said.contains("remove `payloads`") && !said.contains(REPLACE), "{said}");
+        assert!(
+            said.contains("remove `payloads`") && !said.contains(REPLACE),
+            "{said}"
+        );
     }
 }

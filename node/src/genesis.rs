@@ -1,11 +1,14 @@
-//! The first entry: proposed once, while the log is empty, and compared with this node's genesis file.
+//! The first entry: proposed once, while the log is empty, and compared with this node's genesis
+//! file.
 //!
-//! The first leader writes its own file into the log. A node with a different file was meant for another ledger, or for other rules on who
-//! may change this one, and must stop.
+//! The first leader writes its own file into the log. A node with a different file was meant for
+//! another ledger, or for other rules on who may change this one, and must stop.
 
 use std::time::Duration;
 
-use proofline_ledger::{EntryIndex, Outcome, PreparedItem, Refusal, Store, StoreFault, TreeSize, entry, listing};
+use proofline_ledger::{
+    EntryIndex, Outcome, PreparedItem, Refusal, Store, StoreFault, TreeSize, entry, listing,
+};
 use proofline_proto::{
     peer::{Item, item},
     v1::{Genesis, entry_core::Body},
@@ -31,8 +34,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub enum GenesisError {
     /// The log began with another genesis.
     #[error(
-        "entry 0 of the log differs from the genesis file ({logged} and {given} bytes, origins {logged_origin:?} and \
-         {given_origin:?}): give this node the genesis file of its cluster, or its own data directory"
+        "entry 0 of the log differs from the genesis file ({logged} and {given} bytes, origins \
+         {logged_origin:?} and {given_origin:?}): give this node the genesis file of its cluster, \
+         or its own data directory"
     )]
     Other {
         /// Length of the genesis in the log.
@@ -67,24 +71,41 @@ impl From<GenesisError> for Failure {
 /// # Errors
 /// [`GenesisError`] when the two are not the same.
 pub fn check(store: &impl Store, given: &Genesis) -> Result<(), GenesisError> {
-    let Some(first) = listing::entry(store, EntryIndex(0))? else { return Ok(()) };
-    let Some(Body::Genesis(logged)) = entry::parse(&first).and_then(|(_, core)| core.body) else { return Err(GenesisError::NoGenesis) };
+    let Some(first) = listing::entry(store, EntryIndex(0))? else {
+        return Ok(());
+    };
+    let Some(Body::Genesis(logged)) = entry::parse(&first).and_then(|(_, core)| core.body) else {
+        return Err(GenesisError::NoGenesis);
+    };
     if logged == *given {
         return Ok(());
     }
     let (logged_origin, given_origin) = (logged.origin.clone(), given.origin.clone());
-    Err(GenesisError::Other { logged: logged.encoded_len(), given: given.encoded_len(), logged_origin, given_origin })
+    Err(GenesisError::Other {
+        logged: logged.encoded_len(),
+        given: given.encoded_len(),
+        logged_origin,
+        given_origin,
+    })
 }
 
-/// Proposes the genesis entry while this node leads an empty ledger, and compares it once it exists.
-pub async fn begin(genesis: Genesis, context: NodeContext, failures: FailureReporter, shutdown: CancellationToken) {
+/// Proposes the genesis entry while this node leads an empty ledger, and compares it once it
+/// exists.
+pub async fn begin(
+    genesis: Genesis,
+    context: NodeContext,
+    failures: FailureReporter,
+    shutdown: CancellationToken,
+) {
     let (mut leadership, mut progress) = (context.leadership.clone(), context.progress.clone());
     while progress.borrow_and_update().tree_size == TreeSize(0) {
         if *leadership.borrow_and_update() == Leadership::Here {
             match propose(&context.inbox, &genesis).await {
                 Some(Outcome::Refused(Refusal::AlreadyBegun { .. }) | Outcome::Began) => continue,
                 Some(outcome) => {
-                    return failures.report(Failure::GenesisRefused { reason: format!("{outcome:?}") });
+                    return failures.report(Failure::GenesisRefused {
+                        reason: format!("{outcome:?}"),
+                    });
                 }
                 None => tokio::select! {
                     () = shutdown.cancelled() => return,
@@ -104,7 +125,9 @@ pub async fn begin(genesis: Genesis, context: NodeContext, failures: FailureRepo
 }
 
 async fn propose(inbox: &Inbox, genesis: &Genesis) -> Option<Outcome> {
-    let item = Item { item: Some(item::Item::Genesis(genesis.clone())) };
+    let item = Item {
+        item: Some(item::Item::Genesis(genesis.clone())),
+    };
     let submission = Submission::new(item, PreparedItem::Genesis(Box::new(genesis.clone())));
     let ticket = inbox.admit_command(submission).ok()?;
     Some(ticket.result().await.ok()?.outcome)
@@ -118,22 +141,46 @@ mod tests {
     use super::*;
 
     fn beginning_with(body: Body) -> MapStore {
-        let core = v1::EntryCore { body: Some(body), ..Default::default() }.encode_to_vec();
-        let entry = v1::Entry { core: core.into(), ..Default::default() }.encode_to_vec();
+        let core = v1::EntryCore {
+            body: Some(body),
+            ..Default::default()
+        }
+        .encode_to_vec();
+        let entry = v1::Entry {
+            core: core.into(),
+            ..Default::default()
+        }
+        .encode_to_vec();
         let mut store = MapStore::default();
-        store.commit(Changes { rows: vec![Change { table: Table::Entries, key: 0_u64.to_be_bytes().to_vec(), value: Some(entry) }] });
+        store.commit(Changes {
+            rows: vec![Change {
+                table: Table::Entries,
+                key: 0_u64.to_be_bytes().to_vec(),
+                value: Some(entry),
+            }],
+        });
         store
     }
 
     #[test]
     fn a_log_begins_with_the_genesis_that_the_node_was_given() {
-        let given = Genesis { origin: "example.org/log".to_owned(), ..Default::default() };
+        let given = Genesis {
+            origin: "example.org/log".to_owned(),
+            ..Default::default()
+        };
         check(&MapStore::default(), &given).unwrap();
         check(&beginning_with(Body::Genesis(given.clone())), &given).unwrap();
-        let other = Genesis { grants: vec![v1::RoleGrant::default()], ..given.clone() };
+        let other = Genesis {
+            grants: vec![v1::RoleGrant::default()],
+            ..given.clone()
+        };
         let error = check(&beginning_with(Body::Genesis(other)), &given).unwrap_err();
         assert!(matches!(error, GenesisError::Other { .. }), "{error}");
-        let error = check(&beginning_with(Body::Command(v1::SignedCommand::default())), &given).unwrap_err();
+        let error = check(
+            &beginning_with(Body::Command(v1::SignedCommand::default())),
+            &given,
+        )
+        .unwrap_err();
         assert!(matches!(error, GenesisError::NoGenesis), "{error}");
     }
 }

@@ -1,6 +1,8 @@
-//! Decides what is wrong with a node. `status`, `/readyz`, gRPC health, the metrics and the log all show this one result.
+//! Decides what is wrong with a node. `status`, `/readyz`, gRPC health, the metrics and the log all
+//! show this one result.
 //!
-//! A node is healthy if it makes progress: it stores, applies and cosigns, and checkpoints advance. No problem stops it from serving reads.
+//! A node is healthy if it makes progress: it stores, applies and cosigns, and checkpoints advance.
+//! No problem stops it from serving reads.
 
 mod disk_probe;
 mod history;
@@ -117,26 +119,52 @@ pub(crate) struct Vitals {
 pub(crate) fn assess(vitals: &Vitals) -> Vec<HealthProblem> {
     let problem = |kind: ProblemKind| {
         let (name, effect) = kind.row();
-        Some(HealthProblem { kind: name.to_owned(), effect: effect.into(), message: describe(kind, vitals)? })
+        Some(HealthProblem {
+            kind: name.to_owned(),
+            effect: effect.into(),
+            message: describe(kind, vitals)?,
+        })
     };
     ProblemKind::ALL.into_iter().filter_map(problem).collect()
 }
 
 /// Returns the first problem that makes a node not ready.
 pub(crate) fn obstacle(problems: &[HealthProblem]) -> Option<&HealthProblem> {
-    problems.iter().find(|problem| problem.effect() == HealthEffect::NotReady)
+    problems
+        .iter()
+        .find(|problem| problem.effect() == HealthEffect::NotReady)
 }
 
 /// Returns how many more nodes may fail before writes or checkpoints stop.
 ///
-/// A voter counts if it responds, is ready, and can call the other voters that respond: otherwise it could not take the lead.
-pub(crate) fn failure_tolerance(nodes: &[NodeStatus], voters: &BTreeSet<u64>, cosigners: &BTreeSet<u64>) -> u32 {
-    let responding = || nodes.iter().filter(|node| node.error.is_empty() && voters.contains(&node.node_id));
-    let can_lead = |node: &NodeStatus| node.unreached.iter().all(|callee| responding().all(|other| other.node_id != callee.node_id));
-    let healthy: BTreeSet<u64> =
-        responding().filter(|node| obstacle(&node.problems).is_none() && can_lead(node)).map(|node| node.node_id).collect();
+/// A voter counts if it responds, is ready, and can call the other voters that respond: otherwise
+/// it could not take the lead.
+pub(crate) fn failure_tolerance(
+    nodes: &[NodeStatus],
+    voters: &BTreeSet<u64>,
+    cosigners: &BTreeSet<u64>,
+) -> u32 {
+    let responding = || {
+        nodes
+            .iter()
+            .filter(|node| node.error.is_empty() && voters.contains(&node.node_id))
+    };
+    let can_lead = |node: &NodeStatus| {
+        node.unreached
+            .iter()
+            .all(|callee| responding().all(|other| other.node_id != callee.node_id))
+    };
+    let healthy: BTreeSet<u64> = responding()
+        .filter(|node| obstacle(&node.problems).is_none() && can_lead(node))
+        .map(|node| node.node_id)
+        .collect();
 
-    let spare = |group: &BTreeSet<u64>| healthy.intersection(group).count().saturating_sub(group.len() / 2 + 1);
+    let spare = |group: &BTreeSet<u64>| {
+        healthy
+            .intersection(group)
+            .count()
+            .saturating_sub(group.len() / 2 + 1)
+    };
     u32::try_from(spare(voters).min(spare(cosigners))).unwrap_or(u32::MAX)
 }
 
@@ -144,55 +172,92 @@ pub(crate) fn failure_tolerance(nodes: &[NodeStatus], voters: &BTreeSet<u64>, co
 fn describe(kind: ProblemKind, vitals: &Vitals) -> Option<String> {
     let when = |holds: bool, message: &str| holds.then(|| message.to_owned());
     match kind {
-        ProblemKind::ClockSkew => when(vitals.clock == ClockVerdict::Disagrees, "this node's clock differs from the other voters'"),
-        ProblemKind::NotAMember => when(vitals.is_removed, "this node is not a member of the cluster: stop it if it was removed"),
-        ProblemKind::NoLeader => when(matches!(vitals.leadership, Leadership::NoLeader | Leadership::Elected), "no leader is known"),
-        ProblemKind::NoQuorum => {
-            when(vitals.leadership == Leadership::NoQuorum, "this node is the leader, but no majority answers it: writes are refused")
-        }
-        ProblemKind::NoGenesis => when(!vitals.has_begun, "the ledger has no genesis entry here yet"),
+        ProblemKind::ClockSkew => when(
+            vitals.clock == ClockVerdict::Disagrees,
+            "this node's clock differs from the other voters'",
+        ),
+        ProblemKind::NotAMember => when(
+            vitals.is_removed,
+            "this node is not a member of the cluster: stop it if it was removed",
+        ),
+        ProblemKind::NoLeader => when(
+            matches!(
+                vitals.leadership,
+                Leadership::NoLeader | Leadership::Elected
+            ),
+            "no leader is known",
+        ),
+        ProblemKind::NoQuorum => when(
+            vitals.leadership == Leadership::NoQuorum,
+            "this node is the leader, but no majority answers it: writes are refused",
+        ),
+        ProblemKind::NoGenesis => when(
+            !vitals.has_begun,
+            "the ledger has no genesis entry here yet",
+        ),
         ProblemKind::DiskStalled => match &vitals.disk {
-            DiskState::Syncing(time) => (*time > DISK_TIMEOUT).then(|| format!("the disk has not finished a write for {} s", time.as_secs())),
+            DiskState::Syncing(time) => (*time > DISK_TIMEOUT)
+                .then(|| format!("the disk has not finished a write for {} s", time.as_secs())),
             DiskState::Failed(error) => Some(format!("the disk cannot be written: {error}")),
             DiskState::Idle => None,
         },
         ProblemKind::Lagging => (vitals.overdue_entries > 0).then(|| {
             format!(
-                "this node lacks {} Raft entries that the cluster applied over {} s ago. If that does not shrink, its disk is slow or an \
-                 old image: replace the node",
+                "this node lacks {} Raft entries that the cluster applied over {} s ago. If that \
+                 does not shrink, its disk is slow or an old image: replace the node",
                 vitals.overdue_entries,
                 APPLY_TIMEOUT.as_secs()
             )
         }),
-        ProblemKind::NotCosigning => vitals.cosign_obstacle.as_ref().map(|reason| format!("this node cannot cosign: {reason}")),
+        ProblemKind::NotCosigning => vitals
+            .cosign_obstacle
+            .as_ref()
+            .map(|reason| format!("this node cannot cosign: {reason}")),
         ProblemKind::CheckpointsStalled => (vitals.published < vitals.due_size).then(|| {
-            format!("entries have had no checkpoint for over {} s: the leader's log says who does not cosign", CHECKPOINT_TIMEOUT.as_secs())
+            format!(
+                "entries have had no checkpoint for over {} s: the leader's log says who does not \
+                 cosign",
+                CHECKPOINT_TIMEOUT.as_secs()
+            )
         }),
         ProblemKind::ClockStep => vitals.held_step_ns.map(|step| {
             format!(
-                "the system clock was set {} {}, and this node keeps the time that it had. Correct the clock, or run \
-                 `proofline cluster clock accept` if it is right",
+                "the system clock was set {} {}, and this node keeps the time that it had. \
+                 Correct the clock, or run `proofline cluster clock accept` if it is right",
                 if step > 0 { "ahead by" } else { "back by" },
                 in_words(step)
             )
         }),
         ProblemKind::TimeAhead => (vitals.committed_ahead_ns > 2 * STEP_MAX_NS).then(|| {
             format!(
-                "the ledger's time is {} ahead of this node's clock, and stands still until then: see docs/operating/runbook.md#clocks",
+                "the ledger's time is {} ahead of this node's clock, and stands still until then: \
+                 see docs/operating/runbook.md#clocks",
                 in_words(vitals.committed_ahead_ns)
             )
         }),
-        ProblemKind::PayloadsDamaged => (vitals.damaged_payloads > 0)
-            .then(|| format!("{} payloads are damaged on this node, and no other node has given them yet", vitals.damaged_payloads)),
-        ProblemKind::PayloadStoreFull => when(!vitals.has_payload_room, "the disk has no room for payloads beyond its reserve"),
-        ProblemKind::RetentionPaused => vitals.retention_pause.map(|RetentionPause { jump_ns, left_ns }| {
+        ProblemKind::PayloadsDamaged => (vitals.damaged_payloads > 0).then(|| {
             format!(
-                "the clock moved ahead by {} that this node did not see pass. Retention counts them in {}: correct the clock before then if \
-                 it is wrong, or run `proofline cluster clock accept`",
-                in_words(jump_ns.into()),
-                in_words(left_ns.into())
+                "{} payloads are damaged on this node, and no other node has given them yet",
+                vitals.damaged_payloads
             )
         }),
+        ProblemKind::PayloadStoreFull => when(
+            !vitals.has_payload_room,
+            "the disk has no room for payloads beyond its reserve",
+        ),
+        ProblemKind::RetentionPaused => {
+            vitals
+                .retention_pause
+                .map(|RetentionPause { jump_ns, left_ns }| {
+                    format!(
+                        "the clock moved ahead by {} that this node did not see pass. Retention \
+                         counts them in {}: correct the clock before then if it is wrong, or run \
+                         `proofline cluster clock accept`",
+                        in_words(jump_ns.into()),
+                        in_words(left_ns.into())
+                    )
+                })
+        }
     }
 }
 
@@ -226,20 +291,100 @@ mod tests {
     fn each_fault_is_one_problem() {
         assert_eq!(assess(&healthy()), []);
         for (vitals, kind, is_ready) in [
-            (Vitals { is_removed: true, ..healthy() }, "not_a_member", false),
-            (Vitals { leadership: Leadership::NoQuorum, ..healthy() }, "no_quorum", false),
-            (Vitals { disk: DiskState::Syncing(Duration::from_secs(6)), ..healthy() }, "disk_stalled", false),
-            (Vitals { disk: DiskState::Failed("read-only".to_owned()), ..healthy() }, "disk_stalled", false),
-            (Vitals { overdue_entries: 1, ..healthy() }, "lagging", false),
-            (Vitals { cosign_obstacle: Some("checking".to_owned()), ..healthy() }, "not_cosigning", false),
-            (Vitals { due_size: TreeSize(8), ..healthy() }, "checkpoints_stalled", false),
-            (Vitals { held_step_ns: Some(-600 * SECOND_NS), ..healthy() }, "clock_step", true),
-            (Vitals { committed_ahead_ns: 600 * SECOND_NS, ..healthy() }, "time_ahead", true),
-            (Vitals { damaged_payloads: 3, ..healthy() }, "payloads_damaged", true),
-            (Vitals { has_payload_room: false, ..healthy() }, "payload_store_full", true),
+            (
+                Vitals {
+                    is_removed: true,
+                    ..healthy()
+                },
+                "not_a_member",
+                false,
+            ),
+            (
+                Vitals {
+                    leadership: Leadership::NoQuorum,
+                    ..healthy()
+                },
+                "no_quorum",
+                false,
+            ),
+            (
+                Vitals {
+                    disk: DiskState::Syncing(Duration::from_secs(6)),
+                    ..healthy()
+                },
+                "disk_stalled",
+                false,
+            ),
+            (
+                Vitals {
+                    disk: DiskState::Failed("read-only".to_owned()),
+                    ..healthy()
+                },
+                "disk_stalled",
+                false,
+            ),
+            (
+                Vitals {
+                    overdue_entries: 1,
+                    ..healthy()
+                },
+                "lagging",
+                false,
+            ),
+            (
+                Vitals {
+                    cosign_obstacle: Some("checking".to_owned()),
+                    ..healthy()
+                },
+                "not_cosigning",
+                false,
+            ),
+            (
+                Vitals {
+                    due_size: TreeSize(8),
+                    ..healthy()
+                },
+                "checkpoints_stalled",
+                false,
+            ),
+            (
+                Vitals {
+                    held_step_ns: Some(-600 * SECOND_NS),
+                    ..healthy()
+                },
+                "clock_step",
+                true,
+            ),
+            (
+                Vitals {
+                    committed_ahead_ns: 600 * SECOND_NS,
+                    ..healthy()
+                },
+                "time_ahead",
+                true,
+            ),
+            (
+                Vitals {
+                    damaged_payloads: 3,
+                    ..healthy()
+                },
+                "payloads_damaged",
+                true,
+            ),
+            (
+                Vitals {
+                    has_payload_room: false,
+                    ..healthy()
+                },
+                "payload_store_full",
+                true,
+            ),
         ] {
             let problems = assess(&vitals);
-            assert!(matches!(&problems[..], [only] if only.kind == kind), "{kind}: {problems:?}");
+            assert!(
+                matches!(&problems[..], [only] if only.kind == kind),
+                "{kind}: {problems:?}"
+            );
             assert_eq!(obstacle(&problems).is_none(), is_ready, "{kind}");
         }
     }
@@ -248,17 +393,77 @@ mod tests {
     fn only_a_voter_that_could_carry_the_cluster_is_a_spare() {
         let three = BTreeSet::from([1, 2, 3]);
         let tolerance = |third: NodeStatus, cosigners: &BTreeSet<u64>| {
-            let nodes = [1, 2].map(|node_id| NodeStatus { node_id, ..NodeStatus::default() });
-            failure_tolerance(&[&nodes[..], &[NodeStatus { node_id: 3, ..third }]].concat(), &three, cosigners)
+            let nodes = [1, 2].map(|node_id| NodeStatus {
+                node_id,
+                ..NodeStatus::default()
+            });
+            failure_tolerance(
+                &[
+                    &nodes[..],
+                    &[NodeStatus {
+                        node_id: 3,
+                        ..third
+                    }],
+                ]
+                .concat(),
+                &three,
+                cosigners,
+            )
         };
-        let with = |vitals| NodeStatus { problems: assess(&vitals), ..NodeStatus::default() };
-        let cannot_call = |node_id| NodeStatus { unreached: vec![Unreached { node_id, reason: String::new() }], ..NodeStatus::default() };
+        let with = |vitals| NodeStatus {
+            problems: assess(&vitals),
+            ..NodeStatus::default()
+        };
+        let cannot_call = |node_id| NodeStatus {
+            unreached: vec![Unreached {
+                node_id,
+                reason: String::new(),
+            }],
+            ..NodeStatus::default()
+        };
 
         assert_eq!(tolerance(with(healthy()), &three), 1);
-        assert_eq!(tolerance(with(Vitals { held_step_ns: Some(600 * SECOND_NS), ..healthy() }), &three), 1);
-        assert_eq!(tolerance(with(Vitals { overdue_entries: 9, ..healthy() }), &three), 0);
-        assert_eq!(tolerance(NodeStatus { error: "no answer".to_owned(), ..NodeStatus::default() }, &three), 0);
-        assert_eq!((tolerance(cannot_call(2), &three), tolerance(cannot_call(4), &three)), (0, 1));
-        assert_eq!(tolerance(with(healthy()), &BTreeSet::from([1, 2, 3, 4])), 0, "a checkpoint needs three of four registered nodes");
+        assert_eq!(
+            tolerance(
+                with(Vitals {
+                    held_step_ns: Some(600 * SECOND_NS),
+                    ..healthy()
+                }),
+                &three
+            ),
+            1
+        );
+        assert_eq!(
+            tolerance(
+                with(Vitals {
+                    overdue_entries: 9,
+                    ..healthy()
+                }),
+                &three
+            ),
+            0
+        );
+        assert_eq!(
+            tolerance(
+                NodeStatus {
+                    error: "no answer".to_owned(),
+                    ..NodeStatus::default()
+                },
+                &three
+            ),
+            0
+        );
+        assert_eq!(
+            (
+                tolerance(cannot_call(2), &three),
+                tolerance(cannot_call(4), &three)
+            ),
+            (0, 1)
+        );
+        assert_eq!(
+            tolerance(with(healthy()), &BTreeSet::from([1, 2, 3, 4])),
+            0,
+            "a checkpoint needs three of four registered nodes"
+        );
     }
 }

@@ -1,15 +1,21 @@
-//! Maintains the map over all keys, proposes state commitments to it, and verifies the commitments in the log.
+//! Maintains the map over all keys, proposes state commitments to it, and verifies the commitments
+//! in the log.
 //!
-//! One task beside the apply thread. The leader proposes a commitment periodically; every node recomputes each one. Invariant: rows are
-//! written when a published checkpoint covers the commitment to their map, so queries are served from what is stored, unless the backlog is
-//! so large that rows must be flushed early. Rows lost to a crash or a snapshot are rebuilt from the entries.
+//! One task beside the apply thread. The leader proposes a commitment periodically; every node
+//! recomputes each one. Invariant: rows are written when a published checkpoint covers the
+//! commitment to their map, so queries are served from what is stored, unless the backlog is so
+//! large that rows must be flushed early. Rows lost to a crash or a snapshot are rebuilt from the
+//! entries.
 
 mod poll;
 mod worker;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use proofline_ledger::{EntryIndex, Hash, Outcome, PreparedCommitment, PreparedItem, RecentKeys, StoreFault, TreeSize, listing};
+use proofline_ledger::{
+    EntryIndex, Hash, Outcome, PreparedCommitment, PreparedItem, RecentKeys, StoreFault, TreeSize,
+    listing,
+};
 use proofline_proto::{
     peer::{Item, item},
     v1::StateCommitment,
@@ -42,7 +48,8 @@ use crate::{
     storage::state::{StateStore, StoreError},
 };
 
-/// Retry interval for a commitment that appends or queries wait for: the last of a log, and the first of the next.
+/// Retry interval for a commitment that appends or queries wait for: the last of a log, and the
+/// first of the next.
 const URGENT_RETRY_INTERVAL: Duration = Duration::from_millis(30);
 /// State digests kept for comparison with commitments.
 const STATES_MAX: usize = 8_192;
@@ -50,7 +57,8 @@ const STATES_MAX: usize = 8_192;
 /// How far this node has verified the state commitments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConfirmedCommitment {
-    /// [`Progress::taken`] of the verified state: this value is stale once another snapshot is installed.
+    /// [`Progress::taken`] of the verified state: this value is stale once another snapshot is
+    /// installed.
     pub taken: TreeSize,
     /// The newest verified commitment; all before it are verified too.
     pub through: Option<EntryIndex>,
@@ -60,7 +68,11 @@ pub struct ConfirmedCommitment {
 
 impl ConfirmedCommitment {
     /// Nothing is verified.
-    pub const NOTHING: Self = Self { taken: TreeSize(u64::MAX), through: None, size: TreeSize(0) };
+    pub const NOTHING: Self = Self {
+        taken: TreeSize(u64::MAX),
+        through: None,
+        size: TreeSize(0),
+    };
 
     /// Returns whether commitment `index` was verified in the state that `taken` identifies.
     #[must_use]
@@ -74,9 +86,10 @@ impl ConfirmedCommitment {
 pub enum IndexerError {
     /// A commitment names another map.
     #[error(
-        "state commitment {commitment} says that the map over {size} entries is {claimed:?}, but this node computed {computed:?}. Do not \
-         restart it, and keep the directory. If the other nodes run on, replace this one. If they stopped, too, the leader committed a \
-         falsehood: `proofline evidence replay` over the log of any node shows who is right"
+        "state commitment {commitment} says that the map over {size} entries is {claimed:?}, but \
+         this node computed {computed:?}. Do not restart it, and keep the directory. If the other \
+         nodes run on, replace this one. If they stopped, too, the leader committed a falsehood: \
+         `proofline evidence replay` over the log of any node shows who is right"
     )]
     Map {
         /// The entry.
@@ -90,9 +103,10 @@ pub enum IndexerError {
     },
     /// A commitment names another state.
     #[error(
-        "state commitment {commitment} says that the state after {size} entries is {claimed:?}, but this node had {computed:?}. Do not \
-         restart it, and keep the directory. If the other nodes run on, replace this one. If they stopped, too, the leader committed a \
-         falsehood: `proofline evidence replay` over the log of any node shows who is right"
+        "state commitment {commitment} says that the state after {size} entries is {claimed:?}, \
+         but this node had {computed:?}. Do not restart it, and keep the directory. If the other \
+         nodes run on, replace this one. If they stopped, too, the leader committed a falsehood: \
+         `proofline evidence replay` over the log of any node shows who is right"
     )]
     State {
         /// The entry.
@@ -106,8 +120,9 @@ pub enum IndexerError {
     },
     /// This node is the leader, and most voters computed a different commitment.
     #[error(
-        "over {size} entries this node computed map {map_root:?} and state {state_digest:?}, but more than half of the voters computed \
-         something else. Nothing was committed. Do not restart this node, keep its directory, and replace it"
+        "over {size} entries this node computed map {map_root:?} and state {state_digest:?}, but \
+         more than half of the voters computed something else. Nothing was committed. Do not \
+         restart this node, keep its directory, and replace it"
     )]
     Outvoted {
         /// The tree size of the commitment.
@@ -133,14 +148,21 @@ impl From<IndexerError> for Failure {
         let reason = error.to_string();
         match error {
             IndexerError::Map { .. } => Self::OtherMap { reason },
-            IndexerError::State { .. } | IndexerError::Outvoted { .. } => Self::OtherState { reason },
+            IndexerError::State { .. } | IndexerError::Outvoted { .. } => {
+                Self::OtherState { reason }
+            }
             IndexerError::Unreadable(StoreFault::Damaged { .. } | StoreFault::Corrupted { .. })
-            | IndexerError::Store(StoreError::Corrupted { .. } | StoreError::PositionDamaged { .. } | StoreError::PointerDamaged { .. }) => {
-                Self::StorageDamaged { reason }
-            }
-            IndexerError::Unreadable(StoreFault::Unreadable { .. }) | IndexerError::Store(_) | IndexerError::Interrupted => {
-                Self::DiskFailed { action: "indexing entries by key", reason }
-            }
+            | IndexerError::Store(
+                StoreError::Corrupted { .. }
+                | StoreError::PositionDamaged { .. }
+                | StoreError::PointerDamaged { .. },
+            ) => Self::StorageDamaged { reason },
+            IndexerError::Unreadable(StoreFault::Unreadable { .. })
+            | IndexerError::Store(_)
+            | IndexerError::Interrupted => Self::DiskFailed {
+                action: "indexing entries by key",
+                reason,
+            },
         }
     }
 }
@@ -205,7 +227,10 @@ impl Indexer {
             drop(round.take());
             let news = async |progress: &mut watch::Receiver<Progress>| {
                 progress
-                    .wait_for(|now| (now.committed, now.taken, now.is_ending) != (seen.committed, seen.taken, seen.is_ending))
+                    .wait_for(|now| {
+                        (now.committed, now.taken, now.is_ending)
+                            != (seen.committed, seen.taken, seen.is_ending)
+                    })
                     .await
                     .map(drop)
             };
@@ -221,17 +246,27 @@ impl Indexer {
                 changed = self.published.changed() => if changed.is_err() { return Ok(()) } else { IndexerWakeup::News },
             };
             let is_leading = *self.leadership.borrow() == Leadership::Here;
-            let Progress { tree_size: size, taken, .. } = *self.progress.borrow();
+            let Progress {
+                tree_size: size,
+                taken,
+                ..
+            } = *self.progress.borrow();
             if taken != work.taken() {
                 // A snapshot was installed meanwhile: the next step reopens the index.
                 continue;
             }
             states.drain(&mut self.states);
             work = match woken {
-                IndexerWakeup::Tick if work.is_far_behind(size) => work.index_backlog(size, shutdown.clone()).await?,
+                IndexerWakeup::Tick if work.is_far_behind(size) => {
+                    work.index_backlog(size, shutdown.clone()).await?
+                }
                 IndexerWakeup::Tick if is_leading => self.propose(work, &states, &shutdown).await?,
-                IndexerWakeup::Asked(CommitmentCheckRequest { commitment: said, reply }) if !work.is_far_behind(size) => {
-                    let (opinion, work) = work.opinion(said, states.clone(), shutdown.clone()).await?;
+                IndexerWakeup::Asked(CommitmentCheckRequest {
+                    commitment: said,
+                    reply,
+                }) if !work.is_far_behind(size) => {
+                    let (opinion, work) =
+                        work.opinion(said, states.clone(), shutdown.clone()).await?;
                     // The requester may have timed out.
                     let _gave_up = reply.send(opinion);
                     work
@@ -258,11 +293,17 @@ impl Indexer {
             work = of;
             self.publish_progress(&work);
             match found {
-                ConfirmOutcome::True(commitment) => tracing::debug!(%commitment, "confirmed a state commitment"),
+                ConfirmOutcome::True(commitment) => {
+                    tracing::debug!(%commitment, "confirmed a state commitment")
+                }
                 ConfirmOutcome::Nothing | ConfirmOutcome::Stopped => break,
             }
         }
-        let covered = self.published.borrow().as_ref().map_or(TreeSize(0), |published| published.size);
+        let covered = self
+            .published
+            .borrow()
+            .as_ref()
+            .map_or(TreeSize(0), |published| published.size);
         let (is_written, work) = work.write_covered(covered).await?;
         if is_written {
             self.index_updates.send_replace(());
@@ -272,19 +313,27 @@ impl Indexer {
 
     fn publish_progress(&self, work: &IndexWorker) {
         let news = work.confirmed();
-        self.confirmed.send_if_modified(|known| std::mem::replace(known, news) != news);
+        self.confirmed
+            .send_if_modified(|known| std::mem::replace(known, news) != news);
         self.metrics.keys.set(work.keys());
     }
 
-    /// Proposes a commitment to the current state, if the previous one is published and there are new entries with keys.
+    /// Proposes a commitment to the current state, if the previous one is published and there are
+    /// new entries with keys.
     async fn propose(
         &mut self,
         work: IndexWorker,
         states: &KnownStates,
         shutdown: &CancellationToken,
     ) -> Result<IndexWorker, IndexerError> {
-        let Some(at) = states.newest() else { return Ok(work) };
-        let covered = self.published.borrow().as_ref().map_or(TreeSize(0), |published| published.size);
+        let Some(at) = states.newest() else {
+            return Ok(work);
+        };
+        let covered = self
+            .published
+            .borrow()
+            .as_ref()
+            .map_or(TreeSize(0), |published| published.size);
         if at.size.log() != work.log() || !work.may_propose(at.size, covered) {
             return Ok(work);
         }
@@ -292,19 +341,40 @@ impl Indexer {
         let is_urgent = is_urgent(&self.progress.borrow());
         let (root, work) = work.candidate(at.size, is_urgent, shutdown.clone()).await?;
         let Some(root) = root else { return Ok(work) };
-        self.metrics.interval_seconds.set(began.elapsed().as_secs_f64());
-        let said = StateCommitment { size: at.size.0, map_root: root.0.to_vec(), state_digest: at.digest.0.to_vec(), clock_unix_ns: 0 };
+        self.metrics
+            .interval_seconds
+            .set(began.elapsed().as_secs_f64());
+        let said = StateCommitment {
+            size: at.size.0,
+            map_root: root.0.to_vec(),
+            state_digest: at.digest.0.to_vec(),
+            clock_unix_ns: 0,
+        };
         match poll::poll_voters(&*self.voters, &said).await {
             PollResult::Shared => (),
-            PollResult::Outvoted => return Err(IndexerError::Outvoted { size: at.size, map_root: root, state_digest: at.digest }),
+            PollResult::Outvoted => {
+                return Err(IndexerError::Outvoted {
+                    size: at.size,
+                    map_root: root,
+                    state_digest: at.digest,
+                });
+            }
             PollResult::Open => return Ok(work),
         }
         if let Ok(prepared) = PreparedCommitment::new(said.clone()) {
-            let item = Item { item: Some(item::Item::Commitment(said)) };
-            let admitted = self.inbox.admit_command(Submission::new(item, PreparedItem::Commitment(prepared)));
+            let item = Item {
+                item: Some(item::Item::Commitment(said)),
+            };
+            let admitted = self
+                .inbox
+                .admit_command(Submission::new(item, PreparedItem::Commitment(prepared)));
             if let Ok(ticket) = admitted {
                 // Lost with leadership, or superseded by another: either way the next tick retries.
-                if let Ok(AppliedSubmission { outcome: Outcome::Refused(refusal), .. }) = ticket.result().await {
+                if let Ok(AppliedSubmission {
+                    outcome: Outcome::Refused(refusal),
+                    ..
+                }) = ticket.result().await
+                {
                     tracing::warn!(%refusal, "the state commitment was not accepted");
                 }
             }
@@ -326,7 +396,10 @@ enum IndexerWakeup {
 
 fn head(state: &StateStore) -> Result<StateAt, StoreFault> {
     let head = listing::head(&*state.view())?;
-    Ok(StateAt { size: head.size, digest: head.state_digest })
+    Ok(StateAt {
+        size: head.size,
+        digest: head.state_digest,
+    })
 }
 
 /// The state digests after the newest applied groups, ordered by size.
@@ -336,7 +409,8 @@ struct KnownStates(Arc<VecDeque<StateAt>>);
 impl KnownStates {
     fn push(&mut self, state: StateAt) {
         let known = Arc::make_mut(&mut self.0);
-        // A snapshot may restart at another size; the digests from there on belong to another state.
+        // A snapshot may restart at another size; the digests from there on belong to another
+        // state.
         while known.back().is_some_and(|last| last.size >= state.size) {
             known.pop_back();
         }
@@ -361,7 +435,10 @@ impl KnownStates {
     }
 
     fn digest_at(&self, size: TreeSize) -> Option<Hash> {
-        let at = self.0.binary_search_by_key(&size, |state| state.size).ok()?;
+        let at = self
+            .0
+            .binary_search_by_key(&size, |state| state.size)
+            .ok()?;
         self.0.get(at).map(|state| state.digest)
     }
 }

@@ -40,8 +40,8 @@ const COMMIT: &str = match option_env!("PROOFLINE_COMMIT") {
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// The default log filter, unless `PROOFLINE_LOG` is set. openraft's replication logs an unreachable node ten times a second, without its
-/// name; the node itself logs it once.
+/// The default log filter, unless `PROOFLINE_LOG` is set. openraft's replication logs an
+/// unreachable node ten times a second, without its name; the node itself logs it once.
 const DEFAULT_LOG_FILTER: &str = "info,openraft=error,openraft::replication=off";
 
 /// The maximum number of malloc arenas, which glibc reads at process start.
@@ -60,9 +60,23 @@ fn main() -> ProcessExitCode {
     panic::abort_on_panic();
 
     let code = match cli.command {
-        Command::Init { source, bootstrap, start } => {
-            let founding = if bootstrap { InitMode::Bootstrap } else { InitMode::Join };
-            with_config(Config::load(&source), |config| finish(server::initialise(&config, founding), &config, start.then_some(&source)))
+        Command::Init {
+            source,
+            bootstrap,
+            start,
+        } => {
+            let founding = if bootstrap {
+                InitMode::Bootstrap
+            } else {
+                InitMode::Join
+            };
+            with_config(Config::load(&source), |config| {
+                finish(
+                    server::initialise(&config, founding),
+                    &config,
+                    start.then_some(&source),
+                )
+            })
         }
         Command::Run { source } => {
             if let Err(error) = reexec_with_one_arena() {
@@ -70,23 +84,41 @@ fn main() -> ProcessExitCode {
             }
             with_config(Config::load(&source), run)
         }
-        Command::ServeLog { config, insecure_loopback } => {
-            exit_code(until_signal(async |shutdown| serve_log::run(&config, insecure_loopback, shutdown).await))
+        Command::ServeLog {
+            config,
+            insecure_loopback,
+        } => exit_code(until_signal(async |shutdown| {
+            serve_log::run(&config, insecure_loopback, shutdown).await
+        })),
+        Command::Recover(RecoverCommand::Plan(args)) => {
+            with_config(Config::load_to_recover(&args.source), |config| {
+                finish(
+                    runtime()?.block_on(recover::plan(&config, &args)),
+                    &config,
+                    None,
+                )
+            })
         }
-        Command::Recover(RecoverCommand::Plan(args)) => with_config(Config::load_to_recover(&args.source), |config| {
-            finish(runtime()?.block_on(recover::plan(&config, &args)), &config, None)
-        }),
-        Command::Recover(RecoverCommand::Begin { source, plan, start }) => with_config(Config::load_to_recover(&source), |config| {
+        Command::Recover(RecoverCommand::Begin {
+            source,
+            plan,
+            start,
+        }) => with_config(Config::load_to_recover(&source), |config| {
             let begun = runtime()?.block_on(recover::begin(&config, &plan));
             finish(begun, &config, start.then_some(&source))
         }),
-        Command::Recover(RecoverCommand::Rehearse(args)) => exit_code(recover::rehearse(&args).map(print)),
+        Command::Recover(RecoverCommand::Rehearse(args)) => {
+            exit_code(recover::rehearse(&args).map(print))
+        }
     };
     log::flush();
     code.into()
 }
 
-fn with_config(loaded: Result<Config, ConfigError>, act: impl FnOnce(Config) -> Result<(), NodeError>) -> ExitCode {
+fn with_config(
+    loaded: Result<Config, ConfigError>,
+    act: impl FnOnce(Config) -> Result<(), NodeError>,
+) -> ExitCode {
     let config = match loaded {
         Ok(config) => config,
         Err(error) => {
@@ -97,13 +129,20 @@ fn with_config(loaded: Result<Config, ConfigError>, act: impl FnOnce(Config) -> 
     exit_code(act(config))
 }
 
-/// Ends a step that worked on the node's files, and starts the node if there is a configuration to `start`.
-fn finish(output: Result<String, NodeError>, config: &Config, start: Option<&ConfigSource>) -> Result<(), NodeError> {
+/// Ends a step that worked on the node's files, and starts the node if there is a configuration to
+/// `start`.
+fn finish(
+    output: Result<String, NodeError>,
+    config: &Config,
+    start: Option<&ConfigSource>,
+) -> Result<(), NodeError> {
     let restored = service::restore_owner(config);
     print(output?);
     restored?;
     log::flush();
-    start.map_or(Ok(()), |source| Err(service::start(source, &config.data_dir)))
+    start.map_or(Ok(()), |source| {
+        Err(service::start(source, &config.data_dir))
+    })
 }
 
 fn print(output: String) {
@@ -124,33 +163,54 @@ fn exit_code(done: Result<(), NodeError>) -> ExitCode {
     }
 }
 
-/// Re-executes this process with one malloc arena, unless the variable is already set. Only RocksDB uses that heap, and it allocates large
-/// blocks on some threads and frees them on others: with an arena for each thread, a third of a node's memory was lost to fragmentation
+/// Re-executes this process with one malloc arena, unless the variable is already set. Only RocksDB
+/// uses that heap, and it allocates large blocks on some threads and frees them on others: with an
+/// arena for each thread, a third of a node's memory was lost to fragmentation
 /// (docs/internals/decisions.md, "One heap arena"). Returns only when it does not re-execute.
 fn reexec_with_one_arena() -> io::Result<()> {
     let program = env::current_exe()?;
     // When a loader was named on the command line, the current executable is the loader.
-    let is_ours = program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"proofline-node"));
+    let is_ours = program
+        .file_name()
+        .is_some_and(|name| name.as_encoded_bytes().starts_with(b"proofline-node"));
     if !is_ours || env::var_os(C_ARENAS).is_some() {
         return Ok(());
     }
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_else(|| "proofline-node".into());
-    Err(process::Command::new(program).arg0(name).args(arguments).env(C_ARENAS, "1").exec())
+    Err(process::Command::new(program)
+        .arg0(name)
+        .args(arguments)
+        .env(C_ARENAS, "1")
+        .exec())
 }
 
 fn run(config: Config) -> Result<(), NodeError> {
-    if matches!(config.security, proofline_node::config::TransportSecurity::Loopback) {
-        tracing::warn!("############################################################################");
-        tracing::warn!("# INSECURE: no TLS. Every process on this machine has every role.          #");
-        tracing::warn!("# For development on loopback addresses only.                              #");
-        tracing::warn!("############################################################################");
+    if matches!(
+        config.security,
+        proofline_node::config::TransportSecurity::Loopback
+    ) {
+        tracing::warn!(
+            "############################################################################"
+        );
+        tracing::warn!(
+            "# INSECURE: no TLS. Every process on this machine has every role.          #"
+        );
+        tracing::warn!(
+            "# For development on loopback addresses only.                              #"
+        );
+        tracing::warn!(
+            "############################################################################"
+        );
     }
     until_signal(async |shutdown| server::run(config, COMMIT, shutdown).await)
 }
 
-fn until_signal(serve: impl AsyncFnOnce(CancellationToken) -> Result<(), NodeError>) -> Result<(), NodeError> {
-    let runtime = runtime().map_err(|error| NodeError::Raft(format!("cannot start the runtime: {error}")))?;
+fn until_signal(
+    serve: impl AsyncFnOnce(CancellationToken) -> Result<(), NodeError>,
+) -> Result<(), NodeError> {
+    let runtime =
+        runtime().map_err(|error| NodeError::Raft(format!("cannot start the runtime: {error}")))?;
     let ended = runtime.block_on(async {
         let shutdown = CancellationToken::new();
         tokio::spawn(cancel_on_signal(shutdown.clone()));
@@ -167,14 +227,18 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(processors.saturating_sub(1).max(1));
     }
-    // Run tasks in FIFO order, so that a connection writes the responses of a whole group at once instead of one by one.
+    // Run tasks in FIFO order, so that a connection writes the responses of a whole group at once
+    // instead of one by one.
     #[cfg(tokio_unstable)]
     builder.disable_lifo_slot();
     builder.enable_all().build()
 }
 
 async fn cancel_on_signal(shutdown: CancellationToken) {
-    let (Ok(mut terminate), Ok(mut interrupt)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
+    let (Ok(mut terminate), Ok(mut interrupt)) = (
+        signal(SignalKind::terminate()),
+        signal(SignalKind::interrupt()),
+    ) else {
         tracing::error!("cannot receive signals");
         return;
     };

@@ -19,14 +19,20 @@ impl fmt::Display for Member {
     }
 }
 
-/// The members of this node's configuration. Their addresses replace those of the replicated membership, which never change.
+/// The members of this node's configuration. Their addresses replace those of the replicated
+/// membership, which never change.
 #[derive(Clone, Debug, Default)]
 pub struct AddressBook(Arc<BTreeMap<u64, Member>>);
 
 impl AddressBook {
-    /// Returns a member with its configured addresses, if the configuration lists it under this id and name.
+    /// Returns a member with its configured addresses, if the configuration lists it under this id
+    /// and name.
     pub(crate) fn locate(&self, node_id: u64, member: &Member) -> Member {
-        self.0.get(&node_id).filter(|configured| configured.name == member.name).unwrap_or(member).clone()
+        self.0
+            .get(&node_id)
+            .filter(|configured| configured.name == member.name)
+            .unwrap_or(member)
+            .clone()
     }
 }
 

@@ -1,4 +1,5 @@
-//! The node's metrics, in the OpenMetrics text format. No agent, session or collector is a label: their cardinality is unbounded.
+//! The node's metrics, in the OpenMetrics text format. No agent, session or collector is a label:
+//! their cardinality is unbounded.
 
 use std::{sync::atomic::AtomicU64, time::Duration};
 
@@ -45,15 +46,22 @@ pub(crate) struct CosignatureCounters {
 
 impl CosignatureCounters {
     fn add(&self, name: &str, has_cosigned: bool, times: u64) {
-        let result = if has_cosigned { "cosigned" } else { "not_cosigned" };
-        self.counts.get_or_create(&[(self.label, name.to_owned()), ("result", result.to_owned())]).inc_by(times);
+        let result = if has_cosigned {
+            "cosigned"
+        } else {
+            "not_cosigned"
+        };
+        self.counts
+            .get_or_create(&[(self.label, name.to_owned()), ("result", result.to_owned())])
+            .inc_by(times);
     }
 
     pub(crate) fn count(&self, name: &str, has_cosigned: bool) {
         self.add(name, has_cosigned, 1);
     }
 
-    /// Initialises both counters of a name to 0: Prometheus sees no increase in a series that begins at 1.
+    /// Initialises both counters of a name to 0: Prometheus sees no increase in a series that
+    /// begins at 1.
     pub(crate) fn expect(&self, name: &str) {
         self.add(name, true, 0);
         self.add(name, false, 0);
@@ -81,7 +89,11 @@ pub struct Metrics {
 }
 
 /// Registers a new metric and returns it.
-pub(crate) fn new<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+pub(crate) fn new<M: Metric + Clone + Default>(
+    registry: &mut Registry,
+    name: &str,
+    help: &str,
+) -> M {
     let metric = M::default();
     registry.register(name, help, metric.clone());
     metric
@@ -91,11 +103,16 @@ impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix(PREFIX);
         let of = &mut registry;
-        of.register("start_time_seconds", "Unix time at which this node started", ConstGauge::new(unix_ns() / 1_000_000_000));
+        of.register(
+            "start_time_seconds",
+            "Unix time at which this node started",
+            ConstGauge::new(unix_ns() / 1_000_000_000),
+        );
         let append_duration = Histogram::new(exponential_buckets(0.001, 2.0, 15));
         of.register(
             "append_duration_seconds",
-            "Time from the arrival of a batch at this node to its acknowledgement; buckets double from 1 ms to 16.384 s",
+            "Time from the arrival of a batch at this node to its acknowledgement; buckets double \
+             from 1 ms to 16.384 s",
             append_duration.clone(),
         );
         let made = Self {
@@ -103,38 +120,73 @@ impl Default for Metrics {
             append_requests: new(
                 of,
                 "append_requests",
-                "Batches answered, by gRPC `code`; includes streams, lanes that could not be opened, and early refusals",
+                "Batches answered, by gRPC `code`; includes streams, lanes that could not be \
+                 opened, and early refusals",
             ),
-            events: new(of, "events_acknowledged", "Events in acknowledged batches; a retried batch counts again"),
-            outlet_deliveries: new(of, "outlet_deliveries", "Messages whose delivery this node recorded as leader, by `result`"),
-            outlet_attempts_failed: new(of, "outlet_attempts_failed", "Failed attempts that are retried"),
+            events: new(
+                of,
+                "events_acknowledged",
+                "Events in acknowledged batches; a retried batch counts again",
+            ),
+            outlet_deliveries: new(
+                of,
+                "outlet_deliveries",
+                "Messages whose delivery this node recorded as leader, by `result`",
+            ),
+            outlet_attempts_failed: new(
+                of,
+                "outlet_attempts_failed",
+                "Failed attempts that are retried",
+            ),
             outlet_alarms: new(
                 of,
                 "outlet_alarms",
-                "Messages given up, outlets paused or disabled, and faults that keep this node from sending",
+                "Messages given up, outlets paused or disabled, and faults that keep this node \
+                 from sending",
             ),
             nodes: CosignatureCounters {
                 label: "cosigner",
-                counts: new(of, "cosignatures", "Cosign requests to nodes as leader, by `cosigner` and `result` (cosigned, not_cosigned)"),
+                counts: new(
+                    of,
+                    "cosignatures",
+                    "Cosign requests to nodes as leader, by `cosigner` and `result` (cosigned, \
+                     not_cosigned)",
+                ),
             },
             witnesses: CosignatureCounters {
                 label: "witness",
                 counts: new(
                     of,
                     "witness_answers",
-                    "Cosign requests to witnesses as leader, by `witness` and `result` (cosigned, not_cosigned)",
+                    "Cosign requests to witnesses as leader, by `witness` and `result` (cosigned, \
+                     not_cosigned)",
                 ),
             },
-            payloads_refused_full: new(of, "payloads_refused_full", "Payloads that this node refused for lack of disk space"),
+            payloads_refused_full: new(
+                of,
+                "payloads_refused_full",
+                "Payloads that this node refused for lack of disk space",
+            ),
             keys: new(of, "keys", "Keys by which entries can be found"),
-            interval_seconds: new(of, "commitment_seconds", "Time that the last proposed state commitment took to compute"),
+            interval_seconds: new(
+                of,
+                "commitment_seconds",
+                "Time that the last proposed state commitment took to compute",
+            ),
             registry,
         };
-        for code in [Code::Ok, Code::ResourceExhausted, Code::Unavailable, Code::DeadlineExceeded] {
+        for code in [
+            Code::Ok,
+            Code::ResourceExhausted,
+            Code::Unavailable,
+            Code::DeadlineExceeded,
+        ] {
             made.count_responses(code, 0);
         }
         for (_, name) in DELIVERY_RESULTS {
-            made.outlet_deliveries.get_or_create(&[("result", name)]).inc_by(0);
+            made.outlet_deliveries
+                .get_or_create(&[("result", name)])
+                .inc_by(0);
         }
         made
     }
@@ -142,7 +194,9 @@ impl Default for Metrics {
 
 impl Metrics {
     fn count_responses(&self, code: Code, times: u64) {
-        self.append_requests.get_or_create(&[("code", format!("{code:?}"))]).inc_by(times);
+        self.append_requests
+            .get_or_create(&[("code", format!("{code:?}"))])
+            .inc_by(times);
     }
 
     /// Counts a request of a collector that was refused before it got to the ledger.
@@ -153,7 +207,11 @@ impl Metrics {
     /// Counts a completed append request.
     pub fn appended(&self, settled: &Result<ProposeResponse, Status>, took: Duration) {
         self.count_responses(settled.as_ref().map_or_else(Status::code, |_| Code::Ok), 1);
-        if let Ok(ProposeResponse { outcome: Some(propose_response::Outcome::Appended(receipt)), .. }) = settled {
+        if let Ok(ProposeResponse {
+            outcome: Some(propose_response::Outcome::Appended(receipt)),
+            ..
+        }) = settled
+        {
             self.events.inc_by(receipt.events.len() as u64);
             self.append_duration.observe(took.as_secs_f64());
         }
@@ -161,8 +219,13 @@ impl Metrics {
 
     /// Counts a recorded delivery result, and raises the alarm if it needs attention.
     pub fn outlet_delivery(&self, result: DeliveryResult) {
-        let name = DELIVERY_RESULTS.iter().find(|(it, _)| *it == result).map_or("unspecified", |(_, name)| name);
-        self.outlet_deliveries.get_or_create(&[("result", name)]).inc();
+        let name = DELIVERY_RESULTS
+            .iter()
+            .find(|(it, _)| *it == result)
+            .map_or("unspecified", |(_, name)| name);
+        self.outlet_deliveries
+            .get_or_create(&[("result", name)])
+            .inc();
         if result != DeliveryResult::Delivered {
             self.outlet_alarm();
         }

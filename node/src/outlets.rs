@@ -1,8 +1,10 @@
-//! Outlets: while this node leads, it sends the messages that apply put into the outbox, and records the results.
+//! Outlets: while this node leads, it sends the messages that apply put into the outbox, and
+//! records the results.
 //!
-//! Invariants: a message is built from the log alone, so that every leader sends the same one under the same id; it leaves the outbox with
-//! an entry that records its result. Delivery is at least once: a receiver gets a duplicate when a leader stops between the response and
-//! its record. Redirects are not followed, and responses are read within bounds.
+//! Invariants: a message is built from the log alone, so that every leader sends the same one under
+//! the same id; it leaves the outbox with an entry that records its result. Delivery is at least
+//! once: a receiver gets a duplicate when a leader stops between the response and its record.
+//! Redirects are not followed, and responses are read within bounds.
 
 mod chat;
 mod delivery;
@@ -63,17 +65,28 @@ pub struct OutletDispatcher {
 }
 
 impl OutletDispatcher {
-    /// Sends until shutdown, whenever this node leads. Deliveries in flight are dropped with leadership: the next leader retries them.
+    /// Sends until shutdown, whenever this node leads. Deliveries in flight are dropped with
+    /// leadership: the next leader retries them.
     pub async fn run(self, shutdown: CancellationToken) {
         self.log_config_problems();
         let mut leadership = self.leadership.clone();
         loop {
-            let leading = async { leadership.wait_for(|seen| *seen == Leadership::Here).await.map(|_| ()) };
+            let leading = async {
+                leadership
+                    .wait_for(|seen| *seen == Leadership::Here)
+                    .await
+                    .map(|_| ())
+            };
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 led = leading => if led.is_err() { return },
             }
-            let deposed = async { leadership.wait_for(|seen| *seen != Leadership::Here).await.map(|_| ()) };
+            let deposed = async {
+                leadership
+                    .wait_for(|seen| *seen != Leadership::Here)
+                    .await
+                    .map(|_| ())
+            };
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 _ = deposed => (),
@@ -100,19 +113,26 @@ impl OutletDispatcher {
             }
         };
         for (outlet, problem) in self.settings.problems(&known) {
-            tracing::error!(outlet, problem, "as leader, this node could not send to an outlet, or receivers would not find its keys");
+            tracing::error!(
+                outlet,
+                problem,
+                "as leader, this node could not send to an outlet, or receivers would not find \
+                 its keys"
+            );
             self.metrics.outlet_alarm();
         }
     }
 
-    /// Runs one worker for each outlet, concurrently in this task: one that waits for its receiver blocks no other.
+    /// Runs one worker for each outlet, concurrently in this task: one that waits for its receiver
+    /// blocks no other.
     async fn lead(&self) -> StoreFault {
         let post = match self.settings.post() {
             Ok(post) => Some(Arc::new(post)),
             Err(reason) => {
                 tracing::error!(
                     reason,
-                    "outlets have no root certificates: no messages are sent until you correct this and restart the node"
+                    "outlets have no root certificates: no messages are sent until you correct \
+                     this and restart the node"
                 );
                 None
             }
@@ -131,7 +151,12 @@ impl OutletDispatcher {
                     workers.push(OutletWorker::new(self.clone(), id, post.clone()).run());
                 }
             }
-            let changed = async { progress.wait_for(|now| now.outlet_generation != seen).await.map(|_| ()) };
+            let changed = async {
+                progress
+                    .wait_for(|now| now.outlet_generation != seen)
+                    .await
+                    .map(|_| ())
+            };
             let ended = tokio::select! {
                 ended = workers.next(), if !workers.is_empty() => ended,
                 changed = changed => {

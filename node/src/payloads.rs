@@ -1,12 +1,14 @@
-//! The payload store. Events commit to payloads, but the log does not contain them, so they can be erased.
+//! The payload store. Events commit to payloads, but the log does not contain them, so they can be
+//! erased.
 //!
 //! ```text
 //! payloads/db       sealed payloads, in a database of their own
 //! payloads/keys     the keys of subjects, a file each
 //! ```
-//! Neither is part of Raft, snapshots or the state digest. Each node encrypts payloads under keys that it generated itself, so a node can
-//! carry out an erasure on its own, and an old snapshot restores nothing. `proofline-ledger` decides what is erased, expired or on hold;
-//! this module applies those decisions to one disk.
+//! Neither is part of Raft, snapshots or the state digest. Each node encrypts payloads under keys
+//! that it generated itself, so a node can carry out an erasure on its own, and an old snapshot
+//! restores nothing. `proofline-ledger` decides what is erased, expired or on hold; this module
+//! applies those decisions to one disk.
 
 mod approval_quota;
 mod entries;
@@ -91,7 +93,8 @@ pub enum VaultError {
 }
 
 impl VaultError {
-    /// Returns whether the error affects only one payload (it cannot be decrypted or read), so the store can continue.
+    /// Returns whether the error affects only one payload (it cannot be decrypted or read), so the
+    /// store can continue.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::Corrupt { .. })
@@ -99,8 +102,13 @@ impl VaultError {
 
     fn database(action: &'static str, error: rocksdb::Error) -> Self {
         match error.kind() {
-            rocksdb::ErrorKind::Corruption => Self::Corrupt { reason: error.into_string() },
-            _ => Self::Database { action, reason: error.into_string() },
+            rocksdb::ErrorKind::Corruption => Self::Corrupt {
+                reason: error.into_string(),
+            },
+            _ => Self::Database {
+                action,
+                reason: error.into_string(),
+            },
         }
     }
 }
@@ -109,13 +117,20 @@ impl From<&VaultError> for Failure {
     fn from(error: &VaultError) -> Self {
         let reason = error.to_string();
         match error {
-            VaultError::Damaged { .. } | VaultError::Corrupt { .. } => Self::PayloadsDamaged { reason },
-            VaultError::State(StoreFault::Damaged { .. } | StoreFault::Corrupted { .. }) => Self::StorageDamaged { reason },
+            VaultError::Damaged { .. } | VaultError::Corrupt { .. } => {
+                Self::PayloadsDamaged { reason }
+            }
+            VaultError::State(StoreFault::Damaged { .. } | StoreFault::Corrupted { .. }) => {
+                Self::StorageDamaged { reason }
+            }
             VaultError::File { .. }
             | VaultError::Database { .. }
             | VaultError::Randomness
             | VaultError::State(StoreFault::Unreadable { .. })
-            | VaultError::Stopped => Self::DiskFailed { action: "keeping payloads", reason },
+            | VaultError::Stopped => Self::DiskFailed {
+                action: "keeping payloads",
+                reason,
+            },
         }
     }
 }

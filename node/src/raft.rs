@@ -1,7 +1,7 @@
 //! Consensus: the Raft log, elections, the transport between nodes, and the write path.
 //!
-//! A submission waits in the `inbox`, the `proposer` batches it into a Raft entry, `log` syncs it, `transport` replicates it, and `replica`
-//! applies it.
+//! A submission waits in the `inbox`, the `proposer` batches it into a Raft entry, `log` syncs it,
+//! `transport` replicates it, and `replica` applies it.
 
 pub mod clock_guard;
 pub mod elections;

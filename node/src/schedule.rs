@@ -1,4 +1,5 @@
-//! When a background task does its next round of work: periodically in a server, and on request in the test kit.
+//! When a background task does its next round of work: periodically in a server, and on request in
+//! the test kit.
 
 use std::time::Duration;
 
@@ -76,7 +77,14 @@ impl Trigger {
     /// Requests a round, and waits until it is over. Returns `false` if the task has ended.
     pub async fn run(&self) -> bool {
         let (requester, over) = oneshot::channel();
-        if self.0.send(Round { _requester: Some(requester) }).await.is_err() {
+        if self
+            .0
+            .send(Round {
+                _requester: Some(requester),
+            })
+            .await
+            .is_err()
+        {
             return false;
         }
 

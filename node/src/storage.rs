@@ -1,4 +1,5 @@
-//! Files and databases in the data directory: the replicated state, its snapshots, and the keys. The Raft log is in `raft::log`.
+//! Files and databases in the data directory: the replicated state, its snapshots, and the keys.
+//! The Raft log is in `raft::log`.
 
 pub(crate) mod archive;
 pub(crate) mod backup;

@@ -1,4 +1,5 @@
-//! The change from one log to its successor on a running node. Recovery from a lost majority is in `cli::recover`.
+//! The change from one log to its successor on a running node. Recovery from a lost majority is in
+//! `cli::recover`.
 
 pub(crate) mod copies;
 pub(crate) mod planned;

@@ -1,7 +1,8 @@
-//! The node's clock: the system's wall clock, without the large steps that the monotonic clock contradicts.
+//! The node's clock: the system's wall clock, without the large steps that the monotonic clock
+//! contradicts.
 //!
-//! After such a step the node keeps the time that it had. It follows the system again once that is set back, or the step is accepted.
-//! Monotonic time includes the time in which the machine slept.
+//! After such a step the node keeps the time that it had. It follows the system again once that is
+//! set back, or the step is accepted. Monotonic time includes the time in which the machine slept.
 
 use std::{
     sync::{LazyLock, Mutex, MutexGuard, PoisonError},
@@ -18,7 +19,8 @@ pub(crate) const CLOCK_SKEW_MAX_NS: i128 = 5 * SECOND_NS;
 /// The largest step that the node follows by itself.
 pub(crate) const STEP_MAX_NS: i128 = 60 * SECOND_NS;
 
-static FILTER: LazyLock<Mutex<StepFilter>> = LazyLock::new(|| Mutex::new(StepFilter::following(SystemClocks::read())));
+static FILTER: LazyLock<Mutex<StepFilter>> =
+    LazyLock::new(|| Mutex::new(StepFilter::following(SystemClocks::read())));
 
 /// Nanoseconds since 1970 by the node's clock.
 #[must_use]
@@ -32,7 +34,8 @@ pub(crate) fn held_step_ns() -> Option<i128> {
     Some(clocks.wall_ns - filter.read(clocks)).filter(|step| *step != 0)
 }
 
-/// Follows the system's clock, if the step that is held back is still about this large. Returns whether it was.
+/// Follows the system's clock, if the step that is held back is still about this large. Returns
+/// whether it was.
 pub(crate) fn accept_step(step_ns: i128) -> bool {
     filter().accept(SystemClocks::read(), step_ns)
 }
@@ -49,8 +52,10 @@ pub(crate) fn nanos(duration: Duration) -> u64 {
 /// Describes a length of time in the largest unit that leaves two of it.
 pub(crate) fn in_words(ns: i128) -> String {
     let seconds = (ns.abs() + SECOND_NS / 2) / SECOND_NS;
-    let (length, unit) =
-        [(86_400, "days"), (3_600, "hours"), (60, "minutes")].into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, "s"));
+    let (length, unit) = [(86_400, "days"), (3_600, "hours"), (60, "minutes")]
+        .into_iter()
+        .find(|(length, _)| seconds >= 2 * length)
+        .unwrap_or((1, "s"));
     format!("{} {unit}", (seconds + length / 2) / length)
 }
 
@@ -79,12 +84,19 @@ pub(crate) struct ClockInstant {
 
 impl ClockInstant {
     pub(crate) fn now() -> Self {
-        Self { monotonic: Instant::now(), wall_ns: filtered_ns() }
+        Self {
+            monotonic: Instant::now(),
+            wall_ns: filtered_ns(),
+        }
     }
 
-    /// Returns whether the node's clock followed a step between this instant and `later`, of more than the maximum skew.
+    /// Returns whether the node's clock followed a step between this instant and `later`, of more
+    /// than the maximum skew.
     pub(crate) fn was_stepped_before(self, later: Self) -> bool {
-        let ran = later.monotonic.saturating_duration_since(self.monotonic).as_nanos();
+        let ran = later
+            .monotonic
+            .saturating_duration_since(self.monotonic)
+            .as_nanos();
         let shown = later.wall_ns - self.wall_ns;
         (shown - i128::try_from(ran).unwrap_or(i128::MAX)).abs() > CLOCK_SKEW_MAX_NS
     }
@@ -99,7 +111,10 @@ struct SystemClocks {
 
 impl SystemClocks {
     fn read() -> Self {
-        Self { boot_ns: boot_ns(), wall_ns: nanos(clock::system_since_epoch()).into() }
+        Self {
+            boot_ns: boot_ns(),
+            wall_ns: nanos(clock::system_since_epoch()).into(),
+        }
     }
 }
 
@@ -112,7 +127,9 @@ struct StepFilter {
 
 impl StepFilter {
     fn following(clocks: SystemClocks) -> Self {
-        Self { booted_ns: clocks.wall_ns - clocks.boot_ns }
+        Self {
+            booted_ns: clocks.wall_ns - clocks.boot_ns,
+        }
     }
 
     fn read(&mut self, clocks: SystemClocks) -> i128 {
@@ -164,7 +181,10 @@ mod tests {
 
     /// The clocks `uptime_s` after the start, if the wall clock is off by `error_s`.
     fn clocks(uptime_s: i128, error_s: i128) -> SystemClocks {
-        SystemClocks { boot_ns: uptime_s * SECOND_NS, wall_ns: (START_S + uptime_s + error_s) * SECOND_NS }
+        SystemClocks {
+            boot_ns: uptime_s * SECOND_NS,
+            wall_ns: (START_S + uptime_s + error_s) * SECOND_NS,
+        }
     }
 
     /// Returns the error of the node's clock at each reading, ten seconds apart.
@@ -178,7 +198,10 @@ mod tests {
 
     #[test]
     fn a_large_step_is_held_back_for_as_long_as_it_lasts() {
-        assert_eq!(errors([0, YEAR_S, YEAR_S, -YEAR_S, 61, 1]), [0, 0, 0, 0, 0, 1]);
+        assert_eq!(
+            errors([0, YEAR_S, YEAR_S, -YEAR_S, 61, 1]),
+            [0, 0, 0, 0, 0, 1]
+        );
     }
 
     #[test]
@@ -188,7 +211,10 @@ mod tests {
 
     #[test]
     fn sleep_is_no_step() {
-        assert_eq!(StepFilter::following(clocks(0, 0)).read(clocks(YEAR_S, 0)), (START_S + YEAR_S) * SECOND_NS);
+        assert_eq!(
+            StepFilter::following(clocks(0, 0)).read(clocks(YEAR_S, 0)),
+            (START_S + YEAR_S) * SECOND_NS
+        );
     }
 
     #[test]
@@ -198,7 +224,10 @@ mod tests {
         assert_eq!(filter.read(clocks(20, YEAR_S)), (START_S + 20) * SECOND_NS);
 
         assert!(filter.accept(clocks(30, YEAR_S), YEAR_S * SECOND_NS));
-        assert_eq!(filter.read(clocks(40, YEAR_S)), (START_S + YEAR_S + 40) * SECOND_NS);
+        assert_eq!(
+            filter.read(clocks(40, YEAR_S)),
+            (START_S + YEAR_S + 40) * SECOND_NS
+        );
     }
 
     #[test]

@@ -14,13 +14,19 @@ impl Backoff {
     /// Starts at `first`. No delay exceeds `max`.
     #[must_use]
     pub const fn new(first: Duration, max: Duration) -> Self {
-        Self { first, max, failures: 0 }
+        Self {
+            first,
+            max,
+            failures: 0,
+        }
     }
 
     /// Returns the delay after this many earlier failures, for callers that count them themselves.
     #[must_use]
     pub fn delay(&self, failures: u32) -> Duration {
-        self.first.saturating_mul(2_u32.saturating_pow(failures)).min(self.max)
+        self.first
+            .saturating_mul(2_u32.saturating_pow(failures))
+            .min(self.max)
     }
 
     /// Counts a failure, and returns the delay before the next attempt.
@@ -43,7 +49,10 @@ mod tests {
     #[test]
     fn the_delay_doubles_up_to_its_limit_until_a_reset() {
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
-        assert_eq!([(); 5].map(|()| backoff.next_delay().as_secs()), [1, 2, 4, 5, 5]);
+        assert_eq!(
+            [(); 5].map(|()| backoff.next_delay().as_secs()),
+            [1, 2, 4, 5, 5]
+        );
         assert_eq!(backoff.delay(u32::MAX).as_secs(), 5);
         backoff.reset();
         assert_eq!(backoff.next_delay().as_secs(), 1);

@@ -1,10 +1,12 @@
-//! Allocation-free reading and writing of the canonical encoding, the only one that the ledger accepts and hashes. Not part of the public
-//! API.
+//! Allocation-free reading and writing of the canonical encoding, the only one that the ledger
+//! accepts and hashes. Not part of the public API.
 //!
-//! It is what prost writes: fields in the order of their numbers, the shortest varints, no default values and no unknown fields.
-//! `build/canonical.rs` generates the calls for each message. The ledger's tests compare both directions with prost.
+//! It is what prost writes: fields in the order of their numbers, the shortest varints, no default
+//! values and no unknown fields. `build/canonical.rs` generates the calls for each message. The
+//! ledger's tests compare both directions with prost.
 //!
-//! Only the field presence check is inlined. Most fields are absent, and inlining the rest made the code larger and no faster.
+//! Only the field presence check is inlined. Most fields are absent, and inlining the rest made the
+//! code larger and no faster.
 
 use std::ops::Range;
 
@@ -12,7 +14,8 @@ use prost::encoding::{WireType, encoded_len_varint};
 
 /// A message that can be decoded in place, reusing the allocations of its previous value.
 pub trait Refill: Default {
-    /// Decodes the canonical encoding `bytes` into `self`. Returns `None` if it is not canonical; `self` is then partly overwritten.
+    /// Decodes the canonical encoding `bytes` into `self`. Returns `None` if it is not canonical;
+    /// `self` is then partly overwritten.
     fn refill(&mut self, bytes: &[u8]) -> Option<()>;
 }
 
@@ -20,7 +23,8 @@ const fn key(number: u32, wire_type: WireType) -> u64 {
     (number as u64) << 3 | wire_type as u64
 }
 
-/// Reads the fields of one message. Read all of them in field number order, then call [end](Self::end).
+/// Reads the fields of one message. Read all of them in field number order, then call
+/// [end](Self::end).
 pub(crate) struct Reader<'a> {
     /// The key of the next field; 0 at the end.
     key: u64,
@@ -30,7 +34,10 @@ pub(crate) struct Reader<'a> {
 impl<'a> Reader<'a> {
     #[inline]
     pub(crate) fn new(bytes: &'a [u8]) -> Option<Self> {
-        let mut reader = Self { key: 0, rest: bytes };
+        let mut reader = Self {
+            key: 0,
+            rest: bytes,
+        };
         reader.advance().map(|()| reader)
     }
 
@@ -42,7 +49,11 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn advance(&mut self) -> Option<()> {
-        self.key = if self.rest.is_empty() { 0 } else { self.varint().filter(|key| *key != 0)? };
+        self.key = if self.rest.is_empty() {
+            0
+        } else {
+            self.varint().filter(|key| *key != 0)?
+        };
         Some(())
     }
 
@@ -72,7 +83,13 @@ impl<'a> Reader<'a> {
 
     /// Reads a field with `read` if it is next. Otherwise resets `into` with `clear`.
     #[inline(always)]
-    fn field<T>(&mut self, key: u64, into: &mut T, clear: fn(&mut T), read: fn(&mut Self, &mut T) -> Option<()>) -> Option<()> {
+    fn field<T>(
+        &mut self,
+        key: u64,
+        into: &mut T,
+        clear: fn(&mut T),
+        read: fn(&mut Self, &mut T) -> Option<()>,
+    ) -> Option<()> {
         if self.key == key {
             return read(self, into);
         }
@@ -82,7 +99,12 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     pub(crate) fn uint64(&mut self, number: u32, into: &mut u64) -> Option<()> {
-        self.field(key(number, WireType::Varint), into, |it| *it = 0, Self::take_uint64)
+        self.field(
+            key(number, WireType::Varint),
+            into,
+            |it| *it = 0,
+            Self::take_uint64,
+        )
     }
 
     #[inline(never)]
@@ -101,7 +123,9 @@ impl<'a> Reader<'a> {
     pub(crate) fn enumeration(&mut self, number: u32, into: &mut i32) -> Option<()> {
         let mut wide = 0;
         self.uint64(number, &mut wide)?;
-        i32::try_from(wide.cast_signed()).ok().map(|value| *into = value)
+        i32::try_from(wide.cast_signed())
+            .ok()
+            .map(|value| *into = value)
     }
 
     pub(crate) fn bool(&mut self, number: u32, into: &mut bool) -> Option<()> {
@@ -113,30 +137,50 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     pub(crate) fn fixed64(&mut self, number: u32, into: &mut u64) -> Option<()> {
-        self.field(key(number, WireType::SixtyFourBit), into, |it| *it = 0, Self::take_fixed64)
+        self.field(
+            key(number, WireType::SixtyFourBit),
+            into,
+            |it| *it = 0,
+            Self::take_fixed64,
+        )
     }
 
     #[inline(never)]
     fn take_fixed64(&mut self, into: &mut u64) -> Option<()> {
-        let (bytes, rest) = self.rest.split_first_chunk().filter(|(bytes, _)| **bytes != [0; 8])?;
+        let (bytes, rest) = self
+            .rest
+            .split_first_chunk()
+            .filter(|(bytes, _)| **bytes != [0; 8])?;
         (*into, self.rest) = (u64::from_le_bytes(*bytes), rest);
         self.advance()
     }
 
     #[inline(always)]
     pub(crate) fn bytes(&mut self, number: u32, into: &mut Vec<u8>) -> Option<()> {
-        self.field(key(number, WireType::LengthDelimited), into, Vec::clear, Self::take_bytes)
+        self.field(
+            key(number, WireType::LengthDelimited),
+            into,
+            Vec::clear,
+            Self::take_bytes,
+        )
     }
 
     #[inline(never)]
     fn take_bytes(&mut self, into: &mut Vec<u8>) -> Option<()> {
         into.clear();
-        self.content().filter(|content| !content.is_empty()).map(|content| into.extend_from_slice(content))
+        self.content()
+            .filter(|content| !content.is_empty())
+            .map(|content| into.extend_from_slice(content))
     }
 
     #[inline(always)]
     pub(crate) fn string(&mut self, number: u32, into: &mut String) -> Option<()> {
-        self.field(key(number, WireType::LengthDelimited), into, String::clear, Self::take_string)
+        self.field(
+            key(number, WireType::LengthDelimited),
+            into,
+            String::clear,
+            Self::take_string,
+        )
     }
 
     #[inline(never)]
@@ -173,7 +217,9 @@ impl<'a> Reader<'a> {
 fn long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let length = bytes.iter().take(10).position(|byte| *byte < 0x80)? + 1;
     let (own, rest) = bytes.split_at(length);
-    let value = own.iter().rfold(0, |high, byte| high << 7 | u64::from(byte & 0x7f));
+    let value = own
+        .iter()
+        .rfold(0, |high, byte| high << 7 | u64::from(byte & 0x7f));
     let overflows = length == 10 && own.last() != Some(&1);
     (encoded_len_varint(value) == length && !overflows).then_some((value, rest))
 }
@@ -181,7 +227,8 @@ fn long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
 impl Refill for String {
     #[inline]
     fn refill(&mut self, bytes: &[u8]) -> Option<()> {
-        // Events of one collector repeat most of their names, and comparing is cheaper than checking UTF-8.
+        // Events of one collector repeat most of their names, and comparing is cheaper than
+        // checking UTF-8.
         if self.as_bytes() != bytes {
             self.clear();
             self.push_str(str::from_utf8(bytes).ok()?);
@@ -244,10 +291,15 @@ impl Writer<'_> {
         self.0.extend_from_slice(value);
     }
 
-    /// Writes the nested message that `fields` produces. If its length prefix needs more bytes than `at_least` does, the message is
-    /// shifted.
+    /// Writes the nested message that `fields` produces. If its length prefix needs more bytes than
+    /// `at_least` does, the message is shifted.
     #[inline(always)]
-    pub fn message<T>(&mut self, number: u32, at_least: usize, fields: impl FnOnce(&mut Self) -> T) -> T {
+    pub fn message<T>(
+        &mut self,
+        number: u32,
+        at_least: usize,
+        fields: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         self.head(key(number, WireType::LengthDelimited), at_least as u64);
         let begin = self.0.len();
         let made = fields(self);
@@ -263,7 +315,11 @@ impl Writer<'_> {
             let rest = length >> (7 * at);
             rest.to_le_bytes()[0] | if rest < 0x80 { 0 } else { 0x80 }
         });
-        match self.0.get_mut(guess.clone()).filter(|room| room.len() == varint.len()) {
+        match self
+            .0
+            .get_mut(guess.clone())
+            .filter(|room| room.len() == varint.len())
+        {
             Some(room) => room.fill_with(|| varint.next().unwrap_or_default()),
             None => drop(self.0.splice(guess, varint)),
         }

@@ -51,7 +51,8 @@ pub fn inheritance() -> impl Fn() + Send + Sync + 'static {
     move || TEST_CLOCK.set(clock.clone())
 }
 
-/// Returns the time since the Unix epoch by the system's clock, whatever a test does. Linux refuses to set its clock before the epoch.
+/// Returns the time since the Unix epoch by the system's clock, whatever a test does. Linux refuses
+/// to set its clock before the epoch.
 #[doc(hidden)]
 #[must_use]
 pub fn system_since_epoch() -> Duration {
@@ -79,10 +80,16 @@ pub fn now_unix_ns() -> u64 {
 /// Converts a time to nanoseconds since the Unix epoch. Saturates there, and in the year 2554.
 #[must_use]
 pub fn to_unix_ns(time: SystemTime) -> u64 {
-    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_nanos()).unwrap_or(u64::MAX)
+    u64::try_from(
+        time.duration_since(UNIX_EPOCH)
+            .unwrap_or(Duration::ZERO)
+            .as_nanos(),
+    )
+    .unwrap_or(u64::MAX)
 }
 
-/// Returns the time `delay` from now in nanoseconds since the Unix epoch. Saturates in the year 2554.
+/// Returns the time `delay` from now in nanoseconds since the Unix epoch. Saturates in the
+/// year 2554.
 #[must_use]
 pub fn unix_ns_after(delay: Duration) -> u64 {
     u64::try_from(since_epoch().saturating_add(delay).as_nanos()).unwrap_or(u64::MAX)

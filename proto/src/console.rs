@@ -1,4 +1,5 @@
-//! Links into a console. Each user runs a personal console on the same port, so a link to it works for all users, too.
+//! Links into a console. Each user runs a personal console on the same port, so a link to it works
+//! for all users, too.
 
 /// The personal console's port on 127.0.0.1.
 pub const PORT: u16 = 7470;
@@ -9,13 +10,21 @@ pub const READER: &str = "proofline-reader-bin";
 /// Returns the link to the incident page of an event or a containment, in the personal console.
 #[must_use]
 pub fn incident_link(origin: &str, tenant: &str, entry: u64) -> String {
-    ConsoleLinks { console_url: "", origin }.incident(tenant, entry)
+    ConsoleLinks {
+        console_url: "",
+        origin,
+    }
+    .incident(tenant, entry)
 }
 
 /// Returns the link to the page that approves or denies an intent, in the personal console.
 #[must_use]
 pub fn approval_link(origin: &str, tenant: &str, entry: u64) -> String {
-    ConsoleLinks { console_url: "", origin }.approval(tenant, entry)
+    ConsoleLinks {
+        console_url: "",
+        origin,
+    }
+    .approval(tenant, entry)
 }
 
 /// Builds the links to the entries of one ledger.
@@ -51,11 +60,23 @@ impl ConsoleLinks<'_> {
             "" => format!("http://127.0.0.1:{PORT}"),
             shared => shared.to_owned(),
         };
-        format!("{console}/{page}?ledger={}&tenant={}&{parameter}={entry}", encoded(crate::logs::split(self.origin).0), encoded(tenant))
+        format!(
+            "{console}/{page}?ledger={}&tenant={}&{parameter}={entry}",
+            encoded(crate::logs::split(self.origin).0),
+            encoded(tenant)
+        )
     }
 }
 
 fn encoded(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._/".contains(&byte);
-    text.bytes().map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    text.bytes()
+        .map(|byte| {
+            if is_plain(byte) {
+                char::from(byte).to_string()
+            } else {
+                format!("%{byte:02X}")
+            }
+        })
+        .collect()
 }

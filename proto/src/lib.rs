@@ -1,7 +1,8 @@
-//! The Proofline API: message types, error reasons, and, with the `grpc` feature, the client and server stubs.
+//! The Proofline API: message types, error reasons, and, with the `grpc` feature, the client and
+//! server stubs.
 //!
-//! This crate holds no decision logic. `docs/reference/formats.md` specifies what the messages mean and which bytes are hashed and signed. The types
-//! are generated from this crate's `.proto` files.
+//! This crate holds no decision logic. `docs/reference/formats.md` specifies what the messages mean
+//! and which bytes are hashed and signed. The types are generated from this crate's `.proto` files.
 
 // The hidden modules are shared by the node and its clients, and are not a stable API.
 #[doc(hidden)]
@@ -69,7 +70,10 @@ mod tests {
     #[test]
     fn a_label_is_the_name_without_the_prefix_of_its_enum() {
         assert_eq!(v1::Verdict::RequireApproval.label(), "REQUIRE_APPROVAL");
-        assert_eq!(v1::ContainmentAction::RevokeSession.label(), "REVOKE_SESSION");
+        assert_eq!(
+            v1::ContainmentAction::RevokeSession.label(),
+            "REVOKE_SESSION"
+        );
         assert_eq!(v1::OperatorRole::Unspecified.label(), "UNSPECIFIED");
     }
 }

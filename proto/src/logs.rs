@@ -1,10 +1,12 @@
 //! Naming and numbering of a ledger's logs and their entries.
 //!
-//! Logs are numbered from 0. An index is the log number times [`SPAN`], plus the entry's position in that log. So every index identifies
-//! its log, and indexes sort by log first. A size is the index after the last entry. Only Merkle trees, tiles and checkpoint text count
-//! from the start of their own log.
+//! Logs are numbered from 0. An index is the log number times [`SPAN`], plus the entry's position
+//! in that log. So every index identifies its log, and indexes sort by log first. A size is the
+//! index after the last entry. Only Merkle trees, tiles and checkpoint text count from the start of
+//! their own log.
 
-/// The number of indexes reserved for each log. Decimal for readability: 2000000000017 is entry 17 of log 2.
+/// The number of indexes reserved for each log. Decimal for readability: 2000000000017 is entry 17
+/// of log 2.
 pub const SPAN: u64 = 1_000_000_000_000;
 /// The highest log number. Its indexes are still exact as JSON numbers.
 pub const NUMBER_MAX: u32 = 9_000;
@@ -14,7 +16,8 @@ pub const NEWEST_LOG: &str = "proofline-newest-log";
 pub const LOG: &str = "proofline-log";
 
 const MARK: &str = "/log-";
-/// Bytes of the log key that are in the origin, so that two successors of one log never share a name.
+/// Bytes of the log key that are in the origin, so that two successors of one log never share a
+/// name.
 const KEY_BYTES: usize = 4;
 
 /// Returns the number of the log that an index or a size belongs to.
@@ -47,8 +50,14 @@ pub fn split(origin: &str) -> (&str, u32) {
     let successor = || {
         let (ledger, rest) = origin.rsplit_once(MARK)?;
         let (digits, key) = rest.split_once('-')?;
-        let number: u32 = digits.parse().ok().filter(|it| (1..=NUMBER_MAX).contains(it))?;
-        let is_key = key.len() == 2 * KEY_BYTES && key.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
+        let number: u32 = digits
+            .parse()
+            .ok()
+            .filter(|it| (1..=NUMBER_MAX).contains(it))?;
+        let is_key = key.len() == 2 * KEY_BYTES
+            && key
+                .bytes()
+                .all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
         (is_key && number.to_string() == digits).then_some((ledger, number))
     };
     successor().unwrap_or((origin, 0))
@@ -60,25 +69,31 @@ pub fn number(origin: &str) -> u32 {
     split(origin).1
 }
 
-/// Converts the entry count of a checkpoint with this origin to a size; `None` if the count exceeds what a log can hold.
+/// Converts the entry count of a checkpoint with this origin to a size; `None` if the count exceeds
+/// what a log can hold.
 #[must_use]
 pub fn size(origin: &str, entries: u64) -> Option<u64> {
     (entries < SPAN).then(|| first(number(origin)) + entries)
 }
 
-/// Returns the origin of the log that follows `origin` with a new key, such as `example.com/ledger/log-1-9f3a61c0`.
+/// Returns the origin of the log that follows `origin` with a new key, such as
+/// `example.com/ledger/log-1-9f3a61c0`.
 #[must_use]
 pub fn successor(origin: &str, log_public_key: &[u8]) -> String {
     let (ledger, number) = split(origin);
-    let key = log_public_key.first_chunk::<KEY_BYTES>().map_or(0, |bytes| u32::from_be_bytes(*bytes));
+    let key = log_public_key
+        .first_chunk::<KEY_BYTES>()
+        .map_or(0, |bytes| u32::from_be_bytes(*bytes));
     format!("{ledger}{MARK}{}-{key:08x}", number + 1)
 }
 
 impl crate::v1::Predecessor {
-    /// Returns the `EndLog` command that the registrars signed; `None` if the order is another command. Checks no signature.
+    /// Returns the `EndLog` command that the registrars signed; `None` if the order is another
+    /// command. Checks no signature.
     #[must_use]
     pub fn end_log(&self) -> Option<crate::v1::EndLog> {
-        let command: crate::v1::Command = prost::Message::decode(&self.order.as_ref()?.command[..]).ok()?;
+        let command: crate::v1::Command =
+            prost::Message::decode(&self.order.as_ref()?.command[..]).ok()?;
         match command.action? {
             crate::v1::command::Action::EndLog(end) => Some(end),
             _ => None,
@@ -93,7 +108,8 @@ impl crate::v1::Predecessor {
 }
 
 impl crate::v1::MisdatedStretch {
-    /// Returns what all repairs of a ledger's time say about one of its logs; `None` if every entry of it is dated rightly.
+    /// Returns what all repairs of a ledger's time say about one of its logs; `None` if every entry
+    /// of it is dated rightly.
     pub fn of_log(log: u32, repairs: impl IntoIterator<Item = Self>) -> Option<Self> {
         let later = repairs.into_iter().filter(|repair| repair.log >= log);
         later.reduce(|one, other| Self {
@@ -106,14 +122,30 @@ impl crate::v1::MisdatedStretch {
     /// Returns the latest true time of an entry with this commit time.
     #[must_use]
     pub fn latest(&self, committed_unix_ns: u64) -> u64 {
-        if committed_unix_ns > self.after_unix_ns { self.until_unix_ns } else { committed_unix_ns }
+        if committed_unix_ns > self.after_unix_ns {
+            self.until_unix_ns
+        } else {
+            committed_unix_ns
+        }
     }
 
-    /// Returns the commit times to ask for, so that the result has every entry that may be of a period. 0 is no bound.
+    /// Returns the commit times to ask for, so that the result has every entry that may be of a
+    /// period. 0 is no bound.
     #[must_use]
     pub fn widen(&self, from_unix_ns: u64, to_unix_ns: u64) -> (u64, u64) {
-        let from = if from_unix_ns > self.until_unix_ns { u64::MAX } else { from_unix_ns.min(self.after_unix_ns.saturating_add(1)) };
-        (from, if to_unix_ns > self.after_unix_ns { 0 } else { to_unix_ns })
+        let from = if from_unix_ns > self.until_unix_ns {
+            u64::MAX
+        } else {
+            from_unix_ns.min(self.after_unix_ns.saturating_add(1))
+        };
+        (
+            from,
+            if to_unix_ns > self.after_unix_ns {
+                0
+            } else {
+                to_unix_ns
+            },
+        )
     }
 }
 
@@ -122,7 +154,8 @@ impl crate::v1::LineageQuestion {
     #[must_use]
     pub fn widened(mut self, misdated: Option<crate::v1::MisdatedStretch>) -> Self {
         if let Some(misdated) = misdated {
-            (self.from_unix_ns, self.to_unix_ns) = misdated.widen(self.from_unix_ns, self.to_unix_ns);
+            (self.from_unix_ns, self.to_unix_ns) =
+                misdated.widen(self.from_unix_ns, self.to_unix_ns);
         }
         self
     }
@@ -133,7 +166,8 @@ impl crate::v1::TenantQuery {
     #[must_use]
     pub fn widened(mut self, misdated: Option<crate::v1::MisdatedStretch>) -> Self {
         if let Some(misdated) = misdated {
-            (self.from_unix_ns, self.to_unix_ns) = misdated.widen(self.from_unix_ns, self.to_unix_ns);
+            (self.from_unix_ns, self.to_unix_ns) =
+                misdated.widen(self.from_unix_ns, self.to_unix_ns);
         }
         self
     }
@@ -143,7 +177,10 @@ impl crate::v1::Loss {
     /// Returns the indexes of the entries that are known to be lost.
     #[must_use]
     pub fn lost(&self) -> std::ops::Range<u64> {
-        self.size..note_size(&self.known_checkpoint).unwrap_or(0).max(self.size)
+        self.size
+            ..note_size(&self.known_checkpoint)
+                .unwrap_or(0)
+                .max(self.size)
     }
 }
 
@@ -155,7 +192,10 @@ impl crate::v1::BackupHead {
 
         use crate::v1::{Command, Entry, EntryCore, command::Action, entry_core::Body};
 
-        let nodes_in = |entry: &[u8]| match EntryCore::decode(Entry::decode(entry).ok()?.core).ok()?.body? {
+        let nodes_in = |entry: &[u8]| match EntryCore::decode(Entry::decode(entry).ok()?.core)
+            .ok()?
+            .body?
+        {
             Body::Genesis(genesis) => Some(genesis.nodes),
             Body::Command(signed) => match Command::decode(&signed.command[..]).ok()?.action? {
                 Action::RegisterNode(it) => Some(vec![it.node?]),
@@ -163,7 +203,11 @@ impl crate::v1::BackupHead {
             },
             _ => None,
         };
-        self.registrations.iter().filter_map(|it| nodes_in(&it.entry)).flatten().collect()
+        self.registrations
+            .iter()
+            .filter_map(|it| nodes_in(&it.entry))
+            .flatten()
+            .collect()
     }
 }
 
@@ -176,7 +220,12 @@ pub fn backup_head(log: u32) -> String {
 /// Returns the backup path of the `SignaturesPage` that begins at an index.
 #[must_use]
 pub fn backup_page(index: u64) -> String {
-    format!("signatures/{}/{}/{:06}", log_of(index), within(index) / 1_000_000, index % 1_000_000)
+    format!(
+        "signatures/{}/{}/{:06}",
+        log_of(index),
+        within(index) / 1_000_000,
+        index % 1_000_000
+    )
 }
 
 /// Reads the size from the first two lines of a checkpoint. Checks nothing else.
@@ -194,14 +243,27 @@ mod tests {
     fn the_origin_of_a_successor_gives_its_number_and_its_ledger() {
         let second = successor("example.com/log-7", &[0x0a; 32]);
         assert_eq!(second, "example.com/log-7/log-1-0a0a0a0a");
-        assert_eq!(split(&successor(&second, &[0xff; 32])), ("example.com/log-7", 2));
-        assert_eq!(note_size(format!("{second}\n17\n").as_bytes()), Some(1_000_000_000_017));
+        assert_eq!(
+            split(&successor(&second, &[0xff; 32])),
+            ("example.com/log-7", 2)
+        );
+        assert_eq!(
+            note_size(format!("{second}\n17\n").as_bytes()),
+            Some(1_000_000_000_017)
+        );
         assert_eq!(size(&second, SPAN), None);
     }
 
     #[test]
     fn an_origin_that_only_resembles_a_successor_is_a_first_log() {
-        for origin in ["a/log-1", "a/log-0-0a0a0a0a", "a/log-01-0a0a0a0a", "a/log-1-0A0A0A0A", "a/log-1-0a0a0a", "a/log-9001-0a0a0a0a"] {
+        for origin in [
+            "a/log-1",
+            "a/log-0-0a0a0a0a",
+            "a/log-01-0a0a0a0a",
+            "a/log-1-0A0A0A0A",
+            "a/log-1-0a0a0a",
+            "a/log-9001-0a0a0a0a",
+        ] {
             assert_eq!(split(origin), (origin, 0));
         }
     }

@@ -5,10 +5,13 @@ use prost::Message as _;
 use crate::v1::{self, command::Action, entry_core::Body};
 
 impl v1::OperatorDecision {
-    /// Returns `None` unless the entry is a command. Only decisions on approvals, containments and agents get their reason.
+    /// Returns `None` unless the entry is a command. Only decisions on approvals, containments and
+    /// agents get their reason.
     #[must_use]
     pub fn of(index: u64, committed_unix_ns: u64, body: &Body) -> Option<Self> {
-        let Body::Command(signed) = body else { return None };
+        let Body::Command(signed) = body else {
+            return None;
+        };
         let reason = match v1::Command::decode(signed.command.as_slice()).ok()?.action {
             Some(Action::ResolveApproval(it)) => it.reason,
             Some(Action::WithdrawApproval(it)) => it.reason,
@@ -17,6 +20,15 @@ impl v1::OperatorDecision {
             Some(Action::ChangeAgentState(it)) => it.reason,
             _ => String::new(),
         };
-        Some(Self { index, committed_unix_ns, operator_ids: signed.signatures.iter().map(|it| it.operator_id.clone()).collect(), reason })
+        Some(Self {
+            index,
+            committed_unix_ns,
+            operator_ids: signed
+                .signatures
+                .iter()
+                .map(|it| it.operator_id.clone())
+                .collect(),
+            reason,
+        })
     }
 }

@@ -3,7 +3,8 @@
 use crate::v1;
 
 impl v1::CommandSignature {
-    /// Returns the assertion, if this claims to be a passkey's signature. Beside an Ed25519 key, an assertion means nothing.
+    /// Returns the assertion, if this claims to be a passkey's signature. Beside an Ed25519 key, an
+    /// assertion means nothing.
     #[must_use]
     pub fn assertion(&self) -> Option<&v1::PasskeyAssertion> {
         self.passkey.as_ref().filter(|_| self.public_key.is_empty())
@@ -11,10 +12,15 @@ impl v1::CommandSignature {
 }
 
 impl v1::SignedCommand {
-    /// Returns whether the command has a signature, and the ledger will judge every signature as a passkey's. It verifies none.
+    /// Returns whether the command has a signature, and the ledger will judge every signature as a
+    /// passkey's. It verifies none.
     #[must_use]
     pub fn is_signed_by_passkeys_only(&self) -> bool {
-        !self.signatures.is_empty() && self.signatures.iter().all(|signature| signature.assertion().is_some())
+        !self.signatures.is_empty()
+            && self
+                .signatures
+                .iter()
+                .all(|signature| signature.assertion().is_some())
     }
 }
 
@@ -24,9 +30,21 @@ mod tests {
 
     #[test]
     fn an_assertion_beside_a_key_does_not_pass_for_a_passkey() {
-        let passkey = v1::CommandSignature { passkey: Some(v1::PasskeyAssertion::default()), ..Default::default() };
-        let disguised = v1::CommandSignature { public_key: vec![1; 32], ..passkey.clone() };
-        let only = |signatures| v1::SignedCommand { signatures, ..Default::default() }.is_signed_by_passkeys_only();
+        let passkey = v1::CommandSignature {
+            passkey: Some(v1::PasskeyAssertion::default()),
+            ..Default::default()
+        };
+        let disguised = v1::CommandSignature {
+            public_key: vec![1; 32],
+            ..passkey.clone()
+        };
+        let only = |signatures| {
+            v1::SignedCommand {
+                signatures,
+                ..Default::default()
+            }
+            .is_signed_by_passkeys_only()
+        };
         assert!(only(vec![passkey.clone()]));
         assert!(!only(vec![disguised.clone()]));
         assert!(!only(vec![passkey, disguised]));

@@ -6,7 +6,8 @@ macro_rules! reasons {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Reason {
             $($(#[$doc])* $name,)*
-            /// The response has no reason that this version knows. Its gRPC code and message still apply.
+            /// The response has no reason that this version knows. Its gRPC code and message still
+            /// apply.
             Unnamed,
         }
 
@@ -48,7 +49,8 @@ reasons! {
     ///
     /// Code: INVALID_ARGUMENT. Retry: no.
     WeakKey = "WEAK_KEY",
-    /// Signed with another key than it names, signed for another log (`origin`), or changed since. No role helps.
+    /// Signed with another key than it names, signed for another log (`origin`), or changed since.
+    /// No role helps.
     ///
     /// Code: PERMISSION_DENIED. Retry: no.
     SignatureDoesNotVerify = "SIGNATURE_DOES_NOT_VERIFY",
@@ -66,13 +68,15 @@ reasons! {
     LogEnding = "LOG_ENDING",
     /// The request is for a log that has a successor. `successor` and `log` name the newest one.
     ///
-    /// Code: FAILED_PRECONDITION. Retry: signed for the successor: see docs/operating/end-a-log.md#custom-clients.
+    /// Code: FAILED_PRECONDITION. Retry: signed for the successor: see
+    /// docs/operating/end-a-log.md#custom-clients.
     LogEnded = "LOG_ENDED",
     /// This node lags, or does not keep that ended log.
     ///
     /// Code: UNAVAILABLE. Retry: at another node, or at that log's own server.
     LogNotHere = "LOG_NOT_HERE",
-    /// Voters or witnesses, which the message names, are not ready for the next log. The current log continues.
+    /// Voters or witnesses, which the message names, are not ready for the next log. The current
+    /// log continues.
     ///
     /// Code: FAILED_PRECONDITION. Retry: later: `proofline cluster logs prepare` shows when.
     SuccessorNotReady = "SUCCESSOR_NOT_READY",
@@ -122,7 +126,8 @@ reasons! {
     QuotaExceeded = "QUOTA_EXCEEDED",
     /// The batch is larger than the collector's whole hourly quota. Its journal keeps the batch.
     ///
-    /// Code: FAILED_PRECONDITION. Retry: later: once the collector is registered with a larger quota.
+    /// Code: FAILED_PRECONDITION. Retry: later: once the collector is registered with a larger
+    /// quota.
     BeyondQuota = "BEYOND_QUOTA",
     /// The command has expired, or the signer's clock is off.
     ///
@@ -132,8 +137,8 @@ reasons! {
     ///
     /// Code: INVALID_ARGUMENT. Retry: no: sign a new one.
     CommandLivesTooLong = "COMMAND_LIVES_TOO_LONG",
-    /// The log has a command with this nonce, and the response names its entry. It may be this very command, which this node has not
-    /// applied yet.
+    /// The log has a command with this nonce, and the response names its entry. It may be this very
+    /// command, which this node has not applied yet.
     ///
     /// Code: ALREADY_EXISTS. Retry: no: look at that entry.
     CommandReplayed = "COMMAND_REPLAYED",
@@ -141,7 +146,8 @@ reasons! {
     ///
     /// Code: PERMISSION_DENIED. Retry: no.
     UnknownOperator = "UNKNOWN_OPERATOR",
-    /// A signing key lacks the role; the certificate does not matter here. See docs/operating/grant-access.md#commands-and-signers.
+    /// A signing key lacks the role; the certificate does not matter here. See
+    /// docs/operating/grant-access.md#commands-and-signers.
     ///
     /// Code: PERMISSION_DENIED. Retry: no.
     OperatorLacksRole = "OPERATOR_LACKS_ROLE",
@@ -205,7 +211,8 @@ reasons! {
     ///
     /// Code: FAILED_PRECONDITION. Retry: no.
     OtherRuleEngine = "OTHER_RULE_ENGINE",
-    /// This needs a later apply version than the active one. See docs/operating/upgrade.md#apply-version.
+    /// This needs a later apply version than the active one. See
+    /// docs/operating/upgrade.md#apply-version.
     ///
     /// Code: FAILED_PRECONDITION. Retry: later: after an upgrade.
     LaterApplyVersion = "LATER_APPLY_VERSION",
@@ -221,11 +228,14 @@ reasons! {
     ///
     /// Code: PERMISSION_DENIED. Retry: no: another responder must.
     ApproverIsRequester = "APPROVER_IS_REQUESTER",
-    /// The operator has no registered subject, so the ledger cannot tell whether the agent is their own.
+    /// The operator has no registered subject, so the ledger cannot tell whether the agent is their
+    /// own.
     ///
-    /// Code: PERMISSION_DENIED. Retry: later: after `proofline access operator register` with `--subject`, which takes two registrars.
+    /// Code: PERMISSION_DENIED. Retry: later: after `proofline access operator register` with
+    /// `--subject`, which takes two registrars.
     ApproverWithoutSubject = "APPROVER_WITHOUT_SUBJECT",
-    /// A legal hold covers the subject. The response names the hold, and the entry that records the request.
+    /// A legal hold covers the subject. The response names the hold, and the entry that records the
+    /// request.
     ///
     /// Code: FAILED_PRECONDITION. Retry: later: lift the hold, then sign a new command.
     ErasureDeferred = "ERASURE_DEFERRED",
@@ -257,7 +267,8 @@ reasons! {
     ///
     /// Code: NOT_FOUND. Retry: later: once the collector has put it.
     PayloadNotUploaded = "PAYLOAD_NOT_UPLOADED",
-    /// The collector marked the payload as dropped. It can be uploaded only if its entry requires an approval.
+    /// The collector marked the payload as dropped. It can be uploaded only if its entry requires
+    /// an approval.
     ///
     /// Code: FAILED_PRECONDITION. Retry: no.
     PayloadDropped = "PAYLOAD_DROPPED",
@@ -277,16 +288,18 @@ reasons! {
     ///
     /// Code: RESOURCE_EXHAUSTED. Retry: yes.
     TooManyPayloads = "TOO_MANY_PAYLOADS",
-    /// After the change, acknowledged payloads would be on too few voters. See docs/operating/change-members.md#payloads-during-a-change.
+    /// After the change, acknowledged payloads would be on too few voters. See
+    /// docs/operating/change-members.md#payloads-during-a-change.
     ///
     /// Code: FAILED_PRECONDITION. Retry: yes: it continues.
     PayloadsNotRepaired = "PAYLOADS_NOT_REPAIRED",
-    /// Neither this node nor a majority of the others has space for the payload. See docs/operating/runbook.md#disk.
+    /// Neither this node nor a majority of the others has space for the payload. See
+    /// docs/operating/runbook.md#disk.
     ///
     /// Code: RESOURCE_EXHAUSTED. Retry: later: once there is space.
     PayloadStoreFull = "PAYLOAD_STORE_FULL",
-    /// The payload is damaged here and no other node could supply it (DATA_LOSS), or the disk failed (INTERNAL). The node's log names the
-    /// file. After a failed write the node exits.
+    /// The payload is damaged here and no other node could supply it (DATA_LOSS), or the disk
+    /// failed (INTERNAL). The node's log names the file. After a failed write the node exits.
     ///
     /// Code: DATA_LOSS or INTERNAL. Retry: after INTERNAL, at another node.
     PayloadStoreFault = "PAYLOAD_STORE_FAULT",
@@ -314,16 +327,18 @@ reasons! {
     ///
     /// Code: UNAVAILABLE. Retry: yes.
     NoLeader = "NO_LEADER",
-    /// The leader's clock is off, or too few voters respond to compare it. See docs/operating/runbook.md#clocks.
+    /// The leader's clock is off, or too few voters respond to compare it. See
+    /// docs/operating/runbook.md#clocks.
     ///
     /// Code: UNAVAILABLE. Retry: yes.
     ClockNotTrusted = "CLOCK_NOT_TRUSTED",
-    /// The request may have succeeded: the leader changed, this node did not apply it in time, or nothing responded in time.
+    /// The request may have succeeded: the leader changed, this node did not apply it in time, or
+    /// nothing responded in time.
     ///
     /// Code: DEADLINE_EXCEEDED. Retry: yes.
     FateUnknown = "FATE_UNKNOWN",
-    /// The leader acknowledged something that is not in this node's log, so one of them is faulty. If it recurs, compare them with
-    /// `proofline cluster status` and stop the leader.
+    /// The leader acknowledged something that is not in this node's log, so one of them is faulty.
+    /// If it recurs, compare them with `proofline cluster status` and stop the leader.
     ///
     /// Code: DEADLINE_EXCEEDED. Retry: yes.
     LeaderContradicted = "LEADER_CONTRADICTED",
@@ -331,7 +346,8 @@ reasons! {
     ///
     /// Code: UNAVAILABLE. Retry: yes.
     ShuttingDown = "SHUTTING_DOWN",
-    /// The entry is not published yet. `proofline` waits for it; other clients call `GetCheckpoint` with `covering_all`.
+    /// The entry is not published yet. `proofline` waits for it; other clients call `GetCheckpoint`
+    /// with `covering_all`.
     ///
     /// Code: OUT_OF_RANGE. Retry: later: in a second.
     BeyondCheckpoint = "BEYOND_CHECKPOINT",
@@ -343,12 +359,14 @@ reasons! {
     ///
     /// Code: UNAVAILABLE. Retry: yes.
     NotPublished = "NOT_PUBLISHED",
-    /// No published state commitment covers the end of the window. The response says what is covered.
+    /// No published state commitment covers the end of the window. The response says what is
+    /// covered.
     ///
     /// Code: OUT_OF_RANGE. Retry: later: in a second.
     BeyondCommitment = "BEYOND_COMMITMENT",
-    /// No state commitment came in time that covers the log as it was at the request. `--to` accepts an earlier end. A
-    /// `commitment_interval_ms` above 4,000 causes this after every append.
+    /// No state commitment came in time that covers the log as it was at the request. `--to`
+    /// accepts an earlier end. A `commitment_interval_ms` above 4,000 causes this after every
+    /// append.
     ///
     /// Code: UNAVAILABLE. Retry: yes.
     CommitmentBehind = "COMMITMENT_BEHIND",
@@ -357,7 +375,8 @@ reasons! {
     ///
     /// Code: UNAVAILABLE. Retry: yes.
     CheckpointBehind = "CHECKPOINT_BEHIND",
-    /// A state commitment does not advance past the previous one, or covers entries that do not exist.
+    /// A state commitment does not advance past the previous one, or covers entries that do not
+    /// exist.
     ///
     /// Code: FAILED_PRECONDITION. Retry: not for clients: this is between nodes, and has no effect.
     CommitmentOutOfPlace = "COMMITMENT_OUT_OF_PLACE",
@@ -365,7 +384,8 @@ reasons! {
     ///
     /// Code: UNAVAILABLE. Retry: yes, at another node.
     NothingCommitted = "NOTHING_COMMITTED",
-    /// The query has too many starts, is too deep, has an unknown word, or gives an edge of the window twice.
+    /// The query has too many starts, is too deep, has an unknown word, or gives an edge of the
+    /// window twice.
     ///
     /// Code: INVALID_ARGUMENT. Retry: no.
     MalformedQuestion = "MALFORMED_QUESTION",
@@ -377,11 +397,11 @@ reasons! {
     ///
     /// Code: RESOURCE_EXHAUSTED. Retry: yes.
     TooManyQuestions = "TOO_MANY_QUESTIONS",
-    /// The response took too long (FAILED_PRECONDITION, after the pages already sent), or the reader stopped accepting entries
-    /// (DEADLINE_EXCEEDED).
+    /// The response took too long (FAILED_PRECONDITION, after the pages already sent), or the
+    /// reader stopped accepting entries (DEADLINE_EXCEEDED).
     ///
-    /// Code: FAILED_PRECONDITION or DEADLINE_EXCEEDED. Retry: after the first, no: request less; after the second, yes: resume after the
-    /// last entry.
+    /// Code: FAILED_PRECONDITION or DEADLINE_EXCEEDED. Retry: after the first, no: request less;
+    /// after the second, yes: resume after the last entry.
     AnswerTooLong = "ANSWER_TOO_LONG",
     /// The log could not record the reader, so the query was not run. The message says why.
     ///
@@ -399,7 +419,8 @@ reasons! {
     ///
     /// Code: PERMISSION_DENIED. Retry: no.
     OtherCollector = "OTHER_COLLECTOR",
-    /// Only the leader takes this request, and the response names it. `proofline` follows by itself.
+    /// Only the leader takes this request, and the response names it. `proofline` follows by
+    /// itself.
     ///
     /// Code: FAILED_PRECONDITION. Retry: at the leader.
     NotTheLeader = "NOT_THE_LEADER",
@@ -443,20 +464,23 @@ reasons! {
     ///
     /// Code: UNAVAILABLE. Retry: yes, at another node.
     RaftStopped = "RAFT_STOPPED",
-    /// The node found damage on its disk (DATA_LOSS) or could not read it (INTERNAL). Read its log; after damage, see
-    /// docs/operating/change-members.md#replace-a-node.
+    /// The node found damage on its disk (DATA_LOSS) or could not read it (INTERNAL). Read its log;
+    /// after damage, see docs/operating/change-members.md#replace-a-node.
     ///
     /// Code: DATA_LOSS or INTERNAL. Retry: at another node.
     StoreFault = "STORE_FAULT",
-    /// The calling node (PERMISSION_DENIED) or the called node (UNAVAILABLE) is not a member of the cluster.
+    /// The calling node (PERMISSION_DENIED) or the called node (UNAVAILABLE) is not a member of the
+    /// cluster.
     ///
-    /// Code: PERMISSION_DENIED or UNAVAILABLE. Retry: not for clients: this is between nodes, and has no effect.
+    /// Code: PERMISSION_DENIED or UNAVAILABLE. Retry: not for clients: this is between nodes, and
+    /// has no effect.
     NotAMember = "NOT_A_MEMBER",
     /// Between nodes: the checkpoint lacks the cosignatures of a majority.
     ///
     /// Code: FAILED_PRECONDITION. Retry: not for clients: this is between nodes, and has no effect.
     CheckpointNotCosigned = "CHECKPOINT_NOT_COSIGNED",
-    /// The called node refuses to cosign: its own log differs. Up to release 0.3.0, also if the newest entry is ahead of its clock.
+    /// The called node refuses to cosign: its own log differs. Up to release 0.3.0, also if the
+    /// newest entry is ahead of its clock.
     ///
     /// Code: FAILED_PRECONDITION. Retry: not for clients: this is between nodes, and has no effect.
     NotCosigned = "NOT_COSIGNED",

@@ -1,10 +1,10 @@
-//! What the verifier reads, a function for each fuzz target. The tests of the verifier give them altered vectors too, so that
-//! every compiler runs them.
+//! What the verifier reads, a function for each fuzz target. The tests of the verifier give them
+//! altered vectors too, so that every compiler runs them.
 
 use proofline_proto::v1;
 use proofline_verifier::{
-    AnswerVerifier, Checkpoint, ConsistencyProof, EntryKeys, HtmlReport, Integrity, LogEntry, Manifest, Policy, SignedNote, TlogProof,
-    VerifierKey, decode_canonical, verify,
+    AnswerVerifier, Checkpoint, ConsistencyProof, EntryKeys, HtmlReport, Integrity, LogEntry,
+    Manifest, Policy, SignedNote, TlogProof, VerifierKey, decode_canonical, verify,
 };
 
 const POLICY: &[u8] = include_bytes!("../vectors/two-of-three.policy");
@@ -12,9 +12,15 @@ const CHECKPOINT: &[u8] = include_bytes!("../vectors/older.checkpoint");
 
 /// Pages of answers, under a checkpoint that is trusted: what the network brings to a client.
 pub(crate) fn answer(bytes: &[u8]) {
-    let Ok(policy) = Policy::parse(POLICY) else { return };
-    let Ok(checkpoint) = policy.verify_checkpoint(CHECKPOINT) else { return };
-    let Ok(mut page) = decode_canonical::<v1::LineagePage>("LineagePage", bytes) else { return };
+    let Ok(policy) = Policy::parse(POLICY) else {
+        return;
+    };
+    let Ok(checkpoint) = policy.verify_checkpoint(CHECKPOINT) else {
+        return;
+    };
+    let Ok(mut page) = decode_canonical::<v1::LineagePage>("LineagePage", bytes) else {
+        return;
+    };
     page.checkpoint = CHECKPOINT.to_vec();
     let mut answer = AnswerVerifier::new(checkpoint, CHECKPOINT);
     for number in 0..3 {
@@ -28,17 +34,23 @@ pub(crate) fn answer(bytes: &[u8]) {
 
 /// Files of evidence, as zip files and as pages for people.
 pub(crate) fn evidence(bytes: &[u8]) {
-    let Ok(policy) = Policy::parse(POLICY) else { return };
+    let Ok(policy) = Policy::parse(POLICY) else {
+        return;
+    };
     let mut page = HtmlReport::default();
     let report = page.verify("file", bytes, &policy, None);
-    let is_refused = page.render().is_some_and(|page| page.contains("<article class=\"refused\">"));
+    let is_refused = page
+        .render()
+        .is_some_and(|page| page.contains("<article class=\"refused\">"));
     assert_eq!(is_refused, report.integrity() != Integrity::Verified);
     let _ = Manifest::parse(bytes);
 }
 
 /// Files that are recognised by their content, and the entries in them.
 pub(crate) fn files(bytes: &[u8]) {
-    let Ok(policy) = Policy::parse(POLICY) else { return };
+    let Ok(policy) = Policy::parse(POLICY) else {
+        return;
+    };
     let _ = verify(bytes, &policy, None).to_string();
     if let Ok(entry) = LogEntry::parse(bytes) {
         let _ = EntryKeys::of(&entry);

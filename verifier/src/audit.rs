@@ -1,11 +1,14 @@
-//! Audit packs, and the evidence for one control: tables, figures and a report, all rebuilt from a tenant's verified record.
+//! Audit packs, and the evidence for one control: tables, figures and a report, all rebuilt from a
+//! tenant's verified record.
 //!
-//! Invariant: they depend on the file alone, and not on the policy or the clock, so a verifier can compare them with those in the file
-//! byte for byte.
+//! Invariant: they depend on the file alone, and not on the policy or the clock, so a verifier can
+//! compare them with those in the file byte for byte.
 //!
-//! **This module is layout 1, and is frozen:** one changed letter would turn the files that auditors keep into forgeries. So it has its own
-//! texts, stylesheet, escaping, rule descriptions and control mappings, and takes only data and dates from the rest of the crate.
-//! `cluster/e2e/tests/conventions/audit_layout.rs` checks both. Other output needs a new [`AUDIT_LAYOUT`] beside this one.
+//! **This module is layout 1, and is frozen:** one changed letter would turn the files that
+//! auditors keep into forgeries. So it has its own texts, stylesheet, escaping, rule descriptions
+//! and control mappings, and takes only data and dates from the rest of the crate.
+//! `cluster/e2e/tests/conventions/audit_layout.rs` checks both. Other output needs a new
+//! [`AUDIT_LAYOUT`] beside this one.
 
 mod agents;
 mod approvals;

@@ -1,4 +1,5 @@
-//! The canonical encoding: fields in number order, defaults omitted, nothing unknown, nothing after the end.
+//! The canonical encoding: fields in number order, defaults omitted, nothing unknown, nothing after
+//! the end.
 
 use prost::Message;
 use thiserror::Error;
@@ -16,8 +17,12 @@ pub enum CanonicalError {
         /// The parser's error.
         reason: String,
     },
-    /// The bytes parse, but a writer of this version would have written others: an unknown field, or a second encoding.
-    #[error("{message} has {bytes} bytes, its canonical encoding in this version {canonical}, and they differ")]
+    /// The bytes parse, but a writer of this version would have written others: an unknown field,
+    /// or a second encoding.
+    #[error(
+        "{message} has {bytes} bytes, its canonical encoding in this version {canonical}, and \
+         they differ"
+    )]
     NotCanonical {
         /// Name of the message type.
         message: &'static str,
@@ -34,16 +39,27 @@ impl Refusal for CanonicalError {
     }
 }
 
-/// Decodes a message and compares its re-encoding with the bytes, so that one message has one encoding.
+/// Decodes a message and compares its re-encoding with the bytes, so that one message has one
+/// encoding.
 ///
 /// # Errors
 /// [`CanonicalError`]; a message that is not canonical has no agreed meaning and is undecided.
-pub fn decode_canonical<M: Message + Default>(message: &'static str, bytes: &[u8]) -> Result<M, CanonicalError> {
-    let decoded = M::decode(bytes).map_err(|error| CanonicalError::Unreadable { message, reason: error.to_string() })?;
+pub fn decode_canonical<M: Message + Default>(
+    message: &'static str,
+    bytes: &[u8],
+) -> Result<M, CanonicalError> {
+    let decoded = M::decode(bytes).map_err(|error| CanonicalError::Unreadable {
+        message,
+        reason: error.to_string(),
+    })?;
     let canonical = decoded.encode_to_vec();
     if canonical == bytes {
         Ok(decoded)
     } else {
-        Err(CanonicalError::NotCanonical { message, bytes: bytes.len(), canonical: canonical.len() })
+        Err(CanonicalError::NotCanonical {
+            message,
+            bytes: bytes.len(),
+            canonical: canonical.len(),
+        })
     }
 }

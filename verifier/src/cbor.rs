@@ -1,5 +1,5 @@
-//! The subset of CBOR (RFC 8949) that receipts need. Encoding is deterministic (section 4.2.1). Decoding accepts non-deterministic forms
-//! too, so callers re-encode and compare.
+//! The subset of CBOR (RFC 8949) that receipts need. Encoding is deterministic (section 4.2.1).
+//! Decoding accepts non-deterministic forms too, so callers re-encode and compare.
 
 /// Major types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,11 @@ impl CborWriter {
     pub(crate) fn head(mut self, major: MajorType, number: u64) -> Self {
         let bits = major.bits();
         if let Ok(number) = u8::try_from(number) {
-            if number < 24 { self.out.push(bits | number) } else { self.out.extend([bits | 24, number]) }
+            if number < 24 {
+                self.out.push(bits | number)
+            } else {
+                self.out.extend([bits | 24, number])
+            }
         } else if let Ok(number) = u16::try_from(number) {
             self.out.push(bits | 25);
             self.out.extend(number.to_be_bytes());
@@ -56,8 +60,19 @@ impl CborWriter {
     }
 
     pub(crate) fn integer(self, value: i64) -> Self {
-        let major = if value < 0 { MajorType::Negative } else { MajorType::Unsigned };
-        self.head(major, if value < 0 { value.unsigned_abs() - 1 } else { value.unsigned_abs() })
+        let major = if value < 0 {
+            MajorType::Negative
+        } else {
+            MajorType::Unsigned
+        };
+        self.head(
+            major,
+            if value < 0 {
+                value.unsigned_abs() - 1
+            } else {
+                value.unsigned_abs()
+            },
+        )
     }
 
     pub(crate) fn bytes(self, value: &[u8]) -> Self {
@@ -65,7 +80,8 @@ impl CborWriter {
     }
 
     pub(crate) fn text(self, value: &str) -> Self {
-        self.head(MajorType::Text, value.len() as u64).raw(value.as_bytes())
+        self.head(MajorType::Text, value.len() as u64)
+            .raw(value.as_bytes())
     }
 
     pub(crate) fn null(self) -> Self {
@@ -82,7 +98,8 @@ impl CborWriter {
     }
 }
 
-/// Reads definite-length items in sequence. Each method returns `None` if the next item is not of the expected kind.
+/// Reads definite-length items in sequence. Each method returns `None` if the next item is not of
+/// the expected kind.
 #[derive(Debug)]
 pub(crate) struct CborReader<'a> {
     rest: &'a [u8],
@@ -159,9 +176,19 @@ mod tests {
 
     #[test]
     fn numbers_take_the_fewest_bytes_and_come_back() {
-        for (value, bytes) in
-            [(0, 1), (23, 1), (24, 2), (255, 2), (256, 3), (65_536, 5), (1 << 32, 9), (-1, 1), (-24, 1), (-25, 2), (i64::MIN, 9)]
-        {
+        for (value, bytes) in [
+            (0, 1),
+            (23, 1),
+            (24, 2),
+            (255, 2),
+            (256, 3),
+            (65_536, 5),
+            (1 << 32, 9),
+            (-1, 1),
+            (-24, 1),
+            (-25, 2),
+            (i64::MIN, 9),
+        ] {
             let written = CborWriter::default().integer(value).finish();
             assert_eq!(written.len(), bytes, "{value}");
             assert_eq!(CborReader::new(&written).integer(), Some(value));
@@ -170,9 +197,16 @@ mod tests {
 
     #[test]
     fn lengths_beyond_the_input_are_refused() {
-        assert_eq!(CborReader::new(&[0x5B, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF]).bytes(), None);
+        assert_eq!(
+            CborReader::new(&[0x5B, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF]).bytes(),
+            None
+        );
         assert_eq!(CborReader::new(&[0x42, 0x00]).bytes(), None);
-        assert_eq!(CborReader::new(&[0x5F, 0x41, 0x00, 0xFF]).bytes(), None, "indefinite");
+        assert_eq!(
+            CborReader::new(&[0x5F, 0x41, 0x00, 0xFF]).bytes(),
+            None,
+            "indefinite"
+        );
         assert_eq!(CborReader::new(&[]).null(), None);
     }
 }

@@ -55,18 +55,28 @@ impl Checkpoint {
     /// # Errors
     /// [`CheckpointError`].
     pub fn parse_text(text: &str) -> Result<Self, CheckpointError> {
-        let mut lines = text.strip_suffix('\n').ok_or(CheckpointError::Form)?.split('\n');
-        let (Some(origin), Some(size), Some(root), None) = (lines.next(), lines.next(), lines.next(), lines.next()) else {
+        let mut lines = text
+            .strip_suffix('\n')
+            .ok_or(CheckpointError::Form)?
+            .split('\n');
+        let (Some(origin), Some(size), Some(root), None) =
+            (lines.next(), lines.next(), lines.next(), lines.next())
+        else {
             return Err(CheckpointError::Form);
         };
         Ok(Self {
             origin: KeyName::parse(origin).map_err(CheckpointError::Origin)?,
-            size: TreeSize(parse_decimal(size).and_then(|entries| logs::size(origin, entries)).ok_or(CheckpointError::Size)?),
+            size: TreeSize(
+                parse_decimal(size)
+                    .and_then(|entries| logs::size(origin, entries))
+                    .ok_or(CheckpointError::Size)?,
+            ),
             root: parse_base64_hash(root).ok_or(CheckpointError::Root)?,
         })
     }
 
-    /// Parses the text of any log's checkpoint, and ignores its extension lines. Proofline's own have none.
+    /// Parses the text of any log's checkpoint, and ignores its extension lines. Proofline's own
+    /// have none.
     ///
     /// # Errors
     /// [`CheckpointError`] when the first three lines are wrong, or an extension line is empty.
@@ -88,13 +98,21 @@ impl Checkpoint {
     /// Returns the text that the log signs.
     #[must_use]
     pub fn note_text(&self) -> String {
-        format!("{}\n{}\n{}\n", self.origin, self.size.within_log(), STANDARD.encode(self.root.as_bytes()))
+        format!(
+            "{}\n{}\n{}\n",
+            self.origin,
+            self.size.within_log(),
+            STANDARD.encode(self.root.as_bytes())
+        )
     }
 
     /// Returns size and root of the log's own tree.
     #[must_use]
     pub fn head(&self) -> TreeHead<LogHash> {
-        TreeHead { size: self.size.within_log(), root: self.root }
+        TreeHead {
+            size: self.size.within_log(),
+            root: self.root,
+        }
     }
 }
 
@@ -112,5 +130,10 @@ pub(crate) fn parse_decimal(text: &str) -> Option<u64> {
 
 /// Parses a hash of the log tree from canonical base64.
 pub(crate) fn parse_base64_hash(text: &str) -> Option<LogHash> {
-    STANDARD.decode(text).ok()?.try_into().ok().map(LogHash::from_bytes)
+    STANDARD
+        .decode(text)
+        .ok()?
+        .try_into()
+        .ok()
+        .map(LogHash::from_bytes)
 }

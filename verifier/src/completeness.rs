@@ -1,8 +1,11 @@
-//! Completeness and lineage proofs: which entries carry a key, that none is omitted, and which other keys they link to.
+//! Completeness and lineage proofs: which entries carry a key, that none is omitted, and which
+//! other keys they link to.
 //!
-//! Implements docs/reference/formats.md sections 17 and 22, from the keys of one entry to a paginated answer. Invariants: a list of entries is trusted only
-//! because a map that commits to it is in the log, under a checkpoint that the policy's quorum cosigned; the traversal of a query is
-//! recomputed from the entries, never taken from the answer. This module does not depend on how a ledger indexes its entries.
+//! Implements docs/reference/formats.md sections 17 and 22, from the keys of one entry to a
+//! paginated answer. Invariants: a list of entries is trusted only because a map that commits to it
+//! is in the log, under a checkpoint that the policy's quorum cosigned; the traversal of a query is
+//! recomputed from the entries, never taken from the answer. This module does not depend on how a
+//! ledger indexes its entries.
 
 mod answer;
 mod batch_parts;
@@ -31,14 +34,18 @@ pub use changes::{ChangeList, ChangeListError};
 pub use cut_resources::CutResources;
 pub use entry_keys::EntryKeys;
 pub use entry_kinds::EntryKinds;
-pub(crate) use entry_kinds::{Activity, ActivityClass, action_of, is_unasked, kinds_of, signed_command};
+pub(crate) use entry_kinds::{
+    Activity, ActivityClass, action_of, is_unasked, kinds_of, signed_command,
+};
 pub use fault::{AnswerError, AnswerFault};
 pub use key::{EntryKey, KEY_ENTRY_CONTEXT, KeyHash, MAP_KEY_CONTEXT, dimension_name};
 pub use key_range::RangeError;
 pub use map::{MAP_LEAF_CONTEXT, MAP_NODE_CONTEXT, MapError};
 pub use page_entries::{AnswerEntry, CommitmentError, PageEntryError};
 pub use query::{DEPTH_MAX, Direction, LineageQuery, LineageQueryError, STARTS_MAX};
-pub(crate) use record::{ActivityTally, Placement, RecordError, RecordProof, RecordVerifier, Unproven};
+pub(crate) use record::{
+    ActivityTally, Placement, RecordError, RecordProof, RecordVerifier, Unproven,
+};
 pub use sample::sample_positions;
 pub use segment::LogSegment;
 pub use set_proof::{SetProofError, fold_set};

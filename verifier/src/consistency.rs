@@ -1,4 +1,5 @@
-//! The text format of a consistency proof, which shows that a newer checkpoint extends an older one.
+//! The text format of a consistency proof, which shows that a newer checkpoint extends an older
+//! one.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,7 +24,10 @@ pub const CONSISTENCY_PROOF_BYTES_MAX: usize = 16 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConsistencyError {
     /// The proof is not in the form of this version.
-    #[error("the consistency proof is malformed: it is the line {CONSISTENCY_PROOF_HEADER}, old SIZE, new SIZE, and base64 hashes")]
+    #[error(
+        "the consistency proof is malformed: it is the line {CONSISTENCY_PROOF_HEADER}, old SIZE, \
+         new SIZE, and base64 hashes"
+    )]
     Form,
     /// The other checkpoint is not trusted under the policy.
     #[error("the other checkpoint: {0}")]
@@ -64,8 +68,12 @@ pub enum ConsistencyError {
 impl Refusal for ConsistencyError {
     fn outcome(&self) -> Outcome {
         match self {
-            Self::Form | Self::NoProof { .. } | Self::OtherSizes { .. } | Self::OtherOrigin { .. } => Outcome::NotChecked,
-            // Anyone with the key of an ended log can create such a note, so it does not prove the evidence wrong.
+            Self::Form
+            | Self::NoProof { .. }
+            | Self::OtherSizes { .. }
+            | Self::OtherOrigin { .. } => Outcome::NotChecked,
+            // Anyone with the key of an ended log can create such a note, so it does not prove the
+            // evidence wrong.
             Self::OtherCheckpoint(TrustError::BeyondEnd { .. }) => Outcome::NotChecked,
             Self::OtherCheckpoint(error) => error.outcome(),
             Self::Tree(error) => error.outcome(),
@@ -97,18 +105,30 @@ impl ConsistencyProof {
     }
 
     fn parse_text(bytes: &[u8]) -> Option<Self> {
-        let mut lines = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?.split('\n');
-        lines.next().filter(|&line| line == CONSISTENCY_PROOF_HEADER)?;
+        let mut lines = std::str::from_utf8(bytes)
+            .ok()?
+            .strip_suffix('\n')?
+            .split('\n');
+        lines
+            .next()
+            .filter(|&line| line == CONSISTENCY_PROOF_HEADER)?;
         let older = parse_decimal(lines.next()?.strip_prefix("old ")?)?;
         let newer = parse_decimal(lines.next()?.strip_prefix("new ")?)?;
         let path = lines.map(parse_base64_hash).collect::<Option<_>>()?;
-        Some(Self { older: TreeSize(older), newer: TreeSize(newer), path })
+        Some(Self {
+            older: TreeSize(older),
+            newer: TreeSize(newer),
+            path,
+        })
     }
 
     /// Returns the text of the proof.
     #[must_use]
     pub fn encode(&self) -> String {
-        let mut text = format!("{CONSISTENCY_PROOF_HEADER}\nold {}\nnew {}\n", self.older, self.newer);
+        let mut text = format!(
+            "{CONSISTENCY_PROOF_HEADER}\nold {}\nnew {}\n",
+            self.older, self.newer
+        );
         for hash in &self.path {
             text.push_str(&format!("{}\n", STANDARD.encode(hash.as_bytes())));
         }
@@ -116,36 +136,49 @@ impl ConsistencyProof {
     }
 }
 
-/// A checkpoint that the user saved earlier, with a proof that it is consistent with the checkpoint in a file.
+/// A checkpoint that the user saved earlier, with a proof that it is consistent with the checkpoint
+/// in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldCheckpoint {
     /// The signed note.
     pub checkpoint: Vec<u8>,
-    /// The path between the two sizes; not needed when they are equal. From an ended log: the path to its last checkpoint.
+    /// The path between the two sizes; not needed when they are equal. From an ended log: the path
+    /// to its last checkpoint.
     pub proof: Option<ConsistencyProof>,
 }
 
 impl HeldCheckpoint {
-    /// Checks that this checkpoint and a verified one belong to one append-only log; either may be the older. They may belong to two logs
-    /// of a ledger, if the policy pins the earlier log and all logs between them.
+    /// Checks that this checkpoint and a verified one belong to one append-only log; either may be
+    /// the older. They may belong to two logs of a ledger, if the policy pins the earlier log and
+    /// all logs between them.
     ///
     /// # Errors
     /// [`ConsistencyError`].
-    pub fn verify_with(&self, other: &VerifiedCheckpoint, policy: &Policy) -> Result<TreeSize, ConsistencyError> {
+    pub fn verify_with(
+        &self,
+        other: &VerifiedCheckpoint,
+        policy: &Policy,
+    ) -> Result<TreeSize, ConsistencyError> {
         let other = other.to_checkpoint();
         let verified = self.verify_with_head(&other, policy);
-        let (Err(ConsistencyError::OtherCheckpoint(error)), Ok(held)) = (&verified, Checkpoint::parse_note(&self.checkpoint)) else {
+        let (Err(ConsistencyError::OtherCheckpoint(error)), Ok(held)) =
+            (&verified, Checkpoint::parse_note(&self.checkpoint))
+        else {
             return verified;
         };
-        // A trusted checkpoint from after the replacement authenticates all of its prefixes. One that is not a prefix proves nothing wrong:
-        // anyone with the retired keys can create it.
+        // A trusted checkpoint from after the replacement authenticates all of its prefixes. One
+        // that is not a prefix proves nothing wrong: anyone with the retired keys can create it.
         let later = match (error, policy.ended(&held.origin)) {
             (TrustError::FormerNodes { last, .. }, _) if *last <= other.size => &other,
-            (TrustError::EndedLog { .. }, Some(ended)) if is_pinned_between(&held, &other, policy) => match &self.proof {
-                Some(proof) if proof.newer == other.size => &other,
-                Some(_) => ended.last(),
-                None => return verified,
-            },
+            (TrustError::EndedLog { .. }, Some(ended))
+                if is_pinned_between(&held, &other, policy) =>
+            {
+                match &self.proof {
+                    Some(proof) if proof.newer == other.size => &other,
+                    Some(_) => ended.last(),
+                    None => return verified,
+                }
+            }
             _ => return verified,
         };
         match self.verify_path(&held, later) {
@@ -154,23 +187,55 @@ impl HeldCheckpoint {
         }
     }
 
-    /// As [`HeldCheckpoint::verify_with`], for a tree that the log key signed and that the end of its log allows; returns the size
-    /// of this checkpoint.
-    pub(crate) fn verify_with_head(&self, other: &Checkpoint, policy: &Policy) -> Result<TreeSize, ConsistencyError> {
-        let held = policy.verify_checkpoint(&self.checkpoint).map_err(ConsistencyError::OtherCheckpoint)?.to_checkpoint();
-        if is_pinned_between(&held, other, policy) { Ok(held.size) } else { self.verify_path(&held, other) }
+    /// As [`HeldCheckpoint::verify_with`], for a tree that the log key signed and that the end of
+    /// its log allows; returns the size of this checkpoint.
+    pub(crate) fn verify_with_head(
+        &self,
+        other: &Checkpoint,
+        policy: &Policy,
+    ) -> Result<TreeSize, ConsistencyError> {
+        let held = policy
+            .verify_checkpoint(&self.checkpoint)
+            .map_err(ConsistencyError::OtherCheckpoint)?
+            .to_checkpoint();
+        if is_pinned_between(&held, other, policy) {
+            Ok(held.size)
+        } else {
+            self.verify_path(&held, other)
+        }
     }
 
-    fn verify_path(&self, held: &Checkpoint, other: &Checkpoint) -> Result<TreeSize, ConsistencyError> {
+    fn verify_path(
+        &self,
+        held: &Checkpoint,
+        other: &Checkpoint,
+    ) -> Result<TreeSize, ConsistencyError> {
         if held.origin != other.origin {
-            return Err(ConsistencyError::OtherOrigin { origin: other.origin.clone(), other: held.origin.clone() });
+            return Err(ConsistencyError::OtherOrigin {
+                origin: other.origin.clone(),
+                other: held.origin.clone(),
+            });
         }
-        let (older, newer) = if held.size <= other.size { (held, other) } else { (other, held) };
+        let (older, newer) = if held.size <= other.size {
+            (held, other)
+        } else {
+            (other, held)
+        };
         let path = match &self.proof {
             _ if older.size == newer.size => &[][..],
-            None => return Err(ConsistencyError::NoProof { older: older.size, newer: newer.size }),
+            None => {
+                return Err(ConsistencyError::NoProof {
+                    older: older.size,
+                    newer: newer.size,
+                });
+            }
             Some(proof) if (proof.older, proof.newer) != (older.size, newer.size) => {
-                return Err(ConsistencyError::OtherSizes { from: proof.older, to: proof.newer, older: older.size, newer: newer.size });
+                return Err(ConsistencyError::OtherSizes {
+                    from: proof.older,
+                    to: proof.newer,
+                    older: older.size,
+                    newer: newer.size,
+                });
             }
             Some(proof) => &proof.path[..],
         };
@@ -179,10 +244,20 @@ impl HeldCheckpoint {
     }
 }
 
-/// Returns whether two checkpoints are of one ledger, and the policy pins the log of the older one and each log before the newer one's.
+/// Returns whether two checkpoints are of one ledger, and the policy pins the log of the older one
+/// and each log before the newer one's.
 fn is_pinned_between(one: &Checkpoint, other: &Checkpoint, policy: &Policy) -> bool {
-    let (older, newer) = if one.size <= other.size { (one, other) } else { (other, one) };
-    let ((ledger, first), (other_ledger, last)) = (logs::split(older.origin.as_str()), logs::split(newer.origin.as_str()));
+    let (older, newer) = if one.size <= other.size {
+        (one, other)
+    } else {
+        (other, one)
+    };
+    let ((ledger, first), (other_ledger, last)) = (
+        logs::split(older.origin.as_str()),
+        logs::split(newer.origin.as_str()),
+    );
     let is_line = older.origin == newer.origin || (ledger == other_ledger && first < last);
-    is_line && policy.ended(&older.origin).is_some() && (first..last).all(|log| policy.ended_logs(ledger).any(|it| it.number() == log))
+    is_line
+        && policy.ended(&older.origin).is_some()
+        && (first..last).all(|log| policy.ended_logs(ledger).any(|it| it.number() == log))
 }

@@ -1,7 +1,8 @@
-//! Maps compliance controls to the entries that are evidence for them. Reports and commands share this table; audit files have their own.
+//! Maps compliance controls to the entries that are evidence for them. Reports and commands share
+//! this table; audit files have their own.
 //!
-//! It points a reviewer to relevant entries; it does not assert that a control is met. Control names are their publishers'; the
-//! descriptions are ours.
+//! It points a reviewer to relevant entries; it does not assert that a control is met. Control
+//! names are their publishers'; the descriptions are ours.
 
 use proofline_proto::v1::{self, EntryKind, FindingKind};
 
@@ -10,8 +11,8 @@ use crate::{audit, completeness::kinds_of, entry::LogEntry};
 /// The id prefix of the ledger's built-in findings, which no rule produces.
 pub(crate) const BUILT_IN: &str = "built-in/";
 
-/// Columns: id, source, description of the evidence, the relevant rules by `@asi` code or id (`*` all, `-` every entry, `none`), the
-/// [`Topic`]s, and the framework.
+/// Columns: id, source, description of the evidence, the relevant rules by `@asi` code or id (`*`
+/// all, `-` every entry, `none`), the [`Topic`]s, and the framework.
 const TABLE: &str = include_str!("control/table.tsv");
 
 /// Columns: id, name, and what the mapping leaves out.
@@ -23,15 +24,23 @@ const RULES: &str = include_str!("control/rules.tsv");
 /// Columns: id of a shipped rule or built-in finding, and its description.
 const DESCRIPTIONS: &str = include_str!("control/descriptions.tsv");
 
-/// Returns the rules of the shipped packs for most tenants and for coding agents, each with its codes.
+/// Returns the rules of the shipped packs for most tenants and for coding agents, each with its
+/// codes.
 pub fn shipped_rules() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
-    RULES.lines().filter_map(|line| line.split_once('\t')).map(|(id, codes)| (id, codes.split(',').collect()))
+    RULES
+        .lines()
+        .filter_map(|line| line.split_once('\t'))
+        .map(|(id, codes)| (id, codes.split(',').collect()))
 }
 
 /// Returns the description of a shipped rule or built-in finding; `None` for any other id.
 #[must_use]
 pub fn rule_description(rule_id: &str) -> Option<&'static str> {
-    DESCRIPTIONS.lines().filter_map(|line| line.split_once('\t')).find(|(id, _)| *id == rule_id).map(|(_, words)| words)
+    DESCRIPTIONS
+        .lines()
+        .filter_map(|line| line.split_once('\t'))
+        .find(|(id, _)| *id == rule_id)
+        .map(|(_, words)| words)
 }
 
 /// The findings that are evidence for a control.
@@ -99,7 +108,8 @@ impl Topic {
         ("events", Self::Events),
     ];
 
-    /// Returns the kind of its entries. Agents come from the counts of the activity, and from changes.
+    /// Returns the kind of its entries. Agents come from the counts of the activity, and from
+    /// changes.
     pub(crate) fn kind(self) -> Option<EntryKind> {
         Some(match self {
             Self::Agents => return None,
@@ -125,20 +135,41 @@ pub fn controls() -> impl Iterator<Item = Control> {
 pub fn frameworks() -> impl Iterator<Item = Framework> {
     FRAMEWORKS.lines().filter_map(|line| {
         let mut columns = line.split('\t');
-        Some(Framework { id: columns.next()?, name: columns.next()?, limit: columns.next()? })
+        Some(Framework {
+            id: columns.next()?,
+            name: columns.next()?,
+            limit: columns.next()?,
+        })
     })
 }
 
 /// Returns the scope of an audit pack. `period` gives the tenant and the bounds.
-pub fn pack_scope(period: v1::TenantQuery, controls: impl IntoIterator<Item = Control>, sample: Option<v1::AuditSample>) -> v1::AuditScope {
-    let controls = controls.into_iter().map(|control| control.id.to_owned()).collect();
-    v1::AuditScope { query: Some(audit::pack_query(period)), controls, pack: true, sample, ..Default::default() }
+pub fn pack_scope(
+    period: v1::TenantQuery,
+    controls: impl IntoIterator<Item = Control>,
+    sample: Option<v1::AuditSample>,
+) -> v1::AuditScope {
+    let controls = controls
+        .into_iter()
+        .map(|control| control.id.to_owned())
+        .collect();
+    v1::AuditScope {
+        query: Some(audit::pack_query(period)),
+        controls,
+        pack: true,
+        sample,
+        ..Default::default()
+    }
 }
 
 /// Returns the scope of the evidence for one control. `period` gives the tenant and the bounds.
 #[must_use]
 pub fn control_scope(period: v1::TenantQuery, control: &Control) -> v1::AuditScope {
-    v1::AuditScope { query: Some(audit::control_query(period, control.id)), controls: vec![control.id.to_owned()], ..Default::default() }
+    v1::AuditScope {
+        query: Some(audit::control_query(period, control.id)),
+        controls: vec![control.id.to_owned()],
+        ..Default::default()
+    }
 }
 
 impl Control {
@@ -171,24 +202,40 @@ impl Control {
             .unwrap_or_default()
     }
 
-    /// Returns whether an entry is evidence for the control, as far as the entry and the shipped rules say.
+    /// Returns whether an entry is evidence for the control, as far as the entry and the shipped
+    /// rules say.
     #[must_use]
     pub fn takes_entry(&self, entry: &LogEntry) -> bool {
-        let mut findings = entry.decision.iter().flat_map(|decision| &decision.findings).filter(|it| it.kind() != FindingKind::BuiltIn);
-        let (kinds, has_finding) =
-            (kinds_of(entry), findings.any(|it| self.rules == ControlRules::EveryEntry || self.takes_rule(&it.rule_id)));
-        let is_about =
-            |topic: Topic| if topic == Topic::Findings { has_finding } else { topic.kind().is_some_and(|kind| kinds.contains(&kind)) };
+        let mut findings = entry
+            .decision
+            .iter()
+            .flat_map(|decision| &decision.findings)
+            .filter(|it| it.kind() != FindingKind::BuiltIn);
+        let (kinds, has_finding) = (
+            kinds_of(entry),
+            findings
+                .any(|it| self.rules == ControlRules::EveryEntry || self.takes_rule(&it.rule_id)),
+        );
+        let is_about = |topic: Topic| {
+            if topic == Topic::Findings {
+                has_finding
+            } else {
+                topic.kind().is_some_and(|kind| kinds.contains(&kind))
+            }
+        };
         self.topics().into_iter().any(is_about)
     }
 
-    /// Returns whether a rule's findings are evidence for the control. Rules that are not shipped have no codes here.
+    /// Returns whether a rule's findings are evidence for the control. Rules that are not shipped
+    /// have no codes here.
     #[must_use]
     pub fn takes_rule(&self, rule_id: &str) -> bool {
-        self.takes(&[rule_id]) || shipped_rules().any(|(id, codes)| id == rule_id && self.takes(&codes))
+        self.takes(&[rule_id])
+            || shipped_rules().any(|(id, codes)| id == rule_id && self.takes(&codes))
     }
 
-    /// Returns whether the findings of a rule with these codes are evidence for the control. A rule's id counts as one of its codes.
+    /// Returns whether the findings of a rule with these codes are evidence for the control. A
+    /// rule's id counts as one of its codes.
     #[must_use]
     pub fn takes(&self, codes: &[&str]) -> bool {
         match &self.rules {
@@ -201,14 +248,24 @@ impl Control {
 
 fn parse(line: &'static str) -> Option<Control> {
     let mut columns = line.split('\t');
-    let (id, source, shows, rules) = (columns.next()?, columns.next()?, columns.next()?, columns.next()?);
+    let (id, source, shows, rules) = (
+        columns.next()?,
+        columns.next()?,
+        columns.next()?,
+        columns.next()?,
+    );
     let rules = match rules {
         "-" => ControlRules::EveryEntry,
         "*" => ControlRules::EveryRule,
         "none" => ControlRules::Codes(Vec::new()),
         codes => ControlRules::Codes(codes.split(',').collect()),
     };
-    Some(Control { id, source, shows, rules })
+    Some(Control {
+        id,
+        source,
+        shows,
+        rules,
+    })
 }
 
 #[cfg(test)]
@@ -219,19 +276,33 @@ mod tests {
     fn every_line_of_the_table_is_a_control_of_its_own() {
         let ids: std::collections::BTreeSet<_> = controls().map(|control| control.id).collect();
         assert_eq!(ids.len(), TABLE.lines().count());
-        assert!(Control::find("csf-pr.aa-05").is_some_and(|control| control.takes(&["ASI03"]) && !control.takes(&["ASI01"])));
+        assert!(
+            Control::find("csf-pr.aa-05")
+                .is_some_and(|control| control.takes(&["ASI03"]) && !control.takes(&["ASI01"]))
+        );
     }
 
     #[test]
     fn every_control_names_a_framework_topics_and_rules_that_exist() {
         for control in controls() {
             let (id, topics) = (control.id, control.topics());
-            assert!(frameworks().any(|framework| framework.id == control.framework()), "{id}");
+            assert!(
+                frameworks().any(|framework| framework.id == control.framework()),
+                "{id}"
+            );
             assert_eq!(topics.len(), control.column(4).split(',').count(), "{id}");
-            assert_eq!(topics.contains(&Topic::Events), control.rules == ControlRules::EveryEntry, "{id}");
+            assert_eq!(
+                topics.contains(&Topic::Events),
+                control.rules == ControlRules::EveryEntry,
+                "{id}"
+            );
             if let ControlRules::Codes(codes) = &control.rules {
                 assert_eq!(topics.contains(&Topic::Findings), !codes.is_empty(), "{id}");
-                assert!(codes.iter().all(|code| shipped_rules().any(|(id, codes)| id == *code || codes.contains(code))), "{id}");
+                assert!(
+                    codes.iter().all(|code| shipped_rules()
+                        .any(|(id, codes)| id == *code || codes.contains(code))),
+                    "{id}"
+                );
             }
         }
     }
@@ -239,7 +310,10 @@ mod tests {
     #[test]
     fn every_shipped_rule_has_words() {
         for (id, _) in shipped_rules() {
-            assert!(rule_description(id).is_some_and(|words| words.len() > 10), "{id}");
+            assert!(
+                rule_description(id).is_some_and(|words| words.len() > 10),
+                "{id}"
+            );
         }
         assert_eq!(rule_description("mine"), None);
     }

@@ -1,4 +1,5 @@
-//! Newtypes for coordinates: an entry's index in the log, a leaf's index in a tree, a position in a session.
+//! Newtypes for coordinates: an entry's index in the log, a leaf's index in a tree, a position in a
+//! session.
 
 use std::fmt;
 
@@ -27,7 +28,8 @@ coordinate! {
     LeafIndex
 }
 coordinate! {
-    /// Counts the leaves of a tree. As the size of a log it is the index after the last entry, and so names the log.
+    /// Counts the leaves of a tree. As the size of a log it is the index after the last entry, and
+    /// so names the log.
     TreeSize
 }
 coordinate! {
@@ -42,7 +44,8 @@ impl TreeSize {
         Self(logs::within(self.0))
     }
 
-    /// Returns the leaf of an entry in the log of this size. An entry of another log gets a leaf that the tree does not have.
+    /// Returns the leaf of an entry in the log of this size. An entry of another log gets a leaf
+    /// that the tree does not have.
     #[must_use]
     pub const fn leaf_of(self, index: u64) -> LeafIndex {
         LeafIndex(index.wrapping_sub(logs::start(self.0)))

@@ -1,4 +1,5 @@
-//! The encoding of a COSE receipt (RFC 9942): an inclusion proof for one entry, signed by the log key alone.
+//! The encoding of a COSE receipt (RFC 9942): an inclusion proof for one entry, signed by the log
+//! key alone.
 //!
 //! The signature covers the root and not the size of the tree, and the subject covers the index.
 
@@ -155,19 +156,43 @@ impl CoseReceipt {
         if proof.path.is_empty() {
             return Err(CoseReceiptError::EmptyPath);
         }
-        let ProtectedHeader { key_id, origin, subject, .. } = signed;
+        let ProtectedHeader {
+            key_id,
+            origin,
+            subject,
+            ..
+        } = signed;
         let ReceiptProof { size, index, path } = proof;
-        let receipt = Self { algorithm, key_id, origin, subject, size, index, path, signature: outer.signature };
-        if receipt.encode() == bytes { Ok(receipt) } else { Err(CoseReceiptError::NotDeterministic) }
+        let receipt = Self {
+            algorithm,
+            key_id,
+            origin,
+            subject,
+            size,
+            index,
+            path,
+            signature: outer.signature,
+        };
+        if receipt.encode() == bytes {
+            Ok(receipt)
+        } else {
+            Err(CoseReceiptError::NotDeterministic)
+        }
     }
 
     /// Returns the bytes of the receipt.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let proof =
-            CborWriter::default().head(MajorType::Array, 3).head(MajorType::Unsigned, self.size.0).head(MajorType::Unsigned, self.index.0);
+        let proof = CborWriter::default()
+            .head(MajorType::Array, 3)
+            .head(MajorType::Unsigned, self.size.0)
+            .head(MajorType::Unsigned, self.index.0);
         let proof = proof.head(MajorType::Array, self.path.len() as u64);
-        let proof = self.path.iter().fold(proof, |proof, hash| proof.bytes(hash.as_bytes())).finish();
+        let proof = self
+            .path
+            .iter()
+            .fold(proof, |proof, hash| proof.bytes(hash.as_bytes()))
+            .finish();
         CborWriter::default()
             .head(MajorType::Tag, TAG_SIGN1)
             .head(MajorType::Array, 4)
@@ -183,11 +208,17 @@ impl CoseReceipt {
             .finish()
     }
 
-    /// Returns what the signature covers: the `Sig_structure` of RFC 9052 over the protected header and the root.
+    /// Returns what the signature covers: the `Sig_structure` of RFC 9052 over the protected header
+    /// and the root.
     #[must_use]
     pub fn signed_bytes(&self, root: &LogHash) -> Vec<u8> {
-        let head = CborWriter::default().head(MajorType::Array, 4).text("Signature1");
-        head.bytes(&self.protected()).bytes(&[]).bytes(root.as_bytes()).finish()
+        let head = CborWriter::default()
+            .head(MajorType::Array, 4)
+            .text("Signature1");
+        head.bytes(&self.protected())
+            .bytes(&[])
+            .bytes(root.as_bytes())
+            .finish()
     }
 
     fn protected(&self) -> Vec<u8> {
@@ -211,23 +242,54 @@ impl CoseReceipt {
     /// Returns the root that the path leads to from the exact bytes of an entry.
     pub(crate) fn root_over(&self, entry: &[u8]) -> Result<LogHash, CoseReceiptError> {
         if self.subject != self.index {
-            return Err(CoseReceiptError::OtherSubject { subject: self.subject, index: self.index });
+            return Err(CoseReceiptError::OtherSubject {
+                subject: self.subject,
+                index: self.index,
+            });
         }
-        Ok(fold_path(LogHash::leaf(entry), self.index.into(), self.size, &self.path)?.whole)
+        Ok(fold_path(
+            LogHash::leaf(entry),
+            self.index.into(),
+            self.size,
+            &self.path,
+        )?
+        .whole)
     }
 
     /// Checks that a log key of the policy signed this root.
-    pub(crate) fn verify_signature<'a>(&self, root: &LogHash, policy: &'a Policy) -> Result<&'a VerifierKey, TrustError> {
-        let mut keys = policy.log_keys().filter(|key| key.name() == &self.origin).peekable();
+    pub(crate) fn verify_signature<'a>(
+        &self,
+        root: &LogHash,
+        policy: &'a Policy,
+    ) -> Result<&'a VerifierKey, TrustError> {
+        let mut keys = policy
+            .log_keys()
+            .filter(|key| key.name() == &self.origin)
+            .peekable();
         if keys.peek().is_none() {
-            return Err(policy
-                .unknown_successor(&self.origin)
-                .unwrap_or_else(|| TrustError::UnknownOrigin { origin: self.origin.clone() }));
+            return Err(policy.unknown_successor(&self.origin).unwrap_or_else(|| {
+                TrustError::UnknownOrigin {
+                    origin: self.origin.clone(),
+                }
+            }));
         }
-        let unknown = || TrustError::UnknownLogKey { origin: self.origin.clone(), id: self.key_id };
-        let key = keys.find(|key| key.id() == self.key_id).ok_or_else(unknown)?;
-        let forged = |_| TrustError::Forged { name: self.origin.clone(), id: self.key_id };
-        key.ed25519().verify_strict(&self.signed_bytes(root), &Signature::from_bytes(&self.signature)).map_err(forged)?;
+        let unknown = || TrustError::UnknownLogKey {
+            origin: self.origin.clone(),
+            id: self.key_id,
+        };
+        let key = keys
+            .find(|key| key.id() == self.key_id)
+            .ok_or_else(unknown)?;
+        let forged = |_| TrustError::Forged {
+            name: self.origin.clone(),
+            id: self.key_id,
+        };
+        key.ed25519()
+            .verify_strict(
+                &self.signed_bytes(root),
+                &Signature::from_bytes(&self.signature),
+            )
+            .map_err(forged)?;
         Ok(key)
     }
 }
@@ -253,7 +315,11 @@ impl<'a> Sign1Envelope<'a> {
         let proof = reader.bytes()?;
         reader.null()?;
         // Trailing bytes after the signature are detected when the receipt is re-encoded.
-        Some(Self { protected, proof, signature: reader.bytes()?.try_into().ok()? })
+        Some(Self {
+            protected,
+            proof,
+            signature: reader.bytes()?.try_into().ok()?,
+        })
     }
 }
 
@@ -283,7 +349,13 @@ impl ProtectedHeader {
         label(&mut reader, HEADER_STRUCTURE)?;
         let structure = reader.integer()?;
         reader.end()?;
-        Some(Self { algorithm, key_id, origin, subject, structure })
+        Some(Self {
+            algorithm,
+            key_id,
+            origin,
+            subject,
+            structure,
+        })
     }
 }
 
@@ -300,8 +372,12 @@ impl ReceiptProof {
         reader.expect(MajorType::Array, 3)?;
         let size = TreeSize(reader.head(MajorType::Unsigned)?);
         let index = EntryIndex(reader.head(MajorType::Unsigned)?);
-        let hashes = reader.head(MajorType::Array).filter(|hashes| *hashes <= PATH_HASHES_MAX)?;
-        let path = (0..hashes).map(|_| reader.bytes()?.try_into().ok().map(LogHash::from_bytes)).collect::<Option<_>>()?;
+        let hashes = reader
+            .head(MajorType::Array)
+            .filter(|hashes| *hashes <= PATH_HASHES_MAX)?;
+        let path = (0..hashes)
+            .map(|_| reader.bytes()?.try_into().ok().map(LogHash::from_bytes))
+            .collect::<Option<_>>()?;
         reader.end()?;
         Some(Self { size, index, path })
     }

@@ -1,7 +1,9 @@
-//! Monitoring coverage of sessions, which distinguishes "nothing happened" from "no connector was watching".
+//! Monitoring coverage of sessions, which distinguishes "nothing happened" from "no connector was
+//! watching".
 //!
-//! A connector reports coverage in the session itself: at the start, as periodic heartbeats, and at the end. Each report repeats the start
-//! time, so that a lost one leaves no gap. `docs/reference/formats.md` has the format.
+//! A connector reports coverage in the session itself: at the start, as periodic heartbeats, and at
+//! the end. Each report repeats the start time, so that a lost one leaves no gap.
+//! `docs/reference/formats.md` has the format.
 
 use std::collections::BTreeMap;
 
@@ -49,24 +51,37 @@ impl Watch {
             WatchState::Lost => "lost",
         };
         let mut value = json!({ "connector": self.connector, "since_unix_ns": self.since_unix_ns.to_string(), "state": state });
-        if let (WatchState::Watching { next_within_s }, Some(members)) = (self.state, value.as_object_mut()) {
+        if let (WatchState::Watching { next_within_s }, Some(members)) =
+            (self.state, value.as_object_mut())
+        {
             members.insert("next_within_s".to_owned(), next_within_s.into());
         }
-        v1::Annotation { key: WATCH_KEY.to_owned(), value: value.to_string() }
+        v1::Annotation {
+            key: WATCH_KEY.to_owned(),
+            value: value.to_string(),
+        }
     }
 
     /// Parses an annotation; `None` if it is not a valid coverage report.
     #[must_use]
     pub fn from_annotation(annotation: &v1::Annotation) -> Option<Self> {
-        let value: Value = serde_json::from_str(&annotation.value).ok().filter(|_| annotation.key == WATCH_KEY)?;
+        let value: Value = serde_json::from_str(&annotation.value)
+            .ok()
+            .filter(|_| annotation.key == WATCH_KEY)?;
         let state = match value.get("state")?.as_str()? {
-            "watching" => WatchState::Watching { next_within_s: value.get("next_within_s")?.as_u64()? },
+            "watching" => WatchState::Watching {
+                next_within_s: value.get("next_within_s")?.as_u64()?,
+            },
             "ended" => WatchState::Ended,
             "lost" => WatchState::Lost,
             _ => return None,
         };
         let since_unix_ns = value.get("since_unix_ns")?.as_str()?.parse().ok()?;
-        Some(Self { connector: value.get("connector")?.as_str()?.to_owned(), since_unix_ns, state })
+        Some(Self {
+            connector: value.get("connector")?.as_str()?.to_owned(),
+            since_unix_ns,
+            state,
+        })
     }
 }
 
@@ -107,24 +122,44 @@ impl WatchCoverage {
     /// Reads the next entry of the log.
     pub fn add(&mut self, entry: &LogEntry) {
         // By index, because time may fall at a repair.
-        (self.newest_index, self.newest_unix_ns) = (self.newest_index, self.newest_unix_ns).max((entry.index.0, entry.committed_unix_ns));
-        let (Some(place), Some(event)) = (&entry.session, &entry.event) else { return };
-        let Some(Body::Annotation(annotation)) = &event.body else { return };
-        let Some(watch) = Watch::from_annotation(annotation) else { return };
+        (self.newest_index, self.newest_unix_ns) =
+            (self.newest_index, self.newest_unix_ns).max((entry.index.0, entry.committed_unix_ns));
+        let (Some(place), Some(event)) = (&entry.session, &entry.event) else {
+            return;
+        };
+        let Some(Body::Annotation(annotation)) = &event.body else {
+            return;
+        };
+        let Some(watch) = Watch::from_annotation(annotation) else {
+            return;
+        };
         let collector_id = match &entry.body {
-            v1::entry_core::Body::Event(it) => it.at.as_ref().map(|at| at.collector_id.clone()).unwrap_or_default(),
+            v1::entry_core::Body::Event(it) => it
+                .at
+                .as_ref()
+                .map(|at| at.collector_id.clone())
+                .unwrap_or_default(),
             _ => String::new(),
         };
-        let stretches = self.sessions.entry((place.tenant_id.clone(), place.session_id.clone())).or_default();
+        let stretches = self
+            .sessions
+            .entry((place.tenant_id.clone(), place.session_id.clone()))
+            .or_default();
         let new = WatchInterval {
             connector: (collector_id, watch.connector),
             from_unix_ns: watch.since_unix_ns.min(event.observed_unix_ns),
             to_unix_ns: event.observed_unix_ns,
             state: watch.state,
         };
-        match stretches.iter_mut().rfind(|it| it.connector == new.connector && new.from_unix_ns <= it.to_unix_ns) {
+        match stretches
+            .iter_mut()
+            .rfind(|it| it.connector == new.connector && new.from_unix_ns <= it.to_unix_ns)
+        {
             Some(known) if new.to_unix_ns >= known.to_unix_ns => {
-                *known = WatchInterval { from_unix_ns: known.from_unix_ns.min(new.from_unix_ns), ..new };
+                *known = WatchInterval {
+                    from_unix_ns: known.from_unix_ns.min(new.from_unix_ns),
+                    ..new
+                };
             }
             Some(known) => known.from_unix_ns = known.from_unix_ns.min(new.from_unix_ns),
             None => stretches.push(new),
@@ -138,10 +173,13 @@ impl WatchCoverage {
 
     /// Returns the sessions that have coverage reports, each with its intervals.
     pub fn sessions(&self) -> impl Iterator<Item = (&WatchedSession, &[WatchInterval])> {
-        self.sessions.iter().map(|(session, stretches)| (session, stretches.as_slice()))
+        self.sessions
+            .iter()
+            .map(|(session, stretches)| (session, stretches.as_slice()))
     }
 
-    /// Returns the coverage gaps of a session before its end. The time before the first report is not a gap.
+    /// Returns the coverage gaps of a session before its end. The time before the first report is
+    /// not a gap.
     #[must_use]
     pub fn gaps(&self, session: &WatchedSession) -> Vec<CoverageGap> {
         let mut stretches: Vec<_> = self.sessions.get(session).into_iter().flatten().collect();
@@ -149,12 +187,13 @@ impl WatchCoverage {
         let mut gaps = Vec::new();
         let mut newest: Option<&WatchInterval> = None;
         for stretch in stretches {
-            let is_behind = |known: &&WatchInterval| stretch.from_unix_ns > known.to_unix_ns && known.state != WatchState::Ended;
-            gaps.extend(
-                newest
-                    .filter(is_behind)
-                    .map(|known| CoverageGap { from_unix_ns: known.to_unix_ns, to_unix_ns: Some(stretch.from_unix_ns) }),
-            );
+            let is_behind = |known: &&WatchInterval| {
+                stretch.from_unix_ns > known.to_unix_ns && known.state != WatchState::Ended
+            };
+            gaps.extend(newest.filter(is_behind).map(|known| CoverageGap {
+                from_unix_ns: known.to_unix_ns,
+                to_unix_ns: Some(stretch.from_unix_ns),
+            }));
             if newest.is_none_or(|known| stretch.to_unix_ns >= known.to_unix_ns) {
                 newest = Some(stretch);
             }
@@ -163,10 +202,16 @@ impl WatchCoverage {
             WatchState::Ended => false,
             WatchState::Lost => true,
             WatchState::Watching { next_within_s } => {
-                coverage.to_unix_ns.saturating_add(next_within_s.saturating_mul(NS_PER_S)) < self.newest_unix_ns
+                coverage
+                    .to_unix_ns
+                    .saturating_add(next_within_s.saturating_mul(NS_PER_S))
+                    < self.newest_unix_ns
             }
         };
-        gaps.extend(newest.filter(is_over).map(|it| CoverageGap { from_unix_ns: it.to_unix_ns, to_unix_ns: None }));
+        gaps.extend(newest.filter(is_over).map(|it| CoverageGap {
+            from_unix_ns: it.to_unix_ns,
+            to_unix_ns: None,
+        }));
         gaps
     }
 }
@@ -180,13 +225,21 @@ mod tests {
 
     const SESSION: (&str, &str) = ("acme", "run-42");
 
-    /// Builds coverage from reports of connector, start time, report time and state; times are in seconds.
+    /// Builds coverage from reports of connector, start time, report time and state; times are in
+    /// seconds.
     fn watched(words: &[(&str, u64, u64, WatchState)]) -> WatchCoverage {
         let mut watched = WatchCoverage::default();
         for (connector, since, at, state) in words {
-            let watch = Watch { connector: (*connector).to_owned(), since_unix_ns: since * NS_PER_S, state: *state };
-            let event =
-                v1::Event { observed_unix_ns: at * NS_PER_S, body: Some(Body::Annotation(watch.to_annotation())), ..Default::default() };
+            let watch = Watch {
+                connector: (*connector).to_owned(),
+                since_unix_ns: since * NS_PER_S,
+                state: *state,
+            };
+            let event = v1::Event {
+                observed_unix_ns: at * NS_PER_S,
+                body: Some(Body::Annotation(watch.to_annotation())),
+                ..Default::default()
+            };
             watched.add(&LogEntry {
                 index: EntryIndex(0),
                 committed_unix_ns: at * NS_PER_S,
@@ -207,20 +260,35 @@ mod tests {
 
     fn gaps(coverage: &WatchCoverage) -> Vec<(u64, Option<u64>)> {
         let gaps = coverage.gaps(&(SESSION.0.to_owned(), SESSION.1.to_owned()));
-        gaps.iter().map(|gap| (gap.from_unix_ns / NS_PER_S, gap.to_unix_ns.map(|to| to / NS_PER_S))).collect()
+        gaps.iter()
+            .map(|gap| {
+                (
+                    gap.from_unix_ns / NS_PER_S,
+                    gap.to_unix_ns.map(|to| to / NS_PER_S),
+                )
+            })
+            .collect()
     }
 
     #[test]
     fn silence_is_a_gap_and_the_end_of_a_session_is_none() {
         const ON: WatchState = WatchState::Watching { next_within_s: 100 };
-        let whole = watched(&[("a", 10, 10, ON), ("a", 10, 70, ON), ("a", 10, 90, WatchState::Ended)]);
+        let whole = watched(&[
+            ("a", 10, 10, ON),
+            ("a", 10, 70, ON),
+            ("a", 10, 90, WatchState::Ended),
+        ]);
         assert_eq!(gaps(&whole), []);
         let lost = watched(&[("a", 10, 10, ON), ("a", 10, 70, WatchState::Lost)]);
         assert_eq!(gaps(&lost), [(70, None)]);
         let came_back = watched(&[("a", 10, 70, WatchState::Lost), ("a", 200, 260, ON)]);
         assert_eq!(gaps(&came_back), [(70, Some(200))]);
         let seen_later = watched(&[("a", 10, 70, WatchState::Lost), ("a", 60, 260, ON)]);
-        assert_eq!(gaps(&seen_later), [], "a call that was running all the time was watched");
+        assert_eq!(
+            gaps(&seen_later),
+            [],
+            "a call that was running all the time was watched"
+        );
         let by_two = watched(&[("a", 10, 70, WatchState::Lost), ("b", 20, 90, ON)]);
         assert_eq!(gaps(&by_two), []);
     }
@@ -236,9 +304,24 @@ mod tests {
 
     #[test]
     fn other_annotations_say_nothing_of_it() {
-        let other = |key: &str, value: &str| Watch::from_annotation(&v1::Annotation { key: key.to_owned(), value: value.to_owned() });
-        let value = Watch { connector: "a".to_owned(), since_unix_ns: 1, state: WatchState::Lost }.to_annotation().value;
+        let other = |key: &str, value: &str| {
+            Watch::from_annotation(&v1::Annotation {
+                key: key.to_owned(),
+                value: value.to_owned(),
+            })
+        };
+        let value = Watch {
+            connector: "a".to_owned(),
+            since_unix_ns: 1,
+            state: WatchState::Lost,
+        }
+        .to_annotation()
+        .value;
         assert!(other(WATCH_KEY, &value).is_some());
-        assert!(other("note", &value).is_none() && other(WATCH_KEY, "yes").is_none() && other(WATCH_KEY, "{}").is_none());
+        assert!(
+            other("note", &value).is_none()
+                && other(WATCH_KEY, "yes").is_none()
+                && other(WATCH_KEY, "{}").is_none()
+        );
     }
 }

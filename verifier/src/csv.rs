@@ -2,10 +2,15 @@
 
 use crate::terminal::escape;
 
-/// Formats one record. Every cell is quoted, control characters are escaped, and a cell that a spreadsheet would run as a formula gets a
-/// leading apostrophe.
+/// Formats one record. Every cell is quoted, control characters are escaped, and a cell that a
+/// spreadsheet would run as a formula gets a leading apostrophe.
 pub fn csv_record(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    cells.into_iter().map(|text| cell(text.as_ref())).collect::<Vec<_>>().join(",") + "\r\n"
+    cells
+        .into_iter()
+        .map(|text| cell(text.as_ref()))
+        .collect::<Vec<_>>()
+        .join(",")
+        + "\r\n"
 }
 
 fn cell(text: &str) -> String {
@@ -20,10 +25,33 @@ mod tests {
 
     #[test]
     fn no_cell_is_a_formula_or_ends_its_line() {
-        let cells: Vec<_> = ["=1+1", "+x", "-x", "@x", "\tx", "\rx", "a\"b", "a,b\nc", "\u{202e}x"].into_iter().map(cell).collect();
+        let cells: Vec<_> = [
+            "=1+1",
+            "+x",
+            "-x",
+            "@x",
+            "\tx",
+            "\rx",
+            "a\"b",
+            "a,b\nc",
+            "\u{202e}x",
+        ]
+        .into_iter()
+        .map(cell)
+        .collect();
         assert_eq!(
             cells,
-            ["\"'=1+1\"", "\"'+x\"", "\"'-x\"", "\"'@x\"", "\"'\\tx\"", "\"'\\rx\"", "\"a\"\"b\"", "\"a,b\\nc\"", "\"\\u{202e}x\""]
+            [
+                "\"'=1+1\"",
+                "\"'+x\"",
+                "\"'-x\"",
+                "\"'@x\"",
+                "\"'\\tx\"",
+                "\"'\\rx\"",
+                "\"a\"\"b\"",
+                "\"a,b\\nc\"",
+                "\"\\u{202e}x\""
+            ]
         );
     }
 }

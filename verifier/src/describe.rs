@@ -1,6 +1,8 @@
-//! Entries in words, for the HTML report, the command line and the console. The text is not escaped.
+//! Entries in words, for the HTML report, the command line and the console. The text is not
+//! escaped.
 //!
-//! A report has room for [`entry`]. A table cell takes [`event_summary`], or a kind and [`event_detail`] in two columns.
+//! A report has room for [`entry`]. A table cell takes [`event_summary`], or a kind and
+//! [`event_detail`] in two columns.
 
 mod content;
 mod quantity;
@@ -24,24 +26,45 @@ pub fn entry(entry: &LogEntry) -> String {
     match &entry.body {
         Body::Containment(of) => containment(of),
         Body::Command(of) => command(of, entry),
-        Body::Rejection(of) => joined(["event rejected:", &named(of.reason().as_str_name(), "REJECTION_REASON_")]),
+        Body::Rejection(of) => joined([
+            "event rejected:",
+            &named(of.reason().as_str_name(), "REJECTION_REASON_"),
+        ]),
         other => entry_kind(other).to_owned(),
     }
 }
 
-/// Describes an event in one short phrase: its action, its first resource, and any amount of money and number of records.
+/// Describes an event in one short phrase: its action, its first resource, and any amount of money
+/// and number of records.
 #[must_use]
 pub fn event_summary(body: &EventBody) -> String {
     let kind_and_detail = || format!("{} {}", event_kind(body), event_detail(body));
-    let records = quantity::records(Quantities::of(body).records).map(|records| format!(", {records}")).unwrap_or_default();
+    let records = quantity::records(Quantities::of(body).records)
+        .map(|records| format!(", {records}"))
+        .unwrap_or_default();
     match body {
         EventBody::ActionIntent(it) => {
-            let tool = it.tool.as_ref().map(|tool| tool.name.clone()).filter(|name| !name.is_empty());
-            phrase(tool.unwrap_or_else(|| verb(it.verb())), it.resources.iter(), it.amount_minor)
+            let tool = it
+                .tool
+                .as_ref()
+                .map(|tool| tool.name.clone())
+                .filter(|name| !name.is_empty());
+            phrase(
+                tool.unwrap_or_else(|| verb(it.verb())),
+                it.resources.iter(),
+                it.amount_minor,
+            )
         }
         EventBody::ActionOutcome(it) => {
-            let resources = it.accesses.iter().filter_map(|access| access.resource.as_ref());
-            phrase(format!("outcome: {}", outcome(it.status(), &it.error_type)), resources, it.amount_minor) + &records
+            let resources = it
+                .accesses
+                .iter()
+                .filter_map(|access| access.resource.as_ref());
+            phrase(
+                format!("outcome: {}", outcome(it.status(), &it.error_type)),
+                resources,
+                it.amount_minor,
+            ) + &records
         }
         EventBody::DataAccess(it) => phrase(verb(it.verb()), it.resource.iter(), 0) + &records,
         EventBody::CredentialUsed(it) => phrase(kind_and_detail(), it.target.iter(), 0),
@@ -52,15 +75,29 @@ pub fn event_summary(body: &EventBody) -> String {
 /// Returns the most telling field of an event, to show next to its kind.
 #[must_use]
 pub fn event_detail(body: &EventBody) -> String {
-    let resource = |of: &Option<v1::Resource>| of.as_ref().map_or_else(String::new, |it| it.uri.clone());
-    let subject = |of: &Option<v1::Principal>| of.as_ref().map_or_else(String::new, |it| it.subject.clone());
-    let credential = |of: &Option<v1::Credential>| of.as_ref().map_or_else(String::new, |it| it.credential_id.clone());
+    let resource =
+        |of: &Option<v1::Resource>| of.as_ref().map_or_else(String::new, |it| it.uri.clone());
+    let subject = |of: &Option<v1::Principal>| {
+        of.as_ref()
+            .map_or_else(String::new, |it| it.subject.clone())
+    };
+    let credential = |of: &Option<v1::Credential>| {
+        of.as_ref()
+            .map_or_else(String::new, |it| it.credential_id.clone())
+    };
     match body {
         EventBody::RunStarted(it) => it.workflow.clone(),
         EventBody::RunEnded(it) => outcome(it.status(), &it.error_type),
         EventBody::IntentDeclared(it) => it.declared_purpose.clone(),
-        EventBody::ModelCall(it) => format!("{} {}", it.request_model, outcome(it.status(), &it.error_type)),
-        EventBody::ActionIntent(it) => it.tool.as_ref().map_or_else(String::new, |tool| tool.name.clone()),
+        EventBody::ModelCall(it) => format!(
+            "{} {}",
+            it.request_model,
+            outcome(it.status(), &it.error_type)
+        ),
+        EventBody::ActionIntent(it) => it
+            .tool
+            .as_ref()
+            .map_or_else(String::new, |tool| tool.name.clone()),
         EventBody::ActionOutcome(it) => outcome(it.status(), &it.error_type),
         EventBody::DataAccess(it) => resource(&it.resource),
         EventBody::McpConnected(it) => it.name.clone(),
@@ -69,15 +106,22 @@ pub fn event_detail(body: &EventBody) -> String {
         EventBody::CredentialIssued(it) => credential(&it.credential),
         EventBody::CredentialUsed(it) => credential(&it.credential),
         EventBody::CredentialRevoked(it) => it.credential_id.clone(),
-        EventBody::PolicyDecision(it) => format!("{} {}", it.policy_id, verdict_label(it.verdict())),
+        EventBody::PolicyDecision(it) => {
+            format!("{} {}", it.policy_id, verdict_label(it.verdict()))
+        }
         EventBody::ApprovalRequested(it) => subject(&it.requester),
-        EventBody::ApprovalResolved(it) => format!("{} {}", subject(&it.approver), verdict_label(it.verdict())),
+        EventBody::ApprovalResolved(it) => {
+            format!("{} {}", subject(&it.approver), verdict_label(it.verdict()))
+        }
         EventBody::StepUpCleared(it) => it.acr.clone(),
         EventBody::MemoryAccess(it) => it.store_id.clone(),
         EventBody::ToolDefined(it) => it.name.clone(),
         EventBody::AgentSeen(it) => it.description.clone(),
         EventBody::IdentityLinked(it) => subject(&it.linked),
-        EventBody::Heartbeat(it) => format!("{} events, {} dropped", it.events_since_last, it.dropped_since_last),
+        EventBody::Heartbeat(it) => format!(
+            "{} events, {} dropped",
+            it.events_since_last, it.dropped_since_last
+        ),
         EventBody::Annotation(it) => it.key.clone(),
         EventBody::LossReport(it) => lost_batches(it),
     }
@@ -161,12 +205,23 @@ pub(crate) fn vantage(vantage: v1::Vantage) -> &'static str {
 
 /// Converts a protobuf enum name to words: `ACTION_VERB_TOOL_CALL` becomes "tool call".
 fn named(value: &str, prefix: &str) -> String {
-    let words = value.trim_start_matches(prefix).replace('_', " ").to_lowercase();
-    if words == "unspecified" { String::new() } else { words }
+    let words = value
+        .trim_start_matches(prefix)
+        .replace('_', " ")
+        .to_lowercase();
+    if words == "unspecified" {
+        String::new()
+    } else {
+        words
+    }
 }
 
 fn joined<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
-    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
+    parts
+        .into_iter()
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn of_event(body: &EventBody) -> String {
@@ -175,17 +230,38 @@ fn of_event(body: &EventBody) -> String {
         EventBody::ActionIntent(it) => {
             let tool = it.tool.as_ref().map_or("", |tool| tool.name.as_str());
             let verb = named(it.verb().as_str_name(), "ACTION_VERB_");
-            let what = [tool, &verb, kind].into_iter().find(|name| !name.is_empty()).unwrap_or_default();
+            let what = [tool, &verb, kind]
+                .into_iter()
+                .find(|name| !name.is_empty())
+                .unwrap_or_default();
             joined([what, &uris(&it.resources), &amount(it.amount_minor)])
         }
         EventBody::ActionOutcome(it) => {
-            let touched = uris(it.accesses.iter().filter_map(|access| access.resource.as_ref()));
-            joined(["outcome:", &named(it.status().as_str_name(), "OUTCOME_STATUS_"), &touched, &amount(it.amount_minor)])
+            let touched = uris(
+                it.accesses
+                    .iter()
+                    .filter_map(|access| access.resource.as_ref()),
+            );
+            joined([
+                "outcome:",
+                &named(it.status().as_str_name(), "OUTCOME_STATUS_"),
+                &touched,
+                &amount(it.amount_minor),
+            ])
         }
-        EventBody::DataAccess(it) => joined([kind, &named(it.verb().as_str_name(), "ACTION_VERB_"), &uris(&it.resource)]),
+        EventBody::DataAccess(it) => joined([
+            kind,
+            &named(it.verb().as_str_name(), "ACTION_VERB_"),
+            &uris(&it.resource),
+        ]),
         EventBody::CredentialUsed(it) => joined([kind, &uris(&it.target)]),
         EventBody::ModelCall(it) => joined([kind, &it.request_model]),
-        EventBody::MemoryAccess(it) => joined([kind, &named(it.verb().as_str_name(), "MEMORY_VERB_"), &it.store_id, &it.record_id]),
+        EventBody::MemoryAccess(it) => joined([
+            kind,
+            &named(it.verb().as_str_name(), "MEMORY_VERB_"),
+            &it.store_id,
+            &it.record_id,
+        ]),
         EventBody::SubAgentSpawned(it) => joined([kind, &it.child_agent_id, &it.child_session_id]),
         EventBody::HandedOff(it) => joined([kind, &it.to_session_id]),
         EventBody::McpConnected(it) => joined([kind, &it.server_id]),
@@ -197,75 +273,150 @@ fn of_event(body: &EventBody) -> String {
 }
 
 fn uris<'a>(resources: impl IntoIterator<Item = &'a v1::Resource>) -> String {
-    resources.into_iter().map(|it| it.uri.as_str()).collect::<Vec<_>>().join(", ")
+    resources
+        .into_iter()
+        .map(|it| it.uri.as_str())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Events do not say in which currency an amount is.
 fn amount(minor: u64) -> String {
-    if minor == 0 { String::new() } else { format!("({minor} minor units)") }
+    if minor == 0 {
+        String::new()
+    } else {
+        format!("({minor} minor units)")
+    }
 }
 
 fn containment(containment: &v1::Containment) -> String {
     let target = |it: &v1::Target| {
-        let id = if it.id.is_empty() { &it.tenant_id } else { &it.id };
+        let id = if it.id.is_empty() {
+            &it.tenant_id
+        } else {
+            &it.id
+        };
         joined([named(it.kind().as_str_name(), "TARGET_KIND_").as_str(), id])
     };
     let targets: Vec<_> = containment.targets.iter().map(target).collect();
     let change = named(containment.change().as_str_name(), "CONTAINMENT_CHANGE_");
     let action = named(containment.action().as_str_name(), "CONTAINMENT_ACTION_");
-    let reason = if containment.reason.is_empty() { String::new() } else { format!(" ({})", containment.reason) };
-    format!("containment {} {change}: {action}, {}{reason}", containment.containment_id, targets.join(", "))
+    let reason = if containment.reason.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", containment.reason)
+    };
+    format!(
+        "containment {} {change}: {action}, {}{reason}",
+        containment.containment_id,
+        targets.join(", ")
+    )
 }
 
 fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
-    let action = v1::Command::decode(&signed.command[..]).ok().and_then(|it| it.action);
+    let action = v1::Command::decode(&signed.command[..])
+        .ok()
+        .and_then(|it| it.action);
     let keys = EntryKeys::of(entry).carried;
     let about: Vec<_> = keys.iter().map(|key| key.value.as_str()).collect();
-    let signers: Vec<_> = signed.signatures.iter().map(|it| it.operator_id.as_str()).collect();
-    let how = if signed.is_signed_by_passkeys_only() { "with a passkey" } else { "" };
+    let signers: Vec<_> = signed
+        .signatures
+        .iter()
+        .map(|it| it.operator_id.as_str())
+        .collect();
+    let how = if signed.is_signed_by_passkeys_only() {
+        "with a passkey"
+    } else {
+        ""
+    };
     let what = match &action {
         Some(Action::ResolveApproval(it)) if it.verdict() == v1::Verdict::Allow => {
             format!("approval of entry {} granted in", it.intent_index)
         }
-        Some(Action::ResolveApproval(it)) => format!("approval of entry {} refused in", it.intent_index),
-        _ => action.as_ref().map_or("command", command_in_words).to_owned(),
+        Some(Action::ResolveApproval(it)) => {
+            format!("approval of entry {} refused in", it.intent_index)
+        }
+        _ => action
+            .as_ref()
+            .map_or("command", command_in_words)
+            .to_owned(),
     };
-    let signed_by = joined([what.as_str(), &about.join(", "), "signed by", &signers.join(", "), how]);
+    let signed_by = joined([
+        what.as_str(),
+        &about.join(", "),
+        "signed by",
+        &signers.join(", "),
+        how,
+    ]);
     match v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body) {
-        Some(decision) if !decision.reason.is_empty() => format!("{signed_by}: {}", decision.reason),
+        Some(decision) if !decision.reason.is_empty() => {
+            format!("{signed_by}: {}", decision.reason)
+        }
         _ => signed_by,
     }
 }
 
 fn outcome(status: v1::OutcomeStatus, error: &str) -> String {
     let status = status.label().to_ascii_lowercase();
-    if error.is_empty() { status } else { format!("{status}: {error}") }
+    if error.is_empty() {
+        status
+    } else {
+        format!("{status}: {error}")
+    }
 }
 
 fn verb(verb: v1::ActionVerb) -> String {
     verb.label().to_ascii_lowercase().replace('_', " ")
 }
 
-/// Names the first record, how many more there are, and the money. Events do not say in which currency that is.
-fn phrase<'a>(what: String, mut resources: impl Iterator<Item = &'a v1::Resource>, amount_minor: u64) -> String {
-    let first = resources.next().map(|resource| format!(" {}", resource.uri)).unwrap_or_default();
-    let more = Some(resources.count()).filter(|more| *more > 0).map(|more| format!(" +{more}")).unwrap_or_default();
-    let amount = Some(amount_minor).filter(|amount| *amount > 0).map(|amount| format!(", {amount} minor units")).unwrap_or_default();
+/// Names the first record, how many more there are, and the money. Events do not say in which
+/// currency that is.
+fn phrase<'a>(
+    what: String,
+    mut resources: impl Iterator<Item = &'a v1::Resource>,
+    amount_minor: u64,
+) -> String {
+    let first = resources
+        .next()
+        .map(|resource| format!(" {}", resource.uri))
+        .unwrap_or_default();
+    let more = Some(resources.count())
+        .filter(|more| *more > 0)
+        .map(|more| format!(" +{more}"))
+        .unwrap_or_default();
+    let amount = Some(amount_minor)
+        .filter(|amount| *amount > 0)
+        .map(|amount| format!(", {amount} minor units"))
+        .unwrap_or_default();
     format!("{what}{first}{more}{amount}")
 }
 
 /// Describes what a collector claims in a loss report.
 fn lost_batches(report: &v1::LossReport) -> String {
-    let v1::LossReport { log, survived_epoch, survived_sequence, acknowledged_epoch, acknowledged_sequence } = report;
+    let v1::LossReport {
+        log,
+        survived_epoch,
+        survived_sequence,
+        acknowledged_epoch,
+        acknowledged_sequence,
+    } = report;
     format!(
-        "claims that log {log} acknowledged batch {acknowledged_sequence} of epoch {acknowledged_epoch}; \
-         it kept batch {survived_sequence} of epoch {survived_epoch}"
+        "claims that log {log} acknowledged batch {acknowledged_sequence} of epoch \
+         {acknowledged_epoch}; it kept batch {survived_sequence} of epoch {survived_epoch}"
     )
 }
 
 /// Describes a collector's report that events are lost, as the claim that it is.
 #[must_use]
 pub fn reported_loss(report: &v1::RecordedLossReport) -> String {
-    let v1::RecordedLossReport { log, collector_id, index, .. } = report;
-    format!("collector {collector_id:?} reports in entry {index} that log {log} lost events which it had acknowledged")
+    let v1::RecordedLossReport {
+        log,
+        collector_id,
+        index,
+        ..
+    } = report;
+    format!(
+        "collector {collector_id:?} reports in entry {index} that log {log} lost events which it \
+         had acknowledged"
+    )
 }

@@ -48,7 +48,9 @@ impl Refusal for EntryError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::TooLong { .. } | Self::Canonical(_) | Self::NoBody => Outcome::NotChecked,
-            Self::Index { .. } | Self::SessionRootPresence | Self::SessionRoot(_) => Outcome::Failed,
+            Self::Index { .. } | Self::SessionRootPresence | Self::SessionRoot(_) => {
+                Outcome::Failed
+            }
         }
     }
 }
@@ -128,26 +130,41 @@ impl LogEntry {
     /// If the entry is a duplicate report of a call, returns the index of the first report.
     #[must_use]
     pub fn same_call_as(&self) -> Option<EntryIndex> {
-        self.decision.as_ref().map(|it| EntryIndex(it.same_call_as)).filter(|it| it.0 != 0)
+        self.decision
+            .as_ref()
+            .map(|it| EntryIndex(it.same_call_as))
+            .filter(|it| it.0 != 0)
     }
 
     /// Returns the agent that an event names; empty if it names none.
     #[must_use]
     pub fn agent_id(&self) -> &str {
-        self.attribution().and_then(|by| by.agent.as_ref()).map_or("", |agent| &agent.agent_id)
+        self.attribution()
+            .and_then(|by| by.agent.as_ref())
+            .map_or("", |agent| &agent.agent_id)
     }
 
     /// Returns the credential of an event: its own, or else its session's.
     #[must_use]
     pub fn credential_id(&self) -> Option<&str> {
-        let own = self.attribution().and_then(|by| by.credential.as_ref()).map(|it| it.credential_id.as_str());
-        own.into_iter().chain(self.decision.as_ref().map(|it| it.credential_id.as_str())).find(|id| !id.is_empty())
+        let own = self
+            .attribution()
+            .and_then(|by| by.credential.as_ref())
+            .map(|it| it.credential_id.as_str());
+        own.into_iter()
+            .chain(self.decision.as_ref().map(|it| it.credential_id.as_str()))
+            .find(|id| !id.is_empty())
     }
 
     /// Returns the purposes of an event: its session's, and the one that it names.
     pub fn purpose_ids(&self) -> impl Iterator<Item = &str> {
         let own = self.attribution().map(|by| by.purpose_id.as_str());
-        self.decision.as_ref().map(|it| it.purpose_id.as_str()).into_iter().chain(own).filter(|id| !id.is_empty())
+        self.decision
+            .as_ref()
+            .map(|it| it.purpose_id.as_str())
+            .into_iter()
+            .chain(own)
+            .filter(|id| !id.is_empty())
     }
 
     fn attribution(&self) -> Option<&v1::Attribution> {
@@ -160,7 +177,14 @@ impl LogEntry {
     /// [`EntryError`].
     pub fn parse_at(bytes: &[u8], index: EntryIndex) -> Result<Self, EntryError> {
         let entry = Self::parse(bytes)?;
-        if entry.index == index { Ok(entry) } else { Err(EntryError::Index { named: entry.index, actual: index }) }
+        if entry.index == index {
+            Ok(entry)
+        } else {
+            Err(EntryError::Index {
+                named: entry.index,
+                actual: index,
+            })
+        }
     }
 }
 
@@ -172,7 +196,10 @@ pub fn continued_by(entry: &[u8]) -> Option<v1::EarlierSession> {
     core.session?.continues.map(|earlier| *earlier)
 }
 
-fn parse_session(session: Option<v1::SessionPosition>, root: &[u8]) -> Result<Option<SessionLocation>, EntryError> {
+fn parse_session(
+    session: Option<v1::SessionPosition>,
+    root: &[u8],
+) -> Result<Option<SessionLocation>, EntryError> {
     match session {
         None if root.is_empty() => Ok(None),
         Some(session) if !root.is_empty() => Ok(Some(SessionLocation {

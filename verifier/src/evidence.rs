@@ -1,4 +1,5 @@
-//! Evidence files: detects the format from the content, verifies against a policy, and reports each check.
+//! Evidence files: detects the format from the content, verifies against a policy, and reports each
+//! check.
 
 mod batches;
 mod bundle;
@@ -28,7 +29,10 @@ use crate::tlog_proof::{TLOG_PROOF_HEADER, TlogProof, TlogProofError};
 use crate::tree::{TreeError, parse_path};
 use crate::trust::{Cosigner, TrustError, UnverifiedCheckpoint, VerifiedCheckpoint};
 
-pub use bundle::{AUDIT_FORMAT, EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, verify_audit, verify_evidence};
+pub use bundle::{
+    AUDIT_FORMAT, EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, verify_audit,
+    verify_evidence,
+};
 pub(crate) use bundle::{DisclosedPayloads, Subject};
 pub use inherited_rows::{InheritedRows, verify_inherited_row};
 pub use receipt::verify_cose_receipt;
@@ -39,7 +43,10 @@ pub use tlog::verify_tlog_proof;
 /// A file is not in a known evidence format.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum FormatError {
-    #[error("the file is no .tlog-proof, .cose-receipt, .session-proof, .session-evidence or .evidence.zip that this version knows")]
+    #[error(
+        "the file is no .tlog-proof, .cose-receipt, .session-proof, .session-evidence or \
+         .evidence.zip that this version knows"
+    )]
     Unrecognised,
     #[error("the format is {0:?}, this version reads {SESSION_EVIDENCE_FORMAT:?}")]
     UnknownVersion(String),
@@ -63,13 +70,15 @@ impl Refusal for FormatError {
 
 /// Recognises a file of evidence by its content and verifies it under a policy.
 ///
-/// If `held` gives a checkpoint that the user saved earlier, the file's checkpoint must be consistent with it.
+/// If `held` gives a checkpoint that the user saved earlier, the file's checkpoint must be
+/// consistent with it.
 #[must_use]
 pub fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
     verify_with_entries(file, policy, held, &mut |_| ()).0
 }
 
-/// Like [`verify`], but also passes the file's entries to a callback and returns its subject. Trust both only if integrity is verified.
+/// Like [`verify`], but also passes the file's entries to a callback and returns its subject. Trust
+/// both only if integrity is verified.
 pub(crate) fn verify_with_entries(
     file: &[u8],
     policy: &Policy,
@@ -83,11 +92,17 @@ pub(crate) fn verify_with_entries(
         Some(EvidenceKind::SessionEvidence) => verify_session_evidence(file, policy, held),
         Some(EvidenceKind::InheritedRows) => inherited_rows::verify(file, policy, held),
         Some(EvidenceKind::Evidence) => {
-            return verify_answer(file, policy, held, &mut |page| page.found.iter().for_each(|one| on_entry(&one.entry)));
+            return verify_answer(file, policy, held, &mut |page| {
+                page.found.iter().for_each(|one| on_entry(&one.entry))
+            });
         }
         None => {
             let mut report = Report::new(None, &[CheckName::Format]);
-            report.record_check(CheckName::Format, |()| String::new(), Err(FormatError::Unrecognised));
+            report.record_check(
+                CheckName::Format,
+                |()| String::new(),
+                Err(FormatError::Unrecognised),
+            );
             report
         }
     };
@@ -97,7 +112,8 @@ pub(crate) fn verify_with_entries(
     (report, None)
 }
 
-/// Returns the signed note in a file of evidence, or the file itself if it is a checkpoint. Nothing is verified.
+/// Returns the signed note in a file of evidence, or the file itself if it is a checkpoint. Nothing
+/// is verified.
 #[must_use]
 pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
     let note = match recognise(file) {
@@ -105,7 +121,9 @@ pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
         Some(EvidenceKind::SessionProof) => v1::SessionProof::decode(file).ok()?.checkpoint,
         Some(EvidenceKind::SessionEvidence) => v1::SessionEvidence::decode(file).ok()?.checkpoint,
         Some(EvidenceKind::Evidence) => bundle::checkpoint_in(file)?,
-        Some(EvidenceKind::InheritedRows) => InheritedRows::parse(file)?.genesis.checkpoint.into_bytes(),
+        Some(EvidenceKind::InheritedRows) => {
+            InheritedRows::parse(file)?.genesis.checkpoint.into_bytes()
+        }
         Some(EvidenceKind::CoseReceipt) => return None,
         None => file.to_vec(),
     };
@@ -115,16 +133,32 @@ pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
 /// The entries of a small file that was verified.
 fn entries_of(file: &[u8], kind: Option<EvidenceKind>) -> Vec<LogEntry> {
     let entries: Vec<Vec<u8>> = match kind {
-        Some(EvidenceKind::TlogProof) => TlogProof::parse(file).ok().and_then(|it| it.entry).into_iter().collect(),
-        Some(EvidenceKind::SessionProof) => v1::SessionProof::decode(file).map(|it| it.entry).into_iter().collect(),
+        Some(EvidenceKind::TlogProof) => TlogProof::parse(file)
+            .ok()
+            .and_then(|it| it.entry)
+            .into_iter()
+            .collect(),
+        Some(EvidenceKind::SessionProof) => v1::SessionProof::decode(file)
+            .map(|it| it.entry)
+            .into_iter()
+            .collect(),
         Some(EvidenceKind::SessionEvidence) => {
-            let parts = v1::SessionEvidence::decode(file).into_iter().flat_map(session_evidence::parts);
-            parts.flat_map(|it| it.members).map(|member| member.entry).collect()
+            let parts = v1::SessionEvidence::decode(file)
+                .into_iter()
+                .flat_map(session_evidence::parts);
+            parts
+                .flat_map(|it| it.members)
+                .map(|member| member.entry)
+                .collect()
         }
         // A receipt does not hold its entry.
-        Some(EvidenceKind::CoseReceipt | EvidenceKind::Evidence | EvidenceKind::InheritedRows) | None => Vec::new(),
+        Some(EvidenceKind::CoseReceipt | EvidenceKind::Evidence | EvidenceKind::InheritedRows)
+        | None => Vec::new(),
     };
-    entries.iter().filter_map(|bytes| LogEntry::parse(bytes).ok()).collect()
+    entries
+        .iter()
+        .filter_map(|bytes| LogEntry::parse(bytes).ok())
+        .collect()
 }
 
 /// The magic bytes of a non-empty zip file.
@@ -145,7 +179,8 @@ fn recognise(file: &[u8]) -> Option<EvidenceKind> {
     if file.starts_with(ARCHIVE_PREFIX) {
         return Some(EvidenceKind::Evidence);
     }
-    // Field 1 of both messages has wire type 2: a format name without any newline, or a signed note.
+    // Field 1 of both messages has wire type 2: a format name without any newline, or a signed
+    // note.
     let mut rest = file.strip_prefix(&[0x0A])?;
     let length = usize::try_from(prost::encoding::decode_varint(&mut rest).ok()?).ok()?;
     let first = rest.get(..length.min(rest.len()))?;
@@ -160,7 +195,11 @@ fn recognise(file: &[u8]) -> Option<EvidenceKind> {
 
 /// Starts a report: the checks that every kind of evidence begins with, then its own.
 fn begin(kind: EvidenceKind, own: &[CheckName], held: Option<&HeldCheckpoint>) -> Report {
-    let mut names = vec![CheckName::Format, CheckName::LogSignature, CheckName::Quorum];
+    let mut names = vec![
+        CheckName::Format,
+        CheckName::LogSignature,
+        CheckName::Quorum,
+    ];
     names.extend(held.map(|_| CheckName::Consistency));
     names.extend_from_slice(own);
     let mut report = Report::new(Some(kind), &names);
@@ -171,26 +210,47 @@ fn begin(kind: EvidenceKind, own: &[CheckName], held: Option<&HeldCheckpoint>) -
 }
 
 /// Runs the checkpoint checks, and returns the checkpoint if all pass.
-fn trust(report: &mut Report, note: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<VerifiedCheckpoint> {
-    if policy.quorum() == &Quorum::NotAsked && !report.not_proven.contains(&NotProven::NoQuorumAsked) {
+fn trust(
+    report: &mut Report,
+    note: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Option<VerifiedCheckpoint> {
+    if policy.quorum() == &Quorum::NotAsked
+        && !report.not_proven.contains(&NotProven::NoQuorumAsked)
+    {
         report.not_proven.push(NotProven::NoQuorumAsked);
     }
     let parsed = UnverifiedCheckpoint::parse(note).map_err(TrustError::from);
-    let log = parsed.and_then(|unverified| Ok((unverified.verify_log(policy)?.clone(), unverified)));
+    let log =
+        parsed.and_then(|unverified| Ok((unverified.verify_log(policy)?.clone(), unverified)));
     let describe = |(key, _): &(VerifierKey, _)| match policy.ended(key.name()) {
-        Some(_) => format!("{} has ended, so its key {} no longer decides", key.name(), key.id()),
+        Some(_) => format!(
+            "{} has ended, so its key {} no longer decides",
+            key.name(),
+            key.id()
+        ),
         None => format!("{} signed with key {}", key.name(), key.id()),
     };
     let (log_key, unverified) = report.record_check(CheckName::LogSignature, describe, log)?;
     let cosigners = unverified.verify_quorum(policy);
     let describe = |met: &Vec<Cosigner>| {
         if policy.ended(log_key.name()).is_some() {
-            "the policy names the last checkpoint of this log, and this is that one or a proven prefix".to_owned()
+            "the policy names the last checkpoint of this log, and this is that one or a proven \
+             prefix"
+                .to_owned()
         } else if policy.is_met_by(&met.iter().map(|it| it.name.as_str()).collect()) {
-            let counted = format!("{} of {} witnesses of the policy cosigned", met.len(), policy.witnesses().count());
-            policy.warnings().fold(counted, |text, warning| format!("{text}; {warning}"))
+            let counted = format!(
+                "{} of {} witnesses of the policy cosigned",
+                met.len(),
+                policy.witnesses().count()
+            );
+            policy
+                .warnings()
+                .fold(counted, |text, warning| format!("{text}; {warning}"))
         } else {
-            "former nodes cosigned, and the policy proves this a prefix of their last checkpoint".to_owned()
+            "former nodes cosigned, and the policy proves this a prefix of their last checkpoint"
+                .to_owned()
         }
     };
     let cosigners = report.record_check(CheckName::Quorum, describe, cosigners)?;
@@ -204,7 +264,10 @@ fn trust(report: &mut Report, note: &[u8], policy: &Policy, held: Option<&HeldCh
 }
 
 /// Decodes the bytes of a protobuf file.
-fn decode_file<M: prost::Message + Default>(message: &'static str, file: &[u8]) -> Result<M, FormatError> {
+fn decode_file<M: prost::Message + Default>(
+    message: &'static str,
+    file: &[u8],
+) -> Result<M, FormatError> {
     Ok(decode_canonical(message, file)?)
 }
 
@@ -214,6 +277,13 @@ fn part<T>(part: Option<T>, name: &'static str) -> Result<T, FormatError> {
 }
 
 /// Verifies the inclusion of an entry in the log at its stated index.
-fn verify_proven(proven: &v1::ProvenEntry, checkpoint: &VerifiedCheckpoint) -> Result<(), TreeError> {
-    checkpoint.verify_inclusion(&proven.entry, EntryIndex(proven.index), &parse_path::<LogHash>(&proven.log_path)?)
+fn verify_proven(
+    proven: &v1::ProvenEntry,
+    checkpoint: &VerifiedCheckpoint,
+) -> Result<(), TreeError> {
+    checkpoint.verify_inclusion(
+        &proven.entry,
+        EntryIndex(proven.index),
+        &parse_path::<LogHash>(&proven.log_path)?,
+    )
 }

@@ -47,26 +47,65 @@ pub struct GraphLayout<K> {
 }
 
 impl<K: Clone + Ord> GraphLayout<K> {
-    /// Lays out columns of boxes, each box given as its keys. Edges within one box, or to a key without a box, are left out.
-    pub fn new(columns: impl IntoIterator<Item = Vec<Vec<K>>>, edges: impl IntoIterator<Item = (K, K)>, size: BoxSize) -> Self {
+    /// Lays out columns of boxes, each box given as its keys. Edges within one box, or to a key
+    /// without a box, are left out.
+    pub fn new(
+        columns: impl IntoIterator<Item = Vec<Vec<K>>>,
+        edges: impl IntoIterator<Item = (K, K)>,
+        size: BoxSize,
+    ) -> Self {
         let mut boxes = Vec::new();
         for (column, groups) in columns.into_iter().enumerate() {
             let x = MARGIN + column * size.column_step;
-            boxes.extend(groups.into_iter().enumerate().map(|(row, keys)| GraphBox { keys, column, x, y: MARGIN + row * size.row_step }));
+            boxes.extend(groups.into_iter().enumerate().map(|(row, keys)| GraphBox {
+                keys,
+                column,
+                x,
+                y: MARGIN + row * size.row_step,
+            }));
         }
-        let anchors: BTreeMap<_, _> = boxes.iter().flat_map(|it| it.keys.iter().map(|key| (key, (it.x, it.y + size.height / 2)))).collect();
-        let ends = edges.into_iter().filter_map(|(from, to)| Some((*anchors.get(&from)?, *anchors.get(&to)?)));
-        let pairs: BTreeSet<_> = ends.filter(|(from, to)| from != to).map(|(from, to)| (from.min(to), from.max(to))).collect();
+        let anchors: BTreeMap<_, _> = boxes
+            .iter()
+            .flat_map(|it| {
+                it.keys
+                    .iter()
+                    .map(|key| (key, (it.x, it.y + size.height / 2)))
+            })
+            .collect();
+        let ends = edges
+            .into_iter()
+            .filter_map(|(from, to)| Some((*anchors.get(&from)?, *anchors.get(&to)?)));
+        let pairs: BTreeSet<_> = ends
+            .filter(|(from, to)| from != to)
+            .map(|(from, to)| (from.min(to), from.max(to)))
+            .collect();
         let path = |((left, y1), (right, y2))| {
             let x1 = left + size.width;
             // An edge within one column leaves and arrives on the right.
-            let (x2, bend) = if left == right { (x1, x1 + BEND) } else { (right, usize::saturating_sub(right, BEND)) };
+            let (x2, bend) = if left == right {
+                (x1, x1 + BEND)
+            } else {
+                (right, usize::saturating_sub(right, BEND))
+            };
             format!("M{x1} {y1}C{} {y1} {bend} {y2} {x2} {y2}", x1 + BEND)
         };
         let paths = pairs.into_iter().map(path).collect();
-        let width = boxes.iter().map(|it| it.x + size.width + BEND).max().unwrap_or(0);
-        let height = boxes.iter().map(|it| it.y + size.height + MARGIN).max().unwrap_or(0);
-        Self { boxes, paths, width, height }
+        let width = boxes
+            .iter()
+            .map(|it| it.x + size.width + BEND)
+            .max()
+            .unwrap_or(0);
+        let height = boxes
+            .iter()
+            .map(|it| it.y + size.height + MARGIN)
+            .max()
+            .unwrap_or(0);
+        Self {
+            boxes,
+            paths,
+            width,
+            height,
+        }
     }
 }
 
@@ -76,10 +115,31 @@ mod tests {
 
     #[test]
     fn each_pair_of_linked_boxes_gets_one_curve() {
-        let size = BoxSize { width: 100, height: 20, column_step: 200, row_step: 30 };
+        let size = BoxSize {
+            width: 100,
+            height: 20,
+            column_step: 200,
+            row_step: 30,
+        };
         let columns = [vec![vec!["a"], vec!["b"]], vec![vec!["c", "d"]]];
-        let layout = GraphLayout::new(columns, [("a", "c"), ("d", "a"), ("c", "d"), ("b", "a"), ("a", "unknown")], size);
-        assert_eq!(layout.paths, ["M110 20C150 20 150 50 110 50", "M110 20C150 20 170 20 210 20"]);
+        let layout = GraphLayout::new(
+            columns,
+            [
+                ("a", "c"),
+                ("d", "a"),
+                ("c", "d"),
+                ("b", "a"),
+                ("a", "unknown"),
+            ],
+            size,
+        );
+        assert_eq!(
+            layout.paths,
+            [
+                "M110 20C150 20 150 50 110 50",
+                "M110 20C150 20 170 20 210 20"
+            ]
+        );
         assert_eq!((layout.width, layout.height), (350, 70));
     }
 }

@@ -1,4 +1,5 @@
-//! The two hash functions: SHA-256 for the log tree, and BLAKE3 with one context per purpose for Proofline's own structures.
+//! The two hash functions: SHA-256 for the log tree, and BLAKE3 with one context per purpose for
+//! Proofline's own structures.
 
 use std::fmt;
 
@@ -40,11 +41,24 @@ pub struct LogHash([u8; 32]);
 
 impl TreeHash for LogHash {
     fn leaf(bytes: &[u8]) -> Self {
-        Self(Sha256::new().chain_update([0]).chain_update(bytes).finalize().into())
+        Self(
+            Sha256::new()
+                .chain_update([0])
+                .chain_update(bytes)
+                .finalize()
+                .into(),
+        )
     }
 
     fn node(left: &Self, right: &Self) -> Self {
-        Self(Sha256::new().chain_update([1]).chain_update(left.0).chain_update(right.0).finalize().into())
+        Self(
+            Sha256::new()
+                .chain_update([1])
+                .chain_update(left.0)
+                .chain_update(right.0)
+                .finalize()
+                .into(),
+        )
     }
 
     fn empty() -> Self {
@@ -60,7 +74,8 @@ impl TreeHash for LogHash {
     }
 }
 
-/// A leaf hash, node or root of a session tree or batch tree: BLAKE3, leaves and nodes under contexts of their own.
+/// A leaf hash, node or root of a session tree or batch tree: BLAKE3, leaves and nodes under
+/// contexts of their own.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ContentHash([u8; 32]);
 
@@ -70,7 +85,13 @@ impl TreeHash for ContentHash {
     }
 
     fn node(left: &Self, right: &Self) -> Self {
-        Self(blake3::Hasher::new_derive_key(TREE_NODE_CONTEXT).update(&left.0).update(&right.0).finalize().into())
+        Self(
+            blake3::Hasher::new_derive_key(TREE_NODE_CONTEXT)
+                .update(&left.0)
+                .update(&right.0)
+                .finalize()
+                .into(),
+        )
     }
 
     fn empty() -> Self {

@@ -1,7 +1,7 @@
 //! The HTML report: one self-contained, printable page without scripts.
 //!
-//! Invariants: a file's content is shown only if the file is verified, and untrusted text is escaped, so that it cannot become markup, or
-//! reverse or hide the text around it.
+//! Invariants: a file's content is shown only if the file is verified, and untrusted text is
+//! escaped, so that it cannot become markup, or reverse or hide the text around it.
 
 mod appendix;
 mod content;
@@ -58,25 +58,39 @@ struct ReportContent {
 }
 
 impl HtmlReport {
-    /// Verifies a file like [`crate::verify`], and adds a section for it. If integrity is not verified, the section says so and shows none
-    /// of the file's content.
+    /// Verifies a file like [`crate::verify`], and adds a section for it. If integrity is not
+    /// verified, the section says so and shows none of the file's content.
     #[must_use]
-    pub fn verify(&mut self, name: &str, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
+    pub fn verify(
+        &mut self,
+        name: &str,
+        file: &[u8],
+        policy: &Policy,
+        held: Option<&HeldCheckpoint>,
+    ) -> Report {
         let mut content = ReportContent::default();
-        let (report, subject) = verify_with_entries(file, policy, held, &mut |entry| content.add(entry));
+        let (report, subject) =
+            verify_with_entries(file, policy, held, &mut |entry| content.add(entry));
         let (name, payloads) = (file_name(name), DisclosedPayloads::open(file));
         self.articles.push(match (report.integrity(), &subject) {
-            (Integrity::Verified, Some(Subject::Audit(audit))) => content.audit_article(name, &report, audit, payloads.as_ref()),
-            (Integrity::Verified, Some(Subject::Query(question))) => content.article(name, &report, Some(question), payloads.as_ref()),
+            (Integrity::Verified, Some(Subject::Audit(audit))) => {
+                content.audit_article(name, &report, audit, payloads.as_ref())
+            }
+            (Integrity::Verified, Some(Subject::Query(question))) => {
+                content.article(name, &report, Some(question), payloads.as_ref())
+            }
             (Integrity::Verified, None) => content.article(name, &report, None, payloads.as_ref()),
-            (Integrity::Undecided | Integrity::ProvenWrong, _) => unverified::article(name, &report),
+            (Integrity::Undecided | Integrity::ProvenWrong, _) => {
+                unverified::article(name, &report)
+            }
         });
         report
     }
 
     /// Adds a section for a file that is not verified, such as an unreadable one.
     pub fn refuse(&mut self, name: &str, report: &Report) {
-        self.articles.push(unverified::article(file_name(name), report));
+        self.articles
+            .push(unverified::article(file_name(name), report));
     }
 
     /// Returns the sections without the surrounding page.
@@ -88,7 +102,13 @@ impl HtmlReport {
     /// Returns the page; `None` if no file was added.
     #[must_use]
     pub fn render(&self) -> Option<String> {
-        (!self.articles.is_empty()).then(|| page("Evidence report", &[STYLE, audit::STYLE].concat(), &self.body()))
+        (!self.articles.is_empty()).then(|| {
+            page(
+                "Evidence report",
+                &[STYLE, audit::STYLE].concat(),
+                &self.body(),
+            )
+        })
     }
 }
 
@@ -124,11 +144,13 @@ impl ReportContent {
         }
     }
 
-    /// Sorts the rows and merges duplicate reports into the row of their call. A duplicate whose first report is not in the file gets its
-    /// own row.
+    /// Sorts the rows and merges duplicate reports into the row of their call. A duplicate whose
+    /// first report is not in the file gets its own row.
     fn merge_duplicates(&mut self) {
         let again = std::mem::take(&mut self.duplicates);
-        let (again, own): (Vec<_>, Vec<_>) = again.into_iter().partition(|(first, _)| self.indexes.contains(first));
+        let (again, own): (Vec<_>, Vec<_>) = again
+            .into_iter()
+            .partition(|(first, _)| self.indexes.contains(first));
         for (first, mut row) in own {
             row.action += &format!(" (same call as entry {first})");
             self.add_row(row);
@@ -143,13 +165,27 @@ impl ReportContent {
         }
     }
 
-    fn article(mut self, name: &str, report: &Report, question: Option<&LineageQuery>, payloads: Option<&DisclosedPayloads<'_>>) -> String {
+    fn article(
+        mut self,
+        name: &str,
+        report: &Report,
+        question: Option<&LineageQuery>,
+        payloads: Option<&DisclosedPayloads<'_>>,
+    ) -> String {
         self.merge_duplicates();
         let shown = self.display_options();
         let kind = report.kind.map_or("", EvidenceKind::as_str);
-        let warnings: String = report.warnings.iter().map(|it| format!("<p class=\"deny\">{}</p>", safe(it))).collect();
+        let warnings: String = report
+            .warnings
+            .iter()
+            .map(|it| format!("<p class=\"deny\">{}</p>", safe(it)))
+            .collect();
         [
-            format!("<article><h1>{}</h1><p class=\"note\">{} ({kind})</p>", summary::title(report, question), safe(name)),
+            format!(
+                "<article><h1>{}</h1><p class=\"note\">{} ({kind})</p>",
+                summary::title(report, question),
+                safe(name)
+            ),
             summary::badges(report, question, self.tally.entries == 0),
             self.summary.paragraph(report, question, shown),
             warnings,
@@ -162,18 +198,41 @@ impl ReportContent {
         .concat()
     }
 
-    /// Renders an audit. The evidence for a control also gets a timeline, if it has every event or their content.
-    fn audit_article(mut self, name: &str, report: &Report, audit: &Audit, payloads: Option<&DisclosedPayloads<'_>>) -> String {
+    /// Renders an audit. The evidence for a control also gets a timeline, if it has every event or
+    /// their content.
+    fn audit_article(
+        mut self,
+        name: &str,
+        report: &Report,
+        audit: &Audit,
+        payloads: Option<&DisclosedPayloads<'_>>,
+    ) -> String {
         self.merge_duplicates();
-        let has_timeline = !audit.scope().pack && !self.rows.is_empty() && (audit.has_every_event() || payloads.is_some());
-        let timeline = has_timeline.then(|| timeline::timeline(&self.rows, self.omitted, self.display_options(), payloads));
+        let has_timeline = !audit.scope().pack
+            && !self.rows.is_empty()
+            && (audit.has_every_event() || payloads.is_some());
+        let timeline = has_timeline.then(|| {
+            timeline::timeline(&self.rows, self.omitted, self.display_options(), payloads)
+        });
         let (own, unproven) = (audit.caveats(), audit.unproven());
-        let warnings = report.warnings.iter().filter(|warning| !own.contains(warning));
-        let warnings = warnings
-            .chain(report.facts.iter().filter(|fact| fact.name == UNPROVEN).map(|fact| &fact.value).filter(|it| !unproven.contains(it)));
-        let warnings: String = warnings.map(|it| format!("<p class=\"deny\">{}</p>", safe(it))).collect();
+        let warnings = report
+            .warnings
+            .iter()
+            .filter(|warning| !own.contains(warning));
+        let warnings = warnings.chain(
+            report
+                .facts
+                .iter()
+                .filter(|fact| fact.name == UNPROVEN)
+                .map(|fact| &fact.value)
+                .filter(|it| !unproven.contains(it)),
+        );
+        let warnings: String = warnings
+            .map(|it| format!("<p class=\"deny\">{}</p>", safe(it)))
+            .collect();
         format!(
-            "<article><p class=\"note\"><span class=\"verdict good\">Integrity: verified</span>Rebuilt from the entries of {}</p>{warnings}{}{}{}</article>\n",
+            "<article><p class=\"note\"><span class=\"verdict good\">Integrity: \
+             verified</span>Rebuilt from the entries of {}</p>{warnings}{}{}{}</article>\n",
             safe(name),
             audit.article(),
             timeline.unwrap_or_default(),
@@ -182,16 +241,33 @@ impl ReportContent {
     }
 
     fn display_options(&self) -> DisplayOptions {
-        let sessions: BTreeSet<_> = self.rows.iter().map(|row| row.session.as_str()).filter(|it| !it.is_empty()).collect();
-        DisplayOptions { sessions: sessions.len() > 1, issuers: self.summary.has_issuers() }
+        let sessions: BTreeSet<_> = self
+            .rows
+            .iter()
+            .map(|row| row.session.as_str())
+            .filter(|it| !it.is_empty())
+            .collect();
+        DisplayOptions {
+            sessions: sessions.len() > 1,
+            issuers: self.summary.has_issuers(),
+        }
     }
 
     /// Renders denials, timeline and findings; empty if there are no entries.
-    fn render_tables(&self, options: DisplayOptions, payloads: Option<&DisclosedPayloads<'_>>) -> String {
+    fn render_tables(
+        &self,
+        options: DisplayOptions,
+        payloads: Option<&DisclosedPayloads<'_>>,
+    ) -> String {
         if self.rows.is_empty() {
             return String::new();
         }
-        [self.findings.denials(options), timeline::timeline(&self.rows, self.omitted, options, payloads), self.findings.by_rule()].concat()
+        [
+            self.findings.denials(options),
+            timeline::timeline(&self.rows, self.omitted, options, payloads),
+            self.findings.by_rule(),
+        ]
+        .concat()
     }
 
     fn lineage(&self) -> String {
@@ -200,13 +276,15 @@ impl ReportContent {
             picture
         } else {
             format!(
-                "<h2>Lineage</h2><p class=\"note\">From left to right: users and agents; sessions; tools and credentials; resources and systems.</p>{picture}\n"
+                "<h2>Lineage</h2><p class=\"note\">From left to right: users and agents; \
+                 sessions; tools and credentials; resources and systems.</p>{picture}\n"
             )
         }
     }
 }
 
-/// Returns whether an entry is a connector's coverage annotation. Those appear in the summary paragraph instead.
+/// Returns whether an entry is a connector's coverage annotation. Those appear in the summary
+/// paragraph instead.
 fn is_about_watching(entry: &LogEntry) -> bool {
     match entry.event.as_ref().and_then(|event| event.body.as_ref()) {
         Some(EventBody::Annotation(annotation)) => Watch::from_annotation(annotation).is_some(),

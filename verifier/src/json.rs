@@ -1,4 +1,5 @@
-//! JSON reports: schema `proofline.verify/v1`, described in docs/reference/formats.md. Every 64-bit number is a string.
+//! JSON reports: schema `proofline.verify/v1`, described in docs/reference/formats.md. Every 64-bit
+//! number is a string.
 
 use serde_json::{Value, json};
 

@@ -82,13 +82,24 @@ pub struct KeyId(pub [u8; 4]);
 
 impl KeyId {
     fn of(name: &KeyName, type_byte: u8, public_key: &[u8]) -> Self {
-        let hash = Sha256::new().chain_update(name.as_str()).chain_update([b'\n', type_byte]).chain_update(public_key).finalize();
+        let hash = Sha256::new()
+            .chain_update(name.as_str())
+            .chain_update([b'\n', type_byte])
+            .chain_update(public_key)
+            .finalize();
         let [a, b, c, d, ..] = <[u8; 32]>::from(hash);
         Self([a, b, c, d])
     }
 
     fn check(self, written: &str) -> Result<(), KeyError> {
-        if self.to_string() == written { Ok(()) } else { Err(KeyError::Id { written: written.to_owned(), computed: self }) }
+        if self.to_string() == written {
+            Ok(())
+        } else {
+            Err(KeyError::Id {
+                written: written.to_owned(),
+                computed: self,
+            })
+        }
     }
 }
 
@@ -144,9 +155,18 @@ impl VerifierKey {
     ///
     /// # Errors
     /// [`KeyError::Weak`].
-    pub fn new(name: KeyName, signature_type: SignatureType, public_key: &[u8]) -> Result<Self, KeyError> {
+    pub fn new(
+        name: KeyName,
+        signature_type: SignatureType,
+        public_key: &[u8],
+    ) -> Result<Self, KeyError> {
         let key = parse_public_key(public_key).ok_or(KeyError::Weak)?;
-        Ok(Self { id: KeyId::of(&name, signature_type.byte(), public_key), name, signature_type, key })
+        Ok(Self {
+            id: KeyId::of(&name, signature_type.byte(), public_key),
+            name,
+            signature_type,
+            key,
+        })
     }
 
     /// Parses a vkey: `name+id+base64(type || key)`.
@@ -190,7 +210,8 @@ impl VerifierKey {
 
 impl fmt::Display for VerifierKey {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let encoded = STANDARD.encode([&[self.signature_type.byte()][..], self.public_key()].concat());
+        let encoded =
+            STANDARD.encode([&[self.signature_type.byte()][..], self.public_key()].concat());
         write!(out, "{}+{}+{encoded}", self.name, self.id)
     }
 }
@@ -208,7 +229,9 @@ fn split(vkey: &str) -> Result<(KeyName, &str, u8, Vec<u8>), KeyError> {
 pub(crate) fn is_ml_dsa(vkey: &str) -> Result<bool, KeyError> {
     match split(vkey)? {
         (name, id, type_byte @ 0x06, public_key) if public_key.len() == 1_312 => {
-            KeyId::of(&name, type_byte, &public_key).check(id).map(|()| true)
+            KeyId::of(&name, type_byte, &public_key)
+                .check(id)
+                .map(|()| true)
         }
         _ => Ok(false),
     }

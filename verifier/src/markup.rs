@@ -9,12 +9,16 @@ use crate::terminal;
 /// Maximum length of untrusted text before truncation, in characters.
 const CHARACTERS_MAX: usize = 240;
 
-/// Escapes text for an element or a quoted attribute. Markup, control and bidirectional characters become visible, and long text is
-/// truncated with a note of its length.
+/// Escapes text for an element or a quoted attribute. Markup, control and bidirectional characters
+/// become visible, and long text is truncated with a note of its length.
 pub(crate) fn safe(text: &str) -> String {
     let count = text.chars().count();
     let shown: String = text.chars().take(CHARACTERS_MAX).collect();
-    let more = if count > CHARACTERS_MAX { format!(" \u{2026} ({count} characters)") } else { String::new() };
+    let more = if count > CHARACTERS_MAX {
+        format!(" \u{2026} ({count} characters)")
+    } else {
+        String::new()
+    };
     markup(&terminal::escape(&shown)) + &more
 }
 
@@ -22,7 +26,13 @@ pub(crate) fn safe(text: &str) -> String {
 pub(crate) fn page(title: &str, style: &str, body: &str) -> String {
     let (title, style_hash) = (safe(title), STANDARD.encode(Sha256::digest(style)));
     format!(
-        "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'sha256-{style_hash}'; base-uri 'none'; form-action 'none'\">\n<meta name=\"viewport\" content=\"width=device-width\"><title>{title}</title>\n<style>{style}</style></head><body>\n{body}</body></html>\n"
+        "<!DOCTYPE html>\n\
+         <html lang=\"en\"><head><meta charset=\"utf-8\">\n\
+         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src \
+         'sha256-{style_hash}'; base-uri 'none'; form-action 'none'\">\n\
+         <meta name=\"viewport\" content=\"width=device-width\"><title>{title}</title>\n\
+         <style>{style}</style></head><body>\n\
+         {body}</body></html>\n"
     )
 }
 
@@ -41,17 +51,18 @@ pub(crate) fn block(text: &str) -> String {
 }
 
 fn markup(text: &str) -> String {
-    text.chars().fold(String::with_capacity(text.len()), |mut safe, character| {
-        match character {
-            '&' => safe.push_str("&amp;"),
-            '<' => safe.push_str("&lt;"),
-            '>' => safe.push_str("&gt;"),
-            '"' => safe.push_str("&quot;"),
-            '\'' => safe.push_str("&#39;"),
-            other => safe.push(other),
-        }
-        safe
-    })
+    text.chars()
+        .fold(String::with_capacity(text.len()), |mut safe, character| {
+            match character {
+                '&' => safe.push_str("&amp;"),
+                '<' => safe.push_str("&lt;"),
+                '>' => safe.push_str("&gt;"),
+                '"' => safe.push_str("&quot;"),
+                '\'' => safe.push_str("&#39;"),
+                other => safe.push(other),
+            }
+            safe
+        })
 }
 
 /// Formats a count with its noun: "1 finding", "2 findings".

@@ -1,4 +1,5 @@
-//! C2SP signed notes: a text and the signatures below it. Parsing checks form alone; see `policy` for the signatures.
+//! C2SP signed notes: a text and the signatures below it. Parsing checks form alone; see `policy`
+//! for the signatures.
 
 use std::collections::BTreeSet;
 
@@ -29,9 +30,13 @@ pub enum NoteError {
     #[error("the note has more than {NOTE_SIGNATURES_MAX} signatures")]
     TooManySignatures,
     /// Not UTF-8, or with a control character other than newline.
-    #[error("the note is not plain UTF-8 text. If an editor or a mail program has changed its line ends to CRLF, change them back to LF")]
+    #[error(
+        "the note is not plain UTF-8 text. If an editor or a mail program has changed its line \
+         ends to CRLF, change them back to LF"
+    )]
     NotText,
-    /// No empty line between text and signatures, or nothing on one side of it, or no newline at the end.
+    /// No empty line between text and signatures, or nothing on one side of it, or no newline at
+    /// the end.
     #[error("the note is not a text, an empty line and signature lines")]
     Form,
     /// A malformed signature line.
@@ -79,13 +84,21 @@ impl NoteSignature {
     /// Wraps a log's Ed25519 signature over the note text.
     #[must_use]
     pub fn of_log(key: &VerifierKey, signature: &[u8; 64]) -> Self {
-        Self { name: key.name().clone(), id: key.id(), signature: signature.to_vec() }
+        Self {
+            name: key.name().clone(),
+            id: key.id(),
+            signature: signature.to_vec(),
+        }
     }
 
     /// Wraps a cosignature, made at `unix_s` over [`crate::cosignature_signed_bytes`].
     #[must_use]
     pub fn of_cosigner(key: &VerifierKey, unix_s: u64, signature: &[u8; 64]) -> Self {
-        Self { name: key.name().clone(), id: key.id(), signature: [&unix_s.to_be_bytes()[..], signature].concat() }
+        Self {
+            name: key.name().clone(),
+            id: key.id(),
+            signature: [&unix_s.to_be_bytes()[..], signature].concat(),
+        }
     }
 
     fn parse(line: &str, number: usize) -> Result<Self, NoteError> {
@@ -93,9 +106,19 @@ impl NoteSignature {
         let rest = line.strip_prefix(SIGNATURE_PREFIX).ok_or_else(malformed)?;
         let (name, encoded) = rest.split_once(' ').ok_or_else(malformed)?;
         let blob = STANDARD.decode(encoded).map_err(|_| malformed())?;
-        let (id, signature) = blob.split_first_chunk::<4>().filter(|(_, signature)| !signature.is_empty()).ok_or_else(malformed)?;
-        let name = KeyName::parse(name).map_err(|source| NoteError::SignerName { line: number, source })?;
-        Ok(Self { name, id: KeyId(*id), signature: signature.to_vec() })
+        let (id, signature) = blob
+            .split_first_chunk::<4>()
+            .filter(|(_, signature)| !signature.is_empty())
+            .ok_or_else(malformed)?;
+        let name = KeyName::parse(name).map_err(|source| NoteError::SignerName {
+            line: number,
+            source,
+        })?;
+        Ok(Self {
+            name,
+            id: KeyId(*id),
+            signature: signature.to_vec(),
+        })
     }
 
     pub(crate) fn is_by(&self, key: &VerifierKey) -> bool {
@@ -103,7 +126,8 @@ impl NoteSignature {
     }
 }
 
-/// A text with signatures. [`SignedNote::parse`] and [`SignedNote::encode`] are inverse to each other.
+/// A text with signatures. [`SignedNote::parse`] and [`SignedNote::encode`] are inverse to each
+/// other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedNote {
     text: String,
@@ -133,8 +157,14 @@ impl SignedNote {
             return Err(NoteError::NotText);
         }
         let (text, lines) = note.rsplit_once("\n\n").ok_or(NoteError::Form)?;
-        let lines = lines.strip_suffix('\n').filter(|_| !text.is_empty()).ok_or(NoteError::Form)?;
-        Ok(Self { text: format!("{text}\n"), signatures: parse_signatures(lines)? })
+        let lines = lines
+            .strip_suffix('\n')
+            .filter(|_| !text.is_empty())
+            .ok_or(NoteError::Form)?;
+        Ok(Self {
+            text: format!("{text}\n"),
+            signatures: parse_signatures(lines)?,
+        })
     }
 
     /// Returns the note's bytes.
@@ -170,7 +200,10 @@ fn parse_signatures(lines: &str) -> Result<Vec<NoteSignature>, NoteError> {
         }
         let one = NoteSignature::parse(line, number)?;
         if !seen.insert((one.name.clone(), one.id)) {
-            return Err(NoteError::SignedTwice { name: one.name, id: one.id });
+            return Err(NoteError::SignedTwice {
+                name: one.name,
+                id: one.id,
+            });
         }
         signatures.push(one);
     }

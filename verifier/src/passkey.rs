@@ -1,4 +1,5 @@
-//! The signatures of passkeys. Written from docs/reference/formats.md, section 6.5, independently of the ledger's check.
+//! The signatures of passkeys. Written from docs/reference/formats.md, section 6.5, independently
+//! of the ledger's check.
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use p256::ecdsa::{Signature, VerifyingKey, signature::Verifier as _};
@@ -14,18 +15,30 @@ const CLIENT_DATA_BYTES_MAX: usize = 1_024;
 const USER_PRESENT: u8 = 0x01;
 const USER_VERIFIED: u8 = 0x04;
 
-/// Returns whether a command that was committed at this time is within what the registration allows.
-pub(crate) fn may_sign(registration: &v1::RegisterPasskey, action: &Action, command: &v1::SignedCommand, committed_unix_ns: u64) -> bool {
+/// Returns whether a command that was committed at this time is within what the registration
+/// allows.
+pub(crate) fn may_sign(
+    registration: &v1::RegisterPasskey,
+    action: &Action,
+    command: &v1::SignedCommand,
+    committed_unix_ns: u64,
+) -> bool {
     let tenant = match action {
         Action::ResolveApproval(v1::ResolveApproval { tenant_id, .. })
         | Action::WithdrawApproval(v1::WithdrawApproval { tenant_id, .. })
         | Action::OpenIncident(v1::OpenIncident { tenant_id, .. })
         | Action::AdvanceIncident(v1::AdvanceIncident { tenant_id, .. })
-        | Action::Contain(v1::Contain { target: Some(v1::Target { tenant_id, .. }), .. }) => tenant_id,
+        | Action::Contain(v1::Contain {
+            target: Some(v1::Target { tenant_id, .. }),
+            ..
+        }) => tenant_id,
         _ => return false,
     };
     tenant != "*"
-        && registration.tenants.iter().any(|it| it.tenant_id == *tenant)
+        && registration
+            .tenants
+            .iter()
+            .any(|it| it.tenant_id == *tenant)
         && command.signatures.len() == 1
         && command.expires_unix_ns.saturating_sub(committed_unix_ns) <= COMMAND_LIFE_MAX_NS
 }
@@ -39,22 +52,41 @@ pub(crate) fn verify_assertion(
 ) -> Result<(), SignedError> {
     let (data, client_data) = (&assertion.authenticator_data, &assertion.client_data_json);
     let challenge = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(command_signed_bytes(command)?));
-    let start = format!(r#"{{"type":"webauthn.get","challenge":"{challenge}","origin":"{}""#, passkey.page_origin);
+    let start = format!(
+        r#"{{"type":"webauthn.get","challenge":"{challenge}","origin":"{}""#,
+        passkey.page_origin
+    );
     let is_of_page = client_data.len() <= CLIENT_DATA_BYTES_MAX
         && (client_data.starts_with(format!(r#"{start},"crossOrigin":false"#).as_bytes())
             || *client_data == format!("{start}}}").as_bytes());
 
-    let host = passkey.page_origin.split_once("://").and_then(|(_, authority)| authority.split(':').next());
+    let host = passkey
+        .page_origin
+        .split_once("://")
+        .and_then(|(_, authority)| authority.split(':').next());
     let is_of_person = AUTHENTICATOR_DATA_BYTES.contains(&data.len())
         && host.is_some_and(|host| data.starts_with(&Sha256::digest(host)))
-        && data.get(32).is_some_and(|flags| flags & USER_PRESENT != 0 && flags & USER_VERIFIED != 0);
+        && data
+            .get(32)
+            .is_some_and(|flags| flags & USER_PRESENT != 0 && flags & USER_VERIFIED != 0);
 
-    let key =
-        Some(&passkey.public_key).filter(|key| matches!(key.first(), Some(2 | 3))).and_then(|key| VerifyingKey::from_sec1_bytes(key).ok());
-    let signature = Signature::from_slice(&by.signature).ok().filter(|signature| signature.normalize_s() == *signature);
+    let key = Some(&passkey.public_key)
+        .filter(|key| matches!(key.first(), Some(2 | 3)))
+        .and_then(|key| VerifyingKey::from_sec1_bytes(key).ok());
+    let signature = Signature::from_slice(&by.signature)
+        .ok()
+        .filter(|signature| signature.normalize_s() == *signature);
     let signed = [&data[..], &Sha256::digest(client_data)].concat();
-    let is_signed = key.zip(signature).is_some_and(|(key, signature)| key.verify(&signed, &signature).is_ok());
+    let is_signed = key
+        .zip(signature)
+        .is_some_and(|(key, signature)| key.verify(&signed, &signature).is_ok());
 
     let is_valid = by.public_key.is_empty() && is_of_page && is_of_person && is_signed;
-    if is_valid { Ok(()) } else { Err(SignedError::Forged { signer: by.operator_id.clone() }) }
+    if is_valid {
+        Ok(())
+    } else {
+        Err(SignedError::Forged {
+            signer: by.operator_id.clone(),
+        })
+    }
 }

@@ -1,4 +1,5 @@
-//! Payloads: finds their data subject, and verifies content against a commitment. docs/reference/formats.md, section 20.
+//! Payloads: finds their data subject, and verifies content against a commitment.
+//! docs/reference/formats.md, section 20.
 
 use proofline_proto::{content, v1};
 use thiserror::Error;
@@ -36,13 +37,21 @@ impl DataSubject {
             }
         };
         let is_named = !subject.is_empty();
-        is_named.then(|| Self { tenant_id: event.tenant_id.clone(), issuer: issuer.to_owned(), subject: subject.to_owned() })
+        is_named.then(|| Self {
+            tenant_id: event.tenant_id.clone(),
+            issuer: issuer.to_owned(),
+            subject: subject.to_owned(),
+        })
     }
 
     /// Returns the data subject of an erasure command.
     #[must_use]
     pub fn erased_by(command: &v1::EraseSubject) -> Self {
-        Self { tenant_id: command.tenant_id.clone(), issuer: command.issuer.clone(), subject: command.subject.clone() }
+        Self {
+            tenant_id: command.tenant_id.clone(),
+            issuer: command.issuer.clone(),
+            subject: command.subject.clone(),
+        }
     }
 }
 
@@ -72,7 +81,11 @@ pub enum PayloadMismatch {
 ///
 /// # Errors
 /// [`PayloadMismatch`].
-pub fn verify_payload(commitment: &v1::Commitment, salt: &[u8], content: &[u8]) -> Result<(), PayloadMismatch> {
+pub fn verify_payload(
+    commitment: &v1::Commitment,
+    salt: &[u8],
+    content: &[u8],
+) -> Result<(), PayloadMismatch> {
     if commitment.algorithm() != v1::CommitmentAlgorithm::Blake3Keyed {
         return Err(PayloadMismatch::Algorithm);
     }
@@ -82,5 +95,9 @@ pub fn verify_payload(commitment: &v1::Commitment, salt: &[u8], content: &[u8]) 
     }
     let salt: &[u8; 32] = salt.try_into().map_err(|_| PayloadMismatch::Salt)?;
     let computed = blake3::keyed_hash(salt, content);
-    if computed.as_bytes()[..] == commitment.digest[..] { Ok(()) } else { Err(PayloadMismatch::Digest) }
+    if computed.as_bytes()[..] == commitment.digest[..] {
+        Ok(())
+    } else {
+        Err(PayloadMismatch::Digest)
+    }
 }

@@ -1,6 +1,7 @@
 //! C2SP tlog-policy: the trust policy, which lists the signatures that a checkpoint needs.
 //!
-//! A policy round-trips through its text form. Stricter than the C2SP specification in one point: it must be UTF-8.
+//! A policy round-trips through its text form. Stricter than the C2SP specification in one point:
+//! it must be UTF-8.
 
 mod ended;
 mod former;
@@ -34,9 +35,11 @@ pub enum PolicyError {
         /// Its length.
         bytes: usize,
     },
-    /// Not UTF-8, or with a control character other than tab and newline, or without a newline at the end.
+    /// Not UTF-8, or with a control character other than tab and newline, or without a newline at
+    /// the end.
     #[error(
-        "the policy is not UTF-8 text of lines that end with a newline: save it without a byte-order mark, with LF instead of CRLF, also after its last line"
+        "the policy is not UTF-8 text of lines that end with a newline: save it without a \
+         byte-order mark, with LF instead of CRLF, also after its last line"
     )]
     NotText,
     /// A line is wrong.
@@ -62,7 +65,10 @@ impl Refusal for PolicyError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PolicyLineError {
     /// Not one of `log`, `witness`, `group`, `quorum`, or with the wrong number of items.
-    #[error("expected: log VKEY [URL] | witness NAME VKEY [URL] | group NAME all|any|K MEMBER... | quorum NAME|none")]
+    #[error(
+        "expected: log VKEY [URL] | witness NAME VKEY [URL] | group NAME all|any|K MEMBER... | \
+         quorum NAME|none"
+    )]
     Form,
     /// The key is malformed.
     #[error(transparent)]
@@ -102,10 +108,16 @@ pub enum PolicyLineError {
     #[error("{0:?} is not one word")]
     NotAWord(String),
     /// A line about a former set of nodes is malformed.
-    #[error("expected: {FORMER} ORIGIN SIZE ROOT VKEY... | below it, once for each smaller size: {PREFIX} SIZE HASH...")]
+    #[error(
+        "expected: {FORMER} ORIGIN SIZE ROOT VKEY... | below it, once for each smaller size: \
+         {PREFIX} SIZE HASH..."
+    )]
     FormerForm,
     /// A line about an ended log is malformed, repeated, or stands above a former set.
-    #[error("expected below all former sets, once for each log: {ENDED} VKEY SIZE ROOT [lost ENTRIES MAP_ROOT]")]
+    #[error(
+        "expected below all former sets, once for each log: {ENDED} VKEY SIZE ROOT [lost ENTRIES \
+         MAP_ROOT]"
+    )]
     EndedForm,
 }
 
@@ -187,12 +199,22 @@ impl PolicyDraft {
     /// [`PolicyLineError`].
     pub fn add_log(&mut self, key: VerifierKey, url: Option<&str>) -> Result<(), PolicyLineError> {
         if key.signature_type() != SignatureType::Ed25519 {
-            return Err(PolicyLineError::KeyRole { key: key.to_string(), role: "log" });
+            return Err(PolicyLineError::KeyRole {
+                key: key.to_string(),
+                role: "log",
+            });
         }
-        if self.logs.iter().any(|log| log.key.public_key() == key.public_key()) {
+        if self
+            .logs
+            .iter()
+            .any(|log| log.key.public_key() == key.public_key())
+        {
             return Err(PolicyLineError::DuplicateKey(key.name().to_string()));
         }
-        self.logs.push(PolicyKey { key, url: url.map(word).transpose()? });
+        self.logs.push(PolicyKey {
+            key,
+            url: url.map(word).transpose()?,
+        });
         Ok(())
     }
 
@@ -200,15 +222,33 @@ impl PolicyDraft {
     ///
     /// # Errors
     /// [`PolicyLineError`].
-    pub fn add_witness(&mut self, name: &str, key: VerifierKey, url: Option<&str>) -> Result<(), PolicyLineError> {
+    pub fn add_witness(
+        &mut self,
+        name: &str,
+        key: VerifierKey,
+        url: Option<&str>,
+    ) -> Result<(), PolicyLineError> {
         if key.signature_type() != SignatureType::CosignatureV1 {
-            return Err(PolicyLineError::KeyRole { key: key.to_string(), role: "witness" });
+            return Err(PolicyLineError::KeyRole {
+                key: key.to_string(),
+                role: "witness",
+            });
         }
-        if self.witnesses.values().any(|witness| witness.key.public_key() == key.public_key()) {
+        if self
+            .witnesses
+            .values()
+            .any(|witness| witness.key.public_key() == key.public_key())
+        {
             return Err(PolicyLineError::DuplicateKey(key.name().to_string()));
         }
         let name = self.new_name(name)?;
-        self.witnesses.insert(name.clone(), PolicyKey { key, url: url.map(word).transpose()? });
+        self.witnesses.insert(
+            name.clone(),
+            PolicyKey {
+                key,
+                url: url.map(word).transpose()?,
+            },
+        );
         self.witness_order.push(name);
         Ok(())
     }
@@ -217,9 +257,19 @@ impl PolicyDraft {
     ///
     /// # Errors
     /// [`PolicyLineError`].
-    pub fn add_group(&mut self, name: &str, threshold: Threshold, members: &[&str]) -> Result<(), PolicyLineError> {
+    pub fn add_group(
+        &mut self,
+        name: &str,
+        threshold: Threshold,
+        members: &[&str],
+    ) -> Result<(), PolicyLineError> {
         let name = self.new_name(name)?;
-        let mut taken: BTreeSet<&str> = self.groups.iter().flat_map(|group| &group.members).map(String::as_str).collect();
+        let mut taken: BTreeSet<&str> = self
+            .groups
+            .iter()
+            .flat_map(|group| &group.members)
+            .map(String::as_str)
+            .collect();
         for &member in members {
             if !self.is_defined(member) {
                 return Err(PolicyLineError::Undefined(member.to_owned()));
@@ -228,9 +278,16 @@ impl PolicyDraft {
                 return Err(PolicyLineError::MemberTwice(member.to_owned()));
             }
         }
-        let group = Group { name, threshold, members: members.iter().map(|&member| member.to_owned()).collect() };
+        let group = Group {
+            name,
+            threshold,
+            members: members.iter().map(|&member| member.to_owned()).collect(),
+        };
         if !(1..=members.len()).contains(&group.needed()) {
-            return Err(PolicyLineError::Threshold { threshold: threshold.to_string(), members: members.len() });
+            return Err(PolicyLineError::Threshold {
+                threshold: threshold.to_string(),
+                members: members.len(),
+            });
         }
         self.groups.push(group);
         Ok(())
@@ -247,7 +304,11 @@ impl PolicyDraft {
         if name != NO_QUORUM && !self.is_defined(name) {
             return Err(PolicyLineError::Undefined(name.to_owned()));
         }
-        self.quorum = Some(if name == NO_QUORUM { Quorum::NotAsked } else { Quorum::Of(name.to_owned()) });
+        self.quorum = Some(if name == NO_QUORUM {
+            Quorum::NotAsked
+        } else {
+            Quorum::Of(name.to_owned())
+        });
         Ok(())
     }
 
@@ -257,19 +318,32 @@ impl PolicyDraft {
     /// [`PolicyError::NoQuorum`].
     pub fn finish(mut self) -> Result<Policy, PolicyError> {
         let quorum = self.quorum.take().ok_or(PolicyError::NoQuorum)?;
-        Ok(Policy { lines: self, quorum })
+        Ok(Policy {
+            lines: self,
+            quorum,
+        })
     }
 
     fn new_name(&self, name: &str) -> Result<String, PolicyLineError> {
-        if name == NO_QUORUM || self.is_defined(name) { Err(PolicyLineError::NameTaken(name.to_owned())) } else { word(name) }
+        if name == NO_QUORUM || self.is_defined(name) {
+            Err(PolicyLineError::NameTaken(name.to_owned()))
+        } else {
+            word(name)
+        }
     }
 
     fn is_defined(&self, name: &str) -> bool {
-        self.witnesses.contains_key(name) || self.uncounted.contains_key(name) || self.groups.iter().any(|group| group.name == name)
+        self.witnesses.contains_key(name)
+            || self.uncounted.contains_key(name)
+            || self.groups.iter().any(|group| group.name == name)
     }
 
     fn add_ended(&mut self, ended: EndedLog) -> Result<(), PolicyLineError> {
-        if self.ended.iter().any(|known| known.last().origin == ended.last().origin) {
+        if self
+            .ended
+            .iter()
+            .any(|known| known.last().origin == ended.last().origin)
+        {
             return Err(PolicyLineError::EndedForm);
         }
         self.ended.push(ended);
@@ -277,15 +351,24 @@ impl PolicyDraft {
     }
 
     fn add_line(&mut self, line: &str) -> Result<(), PolicyLineError> {
-        let items: Vec<&str> = line.split([' ', '\t']).filter(|item| !item.is_empty()).collect();
+        let items: Vec<&str> = line
+            .split([' ', '\t'])
+            .filter(|item| !item.is_empty())
+            .collect();
         match items.as_slice() {
             [] => Ok(()),
             [FORMER, ..] if !self.ended.is_empty() => Err(PolicyLineError::EndedForm),
             [FORMER, items @ ..] => FormerSet::parse(items).map(|set| self.former.push(set)),
             [ENDED, items @ ..] => self.add_ended(EndedLog::parse(items)?),
             [PREFIX, items @ ..] => {
-                let above = self.ended.last_mut().map(|log| &mut log.proven).or(self.former.last_mut().map(|set| &mut set.proven));
-                above.and_then(|proven| proven.parse_line(items)).ok_or(PolicyLineError::FormerForm)
+                let above = self
+                    .ended
+                    .last_mut()
+                    .map(|log| &mut log.proven)
+                    .or(self.former.last_mut().map(|set| &mut set.proven));
+                above
+                    .and_then(|proven| proven.parse_line(items))
+                    .ok_or(PolicyLineError::FormerForm)
             }
             [first, ..] if first.starts_with('#') => Ok(()),
             ["log", key] => self.add_log(VerifierKey::parse(key)?, None),
@@ -295,8 +378,12 @@ impl PolicyDraft {
                 Ok(())
             }
             ["witness", name, key] => self.add_witness(name, VerifierKey::parse(key)?, None),
-            ["witness", name, key, url] => self.add_witness(name, VerifierKey::parse(key)?, Some(url)),
-            ["group", name, threshold, members @ ..] => self.add_group(name, parse_threshold(threshold, members.len())?, members),
+            ["witness", name, key, url] => {
+                self.add_witness(name, VerifierKey::parse(key)?, Some(url))
+            }
+            ["group", name, threshold, members @ ..] => {
+                self.add_group(name, parse_threshold(threshold, members.len())?, members)
+            }
             ["quorum", name] => self.set_quorum(name),
             _ => Err(PolicyLineError::Form),
         }
@@ -321,20 +408,29 @@ impl Policy {
         }
         let text = std::str::from_utf8(bytes).map_err(|_| PolicyError::NotText)?;
         let is_forbidden = |it: char| it.is_ascii_control() && it != '\n' && it != '\t';
-        let lines =
-            text.strip_suffix('\n').filter(|it| !it.contains(is_forbidden) && !it.starts_with('\u{feff}')).ok_or(PolicyError::NotText)?;
+        let lines = text
+            .strip_suffix('\n')
+            .filter(|it| !it.contains(is_forbidden) && !it.starts_with('\u{feff}'))
+            .ok_or(PolicyError::NotText)?;
         let mut draft = PolicyDraft::default();
         for (text, line) in lines.split('\n').zip(1..) {
-            draft.add_line(text).map_err(|source| PolicyError::Line { line, source })?;
+            draft
+                .add_line(text)
+                .map_err(|source| PolicyError::Line { line, source })?;
         }
         draft.finish()
     }
 
-    /// Makes the usual policy of a cluster: its log key, and cosignatures of `threshold` of its nodes.
+    /// Makes the usual policy of a cluster: its log key, and cosignatures of `threshold` of its
+    /// nodes.
     ///
     /// # Errors
     /// [`PolicyLineError`].
-    pub fn of_cluster(log: VerifierKey, nodes: Vec<VerifierKey>, threshold: Threshold) -> Result<Self, PolicyLineError> {
+    pub fn of_cluster(
+        log: VerifierKey,
+        nodes: Vec<VerifierKey>,
+        threshold: Threshold,
+    ) -> Result<Self, PolicyLineError> {
         let mut lines = PolicyDraft::default();
         lines.add_log(log, None)?;
         let names: Vec<String> = nodes.iter().map(|node| node.name().to_string()).collect();
@@ -343,7 +439,10 @@ impl Policy {
         }
         let members: Vec<&str> = names.iter().map(String::as_str).collect();
         lines.add_group("nodes", threshold, &members)?;
-        Ok(Self { lines, quorum: Quorum::Of("nodes".to_owned()) })
+        Ok(Self {
+            lines,
+            quorum: Quorum::Of("nodes".to_owned()),
+        })
     }
 
     /// Returns the policy with these former sets of nodes, oldest first.
@@ -359,7 +458,8 @@ impl Policy {
         &self.lines.former
     }
 
-    /// Returns the text of the policy file. Its only comments are the former sets of nodes and the ended logs.
+    /// Returns the text of the policy file. Its only comments are the former sets of nodes and the
+    /// ended logs.
     #[must_use]
     pub fn encode(&self) -> String {
         let mut text = String::new();
@@ -367,11 +467,25 @@ impl Policy {
             text.push_str(&format!("log {}{}\n", log.key, tail(log.url.as_deref())));
         }
         for (name, witness) in self.witnesses() {
-            text.push_str(&format!("witness {name} {}{}\n", witness.key, tail(witness.url.as_deref())));
+            text.push_str(&format!(
+                "witness {name} {}{}\n",
+                witness.key,
+                tail(witness.url.as_deref())
+            ));
         }
-        text.extend(self.lines.uncounted.values().map(|line| format!("{line}\n")));
+        text.extend(
+            self.lines
+                .uncounted
+                .values()
+                .map(|line| format!("{line}\n")),
+        );
         for group in &self.lines.groups {
-            text.push_str(&format!("group {} {} {}\n", group.name, group.threshold, group.members.join(" ")));
+            text.push_str(&format!(
+                "group {} {} {}\n",
+                group.name,
+                group.threshold,
+                group.members.join(" ")
+            ));
         }
         let quorum = match &self.quorum {
             Quorum::NotAsked => NO_QUORUM,
@@ -389,19 +503,26 @@ impl Policy {
         &self.lines.logs
     }
 
-    /// Returns the witnesses by the names that they have in the policy, in the order of their lines.
+    /// Returns the witnesses by the names that they have in the policy, in the order of their
+    /// lines.
     pub fn witnesses(&self) -> impl Iterator<Item = (&str, &PolicyKey)> {
-        self.lines.witness_order.iter().filter_map(|name| Some((name.as_str(), self.lines.witnesses.get(name)?)))
+        self.lines
+            .witness_order
+            .iter()
+            .filter_map(|name| Some((name.as_str(), self.lines.witnesses.get(name)?)))
     }
 
-    /// Returns the names of the witnesses with ML-DSA-44 keys. This version cannot check them, so they never count for the quorum.
+    /// Returns the names of the witnesses with ML-DSA-44 keys. This version cannot check them, so
+    /// they never count for the quorum.
     pub fn uncounted(&self) -> impl Iterator<Item = &str> {
         self.lines.uncounted.keys().map(String::as_str)
     }
 
     /// Returns warnings about this policy, one sentence each.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.uncounted().map(|name| format!("witness {name:?} never counts: this release cannot check its ML-DSA-44 key"))
+        self.uncounted().map(|name| {
+            format!("witness {name:?} never counts: this release cannot check its ML-DSA-44 key")
+        })
     }
 
     /// Returns which cosignatures a checkpoint needs.
@@ -413,11 +534,19 @@ impl Policy {
     /// Returns whether cosignatures of these witnesses, by their names in the policy, are enough.
     #[must_use]
     pub fn is_met_by(&self, cosigned: &BTreeSet<&str>) -> bool {
-        let Quorum::Of(quorum) = &self.quorum else { return true };
+        let Quorum::Of(quorum) = &self.quorum else {
+            return true;
+        };
         // A group refers only to earlier lines, so one pass in order is enough.
         let mut satisfied = cosigned.clone();
         for group in &self.lines.groups {
-            if group.members.iter().filter(|member| satisfied.contains(member.as_str())).count() >= group.needed() {
+            if group
+                .members
+                .iter()
+                .filter(|member| satisfied.contains(member.as_str()))
+                .count()
+                >= group.needed()
+            {
                 satisfied.insert(&group.name);
             }
         }
@@ -430,8 +559,14 @@ fn tail(url: Option<&str>) -> String {
 }
 
 fn word(text: &str) -> Result<String, PolicyLineError> {
-    let is_word = !text.is_empty() && !text.contains(|it: char| it == ' ' || it.is_ascii_control()) && !text.starts_with('#');
-    if is_word { Ok(text.to_owned()) } else { Err(PolicyLineError::NotAWord(text.to_owned())) }
+    let is_word = !text.is_empty()
+        && !text.contains(|it: char| it == ' ' || it.is_ascii_control())
+        && !text.starts_with('#');
+    if is_word {
+        Ok(text.to_owned())
+    } else {
+        Err(PolicyLineError::NotAWord(text.to_owned()))
+    }
 }
 
 fn parse_threshold(text: &str, members: usize) -> Result<Threshold, PolicyLineError> {
@@ -441,6 +576,9 @@ fn parse_threshold(text: &str, members: usize) -> Result<Threshold, PolicyLineEr
         _ => parse_decimal(text)
             .and_then(|count| usize::try_from(count).ok())
             .map(Threshold::Of)
-            .ok_or_else(|| PolicyLineError::Threshold { threshold: text.to_owned(), members }),
+            .ok_or_else(|| PolicyLineError::Threshold {
+                threshold: text.to_owned(),
+                members,
+            }),
     }
 }

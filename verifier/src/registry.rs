@@ -1,4 +1,5 @@
-//! The history of keys and roles by log index, rebuilt from genesis and the signed commands that follow it.
+//! The history of keys and roles by log index, rebuilt from genesis and the signed commands that
+//! follow it.
 
 mod commands;
 mod succession;
@@ -86,8 +87,12 @@ pub enum CommandError {
         /// The signer.
         operator: String,
     },
-    /// A signer lacks the required role, or a passkey signed beyond its commands, tenants or time limit.
-    #[error("entry {index}: operator {operator:?} does not hold the role that the command needs, or not with this key")]
+    /// A signer lacks the required role, or a passkey signed beyond its commands, tenants or time
+    /// limit.
+    #[error(
+        "entry {index}: operator {operator:?} does not hold the role that the command needs, or \
+         not with this key"
+    )]
     RoleMissing {
         /// Entry of the command.
         index: EntryIndex,
@@ -109,7 +114,9 @@ pub enum CommandError {
 impl Refusal for CommandError {
     fn outcome(&self) -> Outcome {
         match self {
-            Self::Canonical { .. } | Self::NoAction { .. } | Self::UnknownOperator { .. } => Outcome::NotChecked,
+            Self::Canonical { .. } | Self::NoAction { .. } | Self::UnknownOperator { .. } => {
+                Outcome::NotChecked
+            }
             Self::OtherOrigin { .. }
             | Self::Expired { .. }
             | Self::Signature { .. }
@@ -132,7 +139,8 @@ pub enum RegistrationStatus<'a, T> {
     Current(&'a T),
 }
 
-/// The registrations of one kind of name, each valid after its entry until the next one of the same name.
+/// The registrations of one kind of name, each valid after its entry until the next one of the same
+/// name.
 #[derive(Clone, Debug)]
 struct RegistrationHistory<T>(BTreeMap<String, Vec<(EntryIndex, Option<T>)>>);
 
@@ -142,7 +150,10 @@ impl<T> RegistrationHistory<T> {
     }
 
     fn before(&self, name: &str, index: EntryIndex) -> RegistrationStatus<'_, T> {
-        let latest = self.0.get(name).and_then(|changes| changes.iter().rev().find(|(by, _)| *by < index));
+        let latest = self
+            .0
+            .get(name)
+            .and_then(|changes| changes.iter().rev().find(|(by, _)| *by < index));
         match latest {
             None => RegistrationStatus::Unknown,
             Some((by, None)) => RegistrationStatus::Ended(*by),
@@ -156,7 +167,8 @@ impl<T> RegistrationHistory<T> {
 pub struct Registry {
     origin: String,
     log_public_key: Vec<u8>,
-    /// Nonce and bytes of each command that changed the operators, so that none can be replayed as a lost command.
+    /// Nonce and bytes of each command that changed the operators, so that none can be replayed as
+    /// a lost command.
     operator_commands: BTreeSet<(Vec<u8>, Vec<u8>)>,
     operators: RegistrationHistory<v1::OperatorKey>,
     /// All passkeys of an operator after each change.
@@ -177,12 +189,18 @@ impl Registry {
             operators: RegistrationHistory(BTreeMap::new()),
             passkeys: RegistrationHistory(BTreeMap::new()),
             collectors: RegistrationHistory(BTreeMap::new()),
-            nodes: genesis.nodes.iter().map(|node| (node.node_id, node.clone())).collect(),
+            nodes: genesis
+                .nodes
+                .iter()
+                .map(|node| (node.node_id, node.clone()))
+                .collect(),
             retired: Vec::new(),
         };
         let index = EntryIndex(logs::first(logs::number(&genesis.origin)));
         for operator in &genesis.operators {
-            registry.operators.change(operator.operator_id.clone(), index, Some(operator.clone()));
+            registry
+                .operators
+                .change(operator.operator_id.clone(), index, Some(operator.clone()));
         }
         registry
     }
@@ -191,7 +209,11 @@ impl Registry {
     ///
     /// # Errors
     /// [`CommandError`] unless operators who were authorized at that index signed it.
-    pub fn admit(&mut self, entry: &LogEntry, command: &v1::SignedCommand) -> Result<(), CommandError> {
+    pub fn admit(
+        &mut self,
+        entry: &LogEntry,
+        command: &v1::SignedCommand,
+    ) -> Result<(), CommandError> {
         let action = self.authorised(entry, command)?;
         self.note_operator_command(&action, command);
         carry_out(self, action, entry.index);
@@ -200,43 +222,86 @@ impl Registry {
 
     /// Registers a collector that a successor log inherited, from the entry that says so.
     pub fn inherit(&mut self, index: EntryIndex, collector: &v1::RegisterCollector) {
-        self.collectors.change(collector.collector_id.clone(), index, Some(collector.clone()));
+        self.collectors.change(
+            collector.collector_id.clone(),
+            index,
+            Some(collector.clone()),
+        );
     }
 
     /// Registers a passkey that a successor log inherited, from the entry that says so.
     pub fn inherit_passkey(&mut self, index: EntryIndex, registration: &v1::RegisterPasskey) {
-        self.change_passkey(&registration.operator_id, credential_id(registration), index, Some(registration.clone()));
+        self.change_passkey(
+            &registration.operator_id,
+            credential_id(registration),
+            index,
+            Some(registration.clone()),
+        );
     }
 
     /// Replaces or removes one passkey of an operator.
-    fn change_passkey(&mut self, operator: &str, id: &[u8], by: EntryIndex, to: Option<v1::RegisterPasskey>) {
-        let latest = self.passkeys.0.get(operator).and_then(|changes| changes.last()?.1.as_ref());
-        let others = latest.into_iter().flatten().filter(|it| credential_id(it) != id).cloned();
+    fn change_passkey(
+        &mut self,
+        operator: &str,
+        id: &[u8],
+        by: EntryIndex,
+        to: Option<v1::RegisterPasskey>,
+    ) {
+        let latest = self
+            .passkeys
+            .0
+            .get(operator)
+            .and_then(|changes| changes.last()?.1.as_ref());
+        let others = latest
+            .into_iter()
+            .flatten()
+            .filter(|it| credential_id(it) != id)
+            .cloned();
         let all = others.chain(to).collect();
         self.passkeys.change(operator.to_owned(), by, Some(all));
     }
 
-    /// Records a command that changes the operators. Returns false for any other command, and for a duplicate.
+    /// Records a command that changes the operators. Returns false for any other command, and for a
+    /// duplicate.
     fn note_operator_command(&mut self, action: &Action, command: &v1::SignedCommand) -> bool {
-        matches!(action, Action::RegisterOperator(_) | Action::RevokeOperator(_) | Action::RegisterPasskey(_) | Action::RevokePasskey(_))
-            && self.operator_commands.insert((command.nonce.clone(), command.command.clone()))
+        matches!(
+            action,
+            Action::RegisterOperator(_)
+                | Action::RevokeOperator(_)
+                | Action::RegisterPasskey(_)
+                | Action::RevokePasskey(_)
+        ) && self
+            .operator_commands
+            .insert((command.nonce.clone(), command.command.clone()))
     }
 
     /// Returns a command's action, if operators who were authorized at that index signed it.
-    pub(crate) fn authorised(&self, entry: &LogEntry, command: &v1::SignedCommand) -> Result<Action, CommandError> {
+    pub(crate) fn authorised(
+        &self,
+        entry: &LogEntry,
+        command: &v1::SignedCommand,
+    ) -> Result<Action, CommandError> {
         self.signed(entry.index, Some(entry.committed_unix_ns), command)
     }
 
     /// Like [`Self::authorised`]. Without a commit time, expiry is not checked.
-    fn signed(&self, index: EntryIndex, committed_unix_ns: Option<u64>, command: &v1::SignedCommand) -> Result<Action, CommandError> {
+    fn signed(
+        &self,
+        index: EntryIndex,
+        committed_unix_ns: Option<u64>,
+        command: &v1::SignedCommand,
+    ) -> Result<Action, CommandError> {
         if command.origin != self.origin {
-            return Err(CommandError::OtherOrigin { index, named: command.origin.clone() });
+            return Err(CommandError::OtherOrigin {
+                index,
+                named: command.origin.clone(),
+            });
         }
         if committed_unix_ns.is_some_and(|committed| command.expires_unix_ns <= committed) {
             return Err(CommandError::Expired { index });
         }
-        let decoded: v1::Command =
-            decode_canonical("Command", &command.command).map_err(|source| CommandError::Canonical { index, source })?;
+        let decoded: v1::Command = decode_canonical("Command", &command.command)
+            .map_err(|source| CommandError::Canonical { index, source })?;
         let action = decoded.action.ok_or(CommandError::NoAction { index })?;
         let (role, needed) = command_authority(&action);
         let mut signers = BTreeSet::new();
@@ -244,8 +309,13 @@ impl Registry {
             let verified = match &signature.passkey {
                 Some(assertion) => {
                     let (registration, passkey) = self.enrolled(index, signature, assertion)?;
-                    if !committed_unix_ns.is_some_and(|committed| passkey::may_sign(registration, &action, command, committed)) {
-                        return Err(CommandError::RoleMissing { index, operator: signature.operator_id.clone() });
+                    if !committed_unix_ns.is_some_and(|committed| {
+                        passkey::may_sign(registration, &action, command, committed)
+                    }) {
+                        return Err(CommandError::RoleMissing {
+                            index,
+                            operator: signature.operator_id.clone(),
+                        });
                     }
                     passkey::verify_assertion(passkey, command, signature, assertion)
                 }
@@ -258,18 +328,35 @@ impl Registry {
             signers.insert(&signature.public_key);
         }
         if signers.len() < needed {
-            return Err(CommandError::TooFewSigners { index, signers: signers.len(), needed });
+            return Err(CommandError::TooFewSigners {
+                index,
+                signers: signers.len(),
+                needed,
+            });
         }
         Ok(action)
     }
 
-    fn check_signer(&self, index: EntryIndex, by: &v1::CommandSignature, role: v1::OperatorRole) -> Result<(), CommandError> {
+    fn check_signer(
+        &self,
+        index: EntryIndex,
+        by: &v1::CommandSignature,
+        role: v1::OperatorRole,
+    ) -> Result<(), CommandError> {
         let operator = by.operator_id.clone();
         match self.operators.before(&operator, index) {
             RegistrationStatus::Unknown => Err(CommandError::UnknownOperator { index, operator }),
-            RegistrationStatus::Ended(at) => Err(CommandError::OperatorRevoked { index, operator, at }),
-            RegistrationStatus::Current(known) if known.public_key != by.public_key => Err(CommandError::OtherKey { index, operator }),
-            RegistrationStatus::Current(known) if !known.roles.contains(&role.into()) => Err(CommandError::RoleMissing { index, operator }),
+            RegistrationStatus::Ended(at) => Err(CommandError::OperatorRevoked {
+                index,
+                operator,
+                at,
+            }),
+            RegistrationStatus::Current(known) if known.public_key != by.public_key => {
+                Err(CommandError::OtherKey { index, operator })
+            }
+            RegistrationStatus::Current(known) if !known.roles.contains(&role.into()) => {
+                Err(CommandError::RoleMissing { index, operator })
+            }
             RegistrationStatus::Current(_) => Ok(()),
         }
     }
@@ -284,10 +371,18 @@ impl Registry {
         let operator = by.operator_id.clone();
         match self.passkeys.before(&operator, index) {
             RegistrationStatus::Unknown => Err(CommandError::UnknownOperator { index, operator }),
-            RegistrationStatus::Ended(at) => Err(CommandError::OperatorRevoked { index, operator, at }),
+            RegistrationStatus::Ended(at) => Err(CommandError::OperatorRevoked {
+                index,
+                operator,
+                at,
+            }),
             RegistrationStatus::Current(all) => {
-                let found = all.iter().find(|it| credential_id(it) == assertion.credential_id);
-                found.and_then(|it| Some((it, it.passkey.as_ref()?))).ok_or(CommandError::OtherKey { index, operator })
+                let found = all
+                    .iter()
+                    .find(|it| credential_id(it) == assertion.credential_id);
+                found
+                    .and_then(|it| Some((it, it.passkey.as_ref()?)))
+                    .ok_or(CommandError::OtherKey { index, operator })
             }
         }
     }
@@ -303,32 +398,50 @@ impl Registry {
 
     /// Looks up what was registered for a collector when an entry was committed.
     #[must_use]
-    pub fn collector(&self, id: &str, at: EntryIndex) -> RegistrationStatus<'_, v1::RegisterCollector> {
+    pub fn collector(
+        &self,
+        id: &str,
+        at: EntryIndex,
+    ) -> RegistrationStatus<'_, v1::RegisterCollector> {
         self.collectors.before(id, at)
     }
 
-    /// Returns the key of a node that was registered and not retired as of the last command that was admitted.
+    /// Returns the key of a node that was registered and not retired as of the last command that
+    /// was admitted.
     #[must_use]
     pub fn node(&self, id: u64) -> Option<&v1::NodeKey> {
         self.nodes.get(&id)
     }
 
-    /// Returns the nodes that were registered and not retired as of the last command that was admitted, in the order of their ids.
+    /// Returns the nodes that were registered and not retired as of the last command that was
+    /// admitted, in the order of their ids.
     pub fn nodes(&self) -> impl Iterator<Item = &v1::NodeKey> {
         self.nodes.values()
     }
 
-    /// Returns the operators that were registered and not revoked as of the last command that was admitted, in the order of their ids.
+    /// Returns the operators that were registered and not revoked as of the last command that was
+    /// admitted, in the order of their ids.
     pub fn operators(&self) -> impl Iterator<Item = &v1::OperatorKey> {
-        self.operators.0.values().filter_map(|changes| changes.last()?.1.as_ref())
+        self.operators
+            .0
+            .values()
+            .filter_map(|changes| changes.last()?.1.as_ref())
     }
 
     /// Names the keys of the policy that belong to nodes which the file shows as retired.
     pub(crate) fn retired_keys_in(&self, policy: &Policy) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, witness) in policy.witnesses() {
-            for (at, node) in self.retired.iter().filter(|(_, node)| node.public_key == witness.key.public_key()) {
-                warnings.push(format!("the policy's witness {name} holds the key of node {}, which entry {at} retired", node.node_id));
+            for (at, node) in self
+                .retired
+                .iter()
+                .filter(|(_, node)| node.public_key == witness.key.public_key())
+            {
+                warnings.push(format!(
+                    "the policy's witness {name} holds the key of node {}, which entry {at} \
+                     retired",
+                    node.node_id
+                ));
             }
         }
         warnings
@@ -336,5 +449,8 @@ impl Registry {
 }
 
 fn credential_id(registration: &v1::RegisterPasskey) -> &[u8] {
-    registration.passkey.as_ref().map_or(&[], |passkey| &passkey.credential_id)
+    registration
+        .passkey
+        .as_ref()
+        .map_or(&[], |passkey| &passkey.credential_id)
 }

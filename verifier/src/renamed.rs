@@ -1,9 +1,12 @@
 //! The names that public types had in earlier releases.
 //!
-//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in imports and patterns.
+//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in
+//! imports and patterns.
 
 #[doc(hidden)]
-pub use crate::{AnswerExtent as Extent, LineageQueryError as QuestionError, RegistrationStatus as Tenure};
+pub use crate::{
+    AnswerExtent as Extent, LineageQueryError as QuestionError, RegistrationStatus as Tenure,
+};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AnswerEntry`")]

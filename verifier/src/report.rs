@@ -1,4 +1,5 @@
-//! The verification report: each check by name, separate integrity and completeness verdicts, and what remains unproven.
+//! The verification report: each check by name, separate integrity and completeness verdicts, and
+//! what remains unproven.
 
 use std::fmt;
 
@@ -30,11 +31,11 @@ impl Outcome {
     }
 }
 
-/// An error that says whether it proves the evidence wrong ([`Outcome::Failed`]) or leaves it undecided
-/// ([`Outcome::NotChecked`]).
+/// An error that says whether it proves the evidence wrong ([`Outcome::Failed`]) or leaves it
+/// undecided ([`Outcome::NotChecked`]).
 ///
-/// Evidence that is unreadable, or needs an unavailable key or version, is undecided. Evidence that parses but contradicts itself, a
-/// signature or a root is proven wrong.
+/// Evidence that is unreadable, or needs an unavailable key or version, is undecided. Evidence that
+/// parses but contradicts itself, a signature or a root is proven wrong.
 pub trait Refusal: std::error::Error {
     /// Returns the outcome of a check that ends in this error.
     fn outcome(&self) -> Outcome;
@@ -61,7 +62,8 @@ pub enum CheckName {
     Entries,
     /// All entries belong to the one session.
     SessionIdentity,
-    /// Positions are contiguous, indexes increase, timestamps never decrease, and nothing follows a seal.
+    /// Positions are contiguous, indexes increase, timestamps never decrease, and nothing follows a
+    /// seal.
     SessionOrder,
     /// The entry is included in the session tree.
     SessionInclusion,
@@ -216,11 +218,14 @@ pub enum Completeness {
     NotClaimed,
     /// Integrity does not hold, so nothing is known.
     Unknown,
-    /// All entries up to the last one are here; the session was not sealed by then, so others may follow.
+    /// All entries up to the last one are here; the session was not sealed by then, so others may
+    /// follow.
     OpenEnded,
-    /// The answer was truncated, or entries were lost: the included entries are authentic, but some are missing.
+    /// The answer was truncated, or entries were lost: the included entries are authentic, but some
+    /// are missing.
     Incomplete,
-    /// All entries are included: those of a session up to its seal, or all that match a query in its window.
+    /// All entries are included: those of a session up to its seal, or all that match a query in
+    /// its window.
     Complete,
 }
 
@@ -344,32 +349,71 @@ impl NotProven {
     #[must_use]
     pub fn sentence(self) -> &'static str {
         match self {
-            Self::UnsentEvents => "that nothing happened which no collector sent: silence is not proof",
-            Self::DecisionsRight => "that verdicts and findings are right: only that they were committed with exactly these bytes",
+            Self::UnsentEvents => {
+                "that nothing happened which no collector sent: silence is not proof"
+            }
+            Self::DecisionsRight => {
+                "that verdicts and findings are right: only that they were committed with exactly \
+                 these bytes"
+            }
             Self::EventsTrue => "that an event tells the truth: it is its collector's claim",
-            Self::SessionContinues => "that the session ended here: it is not sealed, and entries may follow the last one shown",
-            Self::SessionSizeNewest => "that no further entries of the session exist under this checkpoint",
-            Self::CollectorSignature => "that a collector signed the event: the batch statement is not part of this format",
-            Self::OperatorSignature => "that the operators who signed the command held the role: registrations are not part of this format",
-            Self::NodeSignature => "that the node which signed the delivery was registered, and that the receiver answered as it says",
-            Self::RegistrationsComplete => "that no later registration or revocation of a key was left out of the file",
+            Self::SessionContinues => {
+                "that the session ended here: it is not sealed, and entries may follow the last \
+                 one shown"
+            }
+            Self::SessionSizeNewest => {
+                "that no further entries of the session exist under this checkpoint"
+            }
+            Self::CollectorSignature => {
+                "that a collector signed the event: the batch statement is not part of this format"
+            }
+            Self::OperatorSignature => {
+                "that the operators who signed the command held the role: registrations are not \
+                 part of this format"
+            }
+            Self::NodeSignature => {
+                "that the node which signed the delivery was registered, and that the receiver \
+                 answered as it says"
+            }
+            Self::RegistrationsComplete => {
+                "that no later registration or revocation of a key was left out of the file"
+            }
             Self::TreeSizeAndQuorum => {
-                "tree size, and a quorum: the receipt is one log key's word about a root (bind it to a checkpoint: --consistent-with)"
+                "tree size, and a quorum: the receipt is one log key's word about a root (bind it \
+                 to a checkpoint: --consistent-with)"
             }
             Self::NoQuorumAsked => {
-                "that anyone but the holder of the log key vouches for the checkpoint: the policy asks for no cosignature"
+                "that anyone but the holder of the log key vouches for the checkpoint: the policy \
+                 asks for no cosignature"
             }
-            Self::SingleView => "that others were shown the same log: compare with a checkpoint you hold (--consistent-with)",
-            Self::BehindWindow => "that no entry behind the window, or behind the commitment, carries the keys",
-            Self::KeysClaimed => "that an event names everything that it touched: entries are found by what collectors wrote into them",
-            Self::SignaturesMissing => "that collectors signed the events of a log that was served from tiles: the signatures are missing",
-            Self::FactsMissing => "on which facts some decisions were made: the file does not hold them",
-            Self::PayloadsMissing => "what some payloads say: payload not included, only the commitment to it",
+            Self::SingleView => {
+                "that others were shown the same log: compare with a checkpoint you hold \
+                 (--consistent-with)"
+            }
+            Self::BehindWindow => {
+                "that no entry behind the window, or behind the commitment, carries the keys"
+            }
+            Self::KeysClaimed => {
+                "that an event names everything that it touched: entries are found by what \
+                 collectors wrote into them"
+            }
+            Self::SignaturesMissing => {
+                "that collectors signed the events of a log that was served from tiles: the \
+                 signatures are missing"
+            }
+            Self::FactsMissing => {
+                "on which facts some decisions were made: the file does not hold them"
+            }
+            Self::PayloadsMissing => {
+                "what some payloads say: payload not included, only the commitment to it"
+            }
             Self::ErasureCarriedOut => {
-                "that no copy of an erased payload is left: only that two operators ordered its erasure, at that place of the log"
+                "that no copy of an erased payload is left: only that two operators ordered its \
+                 erasure, at that place of the log"
             }
             Self::Asked => {
-                "that the words which the manifest gives for the question are those that were asked: only the question on the pages is proven"
+                "that the words which the manifest gives for the question are those that were \
+                 asked: only the question on the pages is proven"
             }
         }
     }
@@ -404,7 +448,11 @@ pub struct Report {
 impl Report {
     /// Starts a report in which none of these checks was made yet.
     pub(crate) fn new(kind: Option<EvidenceKind>, checks: &[CheckName]) -> Self {
-        let unmade = |&name| Check { name, outcome: Outcome::NotChecked, detail: "an earlier check did not pass".to_owned() };
+        let unmade = |&name| Check {
+            name,
+            outcome: Outcome::NotChecked,
+            detail: "an earlier check did not pass".to_owned(),
+        };
         Self {
             kind,
             checks: checks.iter().map(unmade).collect(),
@@ -419,7 +467,11 @@ impl Report {
     #[must_use]
     pub fn unreadable(reason: String) -> Self {
         let mut report = Self::new(None, &[]);
-        report.checks.push(Check { name: CheckName::Format, outcome: Outcome::NotChecked, detail: reason });
+        report.checks.push(Check {
+            name: CheckName::Format,
+            outcome: Outcome::NotChecked,
+            detail: reason,
+        });
         report
     }
 
@@ -436,7 +488,11 @@ impl Report {
         };
         match self.checks.iter_mut().find(|check| check.name == name) {
             Some(check) => (check.outcome, check.detail) = (outcome, detail),
-            None => self.checks.push(Check { name, outcome, detail }),
+            None => self.checks.push(Check {
+                name,
+                outcome,
+                detail,
+            }),
         }
         established
     }
@@ -452,7 +508,8 @@ impl Report {
         self
     }
 
-    /// Returns the verdict over all checks: one failure proves the evidence wrong, one missing check leaves it undecided.
+    /// Returns the verdict over all checks: one failure proves the evidence wrong, one missing
+    /// check leaves it undecided.
     #[must_use]
     pub fn integrity(&self) -> Integrity {
         let any = |outcome| self.checks.iter().any(|check| check.outcome == outcome);
@@ -465,11 +522,17 @@ impl Report {
         }
     }
 
-    /// Returns the exit code of `proofline-verify`: that of the integrity, but 4 for an audit that is not proven complete.
+    /// Returns the exit code of `proofline-verify`: that of the integrity, but 4 for an audit that
+    /// is not proven complete.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         let is_unproven = self.facts.iter().any(|fact| fact.name == UNPROVEN);
-        if is_unproven { Integrity::Undecided } else { self.integrity() }.exit_code()
+        if is_unproven {
+            Integrity::Undecided
+        } else {
+            self.integrity()
+        }
+        .exit_code()
     }
 
     /// Returns the first check that failed, else the first that could not be made.
@@ -480,17 +543,29 @@ impl Report {
     }
 }
 
-/// The text report. Safe for terminals: control and bidirectional characters from the evidence are escaped.
+/// The text report. Safe for terminals: control and bidirectional characters from the evidence are
+/// escaped.
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind.map_or("unrecognised", EvidenceKind::as_str);
-        writeln!(out, "{} ({kind}); completeness: {}", self.integrity().as_str().to_uppercase(), self.completeness.as_str())?;
+        writeln!(
+            out,
+            "{} ({kind}); completeness: {}",
+            self.integrity().as_str().to_uppercase(),
+            self.completeness.as_str()
+        )?;
         for fact in &self.facts {
             writeln!(out, "  {:<16} {}", fact.name, terminal::escape(&fact.value))?;
         }
         writeln!(out, "checks")?;
         for check in &self.checks {
-            writeln!(out, "  {:<11} {:<24} {}", check.outcome.as_str(), check.name.as_str(), terminal::escape(&check.detail))?;
+            writeln!(
+                out,
+                "  {:<11} {:<24} {}",
+                check.outcome.as_str(),
+                check.name.as_str(),
+                terminal::escape(&check.detail)
+            )?;
         }
         for warning in &self.warnings {
             writeln!(out, "warning: {}", terminal::escape(warning))?;
@@ -499,6 +574,8 @@ impl fmt::Display for Report {
             return Ok(());
         }
         writeln!(out, "not proven")?;
-        self.not_proven.iter().try_for_each(|it| writeln!(out, "  - {}", it.sentence()))
+        self.not_proven
+            .iter()
+            .try_for_each(|it| writeln!(out, "  - {}", it.sentence()))
     }
 }

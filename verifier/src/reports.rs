@@ -37,14 +37,24 @@ impl FileReports {
     /// Returns the worst verdict.
     #[must_use]
     pub fn integrity(&self) -> Integrity {
-        self.files.iter().map(|it| it.report.integrity()).max().unwrap_or(Integrity::Undecided)
+        self.files
+            .iter()
+            .map(|it| it.report.integrity())
+            .max()
+            .unwrap_or(Integrity::Undecided)
     }
 
-    /// Returns the exit code of `proofline-verify`: that of the worst verdict, but at least 4 if an audit is not proven complete.
+    /// Returns the exit code of `proofline-verify`: that of the worst verdict, but at least 4 if an
+    /// audit is not proven complete.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self.integrity() {
-            Integrity::Verified => self.files.iter().map(|it| it.report.exit_code()).max().unwrap_or(0),
+            Integrity::Verified => self
+                .files
+                .iter()
+                .map(|it| it.report.exit_code())
+                .max()
+                .unwrap_or(0),
             other => other.exit_code(),
         }
     }
@@ -55,9 +65,22 @@ impl FileReports {
         if self.files.len() < 2 {
             return String::new();
         }
-        let count = |verdict| self.files.iter().filter(|it| it.report.integrity() == verdict).count();
-        let (verified, wrong, undecided) = (count(Integrity::Verified), count(Integrity::ProvenWrong), count(Integrity::Undecided));
-        format!("{} files: {verified} verified, {wrong} proven wrong, {undecided} could not be decided\n", self.files.len())
+        let count = |verdict| {
+            self.files
+                .iter()
+                .filter(|it| it.report.integrity() == verdict)
+                .count()
+        };
+        let (verified, wrong, undecided) = (
+            count(Integrity::Verified),
+            count(Integrity::ProvenWrong),
+            count(Integrity::Undecided),
+        );
+        format!(
+            "{} files: {verified} verified, {wrong} proven wrong, {undecided} could not be \
+             decided\n",
+            self.files.len()
+        )
     }
 }
 

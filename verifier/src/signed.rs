@@ -1,6 +1,8 @@
-//! The byte layouts that collectors and operators sign, and their verification with Ed25519 `verify_strict`.
+//! The byte layouts that collectors and operators sign, and their verification with Ed25519
+//! `verify_strict`.
 //!
-//! Layouts: strings with a 16-bit length before them, integers big-endian, keys and hashes as they are.
+//! Layouts: strings with a 16-bit length before them, integers big-endian, keys and hashes as they
+//! are.
 
 use ed25519_dalek::Signature;
 use proofline_proto::v1;
@@ -59,20 +61,34 @@ struct SignedBytesBuilder(Vec<u8>);
 
 impl SignedBytesBuilder {
     fn new(label: &str, origin: &str) -> Result<Self, SignedError> {
-        Self(Vec::with_capacity(256)).text("label", label)?.text("origin", origin)
+        Self(Vec::with_capacity(256))
+            .text("label", label)?
+            .text("origin", origin)
     }
 
     fn text(mut self, field: &'static str, text: &str) -> Result<Self, SignedError> {
-        let wrong = |_| SignedError::FieldLength { field, bytes: text.len(), expected: "at most 65535" };
+        let wrong = |_| SignedError::FieldLength {
+            field,
+            bytes: text.len(),
+            expected: "at most 65535",
+        };
         let length = u16::try_from(text.len()).map_err(wrong)?;
         self.0.extend_from_slice(&length.to_be_bytes());
         self.0.extend_from_slice(text.as_bytes());
         Ok(self)
     }
 
-    fn exactly<const N: usize>(mut self, field: &'static str, bytes: &[u8]) -> Result<Self, SignedError> {
+    fn exactly<const N: usize>(
+        mut self,
+        field: &'static str,
+        bytes: &[u8],
+    ) -> Result<Self, SignedError> {
         let expected = if N == 16 { "exactly 16" } else { "exactly 32" };
-        let exact: &[u8; N] = bytes.try_into().map_err(|_| SignedError::FieldLength { field, bytes: bytes.len(), expected })?;
+        let exact: &[u8; N] = bytes.try_into().map_err(|_| SignedError::FieldLength {
+            field,
+            bytes: bytes.len(),
+            expected,
+        })?;
         self.0.extend_from_slice(exact);
         Ok(self)
     }
@@ -92,7 +108,10 @@ impl SignedBytesBuilder {
 ///
 /// # Errors
 /// [`SignedError::FieldLength`].
-pub fn batch_signed_bytes(origin: &str, statement: &v1::BatchStatement) -> Result<Vec<u8>, SignedError> {
+pub fn batch_signed_bytes(
+    origin: &str,
+    statement: &v1::BatchStatement,
+) -> Result<Vec<u8>, SignedError> {
     SignedBytesBuilder::new(BATCH_LABEL, origin)?
         .exactly::<32>("public_key", &statement.public_key)?
         .text("collector_id", &statement.collector_id)?
@@ -109,7 +128,10 @@ pub fn batch_signed_bytes(origin: &str, statement: &v1::BatchStatement) -> Resul
 ///
 /// # Errors
 /// [`SignedError::FieldLength`].
-pub fn open_lane_signed_bytes(origin: &str, request: &v1::SignedOpenLane) -> Result<Vec<u8>, SignedError> {
+pub fn open_lane_signed_bytes(
+    origin: &str,
+    request: &v1::SignedOpenLane,
+) -> Result<Vec<u8>, SignedError> {
     SignedBytesBuilder::new(OPEN_LANE_LABEL, origin)?
         .exactly::<32>("public_key", &request.public_key)?
         .text("collector_id", &request.collector_id)?
@@ -118,12 +140,17 @@ pub fn open_lane_signed_bytes(origin: &str, request: &v1::SignedOpenLane) -> Res
         .map(|layout| layout.0)
 }
 
-/// Returns the bytes that each signature of a command covers; the origin is the one that the command names.
+/// Returns the bytes that each signature of a command covers; the origin is the one that the
+/// command names.
 ///
 /// # Errors
 /// [`SignedError::FieldLength`].
 pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, SignedError> {
-    let wrong = |_| SignedError::FieldLength { field: "command", bytes: command.command.len(), expected: "at most 4294967295" };
+    let wrong = |_| SignedError::FieldLength {
+        field: "command",
+        bytes: command.command.len(),
+        expected: "at most 4294967295",
+    };
     let length = u32::try_from(command.command.len()).map_err(wrong)?;
     let mut layout = SignedBytesBuilder::new(COMMAND_LABEL, &command.origin)?
         .exactly::<16>("nonce", &command.nonce)?
@@ -137,7 +164,10 @@ pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, Sign
 ///
 /// # Errors
 /// [`SignedError::FieldLength`].
-pub fn outlet_delivery_signed_bytes(origin: &str, delivery: &v1::OutletDelivery) -> Result<Vec<u8>, SignedError> {
+pub fn outlet_delivery_signed_bytes(
+    origin: &str,
+    delivery: &v1::OutletDelivery,
+) -> Result<Vec<u8>, SignedError> {
     let layout = SignedBytesBuilder::new(OUTLET_DELIVERY_LABEL, origin)?
         .exactly::<32>("public_key", &delivery.public_key)?
         .text("outlet_id", &delivery.outlet_id)?
@@ -165,13 +195,22 @@ pub fn events_root(events: &[impl AsRef<[u8]>]) -> ContentHash {
     tree.root()
 }
 
-/// Checks the signature of a batch statement and returns the digest that the next batch of the lane names.
+/// Checks the signature of a batch statement and returns the digest that the next batch of the lane
+/// names.
 ///
 /// # Errors
 /// [`SignedError`].
-pub fn verify_statement(origin: &str, statement: &v1::BatchStatement) -> Result<BatchDigest, SignedError> {
+pub fn verify_statement(
+    origin: &str,
+    statement: &v1::BatchStatement,
+) -> Result<BatchDigest, SignedError> {
     let signed = batch_signed_bytes(origin, statement)?;
-    verify_signature(&statement.collector_id, &statement.public_key, &signed, &statement.signature)?;
+    verify_signature(
+        &statement.collector_id,
+        &statement.public_key,
+        &signed,
+        &statement.signature,
+    )?;
     Ok(BatchDigest::of(&signed))
 }
 
@@ -180,23 +219,40 @@ pub fn verify_statement(origin: &str, statement: &v1::BatchStatement) -> Result<
 /// # Errors
 /// [`SignedError`].
 pub fn verify_open_lane(origin: &str, request: &v1::SignedOpenLane) -> Result<(), SignedError> {
-    verify_signature(&request.collector_id, &request.public_key, &open_lane_signed_bytes(origin, request)?, &request.signature)
+    verify_signature(
+        &request.collector_id,
+        &request.public_key,
+        &open_lane_signed_bytes(origin, request)?,
+        &request.signature,
+    )
 }
 
-/// Verifies one Ed25519 signature of a command. Does not check that the signer is authorized. A passkey's signature names no key, so
-/// only [`Registry::admit`](crate::Registry::admit) can verify it.
+/// Verifies one Ed25519 signature of a command. Does not check that the signer is authorized. A
+/// passkey's signature names no key, so only [`Registry::admit`](crate::Registry::admit) can verify
+/// it.
 ///
 /// # Errors
 /// [`SignedError`].
-pub fn verify_command_signature(command: &v1::SignedCommand, by: &v1::CommandSignature) -> Result<(), SignedError> {
-    verify_signature(&by.operator_id, &by.public_key, &command_signed_bytes(command)?, &by.signature)
+pub fn verify_command_signature(
+    command: &v1::SignedCommand,
+    by: &v1::CommandSignature,
+) -> Result<(), SignedError> {
+    verify_signature(
+        &by.operator_id,
+        &by.public_key,
+        &command_signed_bytes(command)?,
+        &by.signature,
+    )
 }
 
 /// Verifies the signature of a delivery. Does not check that the key is registered.
 ///
 /// # Errors
 /// [`SignedError`].
-pub fn verify_outlet_delivery(origin: &str, delivery: &v1::OutletDelivery) -> Result<(), SignedError> {
+pub fn verify_outlet_delivery(
+    origin: &str,
+    delivery: &v1::OutletDelivery,
+) -> Result<(), SignedError> {
     verify_signature(
         &format!("node {}", delivery.node_id),
         &delivery.public_key,
@@ -205,9 +261,18 @@ pub fn verify_outlet_delivery(origin: &str, delivery: &v1::OutletDelivery) -> Re
     )
 }
 
-fn verify_signature(signer: &str, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), SignedError> {
-    let key = parse_public_key(public_key).ok_or_else(|| SignedError::Key { signer: signer.to_owned() })?;
-    let forged = || SignedError::Forged { signer: signer.to_owned() };
+fn verify_signature(
+    signer: &str,
+    public_key: &[u8],
+    message: &[u8],
+    signature: &[u8],
+) -> Result<(), SignedError> {
+    let key = parse_public_key(public_key).ok_or_else(|| SignedError::Key {
+        signer: signer.to_owned(),
+    })?;
+    let forged = || SignedError::Forged {
+        signer: signer.to_owned(),
+    };
     let signature = Signature::from_slice(signature).map_err(|_| forged())?;
     key.verify_strict(message, &signature).map_err(|_| forged())
 }

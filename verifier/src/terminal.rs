@@ -3,20 +3,28 @@
 /// More combining marks in a row could cover the lines around them.
 const MARKS_MAX: usize = 4;
 
-/// Escapes terminal control characters in a JSON document. The value is unchanged, because such characters occur only in strings.
+/// Escapes terminal control characters in a JSON document. The value is unchanged, because such
+/// characters occur only in strings.
 #[must_use]
 pub fn escape_json(document: &str) -> String {
     escape_with(document, |safe, character| match character {
         '\n' => safe.push(character),
-        _ => safe.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}"))),
+        _ => safe.extend(
+            character
+                .encode_utf16(&mut [0; 2])
+                .iter()
+                .map(|unit| format!("\\u{unit:04x}")),
+        ),
     })
 }
 
-/// Escapes what could move the cursor, hide text or reverse its direction. Everything else stays as it is, backslashes too, so escaping
-/// twice changes nothing.
+/// Escapes what could move the cursor, hide text or reverse its direction. Everything else stays as
+/// it is, backslashes too, so escaping twice changes nothing.
 #[must_use]
 pub fn escape(text: &str) -> String {
-    escape_with(text, |safe, character| safe.extend(character.escape_debug()))
+    escape_with(text, |safe, character| {
+        safe.extend(character.escape_debug())
+    })
 }
 
 fn escape_with(text: &str, write_escaped: impl Fn(&mut String, char)) -> String {
@@ -27,7 +35,10 @@ fn escape_with(text: &str, write_escaped: impl Fn(&mut String, char)) -> String 
         if character.is_ascii_graphic() || character.escape_debug().len() == 1 {
             safe.push(character);
             base = character.is_alphanumeric().then_some((character, 0));
-        } else if let Some((_, marks)) = base.as_mut().filter(|(letter, marks)| *marks < MARKS_MAX && belongs_to(*letter, character)) {
+        } else if let Some((_, marks)) = base
+            .as_mut()
+            .filter(|(letter, marks)| *marks < MARKS_MAX && belongs_to(*letter, character))
+        {
             safe.push(character);
             *marks += 1;
         } else {
@@ -38,11 +49,17 @@ fn escape_with(text: &str, write_escaped: impl Fn(&mut String, char)) -> String 
     safe
 }
 
-/// Returns whether a character is part of how a letter is written: a visible combining mark, or a joiner in an Arabic or Indic script.
+/// Returns whether a character is part of how a letter is written: a visible combining mark, or a
+/// joiner in an Arabic or Indic script.
 fn belongs_to(letter: char, character: char) -> bool {
     match character {
         '\u{200c}' | '\u{200d}' => ('\u{600}'..='\u{dff}').contains(&letter),
-        '\u{34f}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0000}'..='\u{e0fff}' => false,
+        '\u{34f}'
+        | '\u{17b4}'
+        | '\u{17b5}'
+        | '\u{180b}'..='\u{180f}'
+        | '\u{fe00}'..='\u{fe0f}'
+        | '\u{e0000}'..='\u{e0fff}' => false,
         // After the start of a text, only unprintable characters are escaped.
         _ => String::from_iter(['a', character]).escape_debug().count() == 2,
     }
@@ -54,8 +71,13 @@ mod tests {
 
     #[test]
     fn text_in_any_script_stays_as_written() {
-        for text in ["ग्राहक-7", "คืนเงินลูกค้า", "می\u{200c}خواهم", "cafe\u{301}", r#"C:\Users\dana "a" 'b'"#]
-        {
+        for text in [
+            "ग्राहक-7",
+            "คืนเงินลูกค้า",
+            "می\u{200c}خواهم",
+            "cafe\u{301}",
+            r#"C:\Users\dana "a" 'b'"#,
+        ] {
             assert_eq!([escape(text), escape_json(text)], [text; 2]);
         }
     }
@@ -63,9 +85,15 @@ mod tests {
     #[test]
     fn what_hides_or_covers_text_is_escaped_once() {
         let cases = [
-            ("a\u{200d}b\u{fe0f}c\u{e0041}", r"a\u{200d}b\u{fe0f}c\u{e0041}"),
+            (
+                "a\u{200d}b\u{fe0f}c\u{e0041}",
+                r"a\u{200d}b\u{fe0f}c\u{e0041}",
+            ),
             ("\u{301}a\u{1b}\u{301}\n", r"\u{301}a\u{1b}\u{301}\n"),
-            ("a\u{301}\u{301}\u{301}\u{301}\u{301}", "a\u{301}\u{301}\u{301}\u{301}\\u{301}"),
+            (
+                "a\u{301}\u{301}\u{301}\u{301}\u{301}",
+                "a\u{301}\u{301}\u{301}\u{301}\\u{301}",
+            ),
         ];
         for (text, escaped) in cases {
             assert_eq!([escape(text), escape(escaped)], [escaped; 2]);
@@ -74,6 +102,9 @@ mod tests {
 
     #[test]
     fn json_strings_escape_what_a_terminal_would_act_on() {
-        assert_eq!(escape_json("{\"a\": \"x\u{202e}é\u{1F600}\"}"), "{\"a\": \"x\\u202eé\u{1F600}\"}");
+        assert_eq!(
+            escape_json("{\"a\": \"x\u{202e}é\u{1F600}\"}"),
+            "{\"a\": \"x\\u202eé\u{1F600}\"}"
+        );
     }
 }

@@ -29,7 +29,8 @@ pub enum TlogProofError {
     },
     /// Another first line, or no UTF-8.
     #[error(
-        "the first line is not {TLOG_PROOF_HEADER}. If an editor or a mail program has added a byte-order mark or CRLF line ends, remove them"
+        "the first line is not {TLOG_PROOF_HEADER}. If an editor or a mail program has added a \
+         byte-order mark or CRLF line ends, remove them"
     )]
     Header,
     /// The `extra` line is not canonical base64, or empty.
@@ -78,15 +79,27 @@ impl TlogProof {
             return Err(TlogProofError::TooLong { bytes: bytes.len() });
         }
         let text = std::str::from_utf8(bytes).map_err(|_| TlogProofError::Header)?;
-        let body = text.strip_prefix(TLOG_PROOF_HEADER).and_then(|rest| rest.strip_prefix('\n')).ok_or(TlogProofError::Header)?;
-        let (head, checkpoint) = body.split_once("\n\n").ok_or(TlogProofError::NoCheckpoint)?;
+        let body = text
+            .strip_prefix(TLOG_PROOF_HEADER)
+            .and_then(|rest| rest.strip_prefix('\n'))
+            .ok_or(TlogProofError::Header)?;
+        let (head, checkpoint) = body
+            .split_once("\n\n")
+            .ok_or(TlogProofError::NoCheckpoint)?;
         let mut lines = head.split('\n').peekable();
         let extra = lines.next_if(|line| line.starts_with("extra "));
-        let index = lines.next().and_then(|line| line.strip_prefix("index ")).and_then(parse_decimal).ok_or(TlogProofError::Index)?;
+        let index = lines
+            .next()
+            .and_then(|line| line.strip_prefix("index "))
+            .and_then(parse_decimal)
+            .ok_or(TlogProofError::Index)?;
         Ok(Self {
             entry: extra.map(parse_extra).transpose()?,
             index: EntryIndex(index.wrapping_add(first_index(checkpoint))),
-            path: lines.zip(1..).map(parse_path_line).collect::<Result<_, _>>()?,
+            path: lines
+                .zip(1..)
+                .map(parse_path_line)
+                .collect::<Result<_, _>>()?,
             checkpoint: checkpoint.to_owned(),
         })
     }
@@ -98,7 +111,10 @@ impl TlogProof {
         if let Some(entry) = &self.entry {
             text.push_str(&format!("extra {}\n", STANDARD.encode(entry)));
         }
-        text.push_str(&format!("index {}\n", self.index.0.wrapping_sub(first_index(&self.checkpoint))));
+        text.push_str(&format!(
+            "index {}\n",
+            self.index.0.wrapping_sub(first_index(&self.checkpoint))
+        ));
         for hash in &self.path {
             text.push_str(&format!("{}\n", STANDARD.encode(hash.as_bytes())));
         }
@@ -108,14 +124,21 @@ impl TlogProof {
 }
 
 fn first_index(checkpoint: &str) -> u64 {
-    logs::first(logs::number(checkpoint.split('\n').next().unwrap_or_default()))
+    logs::first(logs::number(
+        checkpoint.split('\n').next().unwrap_or_default(),
+    ))
 }
 
 fn parse_extra(line: &str) -> Result<Vec<u8>, TlogProofError> {
-    let encoded = line.strip_prefix("extra ").filter(|encoded| !encoded.is_empty()).ok_or(TlogProofError::Extra)?;
+    let encoded = line
+        .strip_prefix("extra ")
+        .filter(|encoded| !encoded.is_empty())
+        .ok_or(TlogProofError::Extra)?;
     STANDARD.decode(encoded).map_err(|_| TlogProofError::Extra)
 }
 
 fn parse_path_line((line, number): (&str, usize)) -> Result<LogHash, TlogProofError> {
-    parse_base64_hash(line).filter(|_| number <= PATH_HASHES_MAX).ok_or(TlogProofError::Path(number))
+    parse_base64_hash(line)
+        .filter(|_| number <= PATH_HASHES_MAX)
+        .ok_or(TlogProofError::Path(number))
 }

@@ -1,6 +1,7 @@
 //! Proofs about Merkle trees: the verification algorithms of RFC 9162, for both hashes.
 //!
-//! The size of a tree always comes from something signed: a path that verifies at one size may verify at another too.
+//! The size of a tree always comes from something signed: a path that verifies at one size may
+//! verify at another too.
 
 use thiserror::Error;
 
@@ -75,7 +76,10 @@ pub struct PathRoots<H> {
 /// # Errors
 /// [`TreeError::HashLength`].
 pub fn parse_hash<H: TreeHash>(bytes: &[u8]) -> Result<H, TreeError> {
-    bytes.try_into().map(H::from_bytes).map_err(|_| TreeError::HashLength { bytes: bytes.len() })
+    bytes
+        .try_into()
+        .map(H::from_bytes)
+        .map_err(|_| TreeError::HashLength { bytes: bytes.len() })
 }
 
 /// Parses the hashes of a path, leaf side first.
@@ -83,22 +87,36 @@ pub fn parse_hash<H: TreeHash>(bytes: &[u8]) -> Result<H, TreeError> {
 /// # Errors
 /// [`TreeError::HashLength`].
 pub fn parse_path<H: TreeHash>(hashes: &[impl AsRef<[u8]>]) -> Result<Vec<H>, TreeError> {
-    hashes.iter().map(|hash| parse_hash(hash.as_ref())).collect()
+    hashes
+        .iter()
+        .map(|hash| parse_hash(hash.as_ref()))
+        .collect()
 }
 
 /// Walks an inclusion path from a leaf hash upwards: RFC 9162 section 2.1.3.2.
 ///
-/// The left siblings of the path alone make up everything before the leaf, so the walk also gives the root that the tree
-/// had when this leaf was its last one.
+/// The left siblings of the path alone make up everything before the leaf, so the walk also gives
+/// the root that the tree had when this leaf was its last one.
 ///
 /// # Errors
 /// [`TreeError`] when the path has another length than index and size demand.
-pub fn fold_path<H: TreeHash>(leaf: H, index: LeafIndex, size: TreeSize, path: &[H]) -> Result<PathRoots<H>, TreeError> {
+pub fn fold_path<H: TreeHash>(
+    leaf: H,
+    index: LeafIndex,
+    size: TreeSize,
+    path: &[H],
+) -> Result<PathRoots<H>, TreeError> {
     if index.0 >= size.0 {
         return Err(TreeError::IndexBeyondSize { index, size });
     }
-    let mut cursor = Cursor { node: index.0, last: size.0 - 1 };
-    let mut roots = PathRoots { whole: leaf, through_leaf: leaf };
+    let mut cursor = Cursor {
+        node: index.0,
+        last: size.0 - 1,
+    };
+    let mut roots = PathRoots {
+        whole: leaf,
+        through_leaf: leaf,
+    };
     for sibling in path {
         match cursor.climb() {
             None => return Err(TreeError::PathTooLong { hashes: path.len() }),
@@ -109,14 +127,24 @@ pub fn fold_path<H: TreeHash>(leaf: H, index: LeafIndex, size: TreeSize, path: &
             Some(Side::Right) => roots.whole = H::node(&roots.whole, sibling),
         }
     }
-    if cursor.is_at_root() { Ok(roots) } else { Err(TreeError::PathTooShort { hashes: path.len() }) }
+    if cursor.is_at_root() {
+        Ok(roots)
+    } else {
+        Err(TreeError::PathTooShort { hashes: path.len() })
+    }
 }
 
 /// Verifies the inclusion of a leaf hash at an index of the tree with this size and root.
 ///
 /// # Errors
 /// [`TreeError`], always a proof that the claim is wrong.
-pub fn verify_inclusion<H: TreeHash>(leaf: H, index: LeafIndex, size: TreeSize, root: H, path: &[H]) -> Result<(), TreeError> {
+pub fn verify_inclusion<H: TreeHash>(
+    leaf: H,
+    index: LeafIndex,
+    size: TreeSize,
+    root: H,
+    path: &[H],
+) -> Result<(), TreeError> {
     expect_root(fold_path(leaf, index, size, path)?.whole, root)
 }
 
@@ -135,15 +163,29 @@ pub struct TreeHead<H> {
 ///
 /// # Errors
 /// [`TreeError`], always a proof that the claim is wrong.
-pub fn verify_consistency<H: TreeHash>(older: TreeHead<H>, newer: TreeHead<H>, path: &[H]) -> Result<(), TreeError> {
+pub fn verify_consistency<H: TreeHash>(
+    older: TreeHead<H>,
+    newer: TreeHead<H>,
+    path: &[H],
+) -> Result<(), TreeError> {
     if older.size > newer.size {
-        return Err(TreeError::SizesReversed { older: older.size, newer: newer.size });
+        return Err(TreeError::SizesReversed {
+            older: older.size,
+            newer: newer.size,
+        });
     }
     if older.size.0 == 0 || older.size == newer.size {
         if !path.is_empty() {
             return Err(TreeError::PathTooLong { hashes: path.len() });
         }
-        return expect_root(older.root, if older.size.0 == 0 { H::empty() } else { newer.root });
+        return expect_root(
+            older.root,
+            if older.size.0 == 0 {
+                H::empty()
+            } else {
+                newer.root
+            },
+        );
     }
     let (computed_older, computed_newer) = fold_consistency(older, newer.size, path)?;
     expect_root(computed_older, older.root)?;
@@ -151,12 +193,23 @@ pub fn verify_consistency<H: TreeHash>(older: TreeHead<H>, newer: TreeHead<H>, p
 }
 
 /// Returns the roots of the older and of the newer tree that a consistency path leads to.
-fn fold_consistency<H: TreeHash>(older: TreeHead<H>, newer: TreeSize, path: &[H]) -> Result<(H, H), TreeError> {
+fn fold_consistency<H: TreeHash>(
+    older: TreeHead<H>,
+    newer: TreeSize,
+    path: &[H],
+) -> Result<(H, H), TreeError> {
     let mut siblings = path.iter();
     let too_short = TreeError::PathTooShort { hashes: path.len() };
     // A complete older tree is a node of the newer one: the path leaves it out.
-    let start = if older.size.0.is_power_of_two() { older.root } else { *siblings.next().ok_or(too_short.clone())? };
-    let mut cursor = Cursor { node: older.size.0 - 1, last: newer.0 - 1 };
+    let start = if older.size.0.is_power_of_two() {
+        older.root
+    } else {
+        *siblings.next().ok_or(too_short.clone())?
+    };
+    let mut cursor = Cursor {
+        node: older.size.0 - 1,
+        last: newer.0 - 1,
+    };
     cursor.skip(cursor.node.trailing_ones());
     let (mut older_root, mut newer_root) = (start, start);
     for sibling in siblings {
@@ -169,14 +222,21 @@ fn fold_consistency<H: TreeHash>(older: TreeHead<H>, newer: TreeSize, path: &[H]
             Some(Side::Right) => newer_root = H::node(&newer_root, sibling),
         }
     }
-    if cursor.is_at_root() { Ok((older_root, newer_root)) } else { Err(too_short) }
+    if cursor.is_at_root() {
+        Ok((older_root, newer_root))
+    } else {
+        Err(too_short)
+    }
 }
 
 fn expect_root<H: TreeHash>(computed: H, expected: H) -> Result<(), TreeError> {
     if computed == expected {
         Ok(())
     } else {
-        Err(TreeError::RootMismatch { computed: computed.to_string(), expected: expected.to_string() })
+        Err(TreeError::RootMismatch {
+            computed: computed.to_string(),
+            expected: expected.to_string(),
+        })
     }
 }
 
@@ -205,7 +265,11 @@ impl Cursor {
         if is_lone {
             self.skip(self.node.trailing_zeros());
         }
-        let side = if self.node % 2 == 1 { Side::Left } else { Side::Right };
+        let side = if self.node % 2 == 1 {
+            Side::Left
+        } else {
+            Side::Right
+        };
         self.skip(1);
         Some(side)
     }
@@ -226,22 +290,35 @@ pub struct Frontier<H> {
 
 impl<H: TreeHash> Default for Frontier<H> {
     fn default() -> Self {
-        Self { size: TreeSize(0), peaks: Vec::new() }
+        Self {
+            size: TreeSize(0),
+            peaks: Vec::new(),
+        }
     }
 }
 
 impl<H: TreeHash> Frontier<H> {
-    /// Takes the leaves before `index` from the left siblings of its inclusion path. Nothing is verified: push leaves, and compare the
-    /// root with a trusted one.
+    /// Takes the leaves before `index` from the left siblings of its inclusion path. Nothing is
+    /// verified: push leaves, and compare the root with a trusted one.
     ///
     /// # Errors
     /// [`TreeError`] when the path has the wrong length.
     pub fn before(index: LeafIndex, size: TreeSize, path: &[H]) -> Result<Self, TreeError> {
         fold_path(H::empty(), index, size, path)?;
-        let mut cursor = Cursor { node: index.0, last: size.0 - 1 };
-        let mut peaks: Vec<H> = path.iter().copied().filter(|_| matches!(cursor.climb(), Some(Side::Left))).collect();
+        let mut cursor = Cursor {
+            node: index.0,
+            last: size.0 - 1,
+        };
+        let mut peaks: Vec<H> = path
+            .iter()
+            .copied()
+            .filter(|_| matches!(cursor.climb(), Some(Side::Left)))
+            .collect();
         peaks.reverse();
-        Ok(Self { size: TreeSize(index.0), peaks })
+        Ok(Self {
+            size: TreeSize(index.0),
+            peaks,
+        })
     }
 
     /// Adds a leaf hash.
@@ -265,7 +342,12 @@ impl<H: TreeHash> Frontier<H> {
     /// Returns the root of the tree over all leaves so far.
     #[must_use]
     pub fn root(&self) -> H {
-        let joined = self.peaks.iter().rev().copied().reduce(|right, left| H::node(&left, &right));
+        let joined = self
+            .peaks
+            .iter()
+            .rev()
+            .copied()
+            .reduce(|right, left| H::node(&left, &right));
         joined.unwrap_or_else(H::empty)
     }
 }

@@ -58,7 +58,10 @@ pub enum TrustError {
         cosigned: Vec<String>,
     },
     /// Too few witnesses of the policy cosigned, but keys that it does not hold signed too.
-    #[error("quorum {quorum:?} is not met by the cosignatures of {cosigned:?}; the policy does not hold the keys of {unknown:?}")]
+    #[error(
+        "quorum {quorum:?} is not met by the cosignatures of {cosigned:?}; the policy does not \
+         hold the keys of {unknown:?}"
+    )]
     QuorumNotKnown {
         /// The required quorum.
         quorum: String,
@@ -69,8 +72,9 @@ pub enum TrustError {
     },
     /// The cosigners have since been replaced, and nothing proves that they cosigned before that.
     #[error(
-        "former nodes cosigned this checkpoint of size {size}, and the policy does not prove it a prefix of their last one (size {last}); \
-         `proofline cluster trust-policy --for FILE` adds the proof, if there is one"
+        "former nodes cosigned this checkpoint of size {size}, and the policy does not prove it a \
+         prefix of their last one (size {last}); `proofline cluster trust-policy --for FILE` adds \
+         the proof, if there is one"
     )]
     FormerNodes {
         /// Size of the checkpoint.
@@ -80,8 +84,9 @@ pub enum TrustError {
     },
     /// A later log of the same ledger signed than any that the policy names.
     #[error(
-        "the ledger continues in log {origin}, which the policy does not name; `proofline cluster trust-policy --out FILE` checks the change, \
-         says whether entries were lost, and writes the policy to use from now on"
+        "the ledger continues in log {origin}, which the policy does not name; `proofline cluster \
+         trust-policy --out FILE` checks the change, says whether entries were lost, and writes \
+         the policy to use from now on"
     )]
     UnknownSuccessor {
         /// The later log.
@@ -89,8 +94,9 @@ pub enum TrustError {
     },
     /// The log has ended, and nothing shows that this checkpoint is from its history.
     #[error(
-        "the log has ended at size {last}, and the policy does not prove this checkpoint of size {size} a prefix of it; \
-         `proofline cluster trust-policy --for FILE` adds the proof, if there is one"
+        "the log has ended at size {last}, and the policy does not prove this checkpoint of size \
+         {size} a prefix of it; `proofline cluster trust-policy --for FILE` adds the proof, if \
+         there is one"
     )]
     EndedLog {
         /// Size of the checkpoint.
@@ -99,7 +105,9 @@ pub enum TrustError {
         last: TreeSize,
     },
     /// The checkpoint goes beyond the planned end of its log, or has another root at the end.
-    #[error("the log has ended at size {last}, and this checkpoint of size {size} is not part of it")]
+    #[error(
+        "the log has ended at size {last}, and this checkpoint of size {size} is not part of it"
+    )]
     BeyondEnd {
         /// Size of the checkpoint.
         size: TreeSize,
@@ -108,8 +116,8 @@ pub enum TrustError {
     },
     /// The checkpoint goes beyond what survived the loss of a majority.
     #[error(
-        "ENTRIES ARE LOST: the log survived up to size {last}, and this checkpoint has size {size}; \
-         the entries between were lost, or were written by lost machines that came back"
+        "ENTRIES ARE LOST: the log survived up to size {last}, and this checkpoint has size \
+         {size}; the entries between were lost, or were written by lost machines that came back"
     )]
     Lost {
         /// Size of the checkpoint.
@@ -130,7 +138,10 @@ impl Refusal for TrustError {
             | Self::UnknownSuccessor { .. }
             | Self::EndedLog { .. }
             | Self::Lost { .. } => Outcome::NotChecked,
-            Self::NotSignedByLog { .. } | Self::Forged { .. } | Self::QuorumNotMet { .. } | Self::BeyondEnd { .. } => Outcome::Failed,
+            Self::NotSignedByLog { .. }
+            | Self::Forged { .. }
+            | Self::QuorumNotMet { .. }
+            | Self::BeyondEnd { .. } => Outcome::Failed,
         }
     }
 }
@@ -174,32 +185,52 @@ impl VerifiedCheckpoint {
         self.end?.misdated()
     }
 
-    /// Returns whether most cosigners had signed well before a commit time. An entry with that time is misdated, so it proves no time.
+    /// Returns whether most cosigners had signed well before a commit time. An entry with that time
+    /// is misdated, so it proves no time.
     pub(crate) fn predates(&self, committed_unix_ns: u64) -> bool {
         const SKEW_MAX_S: u64 = 300;
-        let earlier =
-            self.cosigners.iter().filter(|cosigner| cosigner.unix_s.saturating_add(SKEW_MAX_S) < committed_unix_ns / 1_000_000_000);
+        let earlier = self.cosigners.iter().filter(|cosigner| {
+            cosigner.unix_s.saturating_add(SKEW_MAX_S) < committed_unix_ns / 1_000_000_000
+        });
         2 * earlier.count() > self.cosigners.len()
     }
 
     /// Returns origin, size and root.
     #[must_use]
     pub fn to_checkpoint(&self) -> Checkpoint {
-        Checkpoint { origin: self.origin.clone(), size: self.size, root: self.root }
+        Checkpoint {
+            origin: self.origin.clone(),
+            size: self.size,
+            root: self.root,
+        }
     }
 
     /// Returns size and root of the log's own tree.
     #[must_use]
     pub fn head(&self) -> TreeHead<LogHash> {
-        TreeHead { size: self.size.within_log(), root: self.root }
+        TreeHead {
+            size: self.size.within_log(),
+            root: self.root,
+        }
     }
 
     /// Checks that the exact bytes of an entry are in the log at an index.
     ///
     /// # Errors
     /// [`TreeError`], always a proof that they are not what the path says.
-    pub fn verify_inclusion(&self, entry: &[u8], index: impl Into<LeafIndex>, path: &[LogHash]) -> Result<(), TreeError> {
-        tree::verify_inclusion(LogHash::leaf(entry), self.size.leaf_of(index.into().0), self.size.within_log(), self.root, path)
+    pub fn verify_inclusion(
+        &self,
+        entry: &[u8],
+        index: impl Into<LeafIndex>,
+        path: &[LogHash],
+    ) -> Result<(), TreeError> {
+        tree::verify_inclusion(
+            LogHash::leaf(entry),
+            self.size.leaf_of(index.into().0),
+            self.size.within_log(),
+            self.root,
+            path,
+        )
     }
 }
 
@@ -216,10 +247,14 @@ impl UnverifiedCheckpoint {
         Ok(Self { note, checkpoint })
     }
 
-    /// Finds the signature of a log key of the policy. An invalid signature by any such key rejects the note.
+    /// Finds the signature of a log key of the policy. An invalid signature by any such key rejects
+    /// the note.
     pub(crate) fn verify_log<'a>(&self, policy: &'a Policy) -> Result<&'a VerifierKey, TrustError> {
         let origin = &self.checkpoint.origin;
-        let keys: Vec<_> = policy.log_keys().filter(|key| key.name() == origin).collect();
+        let keys: Vec<_> = policy
+            .log_keys()
+            .filter(|key| key.name() == origin)
+            .collect();
         let mut signed_by = None;
         for &key in &keys {
             if let Some(line) = self.line_of(key) {
@@ -227,26 +262,49 @@ impl UnverifiedCheckpoint {
                 signed_by = Some(key);
             }
         }
-        let other_key = self.note.signatures().iter().find(|line| &line.name == origin);
+        let other_key = self
+            .note
+            .signatures()
+            .iter()
+            .find(|line| &line.name == origin);
         // After a loss the old key signs nothing: the policy names the last checkpoint itself.
-        let pinned = policy.ended(origin).filter(|ended| ended.last() == &self.checkpoint).map(EndedLog::key);
-        let successor = || self.note.signatures().iter().find_map(|line| policy.unknown_successor(&line.name));
+        let pinned = policy
+            .ended(origin)
+            .filter(|ended| ended.last() == &self.checkpoint)
+            .map(EndedLog::key);
+        let successor = || {
+            self.note
+                .signatures()
+                .iter()
+                .find_map(|line| policy.unknown_successor(&line.name))
+        };
         match (signed_by.or(pinned), other_key) {
             (Some(key), _) => Ok(key),
             (None, _) if let Some(error) = successor() => Err(error),
-            (None, _) if keys.is_empty() => Err(TrustError::UnknownOrigin { origin: origin.clone() }),
-            (None, Some(line)) => Err(TrustError::UnknownLogKey { origin: origin.clone(), id: line.id }),
-            (None, None) => Err(TrustError::NotSignedByLog { origin: origin.clone() }),
+            (None, _) if keys.is_empty() => Err(TrustError::UnknownOrigin {
+                origin: origin.clone(),
+            }),
+            (None, Some(line)) => Err(TrustError::UnknownLogKey {
+                origin: origin.clone(),
+                id: line.id,
+            }),
+            (None, None) => Err(TrustError::NotSignedByLog {
+                origin: origin.clone(),
+            }),
         }
     }
 
-    /// Verifies the cosignatures of the policy's witnesses and checks the quorum. An invalid cosignature rejects the note.
+    /// Verifies the cosignatures of the policy's witnesses and checks the quorum. An invalid
+    /// cosignature rejects the note.
     pub(crate) fn verify_quorum(&self, policy: &Policy) -> Result<Vec<Cosigner>, TrustError> {
         let mut cosigners = Vec::new();
         for (name, witness) in policy.witnesses() {
             if let Some(line) = self.line_of(&witness.key) {
                 let unix_s = self.verify_cosignature(&witness.key, line)?;
-                cosigners.push(Cosigner { name: name.to_owned(), unix_s });
+                cosigners.push(Cosigner {
+                    name: name.to_owned(),
+                    unix_s,
+                });
             }
         }
         if policy.ended(&self.checkpoint.origin).is_some() {
@@ -254,9 +312,9 @@ impl UnverifiedCheckpoint {
         }
         let cosigned: BTreeSet<&str> = cosigners.iter().map(|it| it.name.as_str()).collect();
         match policy.quorum() {
-            Quorum::Of(quorum) if !policy.is_met_by(&cosigned) => {
-                self.verify_former(policy)?.ok_or_else(|| self.quorum_error(policy, quorum, &cosigned))
-            }
+            Quorum::Of(quorum) if !policy.is_met_by(&cosigned) => self
+                .verify_former(policy)?
+                .ok_or_else(|| self.quorum_error(policy, quorum, &cosigned)),
             Quorum::Of(_) | Quorum::NotAsked => Ok(cosigners),
         }
     }
@@ -265,10 +323,21 @@ impl UnverifiedCheckpoint {
     fn verify_former(&self, policy: &Policy) -> Result<Option<Vec<Cosigner>>, TrustError> {
         let Checkpoint { origin, size, .. } = &self.checkpoint;
         let mut unproven = None;
-        for set in policy.former().iter().filter(|set| &set.last().origin == origin && *size <= set.last().size) {
+        for set in policy
+            .former()
+            .iter()
+            .filter(|set| &set.last().origin == origin && *size <= set.last().size)
+        {
             let mut cosigners = Vec::new();
-            for (key, line) in set.nodes().iter().filter_map(|key| Some((key, self.line_of(key)?))) {
-                cosigners.push(Cosigner { name: key.name().to_string(), unix_s: self.verify_cosignature(key, line)? });
+            for (key, line) in set
+                .nodes()
+                .iter()
+                .filter_map(|key| Some((key, self.line_of(key)?)))
+            {
+                cosigners.push(Cosigner {
+                    name: key.name().to_string(),
+                    unix_s: self.verify_cosignature(key, line)?,
+                });
             }
             if cosigners.len() <= set.nodes().len() / 2 {
                 continue;
@@ -276,33 +345,63 @@ impl UnverifiedCheckpoint {
             if set.proves(&self.checkpoint) {
                 return Ok(Some(cosigners));
             }
-            unproven.get_or_insert(TrustError::FormerNodes { size: *size, last: set.last().size });
+            unproven.get_or_insert(TrustError::FormerNodes {
+                size: *size,
+                last: set.last().size,
+            });
         }
         unproven.map_or(Ok(None), Err)
     }
 
-    fn verify_cosignature(&self, key: &VerifierKey, line: &NoteSignature) -> Result<u64, TrustError> {
-        let forged = || TrustError::Forged { name: line.name.clone(), id: line.id };
+    fn verify_cosignature(
+        &self,
+        key: &VerifierKey,
+        line: &NoteSignature,
+    ) -> Result<u64, TrustError> {
+        let forged = || TrustError::Forged {
+            name: line.name.clone(),
+            id: line.id,
+        };
         let (time, signature) = line.signature.split_first_chunk::<8>().ok_or_else(forged)?;
         let unix_s = u64::from_be_bytes(*time);
         // C2SP: the time must fit a signed 64-bit number.
         i64::try_from(unix_s).map_err(|_| forged())?;
-        verify(key, &cosignature_signed_bytes(unix_s, self.note.text()), line, signature)?;
+        verify(
+            key,
+            &cosignature_signed_bytes(unix_s, self.note.text()),
+            line,
+            signature,
+        )?;
         Ok(unix_s)
     }
 
     fn quorum_error(&self, policy: &Policy, quorum: &str, cosigned: &BTreeSet<&str>) -> TrustError {
         let cosigned = cosigned.iter().map(ToString::to_string).collect();
         let is_known = |line: &NoteSignature| {
-            let mut keys = policy.logs().iter().chain(policy.witnesses().map(|(_, witness)| witness));
+            let mut keys = policy
+                .logs()
+                .iter()
+                .chain(policy.witnesses().map(|(_, witness)| witness));
             keys.any(|it| line.is_by(&it.key)) || line.name == self.checkpoint.origin
         };
-        let unknown: Vec<_> =
-            self.note.signatures().iter().filter(|line| !is_known(line)).map(|line| format!("{}+{}", line.name, line.id)).collect();
+        let unknown: Vec<_> = self
+            .note
+            .signatures()
+            .iter()
+            .filter(|line| !is_known(line))
+            .map(|line| format!("{}+{}", line.name, line.id))
+            .collect();
         if unknown.is_empty() {
-            TrustError::QuorumNotMet { quorum: quorum.to_owned(), cosigned }
+            TrustError::QuorumNotMet {
+                quorum: quorum.to_owned(),
+                cosigned,
+            }
         } else {
-            TrustError::QuorumNotKnown { quorum: quorum.to_owned(), cosigned, unknown }
+            TrustError::QuorumNotKnown {
+                quorum: quorum.to_owned(),
+                cosigned,
+                unknown,
+            }
         }
     }
 
@@ -310,16 +409,29 @@ impl UnverifiedCheckpoint {
         self.note.signatures().iter().find(|line| line.is_by(key))
     }
 
-    pub(crate) fn verified(self, policy: &Policy, log_key: VerifierKey, cosigners: Vec<Cosigner>) -> VerifiedCheckpoint {
+    pub(crate) fn verified(
+        self,
+        policy: &Policy,
+        log_key: VerifierKey,
+        cosigners: Vec<Cosigner>,
+    ) -> VerifiedCheckpoint {
         let Checkpoint { origin, size, root } = self.checkpoint;
-        VerifiedCheckpoint { end: policy.ended(&origin).map(|ended| policy.end_of(ended)), origin, size, root, log_key, cosigners }
+        VerifiedCheckpoint {
+            end: policy.ended(&origin).map(|ended| policy.end_of(ended)),
+            origin,
+            size,
+            root,
+            log_key,
+            cosigners,
+        }
     }
 }
 
 impl Policy {
-    /// Verifies a checkpoint: a log of the policy signed it, and the cosignatures meet the quorum. A majority of a
-    /// [former set](crate::FormerSet) counts if the policy proves the checkpoint a prefix of that set's last one. Of an
-    /// [ended log](EndedLog) only the last checkpoint and its proven prefixes count, regardless of cosigners.
+    /// Verifies a checkpoint: a log of the policy signed it, and the cosignatures meet the quorum.
+    /// A majority of a [former set](crate::FormerSet) counts if the policy proves the checkpoint a
+    /// prefix of that set's last one. Of an [ended log](EndedLog) only the last checkpoint and its
+    /// proven prefixes count, regardless of cosigners.
     ///
     /// # Errors
     /// [`TrustError`].
@@ -327,15 +439,22 @@ impl Policy {
         self.verify_parsed(UnverifiedCheckpoint::parse(note)?)
     }
 
-    /// As [`Self::verify_checkpoint`], for witnesses of other logs: the text may have extension lines, which the signatures cover.
+    /// As [`Self::verify_checkpoint`], for witnesses of other logs: the text may have extension
+    /// lines, which the signatures cover.
     ///
     /// # Errors
     /// [`TrustError`] when the checkpoint is not trusted.
     pub fn verify_extended(&self, note: &SignedNote) -> Result<VerifiedCheckpoint, TrustError> {
-        self.verify_parsed(UnverifiedCheckpoint { checkpoint: Checkpoint::parse_extended(note.text())?, note: note.clone() })
+        self.verify_parsed(UnverifiedCheckpoint {
+            checkpoint: Checkpoint::parse_extended(note.text())?,
+            note: note.clone(),
+        })
     }
 
-    fn verify_parsed(&self, unverified: UnverifiedCheckpoint) -> Result<VerifiedCheckpoint, TrustError> {
+    fn verify_parsed(
+        &self,
+        unverified: UnverifiedCheckpoint,
+    ) -> Result<VerifiedCheckpoint, TrustError> {
         let log_key = unverified.verify_log(self)?.clone();
         let cosigners = unverified.verify_quorum(self)?;
         Ok(unverified.verified(self, log_key, cosigners))
@@ -343,13 +462,22 @@ impl Policy {
 
     /// Refuses a tree of an ended log unless it is proven to be a prefix of that log.
     pub(crate) fn check_end(&self, checkpoint: &Checkpoint) -> Result<(), TrustError> {
-        let Some(ended) = self.ended(&checkpoint.origin).filter(|ended| !ended.proves(checkpoint)) else { return Ok(()) };
+        let Some(ended) = self
+            .ended(&checkpoint.origin)
+            .filter(|ended| !ended.proves(checkpoint))
+        else {
+            return Ok(());
+        };
         let (size, last) = (checkpoint.size, ended.last().size);
         if size > last && ended.end().is_loss() {
             Err(TrustError::Lost { size, last })
         } else if size >= last {
             Err(TrustError::BeyondEnd { size, last })
-        } else if self.former().iter().any(|set| set.last().size <= last && set.proves(checkpoint)) {
+        } else if self
+            .former()
+            .iter()
+            .any(|set| set.last().size <= last && set.proves(checkpoint))
+        {
             Ok(())
         } else {
             Err(TrustError::EndedLog { size, last })
@@ -358,22 +486,40 @@ impl Policy {
 
     /// Returns the error for an origin that names a later log of a ledger than the policy knows.
     pub(crate) fn unknown_successor(&self, origin: &KeyName) -> Option<TrustError> {
-        (self.newest_log(origin.as_str())? < logs::number(origin.as_str())).then(|| TrustError::UnknownSuccessor { origin: origin.clone() })
+        (self.newest_log(origin.as_str())? < logs::number(origin.as_str())).then(|| {
+            TrustError::UnknownSuccessor {
+                origin: origin.clone(),
+            }
+        })
     }
 }
 
-/// Verifies one key's cosignature on a checkpoint, regardless of any policy, and returns its timestamp.
+/// Verifies one key's cosignature on a checkpoint, regardless of any policy, and returns its
+/// timestamp.
 ///
 /// # Errors
 /// [`TrustError`]; also when the key did not cosign.
 pub fn verify_cosigned_by(note: &[u8], key: &VerifierKey) -> Result<u64, TrustError> {
     let unverified = UnverifiedCheckpoint::parse(note)?;
-    let missing = || TrustError::QuorumNotMet { quorum: key.name().to_string(), cosigned: Vec::new() };
+    let missing = || TrustError::QuorumNotMet {
+        quorum: key.name().to_string(),
+        cosigned: Vec::new(),
+    };
     unverified.verify_cosignature(key, unverified.line_of(key).ok_or_else(missing)?)
 }
 
-fn verify(key: &VerifierKey, message: &[u8], line: &NoteSignature, signature: &[u8]) -> Result<(), TrustError> {
-    let forged = || TrustError::Forged { name: line.name.clone(), id: line.id };
+fn verify(
+    key: &VerifierKey,
+    message: &[u8],
+    line: &NoteSignature,
+    signature: &[u8],
+) -> Result<(), TrustError> {
+    let forged = || TrustError::Forged {
+        name: line.name.clone(),
+        id: line.id,
+    };
     let signature = Signature::from_slice(signature).map_err(|_| forged())?;
-    key.ed25519().verify_strict(message, &signature).map_err(|_| forged())
+    key.ed25519()
+        .verify_strict(message, &signature)
+        .map_err(|_| forged())
 }

@@ -1,4 +1,5 @@
-//! Arguments that several commands share. A command's own arguments are next to its code, in `command/`.
+//! Arguments that several commands share. A command's own arguments are next to its code, in
+//! `command/`.
 
 mod call;
 mod collector;
@@ -12,8 +13,13 @@ use clap::{Args, ValueEnum};
 
 pub(crate) use call::{CallArguments, ClassifiedCall};
 pub(crate) use collector::{CollectorArguments, LaneArguments};
-pub(crate) use query::{DirectionName, FILTERS, FilterArguments, KeyArguments, ScopeArguments, VerdictName, WindowArguments, unix_ns};
-pub(crate) use registry::{PublicKeyArguments, SeverityName, SignerFile, SigningArguments, VantageName, signer};
+pub(crate) use query::{
+    DirectionName, FILTERS, FilterArguments, KeyArguments, ScopeArguments, VerdictName,
+    WindowArguments, unix_ns,
+};
+pub(crate) use registry::{
+    PublicKeyArguments, SeverityName, SignerFile, SigningArguments, VantageName, signer,
+};
 pub(crate) use tool_map::{LoadedMaps, ToolMapArguments};
 
 /// Help heading of the global options.
@@ -58,6 +64,10 @@ pub(crate) enum OutputFormat {
 
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let with_unit = || Duration::try_from(text.parse::<jiff::SignedDuration>().ok()?).ok();
-    let duration = u64::from_str(text).ok().map(Duration::from_secs).or_else(with_unit);
-    duration.ok_or_else(|| "expected a whole number of seconds, or a duration such as 5m".to_owned())
+    let duration = u64::from_str(text)
+        .ok()
+        .map(Duration::from_secs)
+        .or_else(with_unit);
+    duration
+        .ok_or_else(|| "expected a whole number of seconds, or a duration such as 5m".to_owned())
 }

@@ -127,9 +127,16 @@ pub(crate) enum Command {
 }
 
 impl Arguments {
-    /// Parses a command line, which may use the old names of commands. `program` is [`Self::command`], with its version.
-    pub(crate) fn from_line(program: clap::Command, line: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, clap::Error> {
-        Self::from_arg_matches(&legacy::try_get_matches(program, line.into_iter().map(Into::into).collect())?)
+    /// Parses a command line, which may use the old names of commands. `program` is
+    /// [`Self::command`], with its version.
+    pub(crate) fn from_line(
+        program: clap::Command,
+        line: impl IntoIterator<Item = impl Into<OsString>>,
+    ) -> Result<Self, clap::Error> {
+        Self::from_arg_matches(&legacy::try_get_matches(
+            program,
+            line.into_iter().map(Into::into).collect(),
+        )?)
     }
 }
 

@@ -3,8 +3,8 @@
 use std::{io, process::ExitCode};
 
 use proofline_client::{
-    AppendError, CallError, CommandError, ErrorKind, EvidenceExportError, Fault, HeldError, JournalError, KeyFileError, MembershipError,
-    Reason, Refusal, TileArchiveError,
+    AppendError, CallError, CommandError, ErrorKind, EvidenceExportError, Fault, HeldError,
+    JournalError, KeyFileError, MembershipError, Reason, Refusal, TileArchiveError,
 };
 use proofline_views::{self as views, error::call_error};
 use thiserror::Error;
@@ -88,7 +88,11 @@ impl Exit {
 
     /// Classifies an error.
     pub(crate) fn of(error: &anyhow::Error) -> Self {
-        if error.is::<UsageError>() { Self::Usage } else { views::error::kind(error).into() }
+        if error.is::<UsageError>() {
+            Self::Usage
+        } else {
+            views::error::kind(error).into()
+        }
     }
 }
 
@@ -113,7 +117,10 @@ impl From<Exit> for ExitCode {
 /// Names an error for scripts: the reason that the ledger gave, else the name of the exit code.
 pub(crate) fn code(error: &anyhow::Error) -> &'static str {
     let refusal = match error.downcast_ref() {
-        Some(MembershipError::Refused { fault: Fault::Refused(refusal), .. }) => Some(refusal),
+        Some(MembershipError::Refused {
+            fault: Fault::Refused(refusal),
+            ..
+        }) => Some(refusal),
         _ => call_error(error).and_then(CallError::refusal),
     };
     match refusal.map(|refusal| refusal.reason) {
@@ -129,13 +136,17 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     }
     if let Some(call) = call_error(error) {
         return call.refusal().map_or(
-            Some("is the cluster running, and are the endpoints and certificates of the profile right? `proofline cluster status` shows which nodes answer"),
+            Some(
+                "is the cluster running, and are the endpoints and certificates of the profile \
+                 right? `proofline cluster status` shows which nodes answer",
+            ),
             hint_of_refusal,
         );
     }
     if let Some(CommandError::FateUnknown(_)) = error.downcast_ref() {
         return Some(
-            "do not repeat it yet. Once `proofline cluster status` shows a majority, look before you do: `proofline contain list`, `proofline session show` or `proofline log tail`",
+            "do not repeat it yet. Once `proofline cluster status` shows a majority, look before \
+             you do: `proofline contain list`, `proofline session show` or `proofline log tail`",
         );
     }
     if let Some(error) = error.downcast_ref::<MembershipError>() {
@@ -149,19 +160,23 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     }
     if let Some(HeldError::Undecided { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
-            "was the trust policy changed? Run `proofline evidence checkpoint` with the old policy, then with the new one: the held checkpoint must satisfy both. \
-             If the old policy can no longer be satisfied, move the held file away: nothing then proves that the log has only grown since",
+            "was the trust policy changed? Run `proofline evidence checkpoint` with the old \
+             policy, then with the new one: the held checkpoint must satisfy both. If the old \
+             policy can no longer be satisfied, move the held file away: nothing then proves that \
+             the log has only grown since",
         );
     }
     if let Some(HeldError::Rewritten { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
-            "do not rely on this ledger, and tell its administrators (\"Two histories\" in docs/operating/runbook.md). Keep the held file and the one next to it: \
-             together they prove that two histories were signed",
+            "do not rely on this ledger, and tell its administrators (\"Two histories\" in \
+             docs/operating/runbook.md). Keep the held file and the one next to it: together they \
+             prove that two histories were signed",
         );
     }
     if let Some(HeldError::WentBack { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
-            "try again in a moment, then ask each node with --node; `proofline cluster status` shows how far each one is. A node that does not catch up is cut off, or hides entries",
+            "try again in a moment, then ask each node with --node; `proofline cluster status` \
+             shows how far each one is. A node that does not catch up is cut off, or hides entries",
         );
     }
     if let Some(EvidenceExportError::Exists(_)) = error.downcast_ref() {
@@ -171,22 +186,32 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
         return Some("name another directory: each log needs its own");
     }
     if let Some(TileArchiveError::InUse { .. }) = error.downcast_ref() {
-        return Some("wait until the other run has ended, then run this again: it continues from there");
+        return Some(
+            "wait until the other run has ended, then run this again: it continues from there",
+        );
     }
     if let Some(TileArchiveError::OtherRoot { .. }) = error.downcast_ref() {
         return Some(
-            "keep this directory unchanged, and start a new archive in an empty one: an interrupted run may have left entries of another node",
+            "keep this directory unchanged, and start a new archive in an empty one: an \
+             interrupted run may have left entries of another node",
         );
     }
     error.downcast_ref().and_then(hint_of_key)
 }
 
 fn hint_of_refusal(refusal: &Refusal) -> Option<&'static str> {
-    let is_draft = refusal.number("needed").is_some_and(|needed| needed > proofline_ledger::limits::APPLY_VERSION_FINAL.into());
+    let is_draft = refusal
+        .number("needed")
+        .is_some_and(|needed| needed > proofline_ledger::limits::APPLY_VERSION_FINAL.into());
     if refusal.reason == Reason::LaterApplyVersion && is_draft {
-        return Some("that version is still a draft. For a log that you will delete, give `proofline cluster upgrade` --to and --draft");
+        return Some(
+            "that version is still a draft. For a log that you will delete, give `proofline \
+             cluster upgrade` --to and --draft",
+        );
     }
-    if refusal.reason == Reason::BelowRetentionFloor && refusal.number("floor_days").is_some_and(|floor| floor > 1) {
+    if refusal.reason == Reason::BelowRetentionFloor
+        && refusal.number("floor_days").is_some_and(|floor| floor > 1)
+    {
         return Some("a shorter retention needs apply version 3");
     }
     hint_of_reason(refusal.reason).or_else(|| hint_of_code(refusal.code))
@@ -195,16 +220,20 @@ fn hint_of_refusal(refusal: &Refusal) -> Option<&'static str> {
 fn hint_of_key(error: &KeyFileError) -> Option<&'static str> {
     match error {
         KeyFileError::File { source, .. } if source.kind() == io::ErrorKind::NotFound => Some(
-            "is the path right? `proofline access keys generate FILE` makes a new key, which is valid only after `proofline access collector register` or \
-             `proofline access operator register`",
+            "is the path right? `proofline access keys generate FILE` makes a new key, which is \
+             valid only after `proofline access collector register` or `proofline access operator \
+             register`",
         ),
         KeyFileError::File { source, .. } if source.kind() == io::ErrorKind::AlreadyExists => {
             Some("name another file: a key is never overwritten")
         }
-        KeyFileError::Exposed { .. } => Some("run `chmod 600 FILE`; if another user may have read the key, revoke it"),
-        KeyFileError::Form { .. } => {
-            Some("use a key file that `proofline access keys generate` made; `proofline access keys show FILE` checks it")
+        KeyFileError::Exposed { .. } => {
+            Some("run `chmod 600 FILE`; if another user may have read the key, revoke it")
         }
+        KeyFileError::Form { .. } => Some(
+            "use a key file that `proofline access keys generate` made; `proofline access keys \
+             show FILE` checks it",
+        ),
         KeyFileError::File { .. }
         | KeyFileError::Locked { .. }
         | KeyFileError::Passphrase
@@ -215,10 +244,19 @@ fn hint_of_key(error: &KeyFileError) -> Option<&'static str> {
 
 fn hint_of_membership(error: &MembershipError) -> Option<&'static str> {
     match error {
-        MembershipError::FateUnknown { .. } => Some("`proofline cluster status` lists the members; it is safe to repeat the command"),
-        MembershipError::LeaderNotInProfile { .. } => Some("add the address to the endpoints of the profile, and omit --node"),
-        MembershipError::NoLeader => Some("start nodes until a majority runs; `proofline cluster status` shows them"),
-        MembershipError::Refused { fault: Fault::Refused(refusal), .. } => hint_of_refusal(refusal),
+        MembershipError::FateUnknown { .. } => {
+            Some("`proofline cluster status` lists the members; it is safe to repeat the command")
+        }
+        MembershipError::LeaderNotInProfile { .. } => {
+            Some("add the address to the endpoints of the profile, and omit --node")
+        }
+        MembershipError::NoLeader => {
+            Some("start nodes until a majority runs; `proofline cluster status` shows them")
+        }
+        MembershipError::Refused {
+            fault: Fault::Refused(refusal),
+            ..
+        } => hint_of_refusal(refusal),
         MembershipError::Refused { .. } | MembershipError::Call(_) => None,
     }
 }
@@ -227,83 +265,136 @@ fn hint_of_append(error: &AppendError) -> Option<&'static str> {
     match error {
         AppendError::Journal(JournalError::InUse { .. }) => Some(HINT_IN_USE),
         AppendError::AcknowledgedAndLost { .. } => Some(
-            "a node acknowledged events that it did not append: keep the journal, and compare the nodes with `proofline cluster status`. The next call continues",
+            "a node acknowledged events that it did not append: keep the journal, and compare the \
+             nodes with `proofline cluster status`. The next call continues",
         ),
-        AppendError::TakenOver { .. } => Some("another process uses the same lane: give each its own --lane"),
+        AppendError::TakenOver { .. } => {
+            Some("another process uses the same lane: give each its own --lane")
+        }
         _ => None,
     }
 }
 
 fn hint_of_reason(reason: Reason) -> Option<&'static str> {
     match reason {
-        Reason::UnknownCollector => Some("register it with `proofline access collector register`, or check the spelling"),
-        Reason::KeyNotRegistered => Some("register this key with `proofline access collector register`, or use the registered one"),
-        Reason::NotBegun => Some("a new cluster begins once a majority of its nodes runs: start the others, and see their logs"),
+        Reason::UnknownCollector => {
+            Some("register it with `proofline access collector register`, or check the spelling")
+        }
+        Reason::KeyNotRegistered => Some(
+            "register this key with `proofline access collector register`, or use the registered \
+             one",
+        ),
+        Reason::NotBegun => Some(
+            "a new cluster begins once a majority of its nodes runs: start the others, and see \
+             their logs",
+        ),
         Reason::CollectorRevoked => Some("a registrar can register the collector again"),
-        Reason::QuotaExceeded => Some("wait for the next hour, or set a larger quota with `proofline access collector register`"),
-        Reason::BeyondQuota => {
-            Some("set a larger quota with `proofline access collector register`, then try again: the journal keeps the batch")
-        }
-        Reason::SignatureDoesNotVerify => {
-            Some("check that it was signed for this log (`origin` in the profile) with the right key, and not changed since")
-        }
+        Reason::QuotaExceeded => Some(
+            "wait for the next hour, or set a larger quota with `proofline access collector \
+             register`",
+        ),
+        Reason::BeyondQuota => Some(
+            "set a larger quota with `proofline access collector register`, then try again: the \
+             journal keeps the batch",
+        ),
+        Reason::SignatureDoesNotVerify => Some(
+            "check that it was signed for this log (`origin` in the profile) with the right key, \
+             and not changed since",
+        ),
         Reason::ApproverIsRequester => Some("another person with a responder key must approve it"),
         Reason::ApproverWithoutSubject => Some(
-            "two registrars can add the operator's subject at the identity provider: `proofline access operator register ID --subject SUBJECT`",
+            "two registrars can add the operator's subject at the identity provider: `proofline \
+             access operator register ID --subject SUBJECT`",
         ),
         Reason::OtherCollector => Some(
-            "use the certificate that the collector is registered with (`proofline access collector list` shows its SPIFFE id), or register it again",
+            "use the certificate that the collector is registered with (`proofline access \
+             collector list` shows its SPIFFE id), or register it again",
         ),
         Reason::MemberUnreachable => Some(
-            "is the node started, and can the other nodes reach it at that address? Does its certificate have its name? Its log shows rejected callers",
+            "is the node started, and can the other nodes reach it at that address? Does its \
+             certificate have its name? Its log shows rejected callers",
         ),
-        Reason::DidNotCatchUp => Some("check the log, disk and network of the node, then repeat the command with a longer --within"),
-        Reason::AlreadyContained => {
-            Some("to link it to an incident, give its number as --containment to `proofline incident open` or `advance`")
-        }
+        Reason::DidNotCatchUp => Some(
+            "check the log, disk and network of the node, then repeat the command with a longer \
+             --within",
+        ),
+        Reason::AlreadyContained => Some(
+            "to link it to an incident, give its number as --containment to `proofline incident \
+             open` or `advance`",
+        ),
         Reason::SecondOperatorNeeded => Some(
-            "give --signer twice, or write the command to a file with --sign-to and have the second signer run `proofline access command sign`",
+            "give --signer twice, or write the command to a file with --sign-to and have the \
+             second signer run `proofline access command sign`",
         ),
-        Reason::UnknownOperator => Some("check the operator and their key with `proofline access operator list`"),
-        Reason::OperatorLacksRole => Some("registrations need a registrar key; seals, containments and releases need a responder key"),
-        Reason::BeyondCheckpoint => {
-            Some("the entry does not exist, or no checkpoint covers it yet: check the number, and try again in a moment")
+        Reason::UnknownOperator => {
+            Some("check the operator and their key with `proofline access operator list`")
         }
-        Reason::BeyondCommitment => Some("not provable yet: retry in a second, or omit --to to wait for it"),
-        Reason::CommitmentBehind => Some("use a longer --timeout, or --to N to accept a result that ends before entry N"),
-        Reason::ClockNotTrusted => Some("correct the clocks with NTP, or start the missing nodes: `proofline cluster status` shows which"),
-        Reason::ErasureDeferred => {
-            Some("find the hold with `proofline payload hold list`, release it with two responder keys, then erase again")
+        Reason::OperatorLacksRole => Some(
+            "registrations need a registrar key; seals, containments and releases need a \
+             responder key",
+        ),
+        Reason::BeyondCheckpoint => Some(
+            "the entry does not exist, or no checkpoint covers it yet: check the number, and try \
+             again in a moment",
+        ),
+        Reason::BeyondCommitment => {
+            Some("not provable yet: retry in a second, or omit --to to wait for it")
         }
-        Reason::PayloadsNotRepaired => {
-            Some("start the nodes that do not answer, or allow more time with --within; --lose-payloads continues without the payloads")
+        Reason::CommitmentBehind => {
+            Some("use a longer --timeout, or --to N to accept a result that ends before entry N")
         }
+        Reason::ClockNotTrusted => Some(
+            "correct the clocks with NTP, or start the missing nodes: `proofline cluster status` \
+             shows which",
+        ),
+        Reason::ErasureDeferred => Some(
+            "find the hold with `proofline payload hold list`, release it with two responder \
+             keys, then erase again",
+        ),
+        Reason::PayloadsNotRepaired => Some(
+            "start the nodes that do not answer, or allow more time with --within; \
+             --lose-payloads continues without the payloads",
+        ),
         Reason::PayloadStoreFull => Some(
-            "make room on the disks of the nodes, or set a shorter retention with `proofline payload retention set`; then upload it again",
+            "make room on the disks of the nodes, or set a shorter retention with `proofline \
+             payload retention set`; then upload it again",
         ),
-        Reason::LogEnding => {
-            Some("the successor begins once a majority has cosigned the last checkpoint: `proofline cluster status` shows the nodes")
-        }
-        Reason::LogEnded => {
-            Some("a command file holds for one log only: make and sign it again. `proofline cluster logs list` shows the logs")
-        }
+        Reason::LogEnding => Some(
+            "the successor begins once a majority has cosigned the last checkpoint: `proofline \
+             cluster status` shows the nodes",
+        ),
+        Reason::LogEnded => Some(
+            "a command file holds for one log only: make and sign it again. `proofline cluster \
+             logs list` shows the logs",
+        ),
         Reason::LogNotHere => Some(
-            "`proofline cluster logs list` shows who serves each log. Name the server of an ended log in a [[logs]] table of the profile, and remove lost nodes from its endpoints",
+            "`proofline cluster logs list` shows who serves each log. Name the server of an ended \
+             log in a [[logs]] table of the profile, and remove lost nodes from its endpoints",
         ),
-        Reason::SuccessorNotReady => Some("`proofline cluster logs prepare --log-key KEY` shows who is not ready, and why"),
+        Reason::SuccessorNotReady => {
+            Some("`proofline cluster logs prepare --log-key KEY` shows who is not ready, and why")
+        }
         Reason::WrongPayload => Some("upload the exact bytes and the salt of the commitment"),
-        Reason::NoLeader | Reason::FateUnknown => Some("start nodes until a majority runs; `proofline cluster status` shows them"),
+        Reason::NoLeader | Reason::FateUnknown => {
+            Some("start nodes until a majority runs; `proofline cluster status` shows them")
+        }
         _ => None,
     }
 }
 
 fn hint_of_code(code: Code) -> Option<&'static str> {
     match code {
-        Code::PermissionDenied => {
-            Some("use a profile whose certificate has the right role, or have a registrar grant it: `proofline access role grant`")
+        Code::PermissionDenied => Some(
+            "use a profile whose certificate has the right role, or have a registrar grant it: \
+             `proofline access role grant`",
+        ),
+        Code::Unauthenticated => {
+            Some("the node requires a client certificate: check [tls] in the profile")
         }
-        Code::Unauthenticated => Some("the node requires a client certificate: check [tls] in the profile"),
-        Code::NotFound => Some("check the spelling and the tenant; something written just now may take a second to appear"),
+        Code::NotFound => Some(
+            "check the spelling and the tenant; something written just now may take a second to \
+             appear",
+        ),
         _ => None,
     }
 }
@@ -319,7 +410,12 @@ mod tests {
     use super::*;
 
     fn gave_up(last: Fault) -> CallError {
-        CallError::GaveUp { within: Duration::from_secs(1), attempts: 2, endpoint: "https://node:1".to_owned(), last: Box::new(last) }
+        CallError::GaveUp {
+            within: Duration::from_secs(1),
+            attempts: 2,
+            endpoint: "https://node:1".to_owned(),
+            last: Box::new(last),
+        }
     }
 
     #[test]
@@ -348,11 +444,26 @@ mod tests {
     fn what_is_proven_wrong_differs_from_what_is_undecided_and_from_what_failed() {
         let (path, why) = (std::path::PathBuf::from("held.json"), String::new());
         let errors: [(anyhow::Error, Exit); 6] = [
-            (ProposeError::Late(Duration::from_secs(3)).into(), Exit::Unreachable),
+            (
+                ProposeError::Late(Duration::from_secs(3)).into(),
+                Exit::Unreachable,
+            ),
             (AppendError::NotOpen.into(), Exit::Failed),
             (HeldError::Form { path, why }.into(), Exit::Failed),
-            (TileArchiveError::Missing { file: "checkpoint".to_owned() }.into(), Exit::Undecided),
-            (TileArchiveError::Differs { file: "checkpoint".to_owned() }.into(), Exit::ProvenWrong),
+            (
+                TileArchiveError::Missing {
+                    file: "checkpoint".to_owned(),
+                }
+                .into(),
+                Exit::Undecided,
+            ),
+            (
+                TileArchiveError::Differs {
+                    file: "checkpoint".to_owned(),
+                }
+                .into(),
+                Exit::ProvenWrong,
+            ),
             (EvidenceExportError::NoPage.into(), Exit::Failed),
         ];
         for (error, exit) in errors {
@@ -363,23 +474,65 @@ mod tests {
     #[test]
     fn a_refused_change_of_members_is_followed_by_what_to_do() {
         for (code, reason, exit, said) in [
-            (Code::Unavailable, Reason::MemberUnreachable, Exit::Unreachable, "is the node started"),
-            (Code::DeadlineExceeded, Reason::DidNotCatchUp, Exit::Failed, "--within"),
-            (Code::FailedPrecondition, Reason::PayloadsNotRepaired, Exit::Failed, "--lose-payloads"),
-            (Code::PermissionDenied, Reason::LacksRole, Exit::Denied, "role grant"),
+            (
+                Code::Unavailable,
+                Reason::MemberUnreachable,
+                Exit::Unreachable,
+                "is the node started",
+            ),
+            (
+                Code::DeadlineExceeded,
+                Reason::DidNotCatchUp,
+                Exit::Failed,
+                "--within",
+            ),
+            (
+                Code::FailedPrecondition,
+                Reason::PayloadsNotRepaired,
+                Exit::Failed,
+                "--lose-payloads",
+            ),
+            (
+                Code::PermissionDenied,
+                Reason::LacksRole,
+                Exit::Denied,
+                "role grant",
+            ),
         ] {
-            let refusal = Refusal { code, reason, message: String::new(), values: Default::default(), retry_after: None };
-            let refused = MembershipError::Refused { endpoint: "https://node:1".to_owned(), fault: Fault::Refused(refusal) }.into();
-            assert_eq!((Exit::of(&refused), super::code(&refused)), (exit, reason.as_str()), "{refused}");
-            assert!(hint(&refused).is_some_and(|hint| hint.contains(said)), "{refused}");
+            let refusal = Refusal {
+                code,
+                reason,
+                message: String::new(),
+                values: Default::default(),
+                retry_after: None,
+            };
+            let refused = MembershipError::Refused {
+                endpoint: "https://node:1".to_owned(),
+                fault: Fault::Refused(refusal),
+            }
+            .into();
+            assert_eq!(
+                (Exit::of(&refused), super::code(&refused)),
+                (exit, reason.as_str()),
+                "{refused}"
+            );
+            assert!(
+                hint(&refused).is_some_and(|hint| hint.contains(said)),
+                "{refused}"
+            );
         }
     }
 
     #[test]
     fn a_command_without_a_definite_answer_is_looked_for_before_it_is_given_again() {
-        let error = anyhow::Error::from(CommandError::FateUnknown(gave_up(Fault::TimedOut(Duration::from_secs(1)))));
+        let error = anyhow::Error::from(CommandError::FateUnknown(gave_up(Fault::TimedOut(
+            Duration::from_secs(1),
+        ))));
         assert_eq!(Exit::of(&error), Exit::Unreachable);
-        assert!(error.to_string().contains("may still take effect"), "{error}");
+        assert!(
+            error.to_string().contains("may still take effect"),
+            "{error}"
+        );
         assert!(hint(&error).is_some_and(|hint| hint.contains("look before")));
     }
 
@@ -390,14 +543,23 @@ mod tests {
 
     #[test]
     fn a_key_file_that_is_missing_is_looked_for_before_another_is_made() {
-        let error = |kind: io::ErrorKind| KeyFileError::File { path: "alice.key.pem".into(), source: kind.into() };
-        assert!(hint(&error(io::ErrorKind::NotFound).into()).is_some_and(|hint| hint.starts_with("is the path right?")));
+        let error = |kind: io::ErrorKind| KeyFileError::File {
+            path: "alice.key.pem".into(),
+            source: kind.into(),
+        };
+        assert!(
+            hint(&error(io::ErrorKind::NotFound).into())
+                .is_some_and(|hint| hint.starts_with("is the path right?"))
+        );
         assert_eq!(hint(&error(io::ErrorKind::PermissionDenied).into()), None);
     }
 
     #[test]
     fn a_divergence_proves_the_log_wrong() {
         let index = proofline_ledger::EntryIndex(4);
-        assert_eq!(Exit::of(&Divergence::Different(index).into()), Exit::ProvenWrong);
+        assert_eq!(
+            Exit::of(&Divergence::Different(index).into()),
+            Exit::ProvenWrong
+        );
     }
 }

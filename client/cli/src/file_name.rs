@@ -13,8 +13,13 @@ pub(crate) fn file_name(identifier: &str) -> String {
             name.push_str(&format!("%{byte:02x}"));
         }
     }
-    // A percent sign is followed by hex digits above, so a name of this form is no other identifier's.
-    if name.len() > READABLE_BYTES_MAX { format!("%{}", blake3::hash(identifier.as_bytes()).to_hex()) } else { name }
+    // A percent sign is followed by hex digits above, so a name of this form is no other
+    // identifier's.
+    if name.len() > READABLE_BYTES_MAX {
+        format!("%{}", blake3::hash(identifier.as_bytes()).to_hex())
+    } else {
+        name
+    }
 }
 
 #[cfg(test)]

@@ -41,7 +41,11 @@ pub(crate) struct NamedKey {
 impl NamedKey {
     /// Returns the vantage that the profile names, if any.
     pub(crate) fn vantage(&self) -> Result<Option<VantageName>> {
-        self.vantage.as_deref().map(VantageName::parse).transpose().context("[collector] of the profile")
+        self.vantage
+            .as_deref()
+            .map(VantageName::parse)
+            .transpose()
+            .context("[collector] of the profile")
     }
 }
 
@@ -50,15 +54,25 @@ impl ProfileIdentity {
     pub(crate) fn of(profile: &Path) -> Result<Self> {
         let text = fs::read_to_string(profile).with_context(|| profile.display().to_string())?;
         let read: Self = toml::from_str(&text).with_context(|| profile.display().to_string())?;
-        let beside = |named: NamedKey| NamedKey { key: profile.parent().unwrap_or(Path::new("")).join(&named.key), ..named };
-        Ok(Self { collector: read.collector.map(beside), operator: read.operator.map(beside) })
+        let beside = |named: NamedKey| NamedKey {
+            key: profile.parent().unwrap_or(Path::new("")).join(&named.key),
+            ..named
+        };
+        Ok(Self {
+            collector: read.collector.map(beside),
+            operator: read.operator.map(beside),
+        })
     }
 }
 
 /// Returns the user's configuration directory.
 pub(crate) fn directory() -> PathBuf {
     let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".config"));
-    env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home).unwrap_or_default().join("proofline")
+    env::var_os("XDG_CONFIG_HOME")
+        .map(PathBuf::from)
+        .or_else(home)
+        .unwrap_or_default()
+        .join("proofline")
 }
 
 /// Returns the default profile, if it exists.
@@ -78,10 +92,29 @@ mod tests {
 
     #[test]
     fn a_misspelled_identity_is_an_error_and_not_a_default() {
-        assert_eq!(identity("origin = \"o\"").unwrap(), ProfileIdentity::default());
-        assert!(format!("{:#}", identity("[operator]\nid = \"alice\"").unwrap_err()).contains("missing field `key`"));
-        let vantage = |name| identity(&format!("[collector]\nid = \"c\"\nkey = \"k\"\nvantage = \"{name}\""))?.collector.unwrap().vantage();
-        assert_eq!(vantage("gateway-observed").unwrap(), Some(VantageName::GatewayObserved));
-        assert!(format!("{:#}", vantage("gateway").unwrap_err()).contains("\"gateway\" is not a vantage"));
+        assert_eq!(
+            identity("origin = \"o\"").unwrap(),
+            ProfileIdentity::default()
+        );
+        assert!(
+            format!("{:#}", identity("[operator]\nid = \"alice\"").unwrap_err())
+                .contains("missing field `key`")
+        );
+        let vantage = |name| {
+            identity(&format!(
+                "[collector]\nid = \"c\"\nkey = \"k\"\nvantage = \"{name}\""
+            ))?
+            .collector
+            .unwrap()
+            .vantage()
+        };
+        assert_eq!(
+            vantage("gateway-observed").unwrap(),
+            Some(VantageName::GatewayObserved)
+        );
+        assert!(
+            format!("{:#}", vantage("gateway").unwrap_err())
+                .contains("\"gateway\" is not a vantage")
+        );
     }
 }

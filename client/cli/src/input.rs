@@ -1,5 +1,5 @@
-//! Input files of an import: opened and decompressed ([`files`]), and split into documents ([`documents`]). A separate thread reads, so
-//! stalled input blocks nothing else.
+//! Input files of an import: opened and decompressed ([`files`]), and split into documents
+//! ([`documents`]). A separate thread reads, so stalled input blocks nothing else.
 
 mod documents;
 mod files;
@@ -36,8 +36,16 @@ pub(crate) struct InputProblem {
 
 impl fmt::Display for InputProblem {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let line = if self.line > 0 { format!(":{}", self.line) } else { String::new() };
-        let span = if self.span.is_empty() { String::new() } else { format!("span {}: ", self.span) };
+        let line = if self.line > 0 {
+            format!(":{}", self.line)
+        } else {
+            String::new()
+        };
+        let span = if self.span.is_empty() {
+            String::new()
+        } else {
+            format!("span {}: ", self.span)
+        };
         write!(out, "{}{line}: {span}{}", self.file, self.reason)
     }
 }
@@ -50,43 +58,69 @@ pub(crate) enum InputItem<D> {
         document: Result<D>,
     },
     /// A file has ended, or cannot be read any further.
-    End {
-        file: usize,
-        ended: Result<()>,
-    },
+    End { file: usize, ended: Result<()> },
 }
 
 /// Names one of the files for a person.
 pub(crate) fn name(files: &[PathBuf], file: usize) -> String {
-    files
-        .get(file)
-        .map_or_else(String::new, |path| if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() })
+    files.get(file).map_or_else(String::new, |path| {
+        if path == Path::new("-") {
+            "standard input".to_owned()
+        } else {
+            path.display().to_string()
+        }
+    })
 }
 
 /// Begins to read and parse the documents of files.
-pub(crate) fn read<D: Send + 'static>(files: &[PathBuf], parse: Parse<D>) -> Result<mpsc::Receiver<InputItem<D>>> {
+pub(crate) fn read<D: Send + 'static>(
+    files: &[PathBuf],
+    parse: Parse<D>,
+) -> Result<mpsc::Receiver<InputItem<D>>> {
     let (sender, input) = mpsc::channel(READ_AHEAD);
     let files = files.to_owned();
-    // Not a task of the runtime: the end of the program does not wait for a read that may never return.
-    thread::Builder::new().name("input".to_owned()).spawn(move || {
-        let mut number = 0;
-        for (file, path) in files.iter().enumerate() {
-            let ended = read_file(path, file, &mut number, parse, &sender);
-            if sender.blocking_send(InputItem::End { file, ended }).is_err() {
-                break;
+    // Not a task of the runtime: the end of the program does not wait for a read that may never
+    // return.
+    thread::Builder::new()
+        .name("input".to_owned())
+        .spawn(move || {
+            let mut number = 0;
+            for (file, path) in files.iter().enumerate() {
+                let ended = read_file(path, file, &mut number, parse, &sender);
+                if sender
+                    .blocking_send(InputItem::End { file, ended })
+                    .is_err()
+                {
+                    break;
+                }
             }
-        }
-    })?;
+        })?;
     Ok(input)
 }
 
-fn read_file<D>(path: &Path, file: usize, number: &mut u64, parse: Parse<D>, sender: &mpsc::Sender<InputItem<D>>) -> Result<()> {
+fn read_file<D>(
+    path: &Path,
+    file: usize,
+    number: &mut u64,
+    parse: Parse<D>,
+    sender: &mpsc::Sender<InputItem<D>>,
+) -> Result<()> {
     let mut documents = Documents::of(files::open(path)?);
     while let Some(document) = documents.next()? {
         *number += 1;
-        let place = InputPosition { file: u32::try_from(file)?, line: document.line };
+        let place = InputPosition {
+            file: u32::try_from(file)?,
+            line: document.line,
+        };
         let document = document.content.and_then(|content| parse(content, place));
-        if sender.blocking_send(InputItem::Document { number: *number, place, document }).is_err() {
+        if sender
+            .blocking_send(InputItem::Document {
+                number: *number,
+                place,
+                document,
+            })
+            .is_err()
+        {
             break;
         }
     }

@@ -17,34 +17,69 @@ use crate::{
 impl CollectorArguments {
     /// Returns the directory that holds the journals.
     pub(crate) fn journals(&self, connection: &Connection) -> PathBuf {
-        self.journals.clone().unwrap_or_else(|| connection.beside_profile("journals"))
+        self.journals
+            .clone()
+            .unwrap_or_else(|| connection.beside_profile("journals"))
     }
 
     /// Returns the collector of the flags, else the profile's.
     pub(crate) fn named(&self, connection: &Connection) -> Result<NamedKey> {
         let own = ProfileIdentity::of(&connection.profile.path)?.collector;
-        let id = self.collector.clone().or_else(|| own.as_ref().map(|own| own.id.clone()));
-        let id = id.ok_or(UsageError("no collector: give --collector ID, set PROOFLINE_COLLECTOR, or use the profile of a collector"))?;
+        let id = self
+            .collector
+            .clone()
+            .or_else(|| own.as_ref().map(|own| own.id.clone()));
+        let id = id.ok_or(UsageError(
+            "no collector: give --collector ID, set PROOFLINE_COLLECTOR, or use the profile of a \
+             collector",
+        ))?;
         let own = own.filter(|own| own.id == id);
-        let key = self.key.clone().or_else(|| own.as_ref().map(|own| own.key.clone()));
-        let key = key.ok_or(UsageError("no key: give the key file of the collector as --key, or set PROOFLINE_COLLECTOR_KEY"))?;
+        let key = self
+            .key
+            .clone()
+            .or_else(|| own.as_ref().map(|own| own.key.clone()));
+        let key = key.ok_or(UsageError(
+            "no key: give the key file of the collector as --key, or set PROOFLINE_COLLECTOR_KEY",
+        ))?;
         let (tenant, vantage) = own.map(|own| (own.tenant, own.vantage)).unwrap_or_default();
-        Ok(NamedKey { id, key, tenant, vantage })
+        Ok(NamedKey {
+            id,
+            key,
+            tenant,
+            vantage,
+        })
     }
 
     /// Opens the collector of a lane. Nothing is sent yet.
     pub(crate) fn open(&self, lane: u32, connection: &Connection) -> Result<Collector> {
         let (signer, directory) = self.signer(lane, connection)?;
-        let context = || format!("the journal of collector {:?}, lane {lane}", signer.name().collector_id);
-        let collector = Collector::open(connection.client.clone(), signer.clone(), &directory.join(format!("lane-{lane}")));
-        Ok(collector.with_context(context)?.with_privacy(self.privacy(connection)))
+        let context = || {
+            format!(
+                "the journal of collector {:?}, lane {lane}",
+                signer.name().collector_id
+            )
+        };
+        let collector = Collector::open(
+            connection.client.clone(),
+            signer.clone(),
+            &directory.join(format!("lane-{lane}")),
+        );
+        Ok(collector
+            .with_context(context)?
+            .with_privacy(self.privacy(connection)))
     }
 
     /// Takes a free lane for a proposal.
     pub(crate) fn proposer(&self, connection: &Connection) -> Result<Proposer> {
         let (signer, directory) = self.signer(0, connection)?;
         let privacy = self.privacy(connection);
-        Ok(Proposer::open_with(&connection.client, &signer, &directory, 1, |collector| collector.with_privacy(privacy.clone()))?)
+        Ok(Proposer::open_with(
+            &connection.client,
+            &signer,
+            &directory,
+            1,
+            |collector| collector.with_privacy(privacy.clone()),
+        )?)
     }
 
     /// Earlier imports left their pseudonym key beside the journals.
@@ -55,7 +90,11 @@ impl CollectorArguments {
     fn signer(&self, lane: u32, connection: &Connection) -> Result<(LaneSigner, PathBuf)> {
         let NamedKey { id, key, .. } = self.named(connection)?;
         let directory = self.journals(connection).join(file_name(&id));
-        let name = LaneName { origin: connection.profile.origin.clone(), collector_id: id, lane };
+        let name = LaneName {
+            origin: connection.profile.origin.clone(),
+            collector_id: id,
+            lane,
+        };
         Ok((LaneSigner::new(name, Arc::new(read_key(&key)?)), directory))
     }
 }
@@ -80,7 +119,9 @@ pub(crate) fn warn_of_loss(collector: &Collector) {
     let lost = collector.lost_sources();
     if lost > 0 {
         errln!(
-            "{lost} events of earlier runs were lost with the nodes (`proofline cluster logs list`). Send their input again, unless this run had it: only what is missing is appended"
+            "{lost} events of earlier runs were lost with the nodes (`proofline cluster logs \
+             list`). Send their input again, unless this run had it: only what is missing is \
+             appended"
         );
     }
 }

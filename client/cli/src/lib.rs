@@ -1,5 +1,9 @@
-//! The command line for collectors, auditors, responders and operators. `main.rs` is all that the program adds.
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+//! The command line for collectors, auditors, responders and operators. `main.rs` is all that the
+//! program adds.
+#![cfg_attr(
+    test,
+    allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
+)]
 
 // First, because the other modules use its macros.
 #[macro_use]
@@ -34,19 +38,28 @@ use self::{arguments::OutputFormat, command::Arguments, exit::Exit};
 /// Runs the command line of this process. `version` is what `--version` prints.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
-    let arguments = match Arguments::from_line(Arguments::command().version(version), std::env::args_os()) {
-        Ok(arguments) => arguments,
-        Err(error) => return usage::report(error).into(),
-    };
+    let arguments =
+        match Arguments::from_line(Arguments::command().version(version), std::env::args_os()) {
+            Ok(arguments) => arguments,
+            Err(error) => return usage::report(error).into(),
+        };
     let filter = EnvFilter::try_from_env("PROOFLINE_LOG").unwrap_or_else(|_| EnvFilter::new("off"));
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).init();
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(io::stderr)
+        .init();
     run_and_report(arguments).into()
 }
 
-/// Runs a command line on this thread, for tests. Help, usage errors, progress bars and receipts of events are printed as usual.
+/// Runs a command line on this thread, for tests. Help, usage errors, progress bars and receipts of
+/// events are printed as usual.
 #[must_use]
 pub fn capture(line: &[&str]) -> CapturedOutput {
-    output::streams::capture(|| Arguments::from_line(Arguments::command(), line).map_or_else(usage::report, run_and_report).number())
+    output::streams::capture(|| {
+        Arguments::from_line(Arguments::command(), line)
+            .map_or_else(usage::report, run_and_report)
+            .number()
+    })
 }
 
 fn run_and_report(arguments: Arguments) -> Exit {
@@ -58,7 +71,11 @@ fn run_and_report(arguments: Arguments) -> Exit {
             report(&error);
             if format == OutputFormat::Json {
                 // A failure to print cannot be reported anywhere.
-                let _ = output::print_error(exit::code(&error), &in_one_line(&error), exit::hint(&error));
+                let _ = output::print_error(
+                    exit::code(&error),
+                    &in_one_line(&error),
+                    exit::hint(&error),
+                );
             }
             Exit::of(&error)
         }
@@ -68,7 +85,11 @@ fn run_and_report(arguments: Arguments) -> Exit {
 fn run(arguments: Arguments) -> anyhow::Result<Exit> {
     // The console runs commands on the workers, so they need the stack that the main thread has.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = builder.enable_all().thread_stack_size(8 << 20).on_thread_start(clock::inheritance()).build()?;
+    let runtime = builder
+        .enable_all()
+        .thread_stack_size(8 << 20)
+        .on_thread_start(clock::inheritance())
+        .build()?;
 
     let format = arguments.global.output;
     let answer = runtime.block_on(command::run(arguments))?;
@@ -81,12 +102,17 @@ fn run(arguments: Arguments) -> anyhow::Result<Exit> {
 
 /// The reader of our output has exited.
 fn is_closed_pipe(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+    error
+        .downcast_ref::<io::Error>()
+        .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
 /// Prints the error in one line, and its hint in a second.
 fn report(error: &anyhow::Error) {
-    errln!("\u{1b}[1;31merror:\u{1b}[0m {}", escape(&in_one_line(error)));
+    errln!(
+        "\u{1b}[1;31merror:\u{1b}[0m {}",
+        escape(&in_one_line(error))
+    );
     if let Some(hint) = exit::hint(error) {
         errln!("\u{1b}[1mhint:\u{1b}[0m {hint}");
     }
@@ -101,7 +127,10 @@ mod tests {
     #[test]
     fn an_error_is_told_once() {
         let inner = io::Error::other("disk full");
-        let error = Err::<(), _>(inner).context("cannot write: disk full").context("line 3").unwrap_err();
+        let error = Err::<(), _>(inner)
+            .context("cannot write: disk full")
+            .context("line 3")
+            .unwrap_err();
         assert_eq!(in_one_line(&error), "line 3: cannot write: disk full");
     }
 }

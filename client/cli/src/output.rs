@@ -45,22 +45,41 @@ pub(crate) struct CommandOutput {
 
 impl CommandOutput {
     pub(crate) fn new(text: String, document: impl Document + Send + Sync + 'static) -> Self {
-        Self { text, document: Some(Box::new(move || document.to_json())), ..Self::printed() }
+        Self {
+            text,
+            document: Some(Box::new(move || document.to_json())),
+            ..Self::printed()
+        }
     }
 
     /// The output of a command that has printed everything already.
     pub(crate) fn printed() -> Self {
-        Self { text: String::new(), document: None, printer: None, note: String::new(), exit: Exit::Done, failure: None }
+        Self {
+            text: String::new(),
+            document: None,
+            printer: None,
+            note: String::new(),
+            exit: Exit::Done,
+            failure: None,
+        }
     }
 
     /// The output of a command that prints it piece by piece.
-    pub(crate) fn streamed(print: impl Fn(OutputFormat) -> io::Result<()> + Send + Sync + 'static) -> Self {
-        Self { printer: Some(Box::new(print)), ..Self::printed() }
+    pub(crate) fn streamed(
+        print: impl Fn(OutputFormat) -> io::Result<()> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            printer: Some(Box::new(print)),
+            ..Self::printed()
+        }
     }
 
     /// Adds a note for standard error.
     pub(crate) fn with_note(self, beside: String) -> Self {
-        Self { note: beside, ..self }
+        Self {
+            note: beside,
+            ..self
+        }
     }
 
     pub(crate) fn with_exit(self, exit: Exit) -> Self {
@@ -69,19 +88,30 @@ impl CommandOutput {
 
     /// Ends with an error, after what was done is printed.
     pub(crate) fn with_error(self, error: anyhow::Error) -> Self {
-        Self { exit: Exit::of(&error), failure: Some(error), ..self }
+        Self {
+            exit: Exit::of(&error),
+            failure: Some(error),
+            ..self
+        }
     }
 
     /// Prints the result in the given format.
     pub(crate) fn print(&self, format: OutputFormat) -> io::Result<()> {
         self.printer.iter().try_for_each(|print| print(format))?;
         match format {
-            OutputFormat::Json => self.document.as_ref().map_or(Ok(()), |document| print_text(&escape_json(&format!("{:#}", document()?)))),
+            OutputFormat::Json => self.document.as_ref().map_or(Ok(()), |document| {
+                print_text(&escape_json(&format!("{:#}", document()?)))
+            }),
             OutputFormat::Table => {
                 print_text(&self.text)?;
-                // An empty list says so on standard error, so that a script that counts lines counts none.
-                let is_empty_list = self.text.is_empty() && self.document.is_some() && self.failure.is_none();
-                let notes = is_empty_list.then_some("nothing to list").into_iter().chain(Some(&*self.note).filter(|note| !note.is_empty()));
+                // An empty list says so on standard error, so that a script that counts lines
+                // counts none.
+                let is_empty_list =
+                    self.text.is_empty() && self.document.is_some() && self.failure.is_none();
+                let notes = is_empty_list
+                    .then_some("nothing to list")
+                    .into_iter()
+                    .chain(Some(&*self.note).filter(|note| !note.is_empty()));
                 notes.for_each(|line| errln!("{line}"));
                 Ok(())
             }
@@ -104,18 +134,32 @@ pub(crate) fn print_json(document: &impl Document) -> io::Result<()> {
 
 /// Formats the inputs of a result that one node reported without a proof.
 pub(crate) fn not_proven(inputs: &[&str]) -> String {
-    inputs.iter().map(|input| format!("not proven: {input}\n")).collect()
+    inputs
+        .iter()
+        .map(|input| format!("not proven: {input}\n"))
+        .collect()
 }
 
 /// Prints an error for scripts. On one line, because those of a stream may be before it.
 pub(crate) fn print_error(code: &'static str, message: &str, hint: Option<&str>) -> io::Result<()> {
-    print_json(&ErrorReport { code, message: message.to_owned(), hint: hint.map(str::to_owned) })
+    print_json(&ErrorReport {
+        code,
+        message: message.to_owned(),
+        hint: hint.map(str::to_owned),
+    })
 }
 
-/// Lays rows out under their headings, as wide as the terminal allows; nothing without rows. Every cell is escaped.
-pub(crate) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+/// Lays rows out under their headings, as wide as the terminal allows; nothing without rows. Every
+/// cell is escaped.
+pub(crate) fn table<const N: usize>(
+    headings: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
     let mut table = empty_table();
-    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Dynamic).set_header(headings);
+    table
+        .load_preset(presets::NOTHING)
+        .set_content_arrangement(ContentArrangement::Dynamic)
+        .set_header(headings);
     for row in rows {
         table.add_row(row.map(|cell| escape(&cell)));
     }
@@ -125,7 +169,10 @@ pub(crate) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
-    table.lines().map(|line| line.trim_end().to_owned() + "\n").collect()
+    table
+        .lines()
+        .map(|line| line.trim_end().to_owned() + "\n")
+        .collect()
 }
 
 fn empty_table() -> Table {
@@ -136,18 +183,42 @@ fn empty_table() -> Table {
     table
 }
 
-/// Returns how many columns a line may have: those of the terminal, or what `COLUMNS` says where there is none.
+/// Returns how many columns a line may have: those of the terminal, or what `COLUMNS` says where
+/// there is none.
 pub(crate) fn line_width() -> usize {
-    let said = || std::env::var("COLUMNS").ok()?.parse().ok().filter(|columns| *columns > 0);
-    empty_table().width().map(usize::from).or_else(said).unwrap_or(WIDTH_WITHOUT_TERMINAL)
+    let said = || {
+        std::env::var("COLUMNS")
+            .ok()?
+            .parse()
+            .ok()
+            .filter(|columns| *columns > 0)
+    };
+    empty_table()
+        .width()
+        .map(usize::from)
+        .or_else(said)
+        .unwrap_or(WIDTH_WITHOUT_TERMINAL)
 }
 
 /// Lays out names and values of one thing, a line each. Every value is escaped.
 pub(crate) fn facts<'a>(facts: impl AsRef<[(&'a str, String)]>) -> String {
     let facts = facts.as_ref();
-    let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
-    let shown = |value: &str| if value.is_empty() { "-".to_owned() } else { escape(value) };
-    facts.iter().map(|(name, value)| format!("{name:<width$}  {}\n", shown(value))).collect()
+    let width = facts
+        .iter()
+        .map(|(name, _)| name.len())
+        .max()
+        .unwrap_or_default();
+    let shown = |value: &str| {
+        if value.is_empty() {
+            "-".to_owned()
+        } else {
+            escape(value)
+        }
+    };
+    facts
+        .iter()
+        .map(|(name, value)| format!("{name:<width$}  {}\n", shown(value)))
+        .collect()
 }
 
 #[cfg(test)]

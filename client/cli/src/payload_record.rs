@@ -27,7 +27,11 @@ impl PayloadRecord {
             "schema": KEPT_SCHEMA, "name": name, "digest": hex::encode(&self.digest), "salt": hex::encode(&self.salt), (content.0): content.1,
         });
         let write = || -> std::io::Result<()> {
-            let mut file = File::options().create(true).append(true).mode(0o600).open(path)?;
+            let mut file = File::options()
+                .create(true)
+                .append(true)
+                .mode(0o600)
+                .open(path)?;
             file.write_all(format!("{line}\n").as_bytes())?;
             file.sync_all()
         };
@@ -37,8 +41,15 @@ impl PayloadRecord {
     /// Reads every line of a file.
     pub(crate) fn read_all(path: &Path) -> Result<Vec<Self>> {
         let text = proofline_client::read_text(path).with_context(|| path.display().to_string())?;
-        let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
-        lines.map(|(place, line)| Self::parse(line).with_context(|| format!("{}, line {}", path.display(), place + 1))).collect()
+        let lines = text
+            .lines()
+            .enumerate()
+            .filter(|(_, line)| !line.trim().is_empty());
+        lines
+            .map(|(place, line)| {
+                Self::parse(line).with_context(|| format!("{}, line {}", path.display(), place + 1))
+            })
+            .collect()
     }
 
     fn parse(line: &str) -> Result<Self> {
@@ -47,12 +58,20 @@ impl PayloadRecord {
         if text("schema") != Some(KEPT_SCHEMA) {
             bail!("not a line of the form {KEPT_SCHEMA}");
         }
-        let bytes = |name: &str| Ok::<_, anyhow::Error>(hex::decode(text(name).with_context(|| format!("{name} is missing"))?)?);
+        let bytes = |name: &str| {
+            Ok::<_, anyhow::Error>(hex::decode(
+                text(name).with_context(|| format!("{name} is missing"))?,
+            )?)
+        };
         let content = match text("content") {
             Some(content) => content.as_bytes().to_vec(),
             None => bytes("content_hex")?,
         };
-        Ok(Self { digest: bytes("digest")?, salt: bytes("salt")?, content })
+        Ok(Self {
+            digest: bytes("digest")?,
+            salt: bytes("salt")?,
+            content,
+        })
     }
 }
 
@@ -64,14 +83,21 @@ mod tests {
     fn what_is_kept_is_read_back_text_or_not() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("kept.jsonl");
-        let kept = [b"text \"quoted\"\n".to_vec(), vec![0xff, 0, 0x80]].map(|content| PayloadRecord {
-            digest: vec![1; 32],
-            salt: vec![2; 32],
-            content,
-        });
-        kept.iter().for_each(|one| one.append(&path, "prompt").unwrap());
+        let kept =
+            [b"text \"quoted\"\n".to_vec(), vec![0xff, 0, 0x80]].map(|content| PayloadRecord {
+                digest: vec![1; 32],
+                salt: vec![2; 32],
+                content,
+            });
+        kept.iter()
+            .for_each(|one| one.append(&path, "prompt").unwrap());
         assert_eq!(PayloadRecord::read_all(&path).unwrap(), kept);
         std::fs::write(&path, "{\"schema\":\"other\"}\n").unwrap();
-        assert!(PayloadRecord::read_all(&path).unwrap_err().to_string().contains("line 1"));
+        assert!(
+            PayloadRecord::read_all(&path)
+                .unwrap_err()
+                .to_string()
+                .contains("line 1")
+        );
     }
 }

@@ -8,14 +8,21 @@ const REDRAW: Duration = Duration::from_millis(120);
 
 /// A bar that counts `unit` up to `total`.
 pub(crate) fn bar(total: u64, unit: &str) -> ProgressBar {
-    let template = format!("{{bar:32}} {{human_pos}}/{{human_len}} {unit}  {{per_sec}}  {{eta}} left");
-    style(ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::stderr()), &template)
+    let template =
+        format!("{{bar:32}} {{human_pos}}/{{human_len}} {unit}  {{per_sec}}  {{eta}} left");
+    style(
+        ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::stderr()),
+        &template,
+    )
 }
 
 /// A spinner that counts `unit` while the total is not known.
 pub(crate) fn counter(unit: &str) -> ProgressBar {
     let template = format!("{{spinner}} {{human_pos}} {unit}  {{per_sec}}  {{elapsed}}  {{msg}}");
-    let counter = style(ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()), &template);
+    let counter = style(
+        ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()),
+        &template,
+    );
     counter.enable_steady_tick(REDRAW);
     counter
 }

@@ -10,7 +10,10 @@ pub(crate) use proofline_joining::read_key;
 /// # Errors
 /// Standard input is not a terminal. `instead` names the flag that skips the prompt.
 pub(crate) fn confirm(question: &str, instead: &str) -> Result<bool> {
-    ensure!(io::stdin().is_terminal(), "no terminal to ask on: {instead}");
+    ensure!(
+        io::stdin().is_terminal(),
+        "no terminal to ask on: {instead}"
+    );
     err!("{question} [y/N] ");
     io::stderr().flush()?;
     let mut answer = String::new();

@@ -25,7 +25,8 @@ pub struct Locations {
     pub agent: Agent,
     /// The user's settings.
     pub settings: PathBuf,
-    /// Where the token and the record of an installation are kept. The shipped rules deny agents this directory.
+    /// Where the token and the record of an installation are kept. The shipped rules deny agents
+    /// this directory.
     pub state: PathBuf,
     /// The directory with the administrator's settings.
     pub managed: PathBuf,
@@ -52,10 +53,13 @@ impl Agent {
         match self {
             Self::ClaudeCode => &[
                 "calls of a run with `--bare`, and commands that people type themselves",
-                "all calls, while its settings file has a value that it rejects: `claude doctor` shows those",
-                "in versions without the hook `PreSkillShellCommand`, commands in the text of a skill",
+                "all calls, while its settings file has a value that it rejects: `claude doctor` \
+                 shows those",
+                "in versions without the hook `PreSkillShellCommand`, commands in the text of a \
+                 skill",
                 "before version 2.1.295, a call whose hook does not answer",
-                "before version 2.1.101, all calls: it rejects a settings file with a hook event that it does not know",
+                "before version 2.1.101, all calls: it rejects a settings file with a hook event \
+                 that it does not know",
             ],
             Self::Codex => &[
                 "web searches and other tools that the provider runs",
@@ -107,8 +111,19 @@ impl Agent {
     /// All hook events that the relay needs, in the order in which they occur.
     pub(crate) const fn events(self) -> &'static [&'static str] {
         match self {
-            Self::ClaudeCode => &["UserPromptSubmit", "PreToolUse", "PreSkillShellCommand", "PostToolUse", "PostToolUseFailure"],
-            Self::Codex => &["UserPromptSubmit", "SubagentStart", "PreToolUse", "PostToolUse"],
+            Self::ClaudeCode => &[
+                "UserPromptSubmit",
+                "PreToolUse",
+                "PreSkillShellCommand",
+                "PostToolUse",
+                "PostToolUseFailure",
+            ],
+            Self::Codex => &[
+                "UserPromptSubmit",
+                "SubagentStart",
+                "PreToolUse",
+                "PostToolUse",
+            ],
             Self::GeminiCli => &["BeforeAgent", "BeforeTool", "AfterTool"],
         }
     }
@@ -128,17 +143,27 @@ impl Locations {
     /// # Errors
     /// `HOME` is not set, or the working directory is gone.
     pub fn from_environment(agent: Agent) -> Result<Self> {
-        let variable = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let home = variable("HOME").context("HOME is not set, so the agent's settings cannot be found")?;
+        let variable = |name: &str| {
+            env::var_os(name)
+                .filter(|value| !value.is_empty())
+                .map(PathBuf::from)
+        };
+        let home =
+            variable("HOME").context("HOME is not set, so the agent's settings cannot be found")?;
         let settings = match agent {
-            Agent::ClaudeCode => variable("CLAUDE_CONFIG_DIR").unwrap_or_else(|| home.join(".claude")).join("settings.json"),
+            Agent::ClaudeCode => variable("CLAUDE_CONFIG_DIR")
+                .unwrap_or_else(|| home.join(".claude"))
+                .join("settings.json"),
             // Codex resolves links only in this variable, and the path is part of what it trusts.
             Agent::Codex => match variable("CODEX_HOME") {
-                Some(directory) => fs::canonicalize(&directory).with_context(|| format!("CODEX_HOME is {}", directory.display()))?,
+                Some(directory) => fs::canonicalize(&directory)
+                    .with_context(|| format!("CODEX_HOME is {}", directory.display()))?,
                 None => home.join(".codex"),
             }
             .join("config.toml"),
-            Agent::GeminiCli => variable("GEMINI_CLI_HOME").unwrap_or_else(|| home.clone()).join(".gemini/settings.json"),
+            Agent::GeminiCli => variable("GEMINI_CLI_HOME")
+                .unwrap_or_else(|| home.clone())
+                .join(".gemini/settings.json"),
         };
         Ok(Self {
             agent,

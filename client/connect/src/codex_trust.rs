@@ -1,4 +1,5 @@
-//! Codex runs a user's hook only if its settings hold the hook's digest, which `/hooks` writes otherwise.
+//! Codex runs a user's hook only if its settings hold the hook's digest, which `/hooks` writes
+//! otherwise.
 
 use std::path::Path;
 
@@ -7,7 +8,11 @@ use sha2::{Digest as _, Sha256};
 
 /// Returns the path of a hook's state in the settings.
 pub(crate) fn state_path(file: &Path, event: &str, group: usize, handler: usize) -> [String; 3] {
-    ["hooks".to_owned(), "state".to_owned(), format!("{}:{}:{group}:{handler}", file.display(), snake_case(event))]
+    [
+        "hooks".to_owned(),
+        "state".to_owned(),
+        format!("{}:{}:{group}:{handler}", file.display(), snake_case(event)),
+    ]
 }
 
 /// Returns the digest of a handler that has a timeout, in a group without a matcher.
@@ -18,7 +23,10 @@ pub(crate) fn digest(event: &str, handler: &Value) -> String {
     }
     let mut identity = json!({ "event_name": snake_case(event), "hooks": [handler] });
     identity.sort_all_objects();
-    format!("sha256:{}", hex::encode(Sha256::digest(identity.to_string())))
+    format!(
+        "sha256:{}",
+        hex::encode(Sha256::digest(identity.to_string()))
+    )
 }
 
 fn snake_case(event: &str) -> String {
@@ -39,6 +47,9 @@ mod tests {
     #[test]
     fn the_digest_is_the_one_that_codex_lists() {
         let handler = json!({ "type": "command", "command": "x || exit 2", "timeout": 30, "onFailure": "block" });
-        assert_eq!(digest("PreToolUse", &handler), "sha256:5375c3fafa3e2eb8b2316aa2079441659cb9cfb37784dfd92cd952d992eb432d");
+        assert_eq!(
+            digest("PreToolUse", &handler),
+            "sha256:5375c3fafa3e2eb8b2316aa2079441659cb9cfb37784dfd92cd952d992eb432d"
+        );
     }
 }

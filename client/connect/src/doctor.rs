@@ -1,4 +1,5 @@
-//! Checks an agent's guard: its settings, the relay's status, and two calls through its hook. The agent itself is not run.
+//! Checks an agent's guard: its settings, the relay's status, and two calls through its hook. The
+//! agent itself is not run.
 
 mod activity;
 mod self_test;
@@ -34,19 +35,32 @@ pub enum CheckState {
 
 impl Check {
     fn passed(name: &'static str, detail: impl Into<String>) -> Self {
-        Self { name, state: CheckState::Passed, detail: detail.into() }
+        Self {
+            name,
+            state: CheckState::Passed,
+            detail: detail.into(),
+        }
     }
 
     fn warning(name: &'static str, detail: impl Into<String>) -> Self {
-        Self { name, state: CheckState::Warning, detail: detail.into() }
+        Self {
+            name,
+            state: CheckState::Warning,
+            detail: detail.into(),
+        }
     }
 
     fn failed(name: &'static str, detail: impl Into<String>) -> Self {
-        Self { name, state: CheckState::Failed, detail: detail.into() }
+        Self {
+            name,
+            state: CheckState::Failed,
+            detail: detail.into(),
+        }
     }
 }
 
-/// Runs every check that the earlier ones leave possible. The two calls of the self-test enter the log, and do not run.
+/// Runs every check that the earlier ones leave possible. The two calls of the self-test enter the
+/// log, and do not run.
 pub async fn diagnose(locations: &Locations) -> Vec<Check> {
     let layers = match Layers::read(locations, Environment(env::vars_os().collect())) {
         Ok(layers) => layers,
@@ -54,10 +68,13 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
     };
     let (hook, mut checks) = layers.check();
     let Some(hook) = hook else { return checks };
-    if matches!(hook, Hook::Command(_)) && env::var("PROOFLINE_TOKEN").is_ok_and(|token| !token.is_empty()) {
+    if matches!(hook, Hook::Command(_))
+        && env::var("PROOFLINE_TOKEN").is_ok_and(|token| !token.is_empty())
+    {
         checks.push(Check::warning(
             "Token",
-            "PROOFLINE_TOKEN is set: the hook uses it instead of its own, and the model can read it. Unset it",
+            "PROOFLINE_TOKEN is set: the hook uses it instead of its own, and the model can read \
+             it. Unset it",
         ));
     }
     let (status, of_relay) = check_relay(locations.agent, &hook).await;
@@ -71,38 +88,70 @@ pub async fn check_relay(agent: Agent, hook: &Hook) -> (Option<HookStatus>, Vec<
     let status = match hook.status().await {
         Ok(status) => status,
         Err(StatusError::UnknownCaller) => {
-            let detail = format!("The relay does not know the token, so every call is blocked. Run `proofline connect {}`", agent.name());
+            let detail = format!(
+                "The relay does not know the token, so every call is blocked. Run `proofline \
+                 connect {}`",
+                agent.name()
+            );
             return (None, vec![Check::failed("Relay", detail)]);
         }
-        Err(StatusError::Other(error)) => return (None, vec![Check::failed("Relay", format!("{error:#}"))]),
+        Err(StatusError::Other(error)) => {
+            return (None, vec![Check::failed("Relay", format!("{error:#}"))]);
+        }
     };
     let HookStatus { caller, tenant, .. } = &status;
     let mut checks = vec![match &status.agent {
-        Some(acting) => Check::passed("Relay", format!("Caller {caller}, agent {acting}, tenant {tenant}")),
-        None => {
-            Check::failed("Relay", format!("The caller {caller} has no default agent or subject: put one first in `agents` and `subjects`"))
-        }
+        Some(acting) => Check::passed(
+            "Relay",
+            format!("Caller {caller}, agent {acting}, tenant {tenant}"),
+        ),
+        None => Check::failed(
+            "Relay",
+            format!(
+                "The caller {caller} has no default agent or subject: put one first in `agents` \
+                 and `subjects`"
+            ),
+        ),
     }];
     if let Some(error) = &status.config_error {
-        checks.push(Check::warning("Relay", format!("It uses an earlier version of its configuration: {error}")));
+        checks.push(Check::warning(
+            "Relay",
+            format!("It uses an earlier version of its configuration: {error}"),
+        ));
     }
     if !status.has_tool_map {
-        let detail = format!("Calls that only telemetry reports are not understood: add {:?} to `tools` of the tenant", agent.name());
+        let detail = format!(
+            "Calls that only telemetry reports are not understood: add {:?} to `tools` of the \
+             tenant",
+            agent.name()
+        );
         checks.push(Check::warning("Tool map", detail));
     }
     if !status.stores_arguments {
-        checks.push(Check::warning("Content", "Prompts and commands are not stored: set `content = \"all\"` for the tenant"));
+        checks.push(Check::warning(
+            "Content",
+            "Prompts and commands are not stored: set `content = \"all\"` for the tenant",
+        ));
     }
     checks.push(match status.has_rules {
         Some(true) => Check::passed("Rules", "In force"),
         Some(false) => Check::failed(
             "Rules",
-            "No rules are in force, so every call is allowed. Two registrars must run `proofline rules activate proofline coding-agents`",
+            "No rules are in force, so every call is allowed. Two registrars must run `proofline \
+             rules activate proofline coding-agents`",
         ),
-        None => Check::failed("Rules", "The relay cannot read them from the ledger: see its /v1/health, and `proofline cluster status`"),
+        None => Check::failed(
+            "Rules",
+            "The relay cannot read them from the ledger: see its /v1/health, and `proofline \
+             cluster status`",
+        ),
     });
     if checks.iter().all(|check| check.state != CheckState::Failed) {
-        checks.push(self_test::run(agent, hook).await.unwrap_or_else(|error| Check::failed("Self-test", format!("{error:#}"))));
+        checks.push(
+            self_test::run(agent, hook)
+                .await
+                .unwrap_or_else(|error| Check::failed("Self-test", format!("{error:#}"))),
+        );
     }
     (Some(status), checks)
 }

@@ -42,13 +42,15 @@ enum Tree {
 
 /// Returns the value at a path of member names.
 pub(crate) fn lookup<'a>(value: &'a Value, path: &[impl AsRef<str>]) -> Option<&'a Value> {
-    path.iter().try_fold(value, |value, name| value.get(name.as_ref()))
+    path.iter()
+        .try_fold(value, |value, name| value.get(name.as_ref()))
 }
 
 impl Document {
     /// Parses the text of a file, which may be missing. A byte-order mark is dropped.
     pub(crate) fn of_file(format: Format, file: &Path, text: Option<&str>) -> Result<Self> {
-        Self::parse(format, text.unwrap_or("")).with_context(|| format!("{} is not valid, so correct it first", file.display()))
+        Self::parse(format, text.unwrap_or(""))
+            .with_context(|| format!("{} is not valid, so correct it first", file.display()))
     }
 
     pub(crate) fn parse(format: Format, text: &str) -> Result<Self> {
@@ -57,12 +59,16 @@ impl Document {
         let tree = match format {
             Format::Json => {
                 let root = CstRootNode::parse(&text, &JSON).map_err(|error| anyhow!("{error}"))?;
-                root.object_value_or_create().context("expected an object")?;
+                root.object_value_or_create()
+                    .context("expected an object")?;
                 Tree::Json(root)
             }
             Format::Toml => Tree::Toml(text.parse().map_err(|error: toml_edit::TomlError| {
                 // The error would quote the line, which may hold a secret.
-                let line = error.span().and_then(|span| text.get(..span.start)).map_or(1, |before| before.matches('\n').count() + 1);
+                let line = error
+                    .span()
+                    .and_then(|span| text.get(..span.start))
+                    .map_or(1, |before| before.matches('\n').count() + 1);
                 anyhow!("{} on line {line}", error.message())
             })?),
         };
@@ -72,7 +78,9 @@ impl Document {
     pub(crate) fn value(&self) -> Result<Value> {
         match &self.tree {
             Tree::Json(root) => root.to_serde_value().context("expected an object"),
-            Tree::Toml(document) => Ok(serde_json::to_value(toml::from_str::<toml::Table>(&document.to_string())?)?),
+            Tree::Toml(document) => Ok(serde_json::to_value(toml::from_str::<toml::Table>(
+                &document.to_string(),
+            )?)?),
         }
     }
 
@@ -109,7 +117,10 @@ impl Document {
         let is_empty = match &mut self.tree {
             Tree::Json(root) => {
                 let object = json_object(root, &parents)?;
-                object.get(name).into_iter().for_each(|member| member.remove());
+                object
+                    .get(name)
+                    .into_iter()
+                    .for_each(|member| member.remove());
                 object.properties().is_empty()
             }
             Tree::Toml(document) => {
@@ -118,7 +129,11 @@ impl Document {
                 table.is_empty()
             }
         };
-        if is_empty && !parents.is_empty() { self.remove(parents.as_slice()) } else { Ok(()) }
+        if is_empty && !parents.is_empty() {
+            self.remove(parents.as_slice())
+        } else {
+            Ok(())
+        }
     }
 
     /// Appends an object to a list.
@@ -127,7 +142,10 @@ impl Document {
         let not_a_list = || anyhow!("`{}` must be a list", path.join("."));
         match &mut self.tree {
             Tree::Json(root) => {
-                json_object(root, &parents)?.array_value_or_create(name).ok_or_else(not_a_list)?.append(json_input(value));
+                json_object(root, &parents)?
+                    .array_value_or_create(name)
+                    .ok_or_else(not_a_list)?
+                    .append(json_input(value));
             }
             Tree::Toml(document) => {
                 let table = toml_table(document, &parents)?;
@@ -135,8 +153,12 @@ impl Document {
                     table.insert(name, Item::ArrayOfTables(toml_edit::ArrayOfTables::new()));
                 }
                 match (table.get_mut(name), toml_value(value)?) {
-                    (Some(Item::ArrayOfTables(list)), toml_edit::Value::InlineTable(element)) => list.push(expanded(element)),
-                    (Some(Item::Value(toml_edit::Value::Array(list))), element) => list.push(element),
+                    (Some(Item::ArrayOfTables(list)), toml_edit::Value::InlineTable(element)) => {
+                        list.push(expanded(element))
+                    }
+                    (Some(Item::Value(toml_edit::Value::Array(list))), element) => {
+                        list.push(element)
+                    }
                     _ => return Err(not_a_list()),
                 }
             }
@@ -146,7 +168,9 @@ impl Document {
 
     /// Removes an element of a list, and the list with its last element.
     pub(crate) fn remove_element(&mut self, path: &[&str], position: usize) -> Result<()> {
-        let length = lookup(&self.value()?, path).and_then(Value::as_array).map_or(0, Vec::len);
+        let length = lookup(&self.value()?, path)
+            .and_then(Value::as_array)
+            .map_or(0, Vec::len);
         if position >= length {
             bail!("`{}` has no element {position}", path.join("."));
         } else if length == 1 {
@@ -155,8 +179,14 @@ impl Document {
         let (parents, name) = split(path)?;
         match &mut self.tree {
             Tree::Json(root) => {
-                let elements = json_object(root, &parents)?.array_value_or_set(name).elements();
-                elements.into_iter().nth(position).into_iter().for_each(|element| element.remove());
+                let elements = json_object(root, &parents)?
+                    .array_value_or_set(name)
+                    .elements();
+                elements
+                    .into_iter()
+                    .nth(position)
+                    .into_iter()
+                    .for_each(|element| element.remove());
             }
             Tree::Toml(document) => match toml_table(document, &parents)?.get_mut(name) {
                 Some(Item::ArrayOfTables(list)) => drop(list.remove(position)),
@@ -174,7 +204,11 @@ impl fmt::Display for Document {
             Tree::Json(root) => root.to_string(),
             Tree::Toml(document) => document.to_string(),
         };
-        out.write_str(&if self.has_crlf { text.replace('\n', "\r\n") } else { text })
+        out.write_str(&if self.has_crlf {
+            text.replace('\n', "\r\n")
+        } else {
+            text
+        })
     }
 }
 
@@ -184,7 +218,11 @@ fn split(path: &[impl AsRef<str>]) -> Result<(Vec<&str>, &str)> {
 }
 
 fn json_object(root: &CstRootNode, path: &[&str]) -> Result<CstObject> {
-    let inner = |object: CstObject, name: &&str| object.object_value_or_create(name).with_context(|| format!("`{name}` must be an object"));
+    let inner = |object: CstObject, name: &&str| {
+        object
+            .object_value_or_create(name)
+            .with_context(|| format!("`{name}` must be an object"))
+    };
     path.iter().try_fold(root.object_value_or_set(), inner)
 }
 
@@ -195,7 +233,12 @@ fn json_input(value: &Value) -> CstInputValue {
         Value::Number(number) => CstInputValue::Number(number.to_string()),
         Value::String(text) => CstInputValue::String(text.clone()),
         Value::Array(elements) => CstInputValue::Array(elements.iter().map(json_input).collect()),
-        Value::Object(members) => CstInputValue::Object(members.iter().map(|(name, value)| (name.clone(), json_input(value))).collect()),
+        Value::Object(members) => CstInputValue::Object(
+            members
+                .iter()
+                .map(|(name, value)| (name.clone(), json_input(value)))
+                .collect(),
+        ),
     }
 }
 
@@ -207,7 +250,10 @@ fn toml_table<'a>(document: &'a mut DocumentMut, path: &[&str]) -> Result<&'a mu
             new.set_implicit(true);
             table.insert(name, Item::Table(new));
         }
-        table = table.get_mut(name).and_then(Item::as_table_like_mut).with_context(|| format!("`{name}` must be a table"))?;
+        table = table
+            .get_mut(name)
+            .and_then(Item::as_table_like_mut)
+            .with_context(|| format!("`{name}` must be a table"))?;
     }
     Ok(table)
 }
@@ -220,7 +266,9 @@ pub(crate) fn toml_value(value: &Value) -> Result<toml_edit::Value> {
 fn expanded(inline: toml_edit::InlineTable) -> Table {
     let mut table = inline.into_table();
     for (_, item) in table.iter_mut() {
-        *item = std::mem::take(item).into_array_of_tables().map_or_else(|other| other, Item::ArrayOfTables);
+        *item = std::mem::take(item)
+            .into_array_of_tables()
+            .map_or_else(|other| other, Item::ArrayOfTables);
     }
     table.fmt();
     table

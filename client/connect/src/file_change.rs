@@ -23,7 +23,9 @@ pub(crate) fn read(path: &Path) -> Result<Option<String>> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(error).context(format!("{}: save it as UTF-8", path.display())),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            Err(error).context(format!("{}: save it as UTF-8", path.display()))
+        }
         Err(error) => Err(error).context(format!("cannot read {}", path.display())),
     }
 }
@@ -32,7 +34,11 @@ impl FileChange {
     /// # Errors
     /// The file exists, and cannot be read.
     pub fn new(path: PathBuf, after: Option<String>) -> Result<Self> {
-        Ok(Self { before: read(&path)?, after, path })
+        Ok(Self {
+            before: read(&path)?,
+            after,
+            path,
+        })
     }
 
     #[must_use]
@@ -43,11 +49,17 @@ impl FileChange {
     /// Returns the changed lines without those around them, which may hold the user's secrets.
     #[must_use]
     pub fn diff(&self) -> String {
-        let [before, after] = [&self.before, &self.after].map(|text| text.as_deref().unwrap_or("").replace("\r\n", "\n"));
-        TextDiff::from_lines(&before, &after).unified_diff().context_radius(0).missing_newline_hint(false).to_string()
+        let [before, after] = [&self.before, &self.after]
+            .map(|text| text.as_deref().unwrap_or("").replace("\r\n", "\n"));
+        TextDiff::from_lines(&before, &after)
+            .unified_diff()
+            .context_radius(0)
+            .missing_newline_hint(false)
+            .to_string()
     }
 
-    /// Replaces the file atomically. It keeps its owner and mode, and a link to it stays a link. Only its owner can read a new file.
+    /// Replaces the file atomically. It keeps its owner and mode, and a link to it stays a link.
+    /// Only its owner can read a new file.
     ///
     /// # Errors
     /// The file cannot be written, or has changed since it was read.
@@ -55,13 +67,24 @@ impl FileChange {
         if self.is_empty() {
             return Ok(());
         }
-        ensure!(read(&self.path)? == self.before, "{} has changed in the meantime: run the command again", self.path.display());
-        self.write().with_context(|| format!("cannot write {}", self.path.display()))
+        ensure!(
+            read(&self.path)? == self.before,
+            "{} has changed in the meantime: run the command again",
+            self.path.display()
+        );
+        self.write()
+            .with_context(|| format!("cannot write {}", self.path.display()))
     }
 
     fn write(&self) -> io::Result<()> {
-        let Some(text) = &self.after else { return fs::remove_file(&self.path) };
-        let path = if self.before.is_some() { fs::canonicalize(&self.path)? } else { self.path.clone() };
+        let Some(text) = &self.after else {
+            return fs::remove_file(&self.path);
+        };
+        let path = if self.before.is_some() {
+            fs::canonicalize(&self.path)?
+        } else {
+            self.path.clone()
+        };
         let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
         fs::create_dir_all(directory)?;
         let mut file = tempfile::NamedTempFile::new_in(directory)?;

@@ -15,7 +15,8 @@ use tokio::{io::AsyncWriteExt as _, process::Command};
 
 use crate::{agent::Agent, status::HookStatus, token::Token};
 
-/// The agent's hook timeout. The hook times out earlier, because most agents run the call if a hook does not respond in time.
+/// The agent's hook timeout. The hook times out earlier, because most agents run the call if a hook
+/// does not respond in time.
 const TIMEOUT_S: u64 = 30;
 /// A program that is not there, or is killed, blocks the call as well.
 pub(crate) const OR_BLOCK: &str = " || exit 2";
@@ -27,8 +28,12 @@ pub(crate) const NAME: &str = "proofline";
 pub enum Hook {
     /// A line for a shell. It names the file with the token, so the settings hold no secret.
     Command(String),
-    /// The agent posts to the relay itself. It shows the address to the model when that fails, so the token is in a header.
-    Http { url: String, authorization: Option<String> },
+    /// The agent posts to the relay itself. It shows the address to the model when that fails, so
+    /// the token is in a header.
+    Http {
+        url: String,
+        authorization: Option<String>,
+    },
 }
 
 /// Why a relay gives no status.
@@ -44,30 +49,54 @@ impl Hook {
     ///
     /// # Errors
     /// A path is empty, or the working directory is gone.
-    pub fn command(agent: Agent, program: &Path, relay: &str, token_file: Option<&Path>) -> Result<Self> {
-        let absolute =
-            |path: &Path| path::absolute(path).map(|path| path.display().to_string()).with_context(|| path.display().to_string());
+    pub fn command(
+        agent: Agent,
+        program: &Path,
+        relay: &str,
+        token_file: Option<&Path>,
+    ) -> Result<Self> {
+        let absolute = |path: &Path| {
+            path::absolute(path)
+                .map(|path| path.display().to_string())
+                .with_context(|| path.display().to_string())
+        };
         let relay = match relay.strip_prefix("unix:") {
             Some(socket) => format!("unix:{}", absolute(Path::new(socket))?),
             None => relay.to_owned(),
         };
-        let mut words = vec![absolute(program)?, "hook".to_owned(), agent.name().to_owned(), "--relay".to_owned(), relay];
+        let mut words = vec![
+            absolute(program)?,
+            "hook".to_owned(),
+            agent.name().to_owned(),
+            "--relay".to_owned(),
+            relay,
+        ];
         if let Some(file) = token_file {
             words.extend(["--token-file".to_owned(), absolute(file)?]);
         }
-        Ok(Self::Command(words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")))
+        Ok(Self::Command(
+            words
+                .iter()
+                .map(|word| quote(word))
+                .collect::<Vec<_>>()
+                .join(" "),
+        ))
     }
 
     #[must_use]
     pub fn http(agent: Agent, relay: &str, token: &Token) -> Self {
-        Self::Http { url: format!("{}/v1/hooks/{}", relay.trim_end_matches('/'), agent.name()), authorization: Some(token.header()) }
+        Self::Http {
+            url: format!("{}/v1/hooks/{}", relay.trim_end_matches('/'), agent.name()),
+            authorization: Some(token.header()),
+        }
     }
 
     /// Reads a handler in an agent's settings; `None` if it is not Proofline's.
     pub(crate) fn of_handler(agent: Agent, handler: &Value) -> Option<Self> {
         let text = |pointer: &str| handler.pointer(pointer).and_then(Value::as_str);
         if let Some(command) = text("/command") {
-            let is_ours = command.contains("proofline-relay") && command.contains(&format!(" hook {}", agent.name()));
+            let is_ours = command.contains("proofline-relay")
+                && command.contains(&format!(" hook {}", agent.name()));
             return is_ours.then(|| Self::Command(command.trim_end_matches(OR_BLOCK).to_owned()));
         }
         // Earlier releases printed `/hooks/TOKEN/AGENT`.
@@ -78,7 +107,10 @@ impl Hook {
             (name, token, "hooks") => name == agent.name() && token.len() >= 20,
             _ => false,
         };
-        is_ours.then(|| Self::Http { url: url.to_owned(), authorization: text("/headers/Authorization").map(str::to_owned) })
+        is_ours.then(|| Self::Http {
+            url: url.to_owned(),
+            authorization: text("/headers/Authorization").map(str::to_owned),
+        })
     }
 
     /// Returns the handler for an event. Only those before a call block when they fail.
@@ -86,11 +118,22 @@ impl Hook {
         let blocks = agent.blocking_events().contains(&event);
         let mut members = match self {
             Self::Command(command) => {
-                vec![("type", "command".into()), ("command", format!("{command}{}", if blocks { OR_BLOCK } else { "" }).into())]
+                vec![
+                    ("type", "command".into()),
+                    (
+                        "command",
+                        format!("{command}{}", if blocks { OR_BLOCK } else { "" }).into(),
+                    ),
+                ]
             }
             Self::Http { url, authorization } => {
-                let headers = authorization.iter().map(|header| ("headers", json!({ "Authorization": header })));
-                [("type", "http".into()), ("url", url.as_str().into())].into_iter().chain(headers).collect()
+                let headers = authorization
+                    .iter()
+                    .map(|header| ("headers", json!({ "Authorization": header })));
+                [("type", "http".into()), ("url", url.as_str().into())]
+                    .into_iter()
+                    .chain(headers)
+                    .collect()
             }
         };
         match agent {
@@ -98,7 +141,10 @@ impl Hook {
                 members.push(("timeout", TIMEOUT_S.into()));
                 members.extend(blocks.then(|| ("onFailure", "block".into())));
             }
-            Agent::GeminiCli => members.extend([("name", NAME.into()), ("timeout", (TIMEOUT_S * 1_000).into())]),
+            Agent::GeminiCli => members.extend([
+                ("name", NAME.into()),
+                ("timeout", (TIMEOUT_S * 1_000).into()),
+            ]),
         }
         members.into_iter().collect()
     }
@@ -109,15 +155,21 @@ impl Hook {
     /// The hook or the relay does not answer, or the relay does not know the caller.
     pub async fn status(&self) -> Result<HookStatus, StatusError> {
         let answer = match self {
-            Self::Command(command) => run_command(&format!("{command} --status"), &Value::Null).await,
+            Self::Command(command) => {
+                run_command(&format!("{command} --status"), &Value::Null).await
+            }
             Self::Http { url, authorization } => request(url, authorization.as_deref(), None).await,
         };
         let answer = answer.map_err(StatusError::Other)?;
         match answer.get("error").and_then(Value::as_str) {
             Some("unknown_caller") => Err(StatusError::UnknownCaller),
-            Some("not_found") => Err(StatusError::Other(anyhow!("the relay is older than release 0.3.0: upgrade it"))),
+            Some("not_found") => Err(StatusError::Other(anyhow!(
+                "the relay is older than release 0.3.0: upgrade it"
+            ))),
             Some(_) => Err(StatusError::Other(refusal(&answer))),
-            None => serde_json::from_value(answer).context("the server is not a relay").map_err(StatusError::Other),
+            None => serde_json::from_value(answer)
+                .context("the server is not a relay")
+                .map_err(StatusError::Other),
         }
     }
 
@@ -125,9 +177,15 @@ impl Hook {
     pub(crate) async fn run(&self, input: &Value) -> Result<Value> {
         let answer = match self {
             Self::Command(command) => run_command(command, input).await?,
-            Self::Http { url, authorization } => request(url, authorization.as_deref(), Some(input)).await?,
+            Self::Http { url, authorization } => {
+                request(url, authorization.as_deref(), Some(input)).await?
+            }
         };
-        if answer.get("error").is_some() { Err(refusal(&answer)) } else { Ok(answer) }
+        if answer.get("error").is_some() {
+            Err(refusal(&answer))
+        } else {
+            Ok(answer)
+        }
     }
 }
 
@@ -150,32 +208,57 @@ impl From<StatusError> for anyhow::Error {
 }
 
 fn refusal(answer: &Value) -> anyhow::Error {
-    anyhow!("the relay refuses: {}", answer.get("message").unwrap_or(answer))
+    anyhow!(
+        "the relay refuses: {}",
+        answer.get("message").unwrap_or(answer)
+    )
 }
 
 async fn run_command(command: &str, input: &Value) -> Result<Value> {
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    shell
+        .args(["-c", command])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
     let mut child = shell.spawn().context("cannot start /bin/sh")?;
     if let Some(mut stdin) = child.stdin.take() {
         // A command that reads nothing is judged by its exit code and its output.
         drop(stdin.write_all(input.to_string().as_bytes()).await);
     }
-    let ended = tokio::time::timeout(Duration::from_secs(TIMEOUT_S), child.wait_with_output()).await;
+    let ended =
+        tokio::time::timeout(Duration::from_secs(TIMEOUT_S), child.wait_with_output()).await;
     let ended = ended.map_err(|_| anyhow!("the hook does not answer within {TIMEOUT_S} s"))??;
-    ensure!(ended.status.success(), "the hook fails ({}): {}", ended.status, String::from_utf8_lossy(&ended.stderr).trim());
+    ensure!(
+        ended.status.success(),
+        "the hook fails ({}): {}",
+        ended.status,
+        String::from_utf8_lossy(&ended.stderr).trim()
+    );
     serde_json::from_slice(&ended.stdout).context("the hook does not print JSON")
 }
 
 async fn request(url: &str, authorization: Option<&str>, body: Option<&Value>) -> Result<Value> {
-    let client =
-        proofline_http::client_builder(Destination::Internal, Roots::for_url(url))?.timeout(Duration::from_secs(TIMEOUT_S)).build()?;
-    let url = reqwest::Url::parse(url).context("the relay's address is not a URL: expected http://HOST:PORT")?;
+    let client = proofline_http::client_builder(Destination::Internal, Roots::for_url(url))?
+        .timeout(Duration::from_secs(TIMEOUT_S))
+        .build()?;
+    let url = reqwest::Url::parse(url)
+        .context("the relay's address is not a URL: expected http://HOST:PORT")?;
     let origin = url.origin().ascii_serialization();
-    let request = body.map_or_else(|| client.get(url.clone()), |body| client.post(url.clone()).json(body));
-    let request = authorization.into_iter().fold(request, |request, header| request.header("Authorization", header));
+    let request = body.map_or_else(
+        || client.get(url.clone()),
+        |body| client.post(url.clone()).json(body),
+    );
+    let request = authorization.into_iter().fold(request, |request, header| {
+        request.header("Authorization", header)
+    });
     // The address may hold a token.
     let response = request.send().await.map_err(reqwest::Error::without_url);
     let response = response.with_context(|| format!("the relay at {origin} does not answer"))?;
-    response.json().await.map_err(reqwest::Error::without_url).with_context(|| format!("the server at {origin} is not a relay"))
+    response
+        .json()
+        .await
+        .map_err(reqwest::Error::without_url)
+        .with_context(|| format!("the server at {origin} is not a relay"))
 }

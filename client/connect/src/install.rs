@@ -1,7 +1,7 @@
 //! Puts the settings into the user's file, and takes them out again.
 //!
-//! A record beside the token says what the file was before. A file that nobody has changed since gets its old bytes back; from any other,
-//! only what was added is removed.
+//! A record beside the token says what the file was before. A file that nobody has changed since
+//! gets its old bytes back; from any other, only what was added is removed.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +23,8 @@ use crate::{
 #[derive(Debug)]
 pub struct Installation {
     pub settings: FileChange,
-    /// Written before the settings when connecting, and removed after them, so that an interrupted command can be undone or repeated.
+    /// Written before the settings when connecting, and removed after them, so that an interrupted
+    /// command can be undone or repeated.
     pub record: FileChange,
     /// The caller that the earlier installation added to a relay's configuration.
     pub earlier_caller: Option<RegisteredCaller>,
@@ -58,7 +59,11 @@ impl Installation {
     ///
     /// # Errors
     /// A file cannot be read, or does not have the form that the agent expects.
-    pub fn connect(locations: &Locations, settings: &Settings, caller: Option<RegisteredCaller>) -> Result<Self> {
+    pub fn connect(
+        locations: &Locations,
+        settings: &Settings,
+        caller: Option<RegisteredCaller>,
+    ) -> Result<Self> {
         let (agent, file) = (locations.agent, &locations.settings);
         let (earlier, current) = (Record::read(locations)?, read(file)?);
         let original = match &earlier {
@@ -67,13 +72,32 @@ impl Installation {
         };
         let mut document = Document::of_file(agent.format(), file, original.as_deref())?;
         let other_telemetry = settings.other_destination(&document.value()?);
-        let settings = Settings { telemetry: settings.telemetry.clone().filter(|_| other_telemetry.is_none()), ..settings.clone() };
-        let replaced = install(&mut document, file, &settings).with_context(|| format!("cannot change {}", file.display()))?;
+        let settings = Settings {
+            telemetry: settings
+                .telemetry
+                .clone()
+                .filter(|_| other_telemetry.is_none()),
+            ..settings.clone()
+        };
+        let replaced = install(&mut document, file, &settings)
+            .with_context(|| format!("cannot change {}", file.display()))?;
         let written = document.to_string();
-        let record = Record { original, written_sha256: sha256(&written), replaced, caller };
+        let record = Record {
+            original,
+            written_sha256: sha256(&written),
+            replaced,
+            caller,
+        };
         Ok(Self {
-            settings: FileChange { path: file.clone(), before: current, after: Some(written) },
-            record: FileChange::new(Record::path(locations), Some(serde_json::to_string_pretty(&record)?))?,
+            settings: FileChange {
+                path: file.clone(),
+                before: current,
+                after: Some(written),
+            },
+            record: FileChange::new(
+                Record::path(locations),
+                Some(serde_json::to_string_pretty(&record)?),
+            )?,
             earlier_caller: earlier.and_then(|record| record.caller),
             other_telemetry,
         })
@@ -84,10 +108,17 @@ impl Installation {
     /// # Errors
     /// As for [`Self::connect`].
     pub fn undo(locations: &Locations) -> Result<Self> {
-        let (record, current) = (Record::read(locations)?.unwrap_or_default(), read(&locations.settings)?);
+        let (record, current) = (
+            Record::read(locations)?.unwrap_or_default(),
+            read(&locations.settings)?,
+        );
         let after = record.revert(locations, current.as_deref())?;
         Ok(Self {
-            settings: FileChange { path: locations.settings.clone(), before: current, after },
+            settings: FileChange {
+                path: locations.settings.clone(),
+                before: current,
+                after,
+            },
             record: FileChange::new(Record::path(locations), None)?,
             earlier_caller: record.caller,
             other_telemetry: None,
@@ -97,35 +128,59 @@ impl Installation {
 
 impl Record {
     fn path(locations: &Locations) -> PathBuf {
-        locations.state.join(format!("{}.json", locations.agent.name()))
+        locations
+            .state
+            .join(format!("{}.json", locations.agent.name()))
     }
 
     fn read(locations: &Locations) -> Result<Option<Self>> {
         let path = Self::path(locations);
-        let damaged = || format!("{} is damaged. Without it, `--undo` removes only the hooks", path.display());
-        read(&path)?.map(|text| serde_json::from_str(&text).with_context(damaged)).transpose()
+        let damaged = || {
+            format!(
+                "{} is damaged. Without it, `--undo` removes only the hooks",
+                path.display()
+            )
+        };
+        read(&path)?
+            .map(|text| serde_json::from_str(&text).with_context(damaged))
+            .transpose()
     }
 
     fn revert(&self, locations: &Locations, current: Option<&str>) -> Result<Option<String>> {
-        let Some(current) = current else { return Ok(None) };
+        let Some(current) = current else {
+            return Ok(None);
+        };
         if sha256(current) == self.written_sha256 {
             return Ok(self.original.clone());
         }
-        let mut document = Document::of_file(locations.agent.format(), &locations.settings, Some(current))?;
+        let mut document =
+            Document::of_file(locations.agent.format(), &locations.settings, Some(current))?;
         let unchanged = document.value()?;
         remove_hooks(&mut document, locations.agent, &locations.settings)?;
         // A value that the user has changed since is theirs.
-        for ReplacedValue { path, before, .. } in self.replaced.iter().filter(|it| lookup(&unchanged, &it.path) == Some(&it.after)) {
+        for ReplacedValue { path, before, .. } in self
+            .replaced
+            .iter()
+            .filter(|it| lookup(&unchanged, &it.path) == Some(&it.after))
+        {
             match before {
                 Some(before) => document.set(path, before)?,
                 None => document.remove(path)?,
             }
         }
-        Ok(Some(if document.value()? == unchanged { current.to_owned() } else { document.to_string() }))
+        Ok(Some(if document.value()? == unchanged {
+            current.to_owned()
+        } else {
+            document.to_string()
+        }))
     }
 }
 
-fn install(document: &mut Document, file: &Path, settings: &Settings) -> Result<Vec<ReplacedValue>> {
+fn install(
+    document: &mut Document,
+    file: &Path,
+    settings: &Settings,
+) -> Result<Vec<ReplacedValue>> {
     let agent = settings.agent;
     remove_hooks(document, agent, file)?;
     let before = document.value()?;
@@ -134,7 +189,8 @@ fn install(document: &mut Document, file: &Path, settings: &Settings) -> Result<
     }
     if agent == Agent::Codex {
         for event in agent.events() {
-            let [hooks, state, key] = codex_trust::state_path(file, event, groups(&before, event).len(), 0);
+            let [hooks, state, key] =
+                codex_trust::state_path(file, event, groups(&before, event).len(), 0);
             // An earlier hook in this position may have been disabled.
             document.remove(&[&hooks, &state, &key])?;
             let digest = codex_trust::digest(event, &settings.hook.handler(agent, event));
@@ -154,29 +210,49 @@ fn install(document: &mut Document, file: &Path, settings: &Settings) -> Result<
 }
 
 pub(crate) fn groups<'a>(settings: &'a Value, event: &str) -> &'a [Value] {
-    lookup(settings, &["hooks", event]).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    lookup(settings, &["hooks", event])
+        .and_then(Value::as_array)
+        .map_or(&[], Vec::as_slice)
 }
 
 pub(crate) fn handlers(group: &Value) -> &[Value] {
-    group.get("hooks").and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    group
+        .get("hooks")
+        .and_then(Value::as_array)
+        .map_or(&[], Vec::as_slice)
 }
 
 /// Removes the groups that have only Proofline's hooks.
 fn remove_hooks(document: &mut Document, agent: Agent, file: &Path) -> Result<()> {
-    let is_ours = |group: &Value| !handlers(group).is_empty() && handlers(group).iter().all(|it| Hook::of_handler(agent, it).is_some());
+    let is_ours = |group: &Value| {
+        !handlers(group).is_empty()
+            && handlers(group)
+                .iter()
+                .all(|it| Hook::of_handler(agent, it).is_some())
+    };
     for event in agent.events() {
         loop {
             let settings = document.value()?;
             let groups = groups(&settings, event);
-            let Some(position) = groups.iter().position(is_ours) else { break };
+            let Some(position) = groups.iter().position(is_ours) else {
+                break;
+            };
             document.remove_element(&["hooks", event], position)?;
             // Codex trusts a hook by its position, and the later ones have moved up.
-            for (old, group) in groups.iter().enumerate().skip(position).filter(|_| agent == Agent::Codex) {
+            for (old, group) in groups
+                .iter()
+                .enumerate()
+                .skip(position)
+                .filter(|_| agent == Agent::Codex)
+            {
                 for handler in 0..handlers(group).len() {
                     let path = codex_trust::state_path(file, event, old, handler);
                     document.remove(&path)?;
                     if let Some(state) = lookup(&settings, &path).filter(|_| old > position) {
-                        document.set(&codex_trust::state_path(file, event, old - 1, handler), state)?;
+                        document.set(
+                            &codex_trust::state_path(file, event, old - 1, handler),
+                            state,
+                        )?;
                     }
                 }
             }

@@ -1,9 +1,14 @@
-//! Connects coding agents to a relay: their hook and telemetry settings, their caller, and the checks that all of it works.
+//! Connects coding agents to a relay: their hook and telemetry settings, their caller, and the
+//! checks that all of it works.
 //!
-//! `proofline connect`, `proofline doctor` and `proofline-relay setup` share it. Nothing is written before the caller applies a
-//! [`FileChange`], and what the user has in a file stays, with its comments and its order.
+//! `proofline connect`, `proofline doctor` and `proofline-relay setup` share it. Nothing is written
+//! before the caller applies a [`FileChange`], and what the user has in a file stays, with its
+//! comments and its order.
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+#![cfg_attr(
+    test,
+    allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
+)]
 
 mod agent;
 mod codex_trust;

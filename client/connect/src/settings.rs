@@ -1,4 +1,5 @@
-//! What an agent's settings need: the hooks, the switches that close ways around them, and telemetry.
+//! What an agent's settings need: the hooks, the switches that close ways around them, and
+//! telemetry.
 
 use anyhow::Result;
 use serde_json::{Value, json};
@@ -32,7 +33,10 @@ impl Telemetry {
     /// `token` is the caller's. The settings get the weaker one that is derived from it.
     #[must_use]
     pub fn new(relay: &str, token: &Token) -> Self {
-        Self { relay: relay.trim_end_matches('/').to_owned(), token: token.for_telemetry() }
+        Self {
+            relay: relay.trim_end_matches('/').to_owned(),
+            token: token.for_telemetry(),
+        }
     }
 }
 
@@ -63,19 +67,33 @@ impl Settings {
         if self.agent == Agent::Codex {
             values.push((CODEX_TERMINAL, false.into()));
         }
-        let Some(Telemetry { relay, token }) = &self.telemetry else { return values };
-        let (logs, headers) = (format!("{relay}/v1/logs"), json!({ "Authorization": token.header() }));
+        let Some(Telemetry { relay, token }) = &self.telemetry else {
+            return values;
+        };
+        let (logs, headers) = (
+            format!("{relay}/v1/logs"),
+            json!({ "Authorization": token.header() }),
+        );
         let telemetry: Vec<(&[&str], Value)> = match self.agent {
             Agent::ClaudeCode => vec![
                 (&["env", "CLAUDE_CODE_ENABLE_TELEMETRY"], "1".into()),
                 (&["env", "OTEL_LOGS_EXPORTER"], "otlp".into()),
-                (&["env", "OTEL_EXPORTER_OTLP_LOGS_PROTOCOL"], "http/protobuf".into()),
+                (
+                    &["env", "OTEL_EXPORTER_OTLP_LOGS_PROTOCOL"],
+                    "http/protobuf".into(),
+                ),
                 (&["env", "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT"], logs.into()),
-                (&["env", "OTEL_EXPORTER_OTLP_LOGS_HEADERS"], format!("Authorization={}", token.header()).into()),
+                (
+                    &["env", "OTEL_EXPORTER_OTLP_LOGS_HEADERS"],
+                    format!("Authorization={}", token.header()).into(),
+                ),
                 (&["env", "OTEL_LOG_TOOL_DETAILS"], "1".into()),
             ],
             Agent::Codex => {
-                vec![(&["otel", "exporter"], json!({ "otlp-http": { "endpoint": logs, "protocol": "binary", "headers": headers } }))]
+                vec![(
+                    &["otel", "exporter"],
+                    json!({ "otlp-http": { "endpoint": logs, "protocol": "binary", "headers": headers } }),
+                )]
             }
             Agent::GeminiCli => vec![
                 (&["telemetry", "enabled"], true.into()),
@@ -93,18 +111,31 @@ impl Settings {
     pub(crate) fn other_destination(&self, current: &Value) -> Option<String> {
         let relay = &self.telemetry.as_ref()?.relay;
         let is_other = |path: &&[&str]| {
-            lookup(current, path).is_some_and(|value| value != "none" && value != "local" && !value.to_string().contains(relay.as_str()))
+            lookup(current, path).is_some_and(|value| {
+                value != "none" && value != "local" && !value.to_string().contains(relay.as_str())
+            })
         };
-        destinations(self.agent).iter().copied().find(is_other).map(|path| path.join("."))
+        destinations(self.agent)
+            .iter()
+            .copied()
+            .find(is_other)
+            .map(|path| path.join("."))
     }
 }
 
 /// The settings that say where an agent's logs go.
 pub(crate) const fn destinations(agent: Agent) -> &'static [&'static [&'static str]] {
     match agent {
-        Agent::ClaudeCode => &[&["env", "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT"], &["env", "OTEL_EXPORTER_OTLP_ENDPOINT"]],
+        Agent::ClaudeCode => &[
+            &["env", "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT"],
+            &["env", "OTEL_EXPORTER_OTLP_ENDPOINT"],
+        ],
         Agent::Codex => &[&["otel", "exporter"]],
-        Agent::GeminiCli => &[&["telemetry", "otlpEndpoint"], &["telemetry", "outfile"], &["telemetry", "target"]],
+        Agent::GeminiCli => &[
+            &["telemetry", "otlpEndpoint"],
+            &["telemetry", "outfile"],
+            &["telemetry", "target"],
+        ],
     }
 }
 
@@ -115,38 +146,105 @@ mod tests {
     use super::*;
 
     fn printed(agent: Agent, hook: Hook) -> Value {
-        Document::parse(agent.format(), &Settings { agent, hook, telemetry: None }.to_text().unwrap()).unwrap().value().unwrap()
+        Document::parse(
+            agent.format(),
+            &Settings {
+                agent,
+                hook,
+                telemetry: None,
+            }
+            .to_text()
+            .unwrap(),
+        )
+        .unwrap()
+        .value()
+        .unwrap()
     }
 
     #[test]
     fn a_command_works_in_every_directory_and_with_any_path() {
-        let command = |relay, token| Hook::command(Agent::Codex, Path::new("/opt/proofline-relay"), relay, token).unwrap();
-        let expected = "/opt/proofline-relay hook codex --relay http://127.0.0.1:7460 --token-file '/home/dana/own token'";
-        assert_eq!(command("http://127.0.0.1:7460", Some(Path::new("/home/dana/own token"))), Hook::Command(expected.to_owned()));
-        let socket = format!("unix:{}/relay.sock", std::env::current_dir().unwrap().display());
+        let command = |relay, token| {
+            Hook::command(
+                Agent::Codex,
+                Path::new("/opt/proofline-relay"),
+                relay,
+                token,
+            )
+            .unwrap()
+        };
+        let expected = "/opt/proofline-relay hook codex --relay http://127.0.0.1:7460 \
+                        --token-file '/home/dana/own token'";
+        assert_eq!(
+            command(
+                "http://127.0.0.1:7460",
+                Some(Path::new("/home/dana/own token"))
+            ),
+            Hook::Command(expected.to_owned())
+        );
+        let socket = format!(
+            "unix:{}/relay.sock",
+            std::env::current_dir().unwrap().display()
+        );
         assert_eq!(command("unix:relay.sock", None), command(&socket, None));
     }
 
     #[test]
     fn settings_have_the_form_of_their_agent_and_block_before_a_call_only() {
-        let claude_code = printed(Agent::ClaudeCode, Hook::http(Agent::ClaudeCode, "http://127.0.0.1:7460/", &"t".to_owned().into()));
+        let claude_code = printed(
+            Agent::ClaudeCode,
+            Hook::http(
+                Agent::ClaudeCode,
+                "http://127.0.0.1:7460/",
+                &"t".to_owned().into(),
+            ),
+        );
         let hook = |event: &str| &claude_code["hooks"][event][0]["hooks"][0];
-        let (url, headers) = ("http://127.0.0.1:7460/v1/hooks/claude-code", json!({ "Authorization": "Bearer t" }));
-        assert_eq!(hook("PreToolUse"), &json!({ "type": "http", "url": url, "headers": headers, "timeout": 30, "onFailure": "block" }));
+        let (url, headers) = (
+            "http://127.0.0.1:7460/v1/hooks/claude-code",
+            json!({ "Authorization": "Bearer t" }),
+        );
+        assert_eq!(
+            hook("PreToolUse"),
+            &json!({ "type": "http", "url": url, "headers": headers, "timeout": 30, "onFailure": "block" })
+        );
         assert_eq!(hook("PreSkillShellCommand"), hook("PreToolUse"));
-        assert_eq!((&hook("PostToolUse")["onFailure"], hook("PostToolUseFailure")), (&Value::Null, hook("UserPromptSubmit")));
+        assert_eq!(
+            (
+                &hook("PostToolUse")["onFailure"],
+                hook("PostToolUseFailure")
+            ),
+            (&Value::Null, hook("UserPromptSubmit"))
+        );
 
         let codex = printed(Agent::Codex, Hook::Command(r#"'a "b"' hook"#.to_owned()));
         let hook = |event: &str| &codex["hooks"][event][0]["hooks"][0];
         assert_eq!(
-            (&hook("PreToolUse")["command"], &hook("PreToolUse")["onFailure"]),
+            (
+                &hook("PreToolUse")["command"],
+                &hook("PreToolUse")["onFailure"]
+            ),
             (&r#"'a "b"' hook || exit 2"#.into(), &"block".into())
         );
-        assert_eq!((&hook("PostToolUse")["command"], &codex["features"]["unified_exec_tty"]), (&r#"'a "b"' hook"#.into(), &false.into()));
+        assert_eq!(
+            (
+                &hook("PostToolUse")["command"],
+                &codex["features"]["unified_exec_tty"]
+            ),
+            (&r#"'a "b"' hook"#.into(), &false.into())
+        );
 
         let gemini_cli = printed(Agent::GeminiCli, Hook::Command("hook".to_owned()));
         let hook = |event: &str| &gemini_cli["hooks"][event][0]["hooks"][0];
-        assert_eq!((&hook("BeforeTool")["command"], &hook("BeforeTool")["timeout"]), (&"hook || exit 2".into(), &30_000.into()));
-        assert_eq!((&hook("AfterTool")["command"], hook("BeforeAgent")), (&"hook".into(), hook("AfterTool")));
+        assert_eq!(
+            (
+                &hook("BeforeTool")["command"],
+                &hook("BeforeTool")["timeout"]
+            ),
+            (&"hook || exit 2".into(), &30_000.into())
+        );
+        assert_eq!(
+            (&hook("AfterTool")["command"], hook("BeforeAgent")),
+            (&"hook".into(), hook("AfterTool"))
+        );
     }
 }

@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 pub struct HookStatus {
     pub caller: String,
     pub tenant: String,
-    /// The agent that acts. `None` if the caller has no default agent or no default subject, which hooks need.
+    /// The agent that acts. `None` if the caller has no default agent or no default subject, which
+    /// hooks need.
     pub agent: Option<String>,
-    /// Whether the tenant's configuration lists the agent's tool map. Hooks use it anyway; telemetry does not.
+    /// Whether the tenant's configuration lists the agent's tool map. Hooks use it anyway;
+    /// telemetry does not.
     pub has_tool_map: bool,
     /// `None` if no node says.
     pub has_rules: Option<bool>,

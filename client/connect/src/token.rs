@@ -21,16 +21,27 @@ impl Token {
     /// # Errors
     /// The file cannot be read, or does not hold one word.
     pub fn read(file: &Path) -> Result<Self> {
-        let text = proofline_client::read_text(file).with_context(|| format!("cannot read the token in {}", file.display()))?;
+        let text = proofline_client::read_text(file)
+            .with_context(|| format!("cannot read the token in {}", file.display()))?;
         let text = text.trim();
-        ensure!(!text.is_empty() && !text.contains(char::is_control), "{} must hold the token and nothing else", file.display());
+        ensure!(
+            !text.is_empty() && !text.contains(char::is_control),
+            "{} must hold the token and nothing else",
+            file.display()
+        );
         Ok(Self(text.to_owned()))
     }
 
-    /// Returns the token that can only send this caller's telemetry. Agents need it in their settings, which a model may get to read.
+    /// Returns the token that can only send this caller's telemetry. Agents need it in their
+    /// settings, which a model may get to read.
     #[must_use]
     pub fn for_telemetry(&self) -> Self {
-        Self(hex::encode(Sha256::new().chain_update("proofline/v1 telemetry token\n").chain_update(&self.0).finalize()))
+        Self(hex::encode(
+            Sha256::new()
+                .chain_update("proofline/v1 telemetry token\n")
+                .chain_update(&self.0)
+                .finalize(),
+        ))
     }
 
     #[must_use]

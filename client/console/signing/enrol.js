@@ -4,13 +4,31 @@ import { createPasskey } from "./passkey.js";
 import { element, form, section, show, untrusted } from "./view.js";
 
 export function showEnrolment() {
-  const input = element("input", { required: "", autocomplete: "username", autocapitalize: "none", spellcheck: "false" });
-  const act = async () => showResult(input.value.trim(), await createPasskey(input.value.trim()));
+  const input = element("input", {
+    required: "",
+    autocomplete: "username",
+    autocapitalize: "none",
+    spellcheck: "false",
+  });
+  const act = async () =>
+    showResult(input.value.trim(), await createPasskey(input.value.trim()));
   show(
     "Create a passkey",
-    element("p", {}, "With a passkey, you answer approvals, contain agents and handle incidents. It works once two registrars have enrolled it."),
-    element("p", { class: "muted" }, "Ask a registrar for your operator id. Use the same one on all your devices."),
-    form({ inputs: [element("label", {}, "Operator id", input)], label: "Create passkey", act }),
+    element(
+      "p",
+      {},
+      "With a passkey, you answer approvals, contain agents and handle incidents. It works once two registrars have enrolled it.",
+    ),
+    element(
+      "p",
+      { class: "muted" },
+      "Ask a registrar for your operator id. Use the same one on all your devices.",
+    ),
+    form({
+      inputs: [element("label", {}, "Operator id", input)],
+      label: "Create passkey",
+      act,
+    }),
   );
 }
 
@@ -26,12 +44,26 @@ function showResult(operator, { enrolment, fingerprint }) {
   };
   show(
     "Passkey created",
-    element("p", {}, "It cannot sign for ", element("strong", {}, untrusted(operator)), " yet. Keep this page open until you have done both steps."),
-    section("1. Send this enrolment to a registrar", element("pre", {}, enrolment), form({ label: "Copy enrolment", links: [status], act: copy })),
+    element(
+      "p",
+      {},
+      "It cannot sign for ",
+      element("strong", {}, untrusted(operator)),
+      " yet. Keep this page open until you have done both steps.",
+    ),
+    section(
+      "1. Send this enrolment to a registrar",
+      element("pre", {}, enrolment),
+      form({ label: "Copy enrolment", links: [status], act: copy }),
+    ),
     section(
       "2. Read this fingerprint to both registrars",
       element("pre", { class: "fingerprint" }, fingerprint),
-      element("p", { class: "muted" }, "Do it in person or on a call, so that nobody can swap the passkey on its way. Neither text is a secret."),
+      element(
+        "p",
+        { class: "muted" },
+        "Do it in person or on a call, so that nobody can swap the passkey on its way. Neither text is a secret.",
+      ),
     ),
   );
 }

@@ -1,4 +1,5 @@
-// Protobuf, as far as the page needs it. Decoding refuses whatever a schema does not name, so a decoded message can be shown in full.
+// Protobuf, as far as the page needs it. Decoding refuses whatever a schema
+// does not name, so a decoded message can be shown in full.
 
 /** @import { Bytes } from "./bytes.js" */
 import { bigEndian, concat, fromBigEndian, fromUtf8, utf8 } from "./bytes.js";
@@ -20,7 +21,8 @@ export class Message {
   }
 
   /** @param {number} number */
-  #value = (number) => this.fields.find((field) => field.number === number)?.value;
+  #value = (number) =>
+    this.fields.find((field) => field.number === number)?.value;
 
   /** @param {number} number */
   text(number) {
@@ -57,8 +59,12 @@ class Reader {
 
   varint() {
     const bytes = this.take(this.rest.findIndex((byte) => byte < 128) + 1);
-    const number = bytes.reduceRight((sum, byte) => (sum << 7n) | BigInt(byte & 127), 0n);
-    if (number >= 2n ** 64n || varint(number).length !== bytes.length) throw new Error("The command has a malformed number.");
+    const number = bytes.reduceRight(
+      (sum, byte) => (sum << 7n) | BigInt(byte & 127),
+      0n,
+    );
+    if (number >= 2n ** 64n || varint(number).length !== bytes.length)
+      throw new Error("The command has a malformed number.");
     return number;
   }
 }
@@ -76,9 +82,15 @@ export function decode(schema, bytes) {
     const tag = reader.varint();
     const [number, before] = [Number(tag >> 3n), fields.at(-1)?.number ?? 0];
     const field = schema[number];
-    if (!field || Number(tag & 7n) !== wireType(field.type)) throw new Error(`This page cannot show field ${number} of the command.`);
-    if (number < before || (number === before && !field.isRepeated)) throw new Error(`The command repeats field ${number}.`);
-    fields.push({ number, label: field.label, value: read(field.type, reader) });
+    if (!field || Number(tag & 7n) !== wireType(field.type))
+      throw new Error(`This page cannot show field ${number} of the command.`);
+    if (number < before || (number === before && !field.isRepeated))
+      throw new Error(`The command repeats field ${number}.`);
+    fields.push({
+      number,
+      label: field.label,
+      value: read(field.type, reader),
+    });
   }
   return new Message(fields);
 }
@@ -86,7 +98,11 @@ export function decode(schema, bytes) {
 /** @param {Type} type */
 function wireType(type) {
   if (type === "time") return FIXED64;
-  return type === "number" || type === "flag" || (typeof type === "object" && "values" in type) ? VARINT : LENGTH_DELIMITED;
+  return type === "number" ||
+    type === "flag" ||
+    (typeof type === "object" && "values" in type)
+    ? VARINT
+    : LENGTH_DELIMITED;
 }
 
 /**
@@ -95,13 +111,19 @@ function wireType(type) {
  * @returns {Field["value"]}
  */
 function read(type, reader) {
-  if (type === "time") return new Date(Number(fromBigEndian(reader.take(8).toReversed()) / 1_000_000n));
+  if (type === "time")
+    return new Date(
+      Number(fromBigEndian(reader.take(8).toReversed()) / 1_000_000n),
+    );
   if (type === "number") return String(reader.varint());
   if (type === "flag") return read({ values: ["Yes"] }, reader);
   if (typeof type === "object" && "values" in type) {
     const number = reader.varint();
     const name = type.values[Number(number) - 1];
-    if (name === undefined) throw new Error(`This page cannot show the value ${number} in the command.`);
+    if (name === undefined)
+      throw new Error(
+        `This page cannot show the value ${number} in the command.`,
+      );
     return name;
   }
   const content = reader.take(Number(reader.varint()));
@@ -122,9 +144,14 @@ export function encode(fields) {
   const encoded = Object.entries(fields).map(([number, value]) => {
     /** @param {number} wire */
     const tag = (wire) => varint(BigInt(8 * Number(number) + wire));
-    if (typeof value === "bigint") return concat(tag(FIXED64), bigEndian(value, 8).reverse());
+    if (typeof value === "bigint")
+      return concat(tag(FIXED64), bigEndian(value, 8).reverse());
     const content = typeof value === "string" ? utf8(value) : value;
-    return concat(tag(LENGTH_DELIMITED), varint(BigInt(content.length)), content);
+    return concat(
+      tag(LENGTH_DELIMITED),
+      varint(BigInt(content.length)),
+      content,
+    );
   });
   return concat(...encoded);
 }
@@ -133,4 +160,7 @@ export function encode(fields) {
  * @param {bigint} number
  * @returns {number[]}
  */
-const varint = (number) => (number < 128n ? [Number(number)] : [Number(number & 127n) | 128, ...varint(number >> 7n)]);
+const varint = (number) =>
+  number < 128n
+    ? [Number(number)]
+    : [Number(number & 127n) | 128, ...varint(number >> 7n)];

@@ -1,4 +1,5 @@
-// The commands that a passkey signs, and the intent of a call, with a label for every field: proto/proofline/v1.
+// The commands that a passkey signs, and the intent of a call, with a label for
+// every field: proto/proofline/v1.
 
 /** @import { Schema, Type } from "./protobuf.js" */
 
@@ -9,27 +10,65 @@ const choice = (label, ...values) => field(label, { values });
 /** @type {(label: string, fields: Schema) => Schema[number]} */
 const message = (label, fields) => field(label, { fields });
 
-export const [CONTAIN, RESOLVE_APPROVAL, WITHDRAW_APPROVAL, OPEN_INCIDENT, ADVANCE_INCIDENT] = [12, 22, 23, 32, 33];
+export const [
+  CONTAIN,
+  RESOLVE_APPROVAL,
+  WITHDRAW_APPROVAL,
+  OPEN_INCIDENT,
+  ADVANCE_INCIDENT,
+] = [12, 22, 23, 32, 33];
 export const APPROVE = "Approve";
 
 /** @type {Schema} */
-const REQUEST = { 1: field("Tenant"), 2: field("Session"), 3: field("Request in entry", "number"), 4: field("Digest of the call", "bytes") };
+const REQUEST = {
+  1: field("Tenant"),
+  2: field("Session"),
+  3: field("Request in entry", "number"),
+  4: field("Digest of the call", "bytes"),
+};
 
 /** @type {Schema} */
 export const COMMAND = {
   [CONTAIN]: message("Contain", {
     1: message("Target", {
-      1: choice("Target", "Session and its sub-agents", "Agent", "Agent instance", "Credential", "MCP server", "Every agent of the tenant"),
+      1: choice(
+        "Target",
+        "Session and its sub-agents",
+        "Agent",
+        "Agent instance",
+        "Credential",
+        "MCP server",
+        "Every agent of the tenant",
+      ),
       2: field("Tenant"),
       3: field("Id"),
     }),
-    2: choice("Action", "Suspend a session", "Revoke a session", "Revoke a credential", "Quarantine an agent", "Block an MCP server", "Halt all agents"),
+    2: choice(
+      "Action",
+      "Suspend a session",
+      "Revoke a session",
+      "Revoke a credential",
+      "Quarantine an agent",
+      "Block an MCP server",
+      "Halt all agents",
+    ),
     3: field("Reason"),
     4: field("Incident"),
-    5: field("Also its credentials and agent instances, in every session", "flag"),
+    5: field(
+      "Also its credentials and agent instances, in every session",
+      "flag",
+    ),
   }),
-  [RESOLVE_APPROVAL]: message("Answer", { ...REQUEST, 5: choice("Answer", APPROVE, "Deny"), 6: field("Valid until", "time"), 7: field("Reason") }),
-  [WITHDRAW_APPROVAL]: message("Withdraw an approval", { ...REQUEST, 5: field("Reason") }),
+  [RESOLVE_APPROVAL]: message("Answer", {
+    ...REQUEST,
+    5: choice("Answer", APPROVE, "Deny"),
+    6: field("Valid until", "time"),
+    7: field("Reason"),
+  }),
+  [WITHDRAW_APPROVAL]: message("Withdraw an approval", {
+    ...REQUEST,
+    5: field("Reason"),
+  }),
   [OPEN_INCIDENT]: message("Open an incident", {
     1: field("Tenant"),
     2: field("Incident"),
@@ -40,8 +79,24 @@ export const COMMAND = {
   [ADVANCE_INCIDENT]: message("Advance an incident", {
     1: field("Tenant"),
     2: field("Incident"),
-    3: choice("New stage", "Opened", "Contained", "Preserved", "Scoped", "Classified", "Credentials revoked", "Policy rebuilt", "Closed"),
-    4: choice("Cause", "Over-privilege", "Unsafe tool use", "Mis-scoped deployment", "Compromise"),
+    3: choice(
+      "New stage",
+      "Opened",
+      "Contained",
+      "Preserved",
+      "Scoped",
+      "Classified",
+      "Credentials revoked",
+      "Policy rebuilt",
+      "Closed",
+    ),
+    4: choice(
+      "Cause",
+      "Over-privilege",
+      "Unsafe tool use",
+      "Mis-scoped deployment",
+      "Compromise",
+    ),
     5: field("Note"),
     6: field("Containments", "packed numbers"),
   }),
@@ -51,7 +106,17 @@ export const COMMAND = {
 export const INTENT = {
   1: choice(
     "Action",
-    ...["Tool call", "Read", "Write", "Delete", "Model call", "Code execution", "Network egress", "Send a message", "Payment"],
+    ...[
+      "Tool call",
+      "Read",
+      "Write",
+      "Delete",
+      "Model call",
+      "Code execution",
+      "Network egress",
+      "Send a message",
+      "Payment",
+    ],
     ...["Configuration change", "Start a sub-agent", "Credential request"],
   ),
   2: message("Tool", {
@@ -72,9 +137,27 @@ export const INTENT = {
     ...message("Resource", {
       1: field("Resource"),
       2: field("System"),
-      3: choice("Kind", "Database", "Table", "File", "Object store", "API", "Secret", "Repository", "Host", "Message channel", "Record"),
+      3: choice(
+        "Kind",
+        "Database",
+        "Table",
+        "File",
+        "Object store",
+        "API",
+        "Secret",
+        "Repository",
+        "Host",
+        "Message channel",
+        "Record",
+      ),
       4: choice("Environment", "Development", "Test", "Staging", "Production"),
-      5: choice("Classification", "Public", "Internal", "Confidential", "Restricted"),
+      5: choice(
+        "Classification",
+        "Public",
+        "Internal",
+        "Confidential",
+        "Restricted",
+      ),
       6: { isRepeated: true, ...field("Tag") },
       7: field("Region"),
     }),

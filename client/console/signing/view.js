@@ -4,7 +4,10 @@
 import { hex } from "./bytes.js";
 import { Message } from "./protobuf.js";
 
-/** Characters that are invisible, look like a space, or reorder their neighbours. */
+/**
+ * Characters that are invisible, look like a space, or reorder their
+ * neighbours.
+ */
 const HIDDEN = /((?![ \n\t])[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])/u;
 
 /**
@@ -15,7 +18,9 @@ const HIDDEN = /((?![ \n\t])[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])/u;
  */
 export function element(tag, attributes = {}, ...children) {
   const made = document.createElement(tag);
-  Object.entries(attributes).forEach(([name, value]) => made.setAttribute(name, value));
+  Object.entries(attributes).forEach(([name, value]) =>
+    made.setAttribute(name, value),
+  );
   children.forEach((child) => made.append(child));
   return made;
 }
@@ -26,9 +31,16 @@ export function element(tag, attributes = {}, ...children) {
  */
 export function untrusted(text) {
   /** @param {string} character */
-  const marked = (character) => element("mark", {}, `U+${character.codePointAt(0)?.toString(16).toUpperCase().padStart(4, "0")}`);
+  const marked = (character) =>
+    element(
+      "mark",
+      {},
+      `U+${character.codePointAt(0)?.toString(16).toUpperCase().padStart(4, "0")}`,
+    );
   const shown = element("bdi");
-  text.split(HIDDEN).forEach((part, at) => shown.append(at % 2 === 0 ? part : marked(part)));
+  text
+    .split(HIDDEN)
+    .forEach((part, at) => shown.append(at % 2 === 0 ? part : marked(part)));
   return shown;
 }
 
@@ -36,7 +48,13 @@ export function untrusted(text) {
  * @param {string} title
  * @param {(Node | string)[]} children
  */
-export const section = (title, ...children) => element("section", { "aria-label": title }, element("h2", {}, title), ...children);
+export const section = (title, ...children) =>
+  element(
+    "section",
+    { "aria-label": title },
+    element("h2", {}, title),
+    ...children,
+  );
 
 /**
  * Lists every field, at any depth.
@@ -50,17 +68,38 @@ export const fieldList = (fields) => element("dl", {}, ...fields.flatMap(row));
  */
 function row({ label, value }) {
   if (value instanceof Message) return value.fields.flatMap(row);
-  const text = value instanceof Date ? value.toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" }) : value;
-  return [element("dt", {}, label), typeof text === "string" ? element("dd", {}, untrusted(text)) : element("dd", { class: "muted" }, hex(text))];
+  const text =
+    value instanceof Date
+      ? value.toLocaleString(undefined, {
+          dateStyle: "medium",
+          timeStyle: "long",
+        })
+      : value;
+  return [
+    element("dt", {}, label),
+    typeof text === "string"
+      ? element("dd", {}, untrusted(text))
+      : element("dd", { class: "muted" }, hex(text)),
+  ];
 }
 
 /**
  * A form that runs `act` once at a time, and shows why it failed.
- * @param {{ inputs?: Node[], label: string, links?: Node[], act: () => Promise<void> }} parts
+ * @param {{ inputs?: Node[], label: string, links?: Node[], act: () =>
+ *   Promise<void> }} parts
  */
 export function form({ inputs = [], label, links = [], act }) {
-  const [button, problem] = [element("button", {}, label), element("p", { class: "error", role: "alert" })];
-  const made = element("form", {}, ...inputs, problem, element("div", { class: "actions" }, button, ...links));
+  const [button, problem] = [
+    element("button", {}, label),
+    element("p", { class: "error", role: "alert" }),
+  ];
+  const made = element(
+    "form",
+    {},
+    ...inputs,
+    problem,
+    element("div", { class: "actions" }, button, ...links),
+  );
   made.addEventListener("submit", async (event) => {
     event.preventDefault();
     if (button.ariaDisabled === "true") return;
@@ -93,6 +132,10 @@ export function explained(error) {
 export function show(title, ...content) {
   const heading = element("h1", { tabindex: "-1" }, title);
   document.title = `${title} · Proofline`;
-  document.querySelector("main")?.replaceWith(element("main", { "aria-busy": "false" }, heading, ...content));
+  document
+    .querySelector("main")
+    ?.replaceWith(
+      element("main", { "aria-busy": "false" }, heading, ...content),
+    );
   heading.focus();
 }

@@ -1,4 +1,5 @@
-//! Authentication: admits a request only at the console's own address, from its own pages, and with a session.
+//! Authentication: admits a request only at the console's own address, from its own pages, and with
+//! a session.
 
 mod cookies;
 mod oidc;
@@ -43,7 +44,11 @@ pub(crate) struct AuthGate {
     pub(crate) sessions: Sessions,
 }
 
-pub(crate) async fn guard(State(gate): State<Arc<AuthGate>>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn guard(
+    State(gate): State<Arc<AuthGate>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let mut response = if let Some(why) = gate.refusal(&request) {
         (StatusCode::FORBIDDEN, why).into_response()
     } else if request.uri().path().starts_with("/static/") {
@@ -67,20 +72,34 @@ pub(crate) async fn guard(State(gate): State<Arc<AuthGate>>, mut request: Reques
     }
     headers.insert(CONTENT_SECURITY_POLICY, gate.content_policy.clone());
     if matches!(gate.entrance, Entrance::Shared(_)) {
-        headers.insert("strict-transport-security", HeaderValue::from_static("max-age=31536000"));
+        headers.insert(
+            "strict-transport-security",
+            HeaderValue::from_static("max-age=31536000"),
+        );
     }
     response
 }
 
 impl AuthGate {
     /// Forms may lead on to the origin of the signing page.
-    pub(crate) fn new(entrance: Entrance, origin: String, signing_origin: Option<String>) -> Result<Self> {
-        let signing = signing_origin.map(|it| format!(" {it}")).unwrap_or_default();
+    pub(crate) fn new(
+        entrance: Entrance,
+        origin: String,
+        signing_origin: Option<String>,
+    ) -> Result<Self> {
+        let signing = signing_origin
+            .map(|it| format!(" {it}"))
+            .unwrap_or_default();
         let content_policy = format!(
-            "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'{signing}; \
-             base-uri 'none'; frame-ancestors 'none'"
+            "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src \
+             'self'; form-action 'self'{signing}; base-uri 'none'; frame-ancestors 'none'"
         );
-        Ok(Self { entrance, origin, content_policy: content_policy.try_into()?, sessions: Sessions::default() })
+        Ok(Self {
+            entrance,
+            origin,
+            content_policy: content_policy.try_into()?,
+            sessions: Sessions::default(),
+        })
     }
 
     fn refusal(&self, request: &Request) -> Option<String> {
@@ -91,7 +110,8 @@ impl AuthGate {
             Some(origin) => origin == self.origin,
             None => request.method().is_safe(),
         };
-        let is_embedded = header(request, "sec-fetch-site").is_some_and(|site| site != "same-origin")
+        let is_embedded = header(request, "sec-fetch-site")
+            .is_some_and(|site| site != "same-origin")
             && header(request, "sec-fetch-dest") != Some("document");
         let host = header(request, "host").or(request.uri().authority().map(|it| it.as_str()));
         if is_personal && !personal::is_own_account(request) {
@@ -99,7 +119,8 @@ impl AuthGate {
         } else if host != self.origin.split_once("://").map(|(_, own)| own) {
             Some(format!("The console is served only at {}/.", self.origin))
         } else {
-            (!is_own_origin || is_embedded).then(|| "The console rejects requests from other pages.".to_owned())
+            (!is_own_origin || is_embedded)
+                .then(|| "The console rejects requests from other pages.".to_owned())
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Charts of counts over time, as SVG. Positions are attributes, because the content policy forbids inline styles.
+//! Charts of counts over time, as SVG. Positions are attributes, because the content policy forbids
+//! inline styles.
 
 use anyhow::Result;
 use jiff::Timestamp;
@@ -13,8 +14,12 @@ use crate::{
 };
 
 /// The value of the parameter `range`, and its label, the hours of one bar, and the number of bars.
-const RANGES: [(&str, (&str, u64, u64)); 4] =
-    [("24h", ("24 hours", 1, 24)), ("7d", ("7 days", 6, 28)), ("30d", ("30 days", 24, 30)), ("90d", ("90 days", 24, 90))];
+const RANGES: [(&str, (&str, u64, u64)); 4] = [
+    ("24h", ("24 hours", 1, 24)),
+    ("7d", ("7 days", 6, 28)),
+    ("30d", ("30 days", 24, 30)),
+    ("90d", ("90 days", 24, 90)),
+];
 const PLOT_HEIGHT: u64 = 210;
 /// One event among millions still has a visible bar.
 const BAR_HEIGHT_MIN: u64 = 2;
@@ -28,12 +33,32 @@ pub(crate) struct Series {
     pub(crate) count: fn(&Counts) -> u64,
 }
 
-pub(crate) const ACTIONS: Series = Series { label: "Actions", class: "actions-series", count: |it| it.actions };
-pub(crate) const DENIED: Series = Series { label: "Denied", class: "denied-series", count: |it| it.denied };
-pub(crate) const HELD: Series = Series { label: "Held for approval", class: "held-series", count: |it| it.held };
-pub(crate) const INCIDENTS: Series = Series { label: "Incidents opened", class: "incidents-series", count: |it| it.incidents };
+pub(crate) const ACTIONS: Series = Series {
+    label: "Actions",
+    class: "actions-series",
+    count: |it| it.actions,
+};
+pub(crate) const DENIED: Series = Series {
+    label: "Denied",
+    class: "denied-series",
+    count: |it| it.denied,
+};
+pub(crate) const HELD: Series = Series {
+    label: "Held for approval",
+    class: "held-series",
+    count: |it| it.held,
+};
+pub(crate) const INCIDENTS: Series = Series {
+    label: "Incidents opened",
+    class: "incidents-series",
+    count: |it| it.incidents,
+};
 /// Allowed actions, and imported history, which gets no verdict.
-const NOT_BLOCKED: Series = Series { label: "Not blocked", count: |it| it.actions.saturating_sub(it.denied + it.held), ..ACTIONS };
+const NOT_BLOCKED: Series = Series {
+    label: "Not blocked",
+    count: |it| it.actions.saturating_sub(it.denied + it.held),
+    ..ACTIONS
+};
 /// From the bottom up.
 const STACKED: [Series; 3] = [DENIED, HELD, NOT_BLOCKED];
 
@@ -44,7 +69,11 @@ pub(crate) fn period(query: &QueryParams) -> Result<Period> {
 }
 
 pub(crate) fn range_tabs(at: &RequestContext) -> Markup {
-    at.tabs("Period", "range", &RANGES.map(|(value, (label, ..))| (value, label)))
+    at.tabs(
+        "Period",
+        "range",
+        &RANGES.map(|(value, (label, ..))| (value, label)),
+    )
 }
 
 /// Formats a time as an address and a form take it.
@@ -52,28 +81,59 @@ pub(crate) fn minute(unix_ns: u64) -> String {
     formatted(unix_ns, "%Y-%m-%dT%H:%M")
 }
 
-/// Draws the actions of a period by verdict. Each bar leads to its sessions among those of `filter`.
+/// Draws the actions of a period by verdict. Each bar leads to its sessions among those of
+/// `filter`.
 pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryParams) -> Markup {
     let (bars, bucket_ns) = (activity.buckets.len(), activity.period.bucket_ns());
-    let top = axis_top(activity.buckets.iter().map(|(_, it)| it.actions).max().unwrap_or(0));
-    let across = |bar: usize, part: f64| format!("{:.2}%", (bar as f64 + part) * 100.0 / bars as f64);
+    let top = axis_top(
+        activity
+            .buckets
+            .iter()
+            .map(|(_, it)| it.actions)
+            .max()
+            .unwrap_or(0),
+    );
+    let across =
+        |bar: usize, part: f64| format!("{:.2}%", (bar as f64 + part) * 100.0 / bars as f64);
     let (exact, short) = match bucket_ns / HOUR_NS {
         1 => ("%b %-d, %H:%M", "%H:%M"),
         24 => ("%b %-d", "%b %-d"),
         _ => ("%b %-d, %H:%M", "%b %-d"),
     };
-    let sessions = |from: u64| at.address("/sessions", &filter.clone().and("from", minute(from)).and("to", minute(from + bucket_ns)));
-    let used = || activity.buckets.iter().enumerate().filter(|(_, (_, it))| it.actions > 0);
+    let sessions = |from: u64| {
+        at.address(
+            "/sessions",
+            &filter
+                .clone()
+                .and("from", minute(from))
+                .and("to", minute(from + bucket_ns)),
+        )
+    };
+    let used = || {
+        activity
+            .buckets
+            .iter()
+            .enumerate()
+            .filter(|(_, (_, it))| it.actions > 0)
+    };
     let rows = html! {
         @for (_, (from, counts)) in used().rev() {
             tr data-key=(from) { td { a href=(sessions(*from)) { (formatted(*from, exact)) } } @for series in STACKED { td { (number((series.count)(counts))) } } }
         }
     };
     // A label that names a day is on the first bar of that day.
-    let per_day = usize::try_from(24 * HOUR_NS / bucket_ns).ok().filter(|_| bucket_ns > HOUR_NS).unwrap_or(1).max(1);
+    let per_day = usize::try_from(24 * HOUR_NS / bucket_ns)
+        .ok()
+        .filter(|_| bucket_ns > HOUR_NS)
+        .unwrap_or(1)
+        .max(1);
     let step = bars.div_ceil(TIME_LABELS).max(1).next_multiple_of(per_day);
-    let first =
-        activity.buckets.iter().skip(1).position(|(from, _)| per_day > 1 && from % (24 * HOUR_NS) == 0).map_or(step / 2, |it| it + 1);
+    let first = activity
+        .buckets
+        .iter()
+        .skip(1)
+        .position(|(from, _)| per_day > 1 && from % (24 * HOUR_NS) == 0)
+        .map_or(step / 2, |it| it + 1);
     html! {
         ul.legend { @for series in STACKED.iter().rev() { li class=(series.class) { (series.label) " " strong { (number((series.count)(&activity.total))) } } } }
         // The table below has the same numbers and links.
@@ -104,7 +164,12 @@ pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryPa
 /// A total with its course over the period, as a link.
 pub(crate) fn tile(activity: &Activity, series: Series, address: &str, detail: &str) -> Markup {
     const HEIGHT: u64 = 36;
-    let top = activity.buckets.iter().map(|(_, it)| (series.count)(it)).max().unwrap_or(0);
+    let top = activity
+        .buckets
+        .iter()
+        .map(|(_, it)| (series.count)(it))
+        .max()
+        .unwrap_or(0);
     html! {
         a class={ "tile " (series.class) } href=(address) data-key=(series.label) {
             span.label { (series.label) } " " strong { (number((series.count)(&activity.total))) } " " small.muted { (detail) }
@@ -143,11 +208,19 @@ fn stack(counts: &Counts, top: u64) -> Vec<(Series, u64, u64)> {
         y -= height;
         (series, y, height)
     };
-    STACKED.into_iter().map(part).filter(|(.., height)| *height > 0).collect()
+    STACKED
+        .into_iter()
+        .map(part)
+        .filter(|(.., height)| *height > 0)
+        .collect()
 }
 
 fn scaled(value: u64, top: u64, length: u64) -> u64 {
-    if value == 0 { 0 } else { (value * length / top.max(value)).max(BAR_HEIGHT_MIN) }
+    if value == 0 {
+        0
+    } else {
+        (value * length / top.max(value)).max(BAR_HEIGHT_MIN)
+    }
 }
 
 /// Returns a round number that is not below a value, and whose half is round too.
@@ -165,7 +238,10 @@ fn compact(round: u64) -> String {
 }
 
 fn formatted(unix_ns: u64, format: &str) -> String {
-    Timestamp::from_nanosecond(unix_ns.into()).unwrap_or_default().strftime(format).to_string()
+    Timestamp::from_nanosecond(unix_ns.into())
+        .unwrap_or_default()
+        .strftime(format)
+        .to_string()
 }
 
 #[cfg(test)]
@@ -174,9 +250,15 @@ mod tests {
 
     #[test]
     fn one_denial_among_a_million_actions_is_visible() {
-        let counts = Counts { actions: 1_000_000, denied: 1, ..Counts::default() };
-        let parts: Vec<_> =
-            stack(&counts, axis_top(counts.actions)).into_iter().map(|(series, y, height)| (series.label, y, height)).collect();
+        let counts = Counts {
+            actions: 1_000_000,
+            denied: 1,
+            ..Counts::default()
+        };
+        let parts: Vec<_> = stack(&counts, axis_top(counts.actions))
+            .into_iter()
+            .map(|(series, y, height)| (series.label, y, height))
+            .collect();
         assert_eq!(parts, [("Denied", 208, 2), ("Not blocked", 0, 208)]);
         assert_eq!(share(1, 1_000_000), "under 0.1% of actions");
     }
@@ -184,6 +266,9 @@ mod tests {
     #[test]
     fn the_labels_of_an_axis_are_exact() {
         let labels = |value| [axis_top(value), axis_top(value) / 2].map(compact);
-        assert_eq!([0, 7, 1_001, 1_000_000].map(labels), [["2", "1"], ["8", "4"], ["2k", "1k"], ["1M", "500k"]]);
+        assert_eq!(
+            [0, 7, 1_001, 1_000_000].map(labels),
+            [["2", "1"], ["8", "4"], ["2k", "1k"], ["1M", "500k"]]
+        );
     }
 }

@@ -90,7 +90,9 @@ fn default_session() -> u64 {
 }
 
 fn url<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Url, D::Error> {
-    String::deserialize(from)?.parse().map_err(|error| serde::de::Error::custom(format!("not an address with https:// ({error})")))
+    String::deserialize(from)?.parse().map_err(|error| {
+        serde::de::Error::custom(format!("not an address with https:// ({error})"))
+    })
 }
 
 fn optional_url<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Url>, D::Error> {
@@ -99,16 +101,25 @@ fn optional_url<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Url>
 
 /// Secrets and signatures go over TLS, or stay on the machine.
 pub(crate) fn check_secure(address: &Url) -> Result<()> {
-    let is_local =
-        address.host_str().is_some_and(|host| matches!(host, "localhost" | "127.0.0.1" | "[::1]") || host.ends_with(".localhost"));
-    ensure!(address.scheme() == "https" || (address.scheme() == "http" && is_local), "{address} must use https");
+    let is_local = address.host_str().is_some_and(|host| {
+        matches!(host, "localhost" | "127.0.0.1" | "[::1]") || host.ends_with(".localhost")
+    });
+    ensure!(
+        address.scheme() == "https" || (address.scheme() == "http" && is_local),
+        "{address} must use https"
+    );
     Ok(())
 }
 
 impl SharedConfig {
     /// Reads and checks the file. Its relative paths start at its directory.
     pub fn load(path: &Path) -> Result<Self> {
-        let read = || Self::parse(&proofline_client::read_text(path)?, path.parent().unwrap_or(Path::new("")));
+        let read = || {
+            Self::parse(
+                &proofline_client::read_text(path)?,
+                path.parent().unwrap_or(Path::new("")),
+            )
+        };
         read().with_context(|| path.display().to_string())
     }
 
@@ -116,10 +127,14 @@ impl SharedConfig {
         let mut config: Self = toml::from_str(text)?;
         config.check()?;
         let (tls, sign_in) = (&mut config.tls, &mut config.sign_in);
-        for file in [&mut tls.certificate, &mut tls.key, &mut sign_in.client_secret_file]
-            .into_iter()
-            .chain(&mut sign_in.ca_file)
-            .chain(&mut config.people)
+        for file in [
+            &mut tls.certificate,
+            &mut tls.key,
+            &mut sign_in.client_secret_file,
+        ]
+        .into_iter()
+        .chain(&mut sign_in.ca_file)
+        .chain(&mut config.people)
         {
             *file = directory.join(&file);
         }
@@ -127,22 +142,46 @@ impl SharedConfig {
     }
 
     fn check(&self) -> Result<()> {
-        let is_origin = self.address.scheme() == "https" && self.address.as_str() == format!("{}/", self.origin());
-        ensure!(is_origin, "address must be https://HOST or https://HOST:PORT, without a path");
-        check_secure(&self.sign_in.issuer.parse().context("sign_in.issuer is not an address")?).context("sign_in.issuer")?;
+        let is_origin = self.address.scheme() == "https"
+            && self.address.as_str() == format!("{}/", self.origin());
+        ensure!(
+            is_origin,
+            "address must be https://HOST or https://HOST:PORT, without a path"
+        );
+        check_secure(
+            &self
+                .sign_in
+                .issuer
+                .parse()
+                .context("sign_in.issuer is not an address")?,
+        )
+        .context("sign_in.issuer")?;
         if let Some(page) = &self.signing_page {
             check_secure(page).context("signing_page")?;
-            let (ours, theirs) = (self.address.host_str().unwrap_or_default(), page.host_str().unwrap_or_default());
+            let (ours, theirs) = (
+                self.address.host_str().unwrap_or_default(),
+                page.host_str().unwrap_or_default(),
+            );
             // A browser lets a page use the passkeys of its own host, and of the domains above it.
             ensure!(
                 !format!(".{ours}").ends_with(&format!(".{theirs}")),
                 "signing_page must be on another host, and not on one above {ours}"
             );
         }
-        ensure!((1..=SESSION_MAX_S).contains(&self.sign_in.session_s), "sign_in.session_s must be 1 to {SESSION_MAX_S}");
-        ensure!(!self.groups.is_empty(), "there is no [[group]], so nobody could sign in");
+        ensure!(
+            (1..=SESSION_MAX_S).contains(&self.sign_in.session_s),
+            "sign_in.session_s must be 1 to {SESSION_MAX_S}"
+        );
+        ensure!(
+            !self.groups.is_empty(),
+            "there is no [[group]], so nobody could sign in"
+        );
         for group in &self.groups {
-            ensure!(!group.tenants.is_empty() && !group.tenants.contains(&String::new()), "the group {:?} names no tenant", group.name);
+            ensure!(
+                !group.tenants.is_empty() && !group.tenants.contains(&String::new()),
+                "the group {:?} names no tenant",
+                group.name
+            );
         }
         Ok(())
     }
@@ -164,23 +203,51 @@ mod tests {
         let config = SharedConfig::parse(EXAMPLE, Path::new("/etc/console")).unwrap();
         assert_eq!(
             (config.origin().as_str(), config.tls.key.as_path()),
-            ("https://console.example.com", Path::new("/etc/console/tls.key"))
+            (
+                "https://console.example.com",
+                Path::new("/etc/console/tls.key")
+            )
         );
     }
 
     #[test]
     fn unsafe_and_misspelt_settings_are_refused() {
         for (right, wrong, problem) in [
-            ("https://console.example.com", "http://console.example.com", "address must be https"),
-            ("https://console.example.com", "https://example.com/console", "without a path"),
-            ("https://sign.example.com", "https://console.example.com:8444", "another host"),
-            ("https://sign.example.com", "https://example.com", "not on one above"),
-            ("https://sign.example.com", "http://sign.example.com", "must use https"),
-            ("https://login.example.com", "http://login.example.com", "must use https"),
+            (
+                "https://console.example.com",
+                "http://console.example.com",
+                "address must be https",
+            ),
+            (
+                "https://console.example.com",
+                "https://example.com/console",
+                "without a path",
+            ),
+            (
+                "https://sign.example.com",
+                "https://console.example.com:8444",
+                "another host",
+            ),
+            (
+                "https://sign.example.com",
+                "https://example.com",
+                "not on one above",
+            ),
+            (
+                "https://sign.example.com",
+                "http://sign.example.com",
+                "must use https",
+            ),
+            (
+                "https://login.example.com",
+                "http://login.example.com",
+                "must use https",
+            ),
             ("content = true", "contents = true", "unknown field"),
             ("[\"acme\"]", "[]", "names no tenant"),
         ] {
-            let error = SharedConfig::parse(&EXAMPLE.replace(right, wrong), Path::new("")).unwrap_err();
+            let error =
+                SharedConfig::parse(&EXAMPLE.replace(right, wrong), Path::new("")).unwrap_err();
             assert!(format!("{error:#}").contains(problem), "{wrong}: {error:#}");
         }
     }

@@ -1,4 +1,5 @@
-//! Renders whether a subject is contained. That is green only if a complete proof has the containment and no release of it.
+//! Renders whether a subject is contained. That is green only if a complete proof has the
+//! containment and no release of it.
 
 use maud::{Markup, html};
 use proofline_proto::v1::{self, Dimension, TargetKind};
@@ -21,14 +22,24 @@ use crate::{
 const SESSIONS_SHOWN: usize = 50;
 
 impl RequestContext {
-    pub(crate) async fn containment_index(&self, subjects: &[v1::Target], listing: Listing) -> Loadable<ContainmentIndex> {
-        self.fetch(ContainmentIndex::load(&self.tenant, subjects, listing, self.connection())).await
+    pub(crate) async fn containment_index(
+        &self,
+        subjects: &[v1::Target],
+        listing: Listing,
+    ) -> Loadable<ContainmentIndex> {
+        self.fetch(ContainmentIndex::load(
+            &self.tenant,
+            subjects,
+            listing,
+            self.connection(),
+        ))
+        .await
     }
 }
 
 impl<S: Screen> View<S> {
-    /// Applies entries from the stream and refetches the state of every subject, which any entry may have changed. `parts` also returns the
-    /// lineage, if the page lists its sessions.
+    /// Applies entries from the stream and refetches the state of every subject, which any entry
+    /// may have changed. `parts` also returns the lineage, if the page lists its sessions.
     pub(crate) async fn update_containment(
         &self,
         parts: fn(&mut S) -> (&mut Loadable<ContainmentIndex>, Option<&LineageTrace>),
@@ -37,10 +48,18 @@ impl<S: Screen> View<S> {
         let subjects = self.update(|screen| {
             let (containment, lineage) = parts(screen);
             containment.add(entries);
-            containment.get().map_or_else(Vec::new, |known| known.stale_subjects(lineage.map(|it| &**it)))
+            containment.get().map_or_else(Vec::new, |known| {
+                known.stale_subjects(lineage.map(|it| &**it))
+            })
         });
         let min_size = entries.last().map_or(0, |entry| entry.index.0 + 1);
-        let states = ContainmentState::of(&subjects, &self.tenant, min_size, &self.connection().with_short_timeout()).await;
+        let states = ContainmentState::of(
+            &subjects,
+            &self.tenant,
+            min_size,
+            &self.connection().with_short_timeout(),
+        )
+        .await;
         self.update(|screen| {
             parts(screen).0.grow(0, |known| match states {
                 Ok(states) => known.set_states(&subjects, states),
@@ -53,28 +72,51 @@ impl<S: Screen> View<S> {
 
 impl Loadable<ContainmentIndex> {
     pub(crate) fn add(&mut self, entries: &[LogEntry]) {
-        entries.iter().for_each(|entry| self.grow(entry.index.0, |it| it.apply(entry)));
+        entries
+            .iter()
+            .for_each(|entry| self.grow(entry.index.0, |it| it.apply(entry)));
     }
 
     /// Renders a subject's containment state. `otherwise` is the tone if it is not contained.
-    pub(crate) fn state(&self, at: &RequestContext, subject: &v1::Target, lineage: &LineageTrace, otherwise: Tone) -> Markup {
-        let is_contained = self.get().is_some_and(|known| known.state_of(subject).is_contained() == Some(true));
+    pub(crate) fn state(
+        &self,
+        at: &RequestContext,
+        subject: &v1::Target,
+        lineage: &LineageTrace,
+        otherwise: Tone,
+    ) -> Markup {
+        let is_contained = self
+            .get()
+            .is_some_and(|known| known.state_of(subject).is_contained() == Some(true));
         let may_act = |(id, run): &(&String, &SessionNode)| {
-            let state = self.get().and_then(|known| known.state_of(&at.target(TargetKind::Session, id)).is_contained());
-            let is_covered = at.roles.apply_version >= 3 || run.observed_credentials.contains(&subject.id);
+            let state = self.get().and_then(|known| {
+                known
+                    .state_of(&at.target(TargetKind::Session, id))
+                    .is_contained()
+            });
+            let is_covered =
+                at.roles.apply_version >= 3 || run.observed_credentials.contains(&subject.id);
             run.credentials.contains(&subject.id) && !run.has_ended && !state.unwrap_or(is_covered)
         };
-        let open: Vec<_> = lineage.sessions.iter().filter(may_act).map(|(id, _)| id.as_str()).collect();
+        let open: Vec<_> = lineage
+            .sessions
+            .iter()
+            .filter(may_act)
+            .map(|(id, _)| id.as_str())
+            .collect();
         if subject.kind() == TargetKind::Credential
             && !open.is_empty()
             && (is_contained || verified_containment(subject, lineage).is_some())
         {
-            let stopped =
-                html! { strong { "Partly stopped. " } "The ledger denies only the events that name " (at.named_target(subject)) "." };
+            let stopped = html! { strong { "Partly stopped. " } "The ledger denies only the events that name " (at.named_target(subject)) "." };
             return html! { (note(Tone::Open, stopped)) (continuing(at, "continue", &open)) };
         }
         let containment = |id: u64| html! { a href=(at.link("/incident", "containment", id)) { "Containment " (id) } };
-        if let Some(WithBasis { value: VerifiedContainment { index, change }, basis }) = verified_containment(subject, lineage) {
+        if let Some(WithBasis {
+            value: VerifiedContainment { index, change },
+            basis,
+        }) = verified_containment(subject, lineage)
+        {
             return note(
                 Tone::Proven,
                 html! {
@@ -107,7 +149,13 @@ impl Loadable<ContainmentIndex> {
     }
 
     /// Sessions as a tree, each with whether it may still act.
-    pub(crate) fn sessions(&self, at: &RequestContext, lineage: &LineageTrace, tree: &[(usize, &str, &SessionNode)], none: &str) -> Markup {
+    pub(crate) fn sessions(
+        &self,
+        at: &RequestContext,
+        lineage: &LineageTrace,
+        tree: &[(usize, &str, &SessionNode)],
+        none: &str,
+    ) -> Markup {
         let rows = html! {
             @for (depth, id, run) in tree.iter().take(SESSIONS_SHOWN) {
                 tr data-key=(id) {
@@ -148,8 +196,22 @@ pub(crate) fn continuing(at: &RequestContext, verb: &str, sessions: &[&str]) -> 
 }
 
 /// A button that leads to the preview of a command.
-pub(crate) fn decide(at: &RequestContext, operation: &str, id: impl std::fmt::Display, label: impl maud::Render) -> Markup {
-    let incident = if at.path == "/incident" { at.query.text("id") } else { "" };
-    let address = at.address("/decide", &QueryParams::of("do", operation).and("id", id).and("incident", incident));
+pub(crate) fn decide(
+    at: &RequestContext,
+    operation: &str,
+    id: impl std::fmt::Display,
+    label: impl maud::Render,
+) -> Markup {
+    let incident = if at.path == "/incident" {
+        at.query.text("id")
+    } else {
+        ""
+    };
+    let address = at.address(
+        "/decide",
+        &QueryParams::of("do", operation)
+            .and("id", id)
+            .and("incident", incident),
+    );
     html! { a.button.grave[matches!(operation, "revoke" | "agent" | "credential")] data-key=(address) href=(address) { (label) } }
 }

@@ -1,4 +1,5 @@
-//! Prompts, arguments and results on a page. They are read on a click, because the log records each read.
+//! Prompts, arguments and results on a page. They are read on a click, because the log records each
+//! read.
 
 use anyhow::{Context as _, Result};
 use maud::{Markup, html};
@@ -34,7 +35,10 @@ pub(crate) enum ContentState {
 
 impl ContentRequest {
     pub(crate) async fn read(self, at: &RequestContext) -> ContentState {
-        self.fetch(at).await.map_or_else(|error| ContentState::Failed(at.error(&error)), ContentState::Read)
+        self.fetch(at).await.map_or_else(
+            |error| ContentState::Failed(at.error(&error)),
+            ContentState::Read,
+        )
     }
 
     async fn fetch(self, at: &RequestContext) -> Result<ContentList> {
@@ -46,16 +50,31 @@ impl ContentRequest {
 
 impl ContentState {
     pub(crate) fn all(&self) -> &[Content] {
-        if let Self::Read(list) = self { &list.0 } else { &[] }
+        if let Self::Read(list) = self {
+            &list.0
+        } else {
+            &[]
+        }
     }
 
     pub(crate) fn of(&self, index: u64) -> Option<&Content> {
-        if let Self::Read(list) = self { list.of(index) } else { None }
+        if let Self::Read(list) = self {
+            list.of(index)
+        } else {
+            None
+        }
     }
 
     /// Offers to read the content of the entries, if some of it is unread and the role allows it.
-    pub(crate) fn button<'e>(&self, at: &RequestContext, label: &str, entries: impl IntoIterator<Item = &'e LogEntry>) -> Markup {
-        let is_unread = entries.into_iter().any(|entry| has_content(entry) && self.of(entry.index.0).is_none());
+    pub(crate) fn button<'e>(
+        &self,
+        at: &RequestContext,
+        label: &str,
+        entries: impl IntoIterator<Item = &'e LogEntry>,
+    ) -> Markup {
+        let is_unread = entries
+            .into_iter()
+            .any(|entry| has_content(entry) && self.of(entry.index.0).is_none());
         let back = at.part("page", at.query.text("page").parse().unwrap_or(0));
         html! {
             @if let Self::Failed(error) = self { (error) }
@@ -69,8 +88,15 @@ impl ContentState {
     }
 
     /// Renders the content of some entries as a row under theirs.
-    pub(crate) fn row(&self, at: &RequestContext, indexes: impl IntoIterator<Item = u64>) -> Markup {
-        let found: Vec<&Content> = indexes.into_iter().filter_map(|index| self.of(index)).collect();
+    pub(crate) fn row(
+        &self,
+        at: &RequestContext,
+        indexes: impl IntoIterator<Item = u64>,
+    ) -> Markup {
+        let found: Vec<&Content> = indexes
+            .into_iter()
+            .filter_map(|index| self.of(index))
+            .collect();
         html! {
             @if let Some(first) = found.first() {
                 tr.content data-key={ "content" (first.index) } { td {} td colspan="4" { @for it in &found { (excerpt(at, it)) } } }

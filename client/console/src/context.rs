@@ -36,7 +36,11 @@ impl std::ops::Deref for ConsoleState {
 
 impl ConsoleState {
     pub(crate) fn new(options: ConsoleOptions, passkeys: Option<PasskeySigning>) -> Self {
-        Self { index: Index::start(options.index_directory.clone(), &options.connection), options, passkeys }
+        Self {
+            index: Index::start(options.index_directory.clone(), &options.connection),
+            options,
+            passkeys,
+        }
     }
 }
 
@@ -55,10 +59,21 @@ pub(crate) struct RequestContext {
 }
 
 impl RequestContext {
-    pub(crate) fn new(console: &Arc<ConsoleState>, reader: &Arc<Reader>, path: &str, query: QueryParams) -> Self {
+    pub(crate) fn new(
+        console: &Arc<ConsoleState>,
+        reader: &Arc<Reader>,
+        path: &str,
+        query: QueryParams,
+    ) -> Self {
         let flash = reader.flash(query.text("flash"));
         // The link about a kill switch for all tenants names "*".
-        let tenant = query.get("tenant").into_iter().chain(console.tenant.as_deref()).find(|it| *it != "*").unwrap_or_default().to_owned();
+        let tenant = query
+            .get("tenant")
+            .into_iter()
+            .chain(console.tenant.as_deref())
+            .find(|it| *it != "*")
+            .unwrap_or_default()
+            .to_owned();
         Self {
             console: Arc::clone(console),
             reader: Arc::clone(reader),
@@ -75,9 +90,14 @@ impl RequestContext {
     pub(crate) async fn find_tenant(&mut self) -> Result<()> {
         let roles = self.roles().await;
         self.roles = roles.as_ref().cloned().unwrap_or_default();
-        let roles = if self.reader.person.is_some() { Ok(roles?) } else { roles };
+        let roles = if self.reader.person.is_some() {
+            Ok(roles?)
+        } else {
+            roles
+        };
         if self.tenant.is_empty() {
-            let none = "there is no tenant to show: your certificate has no role, or no collector is registered yet";
+            let none = "there is no tenant to show: your certificate has no role, or no collector \
+                        is registered yet";
             self.tenant = roles?.tenants.pop_first().context(none)?;
         }
         Ok(())
@@ -91,32 +111,52 @@ impl RequestContext {
         self.reader.roles().await
     }
 
-    /// Returns whether a signed-in person may not read this tenant. In a personal console the nodes alone decide.
+    /// Returns whether a signed-in person may not read this tenant. In a personal console the nodes
+    /// alone decide.
     pub(crate) fn is_forbidden(&self, roles: &ProfileRoles) -> bool {
         self.reader.person.is_some() && !roles.tenants.contains(&self.tenant)
     }
 
     /// Returns this tenant's part of the index. Screens reach the index only through this.
     pub(crate) async fn index(&self) -> Result<TenantIndex> {
-        ensure!(self.reader.person.is_none() || !self.is_forbidden(&self.roles().await?), "you may no longer read this tenant");
-        Ok(self.console.index.tenant(&self.tenant, self.connection().published_size().await?).await)
+        ensure!(
+            self.reader.person.is_none() || !self.is_forbidden(&self.roles().await?),
+            "you may no longer read this tenant"
+        );
+        Ok(self
+            .console
+            .index
+            .tenant(&self.tenant, self.connection().published_size().await?)
+            .await)
     }
 
     pub(crate) fn display_names(&self) -> Result<Arc<DisplayNames>> {
-        self.console.people.of_tenant(&self.tenant, &self.connection().tenant_keys)
+        self.console
+            .people
+            .of_tenant(&self.tenant, &self.connection().tenant_keys)
     }
 
     pub(crate) fn session(&self, id: &str) -> SessionName {
-        SessionName { tenant_id: self.tenant.clone(), session_id: id.to_owned() }
+        SessionName {
+            tenant_id: self.tenant.clone(),
+            session_id: id.to_owned(),
+        }
     }
 
     pub(crate) fn target(&self, kind: v1::TargetKind, id: &str) -> v1::Target {
-        v1::Target { kind: kind.into(), tenant_id: self.tenant.clone(), id: id.to_owned() }
+        v1::Target {
+            kind: kind.into(),
+            tenant_id: self.tenant.clone(),
+            id: id.to_owned(),
+        }
     }
 
     /// Returns the address of a page of this tenant.
     pub(crate) fn address(&self, path: &str, query: &QueryParams) -> String {
-        format!("{path}?{}", query.without(&["tenant"]).and("tenant", &self.tenant))
+        format!(
+            "{path}?{}",
+            query.without(&["tenant"]).and("tenant", &self.tenant)
+        )
     }
 
     pub(crate) fn link(&self, path: &str, name: &str, value: impl fmt::Display) -> String {
@@ -127,13 +167,24 @@ impl RequestContext {
     pub(crate) fn refresh_address(&self) -> String {
         self.address(
             &self.path,
-            &self.query.without(if self.flash.file.is_some() { &["view", "page", "keys"] } else { &["view", "page", "keys", "flash"] }),
+            &self.query.without(if self.flash.file.is_some() {
+                &["view", "page", "keys"]
+            } else {
+                &["view", "page", "keys", "flash"]
+            }),
         )
     }
 
     /// Returns the address of another page of the same result.
     pub(crate) fn part(&self, name: &str, number: usize) -> String {
-        self.address(&self.path, &self.query.without(&["view", name]).and("view", &self.view).and(name, number))
+        self.address(
+            &self.path,
+            &self
+                .query
+                .without(&["view", name])
+                .and("view", &self.view)
+                .and(name, number),
+        )
     }
 
     /// Starts a command line for this tenant.
@@ -143,8 +194,19 @@ impl RequestContext {
 
     /// Starts a command line that is signed with this console's key, if it has one.
     pub(crate) fn signed_line(&self, command: &'static str) -> CommandLine {
-        let signer = self.console.signer.as_ref().filter(|_| self.reader.person.is_none());
-        let signer = signer.and_then(|it| Some(format!("{}={}", it.operator_id, std::path::absolute(&it.file).ok()?.display())));
-        self.line(command).option("signer", signer.unwrap_or_default())
+        let signer = self
+            .console
+            .signer
+            .as_ref()
+            .filter(|_| self.reader.person.is_none());
+        let signer = signer.and_then(|it| {
+            Some(format!(
+                "{}={}",
+                it.operator_id,
+                std::path::absolute(&it.file).ok()?.display()
+            ))
+        });
+        self.line(command)
+            .option("signer", signer.unwrap_or_default())
     }
 }

@@ -13,10 +13,13 @@ use crate::{
     trace,
 };
 
-/// A button that exports the result of a lineage query, or the proof of one entry if the query has the field `index`.
+/// A button that exports the result of a lineage query, or the proof of one entry if the query has
+/// the field `index`.
 pub(crate) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> Markup {
     // Encoded as one field, because browsers change the line breaks in a field.
-    let fields = QueryParams::of("query", query).and("tenant", &at.tenant).and("back", at.part("page", 0));
+    let fields = QueryParams::of("query", query)
+        .and("tenant", &at.tenant)
+        .and("back", at.part("page", 0));
     html! { form method="post" action="/export" data-key=(query) { (html::hidden(&fields)) button { (label) } } }
 }
 
@@ -26,21 +29,39 @@ pub(crate) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
 
 /// Returns the name and the content of the file.
 pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
-    let (params, directory) = (QueryParams::parse(at.query.text("query").as_bytes()), private_directory()?);
+    let (params, directory) = (
+        QueryParams::parse(at.query.text("query").as_bytes()),
+        private_directory()?,
+    );
     let (path, operations) = (directory.path().join("evidence"), &at.console.operations);
     let connection = at.connection().clone();
     let (name, status) = if let Some(index) = params.number("index")? {
-        (format!("{index}.tlog-proof"), operations.export_proof(connection, index, path.clone()).await?)
+        (
+            format!("{index}.tlog-proof"),
+            operations
+                .export_proof(connection, index, path.clone())
+                .await?,
+        )
     } else if at.query.get("audit").is_some() {
         let name = format!("{}-{}.audit.zip", at.tenant, at.query.text("period").trim());
-        (name, operations.export_audit(connection, audit_choices(at)?, path.clone()).await?)
+        (
+            name,
+            operations
+                .export_audit(connection, audit_choices(at)?, path.clone())
+                .await?,
+        )
     } else {
         let (query, purpose) = trace::parse_query(&at.tenant, &params)?;
         let name = match query.starts.as_slice() {
             [one] => one.value.chars().take(80).collect(),
             _ => "selection".to_owned(),
         };
-        (format!("{name}.evidence.zip"), operations.export_evidence(connection, query, purpose, path.clone()).await?)
+        (
+            format!("{name}.evidence.zip"),
+            operations
+                .export_evidence(connection, query, purpose, path.clone())
+                .await?,
+        )
     };
     // A file that does not verify is evidence against the ledger, so the user gets it too.
     let warning = match status {
@@ -53,9 +74,19 @@ pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
 }
 
 fn audit_choices(at: &RequestContext) -> Result<AuditChoices> {
-    let period: Period = at.query.needed("period")?.parse().map_err(|problem| anyhow!("the period is not valid: {problem}"))?;
-    let size = at.query.number("sample")?.map(|size| u32::try_from(size).unwrap_or(u32::MAX));
-    ensure!(size.is_some() || at.query.get("seed").is_none(), "a seed needs a sample size");
+    let period: Period = at
+        .query
+        .needed("period")?
+        .parse()
+        .map_err(|problem| anyhow!("the period is not valid: {problem}"))?;
+    let size = at
+        .query
+        .number("sample")?
+        .map(|size| u32::try_from(size).unwrap_or(u32::MAX));
+    ensure!(
+        size.is_some() || at.query.get("seed").is_none(),
+        "a seed needs a sample size"
+    );
     Ok(AuditChoices {
         period: Window::from(period).of_tenant(&at.tenant),
         frameworks: at.query.all("framework"),
@@ -65,5 +96,7 @@ fn audit_choices(at: &RequestContext) -> Result<AuditChoices> {
 }
 
 fn private_directory() -> std::io::Result<tempfile::TempDir> {
-    tempfile::Builder::new().permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700)).tempdir()
+    tempfile::Builder::new()
+        .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700))
+        .tempdir()
 }

@@ -14,17 +14,26 @@ use crate::{chart, context::RequestContext, params::QueryParams};
 
 pub(crate) const CHOICES_MAX: usize = 100;
 
-/// The ids that each field of a filter offers, by the field's name. An id is a subject, and only a person's has an issuer.
+/// The ids that each field of a filter offers, by the field's name. An id is a subject, and only a
+/// person's has an issuer.
 #[derive(Default)]
 pub(crate) struct Choices(Vec<(&'static str, Vec<v1::Principal>)>);
 
 impl Choices {
-    pub(crate) fn read(reader: &TenantReader, fields: &[(&'static str, Dimension)]) -> Result<Self, IndexError> {
+    pub(crate) fn read(
+        reader: &TenantReader,
+        fields: &[(&'static str, Dimension)],
+    ) -> Result<Self, IndexError> {
         let mut choices = Self::default();
         for (name, kind) in fields {
             let ids = reader.choices(*kind, CHOICES_MAX)?;
             if *kind == Dimension::Principal {
-                choices.0.push((name, ids.iter().map(|key| reader.principal(key)).collect::<Result<_, _>>()?));
+                choices.0.push((
+                    name,
+                    ids.iter()
+                        .map(|key| reader.principal(key))
+                        .collect::<Result<_, _>>()?,
+                ));
             } else {
                 choices.add(name, ids);
             }
@@ -33,7 +42,15 @@ impl Choices {
     }
 
     pub(crate) fn add(&mut self, name: &'static str, ids: Vec<String>) {
-        self.0.push((name, ids.into_iter().map(|subject| v1::Principal { subject, ..Default::default() }).collect()));
+        self.0.push((
+            name,
+            ids.into_iter()
+                .map(|subject| v1::Principal {
+                    subject,
+                    ..Default::default()
+                })
+                .collect(),
+        ));
     }
 
     /// Renders the lists. They belong outside the form, which updates leave alone.
@@ -41,7 +58,8 @@ impl Choices {
         html! {
             @for (name, values) in &self.0 {
                 datalist id={ (name) "-choices" } data-key=(name) {
-                    // A browser shows a value as it is, so one with hidden characters is not offered.
+                    // A browser shows a value as it is, so one with hidden characters is not
+                    // offered.
                     @for v1::Principal { issuer, subject, .. } in values.iter().filter(|it| escape(&it.subject) == it.subject) {
                         @let label = at.display_name(issuer, subject).filter(|_| matches!(*name, "person" | "approver"));
                         option value=(subject) label=[label.as_deref().map(escape)] {}
@@ -80,26 +98,54 @@ pub(crate) struct TypedPerson {
 
 impl TypedPerson {
     /// `is_named` gets each display name and the typed text, both in lower case.
-    pub(crate) fn new(at: &RequestContext, typed: &str, is_named: fn(&str, &str) -> bool) -> Result<Self> {
+    pub(crate) fn new(
+        at: &RequestContext,
+        typed: &str,
+        is_named: fn(&str, &str) -> bool,
+    ) -> Result<Self> {
         let (names, lower) = (at.display_names()?, typed.to_lowercase());
         let named = names.matching(|name| is_named(&name.to_lowercase(), &lower));
-        Ok(Self { typed: typed.to_owned(), keys: at.connection().tenant_keys.pseudonym_keys(&at.tenant)?, named })
+        Ok(Self {
+            typed: typed.to_owned(),
+            keys: at.connection().tenant_keys.pseudonym_keys(&at.tenant)?,
+            named,
+        })
     }
 
-    /// Returns the keys under which the index has the person: in clear, and as a pseudonym under each known key.
+    /// Returns the keys under which the index has the person: in clear, and as a pseudonym under
+    /// each known key.
     pub(crate) fn find(&self, reader: &TenantReader) -> Result<Vec<Name>, IndexError> {
-        let (issuers, mut keys) = ([reader.issuers()?, vec![String::new()]].concat(), BTreeSet::new());
+        let (issuers, mut keys) = (
+            [reader.issuers()?, vec![String::new()]].concat(),
+            BTreeSet::new(),
+        );
         let key = |issuer: &str, subject: &str| {
-            principal_key(&v1::Principal { issuer: issuer.to_owned(), subject: subject.to_owned(), ..Default::default() })
+            principal_key(&v1::Principal {
+                issuer: issuer.to_owned(),
+                subject: subject.to_owned(),
+                ..Default::default()
+            })
         };
         let with_issuer = self.typed.split_once(' ');
-        for (issuer, id) in issuers.iter().map(|issuer| (issuer.as_str(), self.typed.as_str())).chain(with_issuer) {
-            let spellings = Spellings::of_id(&Redactor::default(), &self.keys, id).with_imported(&self.keys, issuer);
+        for (issuer, id) in issuers
+            .iter()
+            .map(|issuer| (issuer.as_str(), self.typed.as_str()))
+            .chain(with_issuer)
+        {
+            let spellings = Spellings::of_id(&Redactor::default(), &self.keys, id)
+                .with_imported(&self.keys, issuer);
             keys.extend(spellings.all().map(|subject| key(issuer, subject)));
         }
         for (of, subject) in &self.named {
-            keys.extend(issuers.iter().filter(|issuer| of.is_empty() || of == *issuer).map(|issuer| key(issuer, subject)));
+            keys.extend(
+                issuers
+                    .iter()
+                    .filter(|issuer| of.is_empty() || of == *issuer)
+                    .map(|issuer| key(issuer, subject)),
+            );
         }
-        keys.iter().filter_map(|key| reader.name(Dimension::Principal, key).transpose()).collect()
+        keys.iter()
+            .filter_map(|key| reader.name(Dimension::Principal, key).transpose())
+            .collect()
     }
 }

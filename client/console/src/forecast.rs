@@ -1,4 +1,5 @@
-//! Predicts the messages that each outlet will get for a containment, using the ledger's own routing code.
+//! Predicts the messages that each outlet will get for a containment, using the ledger's own
+//! routing code.
 
 use maud::{Markup, html};
 use proofline_ledger::{SignalRoute, foretell};
@@ -7,7 +8,11 @@ use proofline_views::outlet::OutletList;
 
 use crate::html::{self, Tone, badge, text, words};
 
-pub(crate) fn forecast(outlets: &OutletList, change: &v1::Containment, session: Option<&v1::SessionSummary>) -> Markup {
+pub(crate) fn forecast(
+    outlets: &OutletList,
+    change: &v1::Containment,
+    session: Option<&v1::SessionSummary>,
+) -> Markup {
     let session = session.cloned().unwrap_or_default();
     let rows = html! {
         @for status in &outlets.outlets {
@@ -16,11 +21,22 @@ pub(crate) fn forecast(outlets: &OutletList, change: &v1::Containment, session: 
             }
         }
     };
-    html::table(&["Outlet", "Effect"], "No outlets are registered, so no other system will be notified.", rows)
+    html::table(
+        &["Outlet", "Effect"],
+        "No outlets are registered, so no other system will be notified.",
+        rows,
+    )
 }
 
-fn outlet_effect(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSummary) -> Markup {
-    let (messages, is_release) = (foretell(outlet, change, session), change.change() == v1::ContainmentChange::Released);
+fn outlet_effect(
+    outlet: &v1::Outlet,
+    change: &v1::Containment,
+    session: &v1::SessionSummary,
+) -> Markup {
+    let (messages, is_release) = (
+        foretell(outlet, change, session),
+        change.change() == v1::ContainmentChange::Released,
+    );
     match &outlet.kind {
         _ if outlet.escalations_only => html! { "Receives only escalations." },
         Some(Kind::SharedSignals(_)) if is_release => {
@@ -45,8 +61,13 @@ fn outlet_effect(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::Se
 }
 
 fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Markup {
-    let (target, person) = (signal.target.clone().unwrap_or_default(), &signal.principal_subject);
-    let is_pseudonym = person.strip_prefix("p-").is_some_and(|rest| rest.len() == 24 && rest.bytes().all(|it| it.is_ascii_hexdigit()));
+    let (target, person) = (
+        signal.target.clone().unwrap_or_default(),
+        &signal.principal_subject,
+    );
+    let is_pseudonym = person
+        .strip_prefix("p-")
+        .is_some_and(|rest| rest.len() == 24 && rest.bytes().all(|it| it.is_ascii_hexdigit()));
     html! {
         "The identity provider will "
         @match (signal.kind(), target.kind()) {

@@ -1,4 +1,5 @@
-//! HTML components. Text from the ledger goes through [`text`], so it cannot hide or reverse the text around it.
+//! HTML components. Text from the ledger goes through [`text`], so it cannot hide or reverse the
+//! text around it.
 
 use std::ops::Range;
 
@@ -52,15 +53,33 @@ pub(crate) fn text_or(value: &str, absent: &str) -> Markup {
 /// Capitalizes a CLI message and ends it with a full stop.
 pub(crate) fn sentence(message: &str) -> String {
     let mut sentence = message.trim().trim_end_matches('.').to_owned() + ".";
-    let is_word = message.split([' ', ':']).next().is_some_and(|first| !message.get(first.len()..).unwrap_or_default().starts_with("://"));
-    sentence.get_mut(..1).filter(|_| is_word).into_iter().for_each(str::make_ascii_uppercase);
+    let is_word = message.split([' ', ':']).next().is_some_and(|first| {
+        !message
+            .get(first.len()..)
+            .unwrap_or_default()
+            .starts_with("://")
+    });
+    sentence
+        .get_mut(..1)
+        .filter(|_| is_word)
+        .into_iter()
+        .for_each(str::make_ascii_uppercase);
     sentence
 }
 
 /// Turns the name of an enum value into words: `TimedOut` becomes "timed out".
 pub(crate) fn words(value: impl std::fmt::Debug) -> String {
-    let spaced = |it: char| it.is_uppercase().then_some(' ').into_iter().chain([it.to_ascii_lowercase()]);
-    format!("{value:?}").chars().flat_map(spaced).skip(1).collect()
+    let spaced = |it: char| {
+        it.is_uppercase()
+            .then_some(' ')
+            .into_iter()
+            .chain([it.to_ascii_lowercase()])
+    };
+    format!("{value:?}")
+        .chars()
+        .flat_map(spaced)
+        .skip(1)
+        .collect()
 }
 
 /// The same as a label: `TimedOut` becomes "Timed out".
@@ -100,11 +119,13 @@ pub(crate) fn clock(unix_ns: u64) -> Markup {
 }
 
 pub(crate) fn ago(unix_ns: u64) -> Markup {
-    short_time(unix_ns, |_| match now_ns().saturating_sub(unix_ns) / SECOND_NS {
-        ..60 => "just now".to_owned(),
-        seconds @ ..3_600 => format!("{} min ago", seconds / 60),
-        seconds @ ..172_800 => format!("{} h ago", seconds / 3_600),
-        seconds => format!("{} days ago", seconds / 86_400),
+    short_time(unix_ns, |_| {
+        match now_ns().saturating_sub(unix_ns) / SECOND_NS {
+            ..60 => "just now".to_owned(),
+            seconds @ ..3_600 => format!("{} min ago", seconds / 60),
+            seconds @ ..172_800 => format!("{} h ago", seconds / 3_600),
+            seconds => format!("{} days ago", seconds / 86_400),
+        }
     })
 }
 
@@ -113,7 +134,9 @@ pub(crate) fn elapsed(ns: u64) -> String {
     match ns / 1_000_000 {
         0 => "<1 ms".to_owned(),
         milliseconds @ ..1_000 => format!("{milliseconds} ms"),
-        milliseconds @ ..10_000 => format!("{}.{} s", milliseconds / 1_000, milliseconds / 100 % 10),
+        milliseconds @ ..10_000 => {
+            format!("{}.{} s", milliseconds / 1_000, milliseconds / 100 % 10)
+        }
         _ => duration(ns),
     }
 }
@@ -202,7 +225,10 @@ impl RequestContext {
         match dimension {
             Dimension::Session | Dimension::ParentSession => self.link("/session", "id", value),
             Dimension::Agent => self.link("/agent", "id", value),
-            other => self.address("/lineage", &QueryParams::of(dimension_name(other), value).and("depth", 1)),
+            other => self.address(
+                "/lineage",
+                &QueryParams::of(dimension_name(other), value).and("depth", 1),
+            ),
         }
     }
 
@@ -217,7 +243,10 @@ impl RequestContext {
 
     /// Looks a person up in the directory. If that cannot be done, the layout says why.
     pub(crate) fn display_name(&self, issuer: &str, subject: &str) -> Option<String> {
-        self.display_names().ok()?.of(issuer, subject).map(str::to_owned)
+        self.display_names()
+            .ok()?
+            .of(issuer, subject)
+            .map(str::to_owned)
     }
 
     /// A person's display name with their subject as its title, or else the subject.
@@ -229,13 +258,18 @@ impl RequestContext {
     }
 
     pub(crate) fn person_name(&self, principal: Option<&v1::Principal>) -> Markup {
-        principal.map_or_else(|| self.named_subject("", ""), |it| self.named_subject(&it.issuer, &it.subject))
+        principal.map_or_else(
+            || self.named_subject("", ""),
+            |it| self.named_subject(&it.issuer, &it.subject),
+        )
     }
 
     /// Links to the sessions of a person.
     pub(crate) fn person(&self, principal: Option<&v1::Principal>) -> Markup {
         match principal.filter(|it| !it.subject.is_empty()) {
-            Some(it) => html! { a href=(self.link("/sessions", "person", principal_key(it))) { (self.person_name(principal)) } },
+            Some(it) => {
+                html! { a href=(self.link("/sessions", "person", principal_key(it))) { (self.person_name(principal)) } }
+            }
             None => self.person_name(None),
         }
     }
@@ -251,7 +285,9 @@ impl RequestContext {
 
     /// The verdict on an event, and the rules that matched.
     pub(crate) fn verdict(&self, entry: &LogEntry) -> Markup {
-        let Some(decision) = &entry.decision else { return html! {} };
+        let Some(decision) = &entry.decision else {
+            return html! {};
+        };
         html! {
             @match decision.verdict() {
                 Verdict::Allow => span.muted { "allowed" },
@@ -277,7 +313,9 @@ impl RequestContext {
     /// Links that choose the value of one parameter. The first is the default.
     pub(crate) fn tabs(&self, label: &str, name: &str, choices: &[(&str, &str)]) -> Markup {
         let chosen = self.query.get(name).or_else(|| Some(choices.first()?.0));
-        let kept = self.query.without(&[name, "view", "flash", "page", "keys", "before"]);
+        let kept = self
+            .query
+            .without(&[name, "view", "flash", "page", "keys", "before"]);
         html! {
             nav.tabs aria-label=(label) {
                 @for (value, shown) in choices {
@@ -302,7 +340,8 @@ impl RequestContext {
         }
     }
 
-    /// Paginates `total` rows by the query parameter `name`. Returns the visible range and the pagination links.
+    /// Paginates `total` rows by the query parameter `name`. Returns the visible range and the
+    /// pagination links.
     pub(crate) fn pages(&self, name: &str, total: usize) -> (Range<usize>, Markup) {
         let last = total.saturating_sub(1) / PAGE_ROWS;
         let page = self.query.text(name).parse().unwrap_or(0).min(last);
@@ -324,14 +363,26 @@ impl RequestContext {
 /// A short description of an entry.
 pub(crate) fn what(entry: &LogEntry) -> Markup {
     let described = DecodedEntry::of(entry);
-    text(&if matches!(entry.body, v1::entry_core::Body::Containment(_)) { described.what() } else { described.action() })
+    text(
+        &if matches!(entry.body, v1::entry_core::Body::Containment(_)) {
+            described.what()
+        } else {
+            described.action()
+        },
+    )
 }
 
 /// Says whether a value is verified, or which node reported it.
 pub(crate) fn basis(basis: &Basis) -> Markup {
     match basis {
-        Basis::Verified { size } => badge(Tone::Proven, format!("Verified through entry {}", size.saturating_sub(1))),
-        Basis::Reported { node: endpoint, size } => html! {
+        Basis::Verified { size } => badge(
+            Tone::Proven,
+            format!("Verified through entry {}", size.saturating_sub(1)),
+        ),
+        Basis::Reported {
+            node: endpoint,
+            size,
+        } => html! {
             "Unverified (" (node(endpoint)) @if let Some(size) = size { ", entry " (size.saturating_sub(1)) } ")"
         },
     }

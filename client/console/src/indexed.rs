@@ -1,4 +1,5 @@
-//! The parts of a page that come from the index. None has a proof, and each says how far the index has come.
+//! The parts of a page that come from the index. None has a proof, and each says how far the index
+//! has come.
 
 use anyhow::Result;
 use maud::{Markup, Render as _, html};
@@ -29,27 +30,43 @@ impl RequestContext {
     }
 
     pub(crate) fn index_part<T>(&self, read: Result<Indexed<T>>) -> IndexPart<T> {
-        read.map_or_else(|error| IndexPart::Failed(self.error(&error)), IndexPart::Ready)
+        read.map_or_else(
+            |error| IndexPart::Failed(self.error(&error)),
+            IndexPart::Ready,
+        )
     }
 }
 
 impl<T> IndexPart<T> {
     pub(crate) fn get(&self) -> Option<&T> {
-        if let Self::Ready(result) = self { Some(&result.value) } else { None }
+        if let Self::Ready(result) = self {
+            Some(&result.value)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn coverage(&self) -> Option<&Coverage> {
-        if let Self::Ready(result) = self { Some(&result.coverage) } else { None }
+        if let Self::Ready(result) = self {
+            Some(&result.coverage)
+        } else {
+            None
+        }
     }
 
     /// Returns whether reading again may give more.
     pub(crate) fn is_behind(&self) -> bool {
-        self.coverage().is_none_or(|it| it.behind > 0 || it.problem.is_some())
+        self.coverage()
+            .is_none_or(|it| it.behind > 0 || it.problem.is_some())
     }
 
     /// The text of an empty list. An index that lacks entries does not show that there is nothing.
     pub(crate) fn none<'a>(&self, complete: &'a str) -> &'a str {
-        if self.coverage().is_some_and(Coverage::is_complete) { complete } else { "None in the entries that are indexed so far" }
+        if self.coverage().is_some_and(Coverage::is_complete) {
+            complete
+        } else {
+            "None in the entries that are indexed so far"
+        }
     }
 
     pub(crate) fn basis(&self) -> Markup {
@@ -58,7 +75,9 @@ impl<T> IndexPart<T> {
 
     /// Says what the index lacks. A page shows this once, above its results.
     pub(crate) fn notice(&self) -> Markup {
-        let Self::Ready(Indexed { coverage, .. }) = self else { return html! {} };
+        let Self::Ready(Indexed { coverage, .. }) = self else {
+            return html! {};
+        };
         let (read, all) = (coverage.read, coverage.read + coverage.behind);
         html! {
             @if coverage.behind > 0 {

@@ -1,4 +1,5 @@
-//! The page layout around every screen: navigation, search, ledger status and the equivalent commands.
+//! The page layout around every screen: navigation, search, ledger status and the equivalent
+//! commands.
 
 use maud::{DOCTYPE, Markup, html};
 use proofline_verifier::{VerifiedCheckpoint, escape};
@@ -17,7 +18,12 @@ use crate::{
 const MENU: [(&str, &str, Icon, &[&str]); 10] = [
     ("/", "Overview", Icon::Overview, &[]),
     ("/approvals", "Approvals", Icon::Approval, &[]),
-    ("/incidents", "Incidents", Icon::Incident, &["/incident", "/decide"]),
+    (
+        "/incidents",
+        "Incidents",
+        Icon::Incident,
+        &["/incident", "/decide"],
+    ),
     ("/sessions", "Sessions", Icon::Sessions, &["/session"]),
     ("/agent", "Agents", Icon::Agent, &[]),
     ("/lineage", "Lineage", Icon::Lineage, &[]),
@@ -76,8 +82,14 @@ fn document(title: &str, body: Markup) -> Markup {
 
 /// The page of a personal console for a browser without a session.
 pub(crate) fn closed(port: u16) -> Markup {
-    let line =
-        CommandLine::new("console").option("port", if port == proofline_proto::console::PORT { String::new() } else { port.to_string() });
+    let line = CommandLine::new("console").option(
+        "port",
+        if port == proofline_proto::console::PORT {
+            String::new()
+        } else {
+            port.to_string()
+        },
+    );
     let body = html! {
         body {
             main.closed {
@@ -107,8 +119,19 @@ pub(crate) fn sign_in(title: &str, lead: &str, address: &str) -> Markup {
 }
 
 pub(crate) fn failure(at: &RequestContext, title: &str, problem: PageError) -> Markup {
-    let shown = PageContent { title: title.to_owned(), body: html::note(Tone::Open, text(&problem.text)), lines: Vec::new() };
-    page(at, &shown, &ViewStatus { is_loaded: true, ..ViewStatus::default() })
+    let shown = PageContent {
+        title: title.to_owned(),
+        body: html::note(Tone::Open, text(&problem.text)),
+        lines: Vec::new(),
+    };
+    page(
+        at,
+        &shown,
+        &ViewStatus {
+            is_loaded: true,
+            ..ViewStatus::default()
+        },
+    )
 }
 
 pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus) -> Markup {
@@ -189,7 +212,10 @@ fn account(at: &RequestContext) -> Markup {
 
 fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
     // With the ledger, so that a console of another one refuses it.
-    let shared = at.query.without(&["view", "flash", "ledger"]).and("ledger", &at.connection().profile.origin);
+    let shared = at
+        .query
+        .without(&["view", "flash", "ledger"])
+        .and("ledger", &at.connection().profile.origin);
     html! {
         span.live {
             span.connected {
@@ -224,7 +250,10 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
 fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
     let path = &at.connection().profile.path;
     let is_named = at.reader.person.is_none() && at.console.default_profile.as_ref() != Some(path);
-    let profile = std::path::absolute(path).ok().filter(|_| is_named).unwrap_or_default();
+    let profile = std::path::absolute(path)
+        .ok()
+        .filter(|_| is_named)
+        .unwrap_or_default();
     html! {
         footer {
             @if !lines.is_empty() {
@@ -232,7 +261,9 @@ fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
                 @for line in lines { pre.command { (line.clone().option("profile", profile.display())) } }
             }
             p.muted {
-                "Green means that this console verified a proof against its trust policy. \"Unverified\" means that it comes from one node or from this console's index, without a proof. "
+                "Green means that this console verified a proof against its trust policy. \
+                 \"Unverified\" means that it comes from one node or from this console's index, \
+                 without a proof. "
                 "Times are in UTC. Your queries are recorded in the log."
             }
         }

@@ -1,11 +1,17 @@
-//! The console: serves the ledger as web pages, on loopback with the user's own profile, or as a service that people sign in to.
+//! The console: serves the ledger as web pages, on loopback with the user's own profile, or as a
+//! service that people sign in to.
 //!
-//! A request passes `auth`, then `server` opens a `view` of one of the `screens`. The view reads from [`proofline_views`] once, and then
-//! follows the tenant's entry stream. Browsers get rendered HTML, first as a page and then as updates.
+//! A request passes `auth`, then `server` opens a `view` of one of the `screens`. The view reads
+//! from [`proofline_views`] once, and then follows the tenant's entry stream. Browsers get rendered
+//! HTML, first as a page and then as updates.
 //!
-//! A new page is a file in `screens/` that implements `view::Screen`, a route in `screens.rs`, and an entry of the menu in `layout.rs`.
+//! A new page is a file in `screens/` that implements `view::Screen`, a route in `screens.rs`, and
+//! an entry of the menu in `layout.rs`.
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+#![cfg_attr(
+    test,
+    allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
+)]
 
 mod auth;
 mod chart;
@@ -53,35 +59,69 @@ use self::{
 };
 pub use self::{
     config::SharedConfig,
-    options::{AuditChoices, CommandOutcome, ConsoleOptions, ExportStatus, LaunchOptions, Operations, SignerKey},
+    options::{
+        AuditChoices, CommandOutcome, ConsoleOptions, ExportStatus, LaunchOptions, Operations,
+        SignerKey,
+    },
     people::People,
 };
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Opens a new session in a console that already runs on the port, and returns whether there is one. It must use `profile`, if given.
+/// Opens a new session in a console that already runs on the port, and returns whether there is
+/// one. It must use `profile`, if given.
 pub fn open_running(launch: &LaunchOptions, profile: Option<&Path>) -> Result<bool> {
     let file = LaunchFile::running(&launch.directory, launch.port, profile)?;
-    Ok(file.inspect(|file| launch::show(file, launch.port, launch.starts_browser)).is_some())
+    Ok(file
+        .inspect(|file| launch::show(file, launch.port, launch.starts_browser))
+        .is_some())
 }
 
-/// Serves the console until SIGINT or SIGTERM. The runtime's workers run [`Operations`], and need the stack for that.
-pub async fn serve(LaunchOptions { directory, port, starts_browser, start_page }: LaunchOptions, options: ConsoleOptions) -> Result<()> {
+/// Serves the console until SIGINT or SIGTERM. The runtime's workers run [`Operations`], and need
+/// the stack for that.
+pub async fn serve(
+    LaunchOptions {
+        directory,
+        port,
+        starts_browser,
+        start_page,
+    }: LaunchOptions,
+    options: ConsoleOptions,
+) -> Result<()> {
     anyhow::ensure!(
         params::local(&start_page) == start_page,
         "the start page {start_page:?} is no page of the console, such as /approvals"
     );
-    let taken = || format!("cannot listen on 127.0.0.1:{port}. Do not type your passphrase into a page there; --port takes another port");
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.with_context(taken)?;
+    let taken = || {
+        format!(
+            "cannot listen on 127.0.0.1:{port}. Do not type your passphrase into a page there; \
+             --port takes another port"
+        )
+    };
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+        .await
+        .with_context(taken)?;
     let port = listener.local_addr()?.port();
     let launch = LaunchFile::begin(&directory, port, &options.connection.profile.path)?;
     let file = launch.file.clone();
-    let entrance = Entrance::Personal(Box::new(LaunchGate::new(launch, start_page, options.connection.clone())?));
-    let gate = Arc::new(AuthGate::new(entrance, format!("http://127.0.0.1:{port}"), None)?);
+    let entrance = Entrance::Personal(Box::new(LaunchGate::new(
+        launch,
+        start_page,
+        options.connection.clone(),
+    )?));
+    let gate = Arc::new(AuthGate::new(
+        entrance,
+        format!("http://127.0.0.1:{port}"),
+        None,
+    )?);
     let routes = server::routes(Arc::clone(&gate), ConsoleState::new(options, None));
     run(&gate, async {
         launch::show(&file, port, starts_browser);
-        Ok(axum::serve(listener, routes.into_make_service_with_connect_info::<PeerAccount>()).await?)
+        Ok(axum::serve(
+            listener,
+            routes.into_make_service_with_connect_info::<PeerAccount>(),
+        )
+        .await?)
     })
     .await
 }
@@ -89,12 +129,32 @@ pub async fn serve(LaunchOptions { directory, port, starts_browser, start_page }
 /// Like [`serve`], over TLS and for everybody who signs in. It never uses a signing key.
 pub async fn serve_shared(config: SharedConfig, options: ConsoleOptions) -> Result<()> {
     let (acceptor, origin) = (tls::acceptor(&config.tls)?, config.origin());
-    let entrance = Entrance::Shared(Box::new(SignInGate::new(&config, options.connection.clone()).await?));
+    let entrance = Entrance::Shared(Box::new(
+        SignInGate::new(&config, options.connection.clone()).await?,
+    ));
     let page = config.signing_page.as_ref();
-    let gate = Arc::new(AuthGate::new(entrance, origin.clone(), page.map(|it| it.origin().ascii_serialization()))?);
-    let passkeys = page.map(|it| PasskeySigning { page_url: it.to_string(), console_origin: origin.clone() });
-    let listener = TcpListener::bind(config.listen).await.with_context(|| format!("cannot listen on {}", config.listen))?;
-    let routes = server::routes(Arc::clone(&gate), ConsoleState::new(ConsoleOptions { signer: None, ..options }, passkeys));
+    let gate = Arc::new(AuthGate::new(
+        entrance,
+        origin.clone(),
+        page.map(|it| it.origin().ascii_serialization()),
+    )?);
+    let passkeys = page.map(|it| PasskeySigning {
+        page_url: it.to_string(),
+        console_origin: origin.clone(),
+    });
+    let listener = TcpListener::bind(config.listen)
+        .await
+        .with_context(|| format!("cannot listen on {}", config.listen))?;
+    let routes = server::routes(
+        Arc::clone(&gate),
+        ConsoleState::new(
+            ConsoleOptions {
+                signer: None,
+                ..options
+            },
+            passkeys,
+        ),
+    );
     run(&gate, async {
         anstream::eprintln!("the console listens on {} for {origin}", config.listen);
         match tls::serve(listener, acceptor, &config.tls, routes).await? {}
@@ -103,7 +163,10 @@ pub async fn serve_shared(config: SharedConfig, options: ConsoleOptions) -> Resu
 }
 
 async fn run(gate: &AuthGate, serving: impl Future<Output = Result<()>>) -> Result<()> {
-    let (mut interrupted, mut terminated) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (mut interrupted, mut terminated) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
     let sweeping = async {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;

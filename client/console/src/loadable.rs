@@ -22,7 +22,9 @@ impl Render for PageError {
         let (tone, lead) = match self.kind {
             ErrorKind::ProvenWrong => (Tone::Bad, "Proven wrong. "),
             ErrorKind::Denied => (Tone::Plain, "Access denied. "),
-            ErrorKind::Undecided | ErrorKind::Unreachable | ErrorKind::Failed => (Tone::Open, "Could not load. "),
+            ErrorKind::Undecided | ErrorKind::Unreachable | ErrorKind::Failed => {
+                (Tone::Open, "Could not load. ")
+            }
         };
         html::note(tone, html! { strong { (lead) } (text(&self.text)) })
     }
@@ -39,7 +41,11 @@ pub(crate) enum Loadable<T> {
 
 impl<T> Loadable<T> {
     pub(crate) fn get(&self) -> Option<&T> {
-        if let Self::Ready(result) = self { Some(result) } else { None }
+        if let Self::Ready(result) = self {
+            Some(result)
+        } else {
+            None
+        }
     }
 
     /// Applies a change from the entry stream, and advances the basis past `index`.
@@ -69,12 +75,26 @@ impl<T> Loadable<T> {
 
 impl RequestContext {
     /// Runs a read for one part of a page.
-    pub(crate) async fn fetch<T>(&self, read: impl Future<Output = Result<WithBasis<T>>>) -> Loadable<T> {
-        self.connection().with_known_size(read).await.map_or_else(|error| Loadable::Failed(self.error(&error)), Loadable::Ready)
+    pub(crate) async fn fetch<T>(
+        &self,
+        read: impl Future<Output = Result<WithBasis<T>>>,
+    ) -> Loadable<T> {
+        self.connection().with_known_size(read).await.map_or_else(
+            |error| Loadable::Failed(self.error(&error)),
+            Loadable::Ready,
+        )
     }
 
     pub(crate) fn error(&self, error: &anyhow::Error) -> PageError {
-        let hint = self.console.operations.hint(error).map(|hint| format!(" {}", sentence(hint))).unwrap_or_default();
-        PageError { kind: error::kind(error), text: sentence(&error::in_one_line(error)) + &hint }
+        let hint = self
+            .console
+            .operations
+            .hint(error)
+            .map(|hint| format!(" {}", sentence(hint)))
+            .unwrap_or_default();
+        PageError {
+            kind: error::kind(error),
+            text: sentence(&error::in_one_line(error)) + &hint,
+        }
     }
 }

@@ -48,10 +48,11 @@ pub struct SignerKey {
     pub file: PathBuf,
 }
 
-/// What the console does apart from reading. The CLI implements it, so both record, verify and retry these in the same way.
-/// Each gets the connection of the person who asked.
+/// What the console does apart from reading. The CLI implements it, so both record, verify and
+/// retry these in the same way. Each gets the connection of the person who asked.
 pub trait Operations: Send + Sync {
-    /// Writes the result of a query to a new evidence file, even if it is empty, and verifies the file.
+    /// Writes the result of a query to a new evidence file, even if it is empty, and verifies the
+    /// file.
     fn export_evidence(
         &self,
         connection: Connection,
@@ -61,13 +62,27 @@ pub trait Operations: Send + Sync {
     ) -> BoxFuture<'_, Result<ExportStatus>>;
 
     /// Writes an audit pack to a new file, and verifies the file.
-    fn export_audit(&self, connection: Connection, choices: AuditChoices, out: PathBuf) -> BoxFuture<'_, Result<ExportStatus>>;
+    fn export_audit(
+        &self,
+        connection: Connection,
+        choices: AuditChoices,
+        out: PathBuf,
+    ) -> BoxFuture<'_, Result<ExportStatus>>;
 
     /// Writes the proof of one entry to a new file, and verifies the file.
-    fn export_proof(&self, connection: Connection, index: u64, out: PathBuf) -> BoxFuture<'_, Result<ExportStatus>>;
+    fn export_proof(
+        &self,
+        connection: Connection,
+        index: u64,
+        out: PathBuf,
+    ) -> BoxFuture<'_, Result<ExportStatus>>;
 
     /// Submits a command that has all its signatures, and verifies that it is in the log.
-    fn submit(&self, connection: Connection, command: v1::SignedCommand) -> BoxFuture<'_, Result<CommandOutcome>>;
+    fn submit(
+        &self,
+        connection: Connection,
+        command: v1::SignedCommand,
+    ) -> BoxFuture<'_, Result<CommandOutcome>>;
 
     /// Says what to do about an error, if that is known.
     fn hint<'a>(&self, error: &'a anyhow::Error) -> Option<&'a str>;

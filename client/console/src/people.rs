@@ -1,4 +1,5 @@
-//! Display names from a directory file. They are only rendered: neither the log nor the index ever gets one.
+//! Display names from a directory file. They are only rendered: neither the log nor the index ever
+//! gets one.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,10 +11,19 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{PseudonymKey, Redactor, Spellings, TenantKeys, read_text};
 
-/// The headings of the columns, in lower case and without spaces or punctuation. The first that a file has counts.
+/// The headings of the columns, in lower case and without spaces or punctuation. The first that a
+/// file has counts.
 const NAME_HEADINGS: [&str; 3] = ["displayname", "fullname", "name"];
 /// Each of these that a file has gives an id of the person.
-const ID_HEADINGS: [&str; 7] = ["subject", "sub", "id", "userid", "email", "emailaddress", "mail"];
+const ID_HEADINGS: [&str; 7] = [
+    "subject",
+    "sub",
+    "id",
+    "userid",
+    "email",
+    "emailaddress",
+    "mail",
+];
 const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
 /// A pseudonym key that arrives later is used after this long.
 const PSEUDONYMS_CACHE_TTL: Duration = Duration::from_mins(5);
@@ -40,20 +50,32 @@ pub(crate) struct DisplayNames(BTreeMap<String, Vec<(String, String)>>);
 impl People {
     /// Reads a CSV file with a heading row.
     pub fn read(path: &Path) -> Result<Self> {
-        let people = read_text(path).map_err(anyhow::Error::from).and_then(|text| parse(&text));
-        Ok(Self { people: people.with_context(|| format!("cannot use the people in {}", path.display()))?, ..Self::default() })
+        let people = read_text(path)
+            .map_err(anyhow::Error::from)
+            .and_then(|text| parse(&text));
+        Ok(Self {
+            people: people
+                .with_context(|| format!("cannot use the people in {}", path.display()))?,
+            ..Self::default()
+        })
     }
 
     pub(crate) fn of_tenant(&self, tenant: &str, keys: &TenantKeys) -> Result<Arc<DisplayNames>> {
         if self.people.is_empty() {
             return Ok(Arc::default());
         }
-        let mut cache = self.by_tenant.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self
+            .by_tenant
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         cache.retain(|_, (at, _)| at.elapsed() < PSEUDONYMS_CACHE_TTL);
         if let Some((_, names)) = cache.get(tenant) {
             return Ok(Arc::clone(names));
         }
-        let names = Arc::new(DisplayNames::new(&self.people, &keys.pseudonym_keys(tenant)?));
+        let names = Arc::new(DisplayNames::new(
+            &self.people,
+            &keys.pseudonym_keys(tenant)?,
+        ));
         cache.insert(tenant.to_owned(), (Instant::now(), Arc::clone(&names)));
         Ok(names)
     }
@@ -64,8 +86,15 @@ impl DisplayNames {
         let (mut names, redactor) = (Self::default(), Redactor::default());
         for person in people {
             for id in &person.ids {
-                for subject in Spellings::of_id(&redactor, keys, id).with_imported(keys, &person.issuer).all() {
-                    names.0.entry(subject.to_owned()).or_default().push((person.issuer.clone(), person.name.clone()));
+                for subject in Spellings::of_id(&redactor, keys, id)
+                    .with_imported(keys, &person.issuer)
+                    .all()
+                {
+                    names
+                        .0
+                        .entry(subject.to_owned())
+                        .or_default()
+                        .push((person.issuer.clone(), person.name.clone()));
                 }
             }
         }
@@ -75,28 +104,60 @@ impl DisplayNames {
     /// Prefers a row that names the issuer to one for any issuer.
     pub(crate) fn of(&self, issuer: &str, subject: &str) -> Option<&str> {
         let rows = self.0.get(subject)?;
-        [issuer, ""].into_iter().find_map(|wanted| rows.iter().find(|(of, _)| of == wanted)).map(|(_, name)| name.as_str())
+        [issuer, ""]
+            .into_iter()
+            .find_map(|wanted| rows.iter().find(|(of, _)| of == wanted))
+            .map(|(_, name)| name.as_str())
     }
 
-    /// Returns the issuers and subjects of the people with some names. An empty issuer stands for any.
+    /// Returns the issuers and subjects of the people with some names. An empty issuer stands for
+    /// any.
     pub(crate) fn matching(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, String)> {
-        let rows = self.0.iter().flat_map(|(subject, rows)| rows.iter().map(move |(issuer, name)| (issuer, subject, name)));
-        rows.filter(|(.., name)| is_wanted(name)).map(|(issuer, subject, _)| (issuer.clone(), subject.clone())).collect()
+        let rows = self.0.iter().flat_map(|(subject, rows)| {
+            rows.iter()
+                .map(move |(issuer, name)| (issuer, subject, name))
+        });
+        rows.filter(|(.., name)| is_wanted(name))
+            .map(|(issuer, subject, _)| (issuer.clone(), subject.clone()))
+            .collect()
     }
 }
 
 fn parse(text: &str) -> Result<Vec<Person>> {
     // Excel understands a first line such as `sep=;`, and some exports write one.
-    let (skipped, text) = text.split_once('\n').filter(|(first, _)| first.starts_with("sep=")).map_or((0, text), |(_, rest)| (1, rest));
+    let (skipped, text) = text
+        .split_once('\n')
+        .filter(|(first, _)| first.starts_with("sep="))
+        .map_or((0, text), |(_, rest)| (1, rest));
     let first = text.lines().next().unwrap_or_default();
-    let delimiter = DELIMITERS.into_iter().max_by_key(|it| first.bytes().filter(|byte| byte == it).count()).unwrap_or(b',');
-    let mut reader = csv::ReaderBuilder::new().delimiter(delimiter).flexible(true).trim(csv::Trim::All).from_reader(text.as_bytes());
-    let plain = |heading: &str| heading.to_lowercase().chars().filter(|it| it.is_alphanumeric()).collect::<String>();
+    let delimiter = DELIMITERS
+        .into_iter()
+        .max_by_key(|it| first.bytes().filter(|byte| byte == it).count())
+        .unwrap_or(b',');
+    let mut reader = csv::ReaderBuilder::new()
+        .delimiter(delimiter)
+        .flexible(true)
+        .trim(csv::Trim::All)
+        .from_reader(text.as_bytes());
+    let plain = |heading: &str| {
+        heading
+            .to_lowercase()
+            .chars()
+            .filter(|it| it.is_alphanumeric())
+            .collect::<String>()
+    };
     let headings: Vec<_> = reader.headers()?.iter().map(plain).collect();
     let column = |wanted: &str| headings.iter().position(|it| it == wanted);
     let id_columns: Vec<_> = ID_HEADINGS.into_iter().filter_map(column).collect();
-    let Some(name_column) = NAME_HEADINGS.into_iter().find_map(column).filter(|_| !id_columns.is_empty()) else {
-        bail!("the first row must name the columns `subject` (or `id` or `email`) and `name`, but it is {first:?}");
+    let Some(name_column) = NAME_HEADINGS
+        .into_iter()
+        .find_map(column)
+        .filter(|_| !id_columns.is_empty())
+    else {
+        bail!(
+            "the first row must name the columns `subject` (or `id` or `email`) and `name`, but \
+             it is {first:?}"
+        );
     };
     let (mut people, mut seen) = (Vec::new(), HashMap::new());
     for record in reader.records() {
@@ -106,18 +167,38 @@ fn parse(text: &str) -> Result<Vec<Person>> {
         }
         let line = record.position().map_or(0, csv::Position::line) + skipped;
         let cell = |column: usize| record.get(column).unwrap_or_default().to_owned();
-        let ids: Vec<_> = id_columns.iter().map(|it| cell(*it)).filter(|id| !id.is_empty()).collect();
-        let person = Person { name: cell(name_column), issuer: column("issuer").map(cell).unwrap_or_default(), ids };
+        let ids: Vec<_> = id_columns
+            .iter()
+            .map(|it| cell(*it))
+            .filter(|id| !id.is_empty())
+            .collect();
+        let person = Person {
+            name: cell(name_column),
+            issuer: column("issuer").map(cell).unwrap_or_default(),
+            ids,
+        };
         ensure!(
             record.iter().skip(headings.len()).all(str::is_empty),
             "line {line} has more cells than the first row: put quotes around a name with a comma"
         );
         ensure!(!person.name.is_empty(), "line {line} has no name");
         ensure!(!person.ids.is_empty(), "line {line} has no id");
-        ensure!(!person.ids.iter().chain([&person.name]).any(|it| it.contains('\n')), "line {line} has a quote that is not closed");
+        ensure!(
+            !person
+                .ids
+                .iter()
+                .chain([&person.name])
+                .any(|it| it.contains('\n')),
+            "line {line} has a quote that is not closed"
+        );
         for id in &person.ids {
-            let (earlier, name) = seen.entry((person.issuer.clone(), id.clone())).or_insert_with(|| (line, person.name.clone()));
-            ensure!(*name == person.name, "lines {earlier} and {line} give {id:?} different names");
+            let (earlier, name) = seen
+                .entry((person.issuer.clone(), id.clone()))
+                .or_insert_with(|| (line, person.name.clone()));
+            ensure!(
+                *name == person.name,
+                "lines {earlier} and {line} give {id:?} different names"
+            );
         }
         people.push(person);
     }
@@ -137,7 +218,11 @@ mod tests {
         ] {
             assert_eq!(
                 parse(text).unwrap(),
-                [Person { name: "Reyes, Dana".to_owned(), issuer: String::new(), ids: vec!["00u7".to_owned()] }]
+                [Person {
+                    name: "Reyes, Dana".to_owned(),
+                    issuer: String::new(),
+                    ids: vec!["00u7".to_owned()]
+                }]
             );
         }
     }
@@ -151,7 +236,10 @@ mod tests {
             ("sep=,\nid,name\n1\n", "line 3 has no name"),
             ("id,name\n,Ada\n", "line 2 has no id"),
             ("id,name\n1,\"Ada\n2,Dana\n", "line 2 has a quote"),
-            ("id,name\n1,Ada\n1,Dana\n", "lines 2 and 3 give \"1\" different names"),
+            (
+                "id,name\n1,Ada\n1,Dana\n",
+                "lines 2 and 3 give \"1\" different names",
+            ),
         ] {
             let error = parse(text).unwrap_err().to_string();
             assert!(error.contains(says), "{error}");
@@ -160,8 +248,12 @@ mod tests {
 
     #[test]
     fn a_name_of_one_issuer_is_not_given_to_the_subject_of_another() {
-        let names = DisplayNames::new(&parse("id,name,issuer\n1,Ada,\n1,Dana,okta\n2,Omar,okta\n").unwrap(), &[]);
-        let found = [("okta", "1"), ("entra", "1"), ("entra", "2")].map(|(issuer, subject)| names.of(issuer, subject));
+        let names = DisplayNames::new(
+            &parse("id,name,issuer\n1,Ada,\n1,Dana,okta\n2,Omar,okta\n").unwrap(),
+            &[],
+        );
+        let found = [("okta", "1"), ("entra", "1"), ("entra", "2")]
+            .map(|(issuer, subject)| names.of(issuer, subject));
         assert_eq!(found, [Some("Dana"), Some("Ada"), None]);
     }
 }

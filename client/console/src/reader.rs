@@ -1,4 +1,5 @@
-//! Whose pages these are: the user of a personal console, or a person who has signed in to a shared one.
+//! Whose pages these are: the user of a personal console, or a person who has signed in to a shared
+//! one.
 
 use std::{
     collections::VecDeque,
@@ -33,7 +34,8 @@ pub(crate) struct Reader {
     flashes: Mutex<VecDeque<(String, Flash)>>,
 }
 
-/// Data that a form passes to the next page. The URL carries only its id, so a link cannot inject a message.
+/// Data that a form passes to the next page. The URL carries only its id, so a link cannot inject a
+/// message.
 #[derive(Clone, Default)]
 pub(crate) struct Flash {
     /// A verified success, or what went wrong.
@@ -59,15 +61,31 @@ impl Reader {
         if let Some(person) = &person {
             connection.client = connection.client.naming(&person.access);
         }
-        Self { person, connection, roles: Mutex::default(), flashes: Mutex::default() }
+        Self {
+            person,
+            connection,
+            roles: Mutex::default(),
+            flashes: Mutex::default(),
+        }
     }
 
-    /// A node records a named person when it answers this, so a shared console shows nothing without a recent answer.
+    /// A node records a named person when it answers this, so a shared console shows nothing
+    /// without a recent answer.
     pub(crate) async fn roles(&self) -> Result<ProfileRoles> {
         let known = locked(&self.roles).clone();
-        let fetch = async || Ok(views::registry::own_roles(&self.connection.with_short_timeout()).await?.value);
+        let fetch = async || {
+            Ok(
+                views::registry::own_roles(&self.connection.with_short_timeout())
+                    .await?
+                    .value,
+            )
+        };
         let roles: Result<ProfileRoles> = match known {
-            Some((loaded_at, roles)) if loaded_at.elapsed() < ROLES_CACHE_TTL && !roles.tenants.is_empty() => return Ok(roles),
+            Some((loaded_at, roles))
+                if loaded_at.elapsed() < ROLES_CACHE_TTL && !roles.tenants.is_empty() =>
+            {
+                return Ok(roles);
+            }
             Some((_, roles)) if self.person.is_none() => fetch().await.or(Ok(roles)),
             Some(_) | None => fetch().await,
         };
@@ -83,6 +101,10 @@ impl Reader {
     }
 
     pub(crate) fn flash(&self, id: &str) -> Flash {
-        locked(&self.flashes).iter().find(|(of, _)| of == id).map(|(_, flash)| flash.clone()).unwrap_or_default()
+        locked(&self.flashes)
+            .iter()
+            .find(|(of, _)| of == id)
+            .map(|(_, flash)| flash.clone())
+            .unwrap_or_default()
     }
 }

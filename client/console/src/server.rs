@@ -1,4 +1,5 @@
-//! The HTTP routes. A GET only reads, unless it carries a signed command; forms are posted and redirect to a page.
+//! The HTTP routes. A GET only reads, unless it carries a signed command; forms are posted and
+//! redirect to a page.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -50,17 +51,40 @@ struct Site {
 impl FromRequestParts<Arc<ConsoleState>> for Site {
     type Rejection = StatusCode;
 
-    async fn from_request_parts(parts: &mut Parts, console: &Arc<ConsoleState>) -> Result<Self, StatusCode> {
-        Ok(Self { console: Arc::clone(console), session: parts.extensions.remove().ok_or(StatusCode::UNAUTHORIZED)? })
+    async fn from_request_parts(
+        parts: &mut Parts,
+        console: &Arc<ConsoleState>,
+    ) -> Result<Self, StatusCode> {
+        Ok(Self {
+            console: Arc::clone(console),
+            session: parts.extensions.remove().ok_or(StatusCode::UNAUTHORIZED)?,
+        })
     }
 }
 
 pub(crate) fn routes(gate: Arc<AuthGate>, console: ConsoleState) -> Router {
-    let fixed = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
+    let fixed = |kind: &'static str, text: &'static str| {
+        get(move || async move { ([(CONTENT_TYPE, kind)], text) })
+    };
     Router::new()
-        .route("/static/style.css", fixed("text/css; charset=utf-8", include_str!("../static/style.css")))
-        .route("/static/live.js", fixed("text/javascript; charset=utf-8", include_str!("../static/live.js")))
-        .route("/static/icon.svg", fixed("image/svg+xml", include_str!("../static/icon.svg")))
+        .route(
+            "/static/style.css",
+            fixed(
+                "text/css; charset=utf-8",
+                include_str!("../static/style.css"),
+            ),
+        )
+        .route(
+            "/static/live.js",
+            fixed(
+                "text/javascript; charset=utf-8",
+                include_str!("../static/live.js"),
+            ),
+        )
+        .route(
+            "/static/icon.svg",
+            fixed("image/svg+xml", include_str!("../static/icon.svg")),
+        )
         .route("/live", get(live))
         .route("/file", get(file).post(upload))
         .route("/sign", post(signed))
@@ -79,7 +103,12 @@ impl Site {
     }
 
     fn context(&self, path: &str, fields: &[u8]) -> RequestContext {
-        RequestContext::new(&self.console, &self.session.reader, path, QueryParams::parse(fields))
+        RequestContext::new(
+            &self.console,
+            &self.session.reader,
+            path,
+            QueryParams::parse(fields),
+        )
     }
 
     fn view(&self, at: &RequestContext) -> Option<Arc<ViewHandle>> {
@@ -94,25 +123,59 @@ fn failed(at: &RequestContext, status: StatusCode, title: &str, error: anyhow::E
 async fn page(site: Site, uri: Uri) -> Response {
     let (mut at, ours) = (site.visit(&uri), &site.console.connection.profile.origin);
     if let Some(theirs) = at.query.get("ledger").filter(|theirs| theirs != ours) {
-        let error =
-            anyhow!("the link is for the ledger {theirs}, and this console shows {ours}. Use a console with a profile of the other ledger");
-        return failed(&site.visit(&Uri::default()), StatusCode::CONFLICT, "This console shows another ledger", error);
+        let error = anyhow!(
+            "the link is for the ledger {theirs}, and this console shows {ours}. Use a console \
+             with a profile of the other ledger"
+        );
+        return failed(
+            &site.visit(&Uri::default()),
+            StatusCode::CONFLICT,
+            "This console shows another ledger",
+            error,
+        );
     }
     let Some(open) = screens::at(&at.path) else {
-        return failed(&at, StatusCode::NOT_FOUND, "Page not found", anyhow!("the console has no page at this address"));
+        return failed(
+            &at,
+            StatusCode::NOT_FOUND,
+            "Page not found",
+            anyhow!("the console has no page at this address"),
+        );
     };
     let (found, id) = (at.find_tenant().await, random_id());
     if found.is_ok() && at.is_forbidden(&at.roles) {
         // The same for a tenant that does not exist.
-        let own = RequestContext { roles: at.roles, ..site.visit(&Uri::default()) };
-        return failed(&own, StatusCode::FORBIDDEN, "Access denied", anyhow!("none of your groups may read that tenant"));
+        let own = RequestContext {
+            roles: at.roles,
+            ..site.visit(&Uri::default())
+        };
+        return failed(
+            &own,
+            StatusCode::FORBIDDEN,
+            "Access denied",
+            anyhow!("none of your groups may read that tenant"),
+        );
     }
     // These two pages are of use without a tenant.
-    match if matches!(at.path.as_str(), "/cluster" | "/command") && at.reader.person.is_none() { id } else { found.and(id) } {
+    match if matches!(at.path.as_str(), "/cluster" | "/command") && at.reader.person.is_none() {
+        id
+    } else {
+        found.and(id)
+    } {
         Ok(id) => at.view = id,
-        Err(error) => return failed(&at, StatusCode::SERVICE_UNAVAILABLE, "Console unavailable", error),
+        Err(error) => {
+            return failed(
+                &at,
+                StatusCode::SERVICE_UNAVAILABLE,
+                "Console unavailable",
+                error,
+            );
+        }
     }
-    let (view, within) = match site.view(&at).filter(|view| view.visit.refresh_address() == at.refresh_address()) {
+    let (view, within) = match site
+        .view(&at)
+        .filter(|view| view.visit.refresh_address() == at.refresh_address())
+    {
         Some(view) => (view, REST_WITHIN),
         None => (site.session.keep(open(at.clone())), FIRST_VIEW_AFTER),
     };
@@ -124,26 +187,64 @@ async fn page(site: Site, uri: Uri) -> Response {
 /// Sends the whole page again whenever it has changed.
 async fn live(site: Site, uri: Uri) -> Response {
     let request = site.visit(&uri);
-    let Some(view) = site.view(&request) else { return StatusCode::GONE.into_response() };
-    let (at, mut status) = (RequestContext { query: request.query, flash: request.flash, ..view.visit.clone() }, view.status.clone());
+    let Some(view) = site.view(&request) else {
+        return StatusCode::GONE.into_response();
+    };
+    let (at, mut status) = (
+        RequestContext {
+            query: request.query,
+            flash: request.flash,
+            ..view.visit.clone()
+        },
+        view.status.clone(),
+    );
     status.mark_changed();
-    let updates = stream::unfold((view.watch(), at, status, String::new()), |(watcher, at, mut status, sent)| async move {
-        loop {
-            sleep(if sent.is_empty() { Duration::ZERO } else { UPDATE_EVERY }).await;
-            status.changed().await.ok()?;
-            let page = watcher.0.render(&at).0;
-            if page != sent {
-                let event = Event::default().data(serde_json::Value::from(page.as_str()).to_string());
-                return Some((Ok::<_, Infallible>(event), (watcher, at, status, page)));
+    let updates = stream::unfold(
+        (view.watch(), at, status, String::new()),
+        |(watcher, at, mut status, sent)| async move {
+            loop {
+                sleep(if sent.is_empty() {
+                    Duration::ZERO
+                } else {
+                    UPDATE_EVERY
+                })
+                .await;
+                status.changed().await.ok()?;
+                let page = watcher.0.render(&at).0;
+                if page != sent {
+                    let event =
+                        Event::default().data(serde_json::Value::from(page.as_str()).to_string());
+                    return Some((Ok::<_, Infallible>(event), (watcher, at, status, page)));
+                }
             }
-        }
-    });
-    Sse::new(updates.take_until(async move { site.session.ended().await })).keep_alive(KeepAlive::default()).into_response()
+        },
+    );
+    Sse::new(updates.take_until(async move { site.session.ended().await }))
+        .keep_alive(KeepAlive::default())
+        .into_response()
 }
 
 fn attachment(name: &str, bytes: Bytes) -> Response {
-    let name: String = name.chars().map(|it| if it.is_ascii_alphanumeric() || it == '.' { it } else { '-' }).collect();
-    ([(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))], bytes)
+    let name: String = name
+        .chars()
+        .map(|it| {
+            if it.is_ascii_alphanumeric() || it == '.' {
+                it
+            } else {
+                '-'
+            }
+        })
+        .collect();
+    (
+        [
+            (CONTENT_TYPE, "application/octet-stream".to_owned()),
+            (
+                CONTENT_DISPOSITION,
+                format!("attachment; filename=\"{name}\""),
+            ),
+        ],
+        bytes,
+    )
         .into_response()
 }
 
@@ -151,22 +252,44 @@ async fn file(site: Site, uri: Uri) -> Response {
     let at = site.visit(&uri);
     match at.flash.file.clone() {
         Some(bytes) => attachment(&format!("{}.command", at.query.text("name")), bytes),
-        None => failed(&at, StatusCode::GONE, "File expired", anyhow!("the console no longer has this file: sign the command again")),
+        None => failed(
+            &at,
+            StatusCode::GONE,
+            "File expired",
+            anyhow!("the console no longer has this file: sign the command again"),
+        ),
     }
 }
 
 /// Redirects to the result of a form, or back to the form with the error.
 fn onward(at: &RequestContext, done: Result<(String, Flash)>) -> Response {
     let (address, flash) = done.unwrap_or_else(|error| {
-        let typed = QueryParams::of("reason", at.query.text("reason")).and("verdict", at.query.text("verdict"));
-        (local(at.query.text("back")).to_owned(), Flash { message: Some(Err(at.error(&error).text)), typed, file: at.flash.file.clone() })
+        let typed = QueryParams::of("reason", at.query.text("reason"))
+            .and("verdict", at.query.text("verdict"));
+        (
+            local(at.query.text("back")).to_owned(),
+            Flash {
+                message: Some(Err(at.error(&error).text)),
+                typed,
+                file: at.flash.file.clone(),
+            },
+        )
     });
     let (path, query) = address.split_once('?').unwrap_or((&address, ""));
     match at.reader.keep(flash) {
-        Ok(id) => {
-            Redirect::to(&format!("{path}?{}", QueryParams::parse(query.as_bytes()).without(&["flash"]).and("flash", id))).into_response()
-        }
-        Err(error) => failed(at, StatusCode::INTERNAL_SERVER_ERROR, "The result cannot be shown", error),
+        Ok(id) => Redirect::to(&format!(
+            "{path}?{}",
+            QueryParams::parse(query.as_bytes())
+                .without(&["flash"])
+                .and("flash", id)
+        ))
+        .into_response(),
+        Err(error) => failed(
+            at,
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "The result cannot be shown",
+            error,
+        ),
     }
 }
 
@@ -175,19 +298,33 @@ async fn signed(site: Site, form: Bytes) -> Response {
     if at.reader.person.is_none() {
         return onward(&at, sign::submit(&at).await);
     }
-    sign::passkey_link(&at).await.map_or_else(|error| onward(&at, Err(error)), |link| Redirect::to(&link).into_response())
+    sign::passkey_link(&at).await.map_or_else(
+        |error| onward(&at, Err(error)),
+        |link| Redirect::to(&link).into_response(),
+    )
 }
 
-/// The signing page is on another site, which cannot post here. The signature authorizes the command, and its nonce makes it count once.
+/// The signing page is on another site, which cannot post here. The signature authorizes the
+/// command, and its nonce makes it count once.
 async fn returned(site: Site, uri: Uri) -> Response {
     let at = site.visit(&uri);
-    onward(&at, sign::submit_returned(&at).await.context("the command was not accepted"))
+    onward(
+        &at,
+        sign::submit_returned(&at)
+            .await
+            .context("the command was not accepted"),
+    )
 }
 
 async fn content(site: Site, form: Bytes) -> Response {
     let at = site.context("/", &form);
     let Some(view) = site.view(&at) else {
-        return onward(&at, Err(anyhow!("the page had expired, and was loaded again: click once more")));
+        return onward(
+            &at,
+            Err(anyhow!(
+                "the page had expired, and was loaded again: click once more"
+            )),
+        );
     };
     // A slow read arrives as an update of the page.
     match timeout(REST_WITHIN, view.read_content()).await {
@@ -208,11 +345,32 @@ async fn exported(site: Site, form: Bytes) -> Response {
 async fn upload(site: Site, request: Request) -> Response {
     let (at, (parts, body)) = (site.visit(request.uri()), request.into_parts());
     let read = async {
-        let boundary = multer::parse_boundary(parts.headers.get(CONTENT_TYPE).context("the form has no type")?.to_str()?)?;
+        let boundary = multer::parse_boundary(
+            parts
+                .headers
+                .get(CONTENT_TYPE)
+                .context("the form has no type")?
+                .to_str()?,
+        )?;
         let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(UPLOAD_BYTES_MAX));
         let mut form = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
-        let file = form.next_field().await?.context("the form has no file")?.bytes().await?;
-        anyhow::Ok((local(at.query.text("back")).to_owned(), Flash { file: Some(file), ..Flash::default() }))
+        let file = form
+            .next_field()
+            .await?
+            .context("the form has no file")?
+            .bytes()
+            .await?;
+        anyhow::Ok((
+            local(at.query.text("back")).to_owned(),
+            Flash {
+                file: Some(file),
+                ..Flash::default()
+            },
+        ))
     };
-    onward(&at, read.await.context("the file was not read; it may have at most 1 MiB"))
+    onward(
+        &at,
+        read.await
+            .context("the file was not read; it may have at most 1 MiB"),
+    )
 }

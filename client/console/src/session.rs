@@ -15,12 +15,15 @@ use crate::{
 };
 
 const VIEWS_MAX: usize = 16;
-/// A node runs three concurrent queries per reader, so a new page cancels the unfinished views that have been unwatched for this long.
+/// A node runs three concurrent queries per reader, so a new page cancels the unfinished views that
+/// have been unwatched for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(2);
 const FORGOTTEN_AFTER: Duration = Duration::from_hours(1);
-/// What the views that nobody watches may hold together, in all sessions. An entry takes about 5 KiB.
+/// What the views that nobody watches may hold together, in all sessions. An entry takes about 5
+/// KiB.
 const IDLE_ENTRIES_MAX: usize = 20_000;
-/// A session's newest view is kept this long whatever its size, so that its browser can begin to watch it.
+/// A session's newest view is kept this long whatever its size, so that its browser can begin to
+/// watch it.
 const CONNECT_WITHIN: Duration = Duration::from_secs(30);
 /// A further sign-in ends the person's oldest.
 const SESSIONS_PER_PERSON_MAX: usize = 8;
@@ -35,7 +38,10 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn view(&self, id: &str) -> Option<Arc<ViewHandle>> {
-        locked(&self.views).iter().find(|view| view.visit.view == id).cloned()
+        locked(&self.views)
+            .iter()
+            .find(|view| view.visit.view == id)
+            .cloned()
     }
 
     pub(crate) fn keep(&self, view: ViewHandle) -> Arc<ViewHandle> {
@@ -50,7 +56,10 @@ impl Session {
     /// Returns when the session has expired, or its person has signed out.
     pub(crate) async fn ended(&self) {
         let mut has_ended = self.has_ended.subscribe();
-        let left = self.expires.duration_since(SystemTime::now()).unwrap_or_default();
+        let left = self
+            .expires
+            .duration_since(SystemTime::now())
+            .unwrap_or_default();
         drop(tokio::time::timeout(left, has_ended.wait_for(|it| *it)).await);
     }
 
@@ -63,7 +72,10 @@ impl Session {
     }
 
     fn subject(&self) -> Option<&str> {
-        self.reader.person.as_ref().map(|person| person.access.subject.as_str())
+        self.reader
+            .person
+            .as_ref()
+            .map(|person| person.access.subject.as_str())
     }
 }
 
@@ -75,10 +87,24 @@ impl Sessions {
     /// Opens a session, and returns the value of its cookie.
     pub(crate) fn open(&self, reader: Reader, lifetime: Duration) -> Result<String> {
         let (cookie, expires) = (random_id()?, SystemTime::now() + lifetime);
-        let session = Session { reader: Arc::new(reader), expires, views: Mutex::default(), has_ended: watch::Sender::new(false) };
+        let session = Session {
+            reader: Arc::new(reader),
+            expires,
+            views: Mutex::default(),
+            has_ended: watch::Sender::new(false),
+        };
         let mut all = locked(&self.0);
-        let own: Vec<_> = all.values().filter(|it| it.is_open() && it.subject().is_some() && it.subject() == session.subject()).collect();
-        if let Some(oldest) = own.iter().min_by_key(|it| it.expires).filter(|_| own.len() >= SESSIONS_PER_PERSON_MAX) {
+        let own: Vec<_> = all
+            .values()
+            .filter(|it| {
+                it.is_open() && it.subject().is_some() && it.subject() == session.subject()
+            })
+            .collect();
+        if let Some(oldest) = own
+            .iter()
+            .min_by_key(|it| it.expires)
+            .filter(|_| own.len() >= SESSIONS_PER_PERSON_MAX)
+        {
             oldest.end();
         }
         all.insert(blake3::hash(cookie.as_bytes()), Arc::new(session));
@@ -86,10 +112,14 @@ impl Sessions {
     }
 
     pub(crate) fn find(&self, cookie: &str) -> Option<Arc<Session>> {
-        locked(&self.0).get(&blake3::hash(cookie.as_bytes())).filter(|it| it.is_open()).cloned()
+        locked(&self.0)
+            .get(&blake3::hash(cookie.as_bytes()))
+            .filter(|it| it.is_open())
+            .cloned()
     }
 
-    /// Frees the sessions that have ended, and the views that nobody has watched for longest. A page loads such a view again.
+    /// Frees the sessions that have ended, and the views that nobody has watched for longest. A
+    /// page loads such a view again.
     pub(crate) fn sweep(&self) {
         let mut sessions = locked(&self.0);
         sessions.retain(|_, session| session.is_open());
@@ -98,7 +128,13 @@ impl Sessions {
             let views = locked(&session.views);
             for (age, view) in views.iter().rev().enumerate() {
                 let unwatched = view.unwatched_for();
-                if unwatched > if age == 0 { CONNECT_WITHIN } else { Duration::ZERO } {
+                if unwatched
+                    > if age == 0 {
+                        CONNECT_WITHIN
+                    } else {
+                        Duration::ZERO
+                    }
+                {
                     idle.push((unwatched, session, Arc::clone(view)));
                 }
             }

@@ -1,4 +1,5 @@
-//! The signing form and its handler. The key is decrypted for one signature, with the passphrase from that form.
+//! The signing form and its handler. The key is decrypted for one signature, with the passphrase
+//! from that form.
 
 mod passkey;
 
@@ -37,7 +38,10 @@ pub(crate) const ANSWER_HOLDS_MINUTES: u64 = 30;
 pub(crate) const CAUSES: [(&str, v1::IncidentCause); 4] = [
     ("over-privilege", v1::IncidentCause::OverPrivilege),
     ("unsafe-tool-use", v1::IncidentCause::UnsafeToolUse),
-    ("mis-scoped-deployment", v1::IncidentCause::MisScopedDeployment),
+    (
+        "mis-scoped-deployment",
+        v1::IncidentCause::MisScopedDeployment,
+    ),
     ("compromise", v1::IncidentCause::Compromise),
 ];
 
@@ -45,16 +49,35 @@ pub(crate) const CAUSES: [(&str, v1::IncidentCause); 4] = [
 static OPENING: Mutex<()> = Mutex::new(());
 
 fn signer(at: &RequestContext) -> Result<&SignerKey> {
-    let signer = at.console.signer.as_ref().context("the profile names no operator: start the console with --signer OPERATOR=KEYFILE")?;
-    let pem = Zeroizing::new(fs::read_to_string(&signer.file).with_context(|| format!("cannot read {}", signer.file.display()))?);
+    let signer = at.console.signer.as_ref().context(
+        "the profile names no operator: start the console with --signer OPERATOR=KEYFILE",
+    )?;
+    let pem = Zeroizing::new(
+        fs::read_to_string(&signer.file)
+            .with_context(|| format!("cannot read {}", signer.file.display()))?,
+    );
     let lock = CommandLine::new("access keys lock").operand(signer.file.display());
-    ensure!(is_locked(&pem), "your key has no passphrase, so every program of your account can sign with it. Give it one with `{lock}`");
+    ensure!(
+        is_locked(&pem),
+        "your key has no passphrase, so every program of your account can sign with it. Give it \
+         one with `{lock}`"
+    );
     Ok(signer)
 }
 
-/// The form for a new command, or without `action` for the file of this page. It carries the command that the page describes.
-pub(crate) fn form(at: &RequestContext, action: Option<&Action>, extra: Markup, button: &str) -> Markup {
-    let signer = if at.reader.person.is_some() { passkey::signing(at, action).map(|_| None) } else { signer(at).map(Some) };
+/// The form for a new command, or without `action` for the file of this page. It carries the
+/// command that the page describes.
+pub(crate) fn form(
+    at: &RequestContext,
+    action: Option<&Action>,
+    extra: Markup,
+    button: &str,
+) -> Markup {
+    let signer = if at.reader.person.is_some() {
+        passkey::signing(at, action).map(|_| None)
+    } else {
+        signer(at).map(Some)
+    };
     let signer = match signer {
         Ok(signer) => signer,
         Err(error) => {
@@ -62,7 +85,15 @@ pub(crate) fn form(at: &RequestContext, action: Option<&Action>, extra: Markup, 
         }
     };
     let subject = match action {
-        Some(action) => QueryParams::of("command", hex::encode(v1::Command { action: Some(action.clone()) }.encode_to_vec())),
+        Some(action) => QueryParams::of(
+            "command",
+            hex::encode(
+                v1::Command {
+                    action: Some(action.clone()),
+                }
+                .encode_to_vec(),
+            ),
+        ),
         None => QueryParams::of("flash", at.query.text("flash")),
     };
     html! {
@@ -86,43 +117,90 @@ pub(crate) fn form(at: &RequestContext, action: Option<&Action>, extra: Markup, 
 
 /// Returns the link to the signing page for a form's command.
 pub(crate) async fn passkey_link(at: &RequestContext) -> Result<String> {
-    passkey::link(at, &names::private_action(action(&at.query, now_ns())?, at.connection()).await?).await.context("nothing was signed")
+    passkey::link(
+        at,
+        &names::private_action(action(&at.query, now_ns())?, at.connection()).await?,
+    )
+    .await
+    .context("nothing was signed")
 }
 
 /// Submits the command that the signing page has sent back. Returns the page that shows the result.
 pub(crate) async fn submit_returned(at: &RequestContext) -> Result<(String, Flash)> {
     let (signed, action) = passkey::returned(at)?;
-    check_approvers(at, &action, signed.signatures.iter().map(|it| it.operator_id.clone()).collect()).await?;
+    check_approvers(
+        at,
+        &action,
+        signed
+            .signatures
+            .iter()
+            .map(|it| it.operator_id.clone())
+            .collect(),
+    )
+    .await?;
     send(at, signed, action).await
 }
 
 async fn check_approvers(at: &RequestContext, action: &Action, signers: Vec<String>) -> Result<()> {
     if let Action::ResolveApproval(it) = action
         && it.verdict() == v1::Verdict::Allow
-        && let Some(request) = approval::find(it.intent_index, &it.tenant_id, Listing::All, at.connection()).await?.value
+        && let Some(request) = approval::find(
+            it.intent_index,
+            &it.tenant_id,
+            Listing::All,
+            at.connection(),
+        )
+        .await?
+        .value
     {
-        // A person of one tenant may not list the operators. Only the verdict of this check reaches them.
+        // A person of one tenant may not list the operators. Only the verdict of this check reaches
+        // them.
         approval::check_approvers(&request, &signers, &at.console.connection).await?;
     }
     Ok(())
 }
 
-/// Signs a form's command, and submits it if that was the last signature needed. Returns the page that shows the result.
+/// Signs a form's command, and submits it if that was the last signature needed. Returns the page
+/// that shows the result.
 pub(crate) async fn submit(at: &RequestContext) -> Result<(String, Flash)> {
     let command = signed(at).await.context("nothing was signed")?;
     if !command.is_signed_by_enough() {
-        return Ok((at.address("/command", &QueryParams::default()), Flash { file: Some(command.bytes()?.into()), ..Flash::default() }));
+        return Ok((
+            at.address("/command", &QueryParams::default()),
+            Flash {
+                file: Some(command.bytes()?.into()),
+                ..Flash::default()
+            },
+        ));
     }
     let action = command.action().clone();
     send(at, command.into_signed(), action).await
 }
 
-async fn send(at: &RequestContext, signed: v1::SignedCommand, action: Action) -> Result<(String, Flash)> {
-    let CommandOutcome { index, is_verified, message } = at.console.operations.submit(at.connection().clone(), signed).await?;
-    let message =
-        [describe::action_detail(&action).as_str()].into_iter().chain(message.lines()).map(sentence).collect::<Vec<_>>().join(" ");
+async fn send(
+    at: &RequestContext,
+    signed: v1::SignedCommand,
+    action: Action,
+) -> Result<(String, Flash)> {
+    let CommandOutcome {
+        index,
+        is_verified,
+        message,
+    } = at
+        .console
+        .operations
+        .submit(at.connection().clone(), signed)
+        .await?;
+    let message = [describe::action_detail(&action).as_str()]
+        .into_iter()
+        .chain(message.lines())
+        .map(sentence)
+        .collect::<Vec<_>>()
+        .join(" ");
     let next = match action {
-        Action::Contain(it) if !it.incident_id.is_empty() => at.link("/incident", "id", it.incident_id),
+        Action::Contain(it) if !it.incident_id.is_empty() => {
+            at.link("/incident", "id", it.incident_id)
+        }
         Action::Contain(_) => at.link("/incident", "entry", index),
         Action::Release(it) => at.link("/incident", "containment", it.containment_id),
         Action::OpenIncident(it) => at.link("/incident", "id", it.incident_id),
@@ -131,12 +209,27 @@ async fn send(at: &RequestContext, signed: v1::SignedCommand, action: Action) ->
         Action::ResolveApproval(_) => at.address("/approvals", &QueryParams::default()),
         _ => at.address("/command", &QueryParams::default()),
     };
-    Ok((next, Flash { message: Some(if is_verified { Ok(message) } else { Err(message) }), ..Flash::default() }))
+    Ok((
+        next,
+        Flash {
+            message: Some(if is_verified {
+                Ok(message)
+            } else {
+                Err(message)
+            }),
+            ..Flash::default()
+        },
+    ))
 }
 
 async fn signed(at: &RequestContext) -> Result<CommandFile> {
     if at.query.get("flash").is_some() {
-        let mut command = CommandFile::parse(at.flash.file.as_ref().context("the console no longer has the file: open it again")?)?;
+        let mut command = CommandFile::parse(
+            at.flash
+                .file
+                .as_ref()
+                .context("the console no longer has the file: open it again")?,
+        )?;
         command.check_ledger(&at.connection().profile.origin)?;
         if !command.is_signed_by_enough() {
             command.sign(&signatory(at).await?)?;
@@ -144,11 +237,23 @@ async fn signed(at: &RequestContext) -> Result<CommandFile> {
         return Ok(command);
     }
     let now = at.connection().ledger_time().await;
-    let (action, by) = (names::private_action(action(&at.query, clock::to_unix_ns(now))?, at.connection()).await?, signatory(at).await?);
+    let (action, by) = (
+        names::private_action(action(&at.query, clock::to_unix_ns(now))?, at.connection()).await?,
+        signatory(at).await?,
+    );
     check_approvers(at, &action, vec![by.operator_id.clone()]).await?;
-    let life = if command_authority(&action).1 > 1 { FILE_LIFE } else { COMMAND_LIFETIME };
+    let life = if command_authority(&action).1 > 1 {
+        FILE_LIFE
+    } else {
+        COMMAND_LIFETIME
+    };
     let logs = at.connection().client.learn_logs().await?;
-    CommandFile::new(sign_command(logs.newest_origin(), action, now + life, &[by])?)
+    CommandFile::new(sign_command(
+        logs.newest_origin(),
+        action,
+        now + life,
+        &[by],
+    )?)
 }
 
 /// Completes a form's command with the user's input.
@@ -160,7 +265,10 @@ fn action(form: &QueryParams, now_unix_ns: u64) -> Result<Action> {
         Some(Action::Contain(it)) => Action::Contain(v1::Contain { reason, ..it }),
         Some(Action::Release(it)) => Action::Release(v1::Release { reason, ..it }),
         Some(Action::SealSession(it)) => Action::SealSession(v1::SealSession { reason, ..it }),
-        Some(Action::OpenIncident(it)) => Action::OpenIncident(v1::OpenIncident { title: reason, ..it }),
+        Some(Action::OpenIncident(it)) => Action::OpenIncident(v1::OpenIncident {
+            title: reason,
+            ..it
+        }),
         Some(Action::AdvanceIncident(it)) => {
             let cause = form.choice("cause", &CAUSES)?.unwrap_or_default().into();
             Action::AdvanceIncident(v1::AdvanceIncident {
@@ -177,17 +285,28 @@ fn action(form: &QueryParams, now_unix_ns: u64) -> Result<Action> {
                 _ => bail!("choose whether to approve or to deny"),
             };
             let expires_unix_ns = now_unix_ns + ANSWER_HOLDS_MINUTES * 60 * SECOND_NS;
-            Action::ResolveApproval(v1::ResolveApproval { reason, verdict: verdict.into(), expires_unix_ns, ..it })
+            Action::ResolveApproval(v1::ResolveApproval {
+                reason,
+                verdict: verdict.into(),
+                expires_unix_ns,
+                ..it
+            })
         }
         _ => bail!("the console makes no such command"),
     })
 }
 
 async fn signatory(at: &RequestContext) -> Result<Signatory> {
-    let (signer, passphrase) = (signer(at)?.clone(), Zeroizing::new(at.query.needed("passphrase")?.to_owned()));
+    let (signer, passphrase) = (
+        signer(at)?.clone(),
+        Zeroizing::new(at.query.needed("passphrase")?.to_owned()),
+    );
     let opening = tokio::task::spawn_blocking(move || {
         let _alone = locked(&OPENING);
-        Ok(Signatory { key: read_key_with(&signer.file, || Ok(passphrase))?, operator_id: signer.operator_id })
+        Ok(Signatory {
+            key: read_key_with(&signer.file, || Ok(passphrase))?,
+            operator_id: signer.operator_id,
+        })
     });
     opening.await?
 }

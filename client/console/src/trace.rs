@@ -22,8 +22,18 @@ use crate::{
 };
 
 /// The query parameters have the names of the options of `proofline lineage`.
-pub(crate) const KEYS: [&str; 10] =
-    ["session", "agent", "principal", "resource", "tool", "server", "system", "credential", "collector", "rule"];
+pub(crate) const KEYS: [&str; 10] = [
+    "session",
+    "agent",
+    "principal",
+    "resource",
+    "tool",
+    "server",
+    "system",
+    "credential",
+    "collector",
+    "rule",
+];
 const DIMENSIONS: [Dimension; 10] = [
     Dimension::Session,
     Dimension::Agent,
@@ -44,23 +54,44 @@ const DIRECTIONS: [(&str, LineageDirection); 4] = [
 ];
 
 /// Parses a lineage query and its purpose, with the defaults of the command line.
-pub(crate) fn parse_query(tenant: &str, params: &QueryParams) -> Result<(v1::LineageQuestion, String)> {
+pub(crate) fn parse_query(
+    tenant: &str,
+    params: &QueryParams,
+) -> Result<(v1::LineageQuestion, String)> {
     let dimensions: Vec<_> = KEYS.into_iter().zip(DIMENSIONS).collect();
     let keys = |(name, dimension): (&str, Dimension)| {
-        params.all(name).into_iter().map(move |value| views::lineage::key(tenant, dimension, &value))
+        params
+            .all(name)
+            .into_iter()
+            .map(move |value| views::lineage::key(tenant, dimension, &value))
     };
     let starts: Vec<_> = dimensions.iter().copied().flat_map(keys).collect();
     ensure!(!starts.is_empty(), "the query has no start key");
     let depth = params.number("depth")?.unwrap_or(8);
-    ensure!(depth <= DEPTH_MAX.into(), "the depth of a query is at most {DEPTH_MAX}");
+    ensure!(
+        depth <= DEPTH_MAX.into(),
+        "the depth of a query is at most {DEPTH_MAX}"
+    );
     let window = Window {
         from: params.time("from")?.map(WindowBound::UnixNs),
         to: params.time("to")?.map(WindowBound::UnixNs),
         purpose: params.get("purpose").unwrap_or(PURPOSE).to_owned(),
     };
-    let direction = params.choice("direction", &DIRECTIONS)?.unwrap_or(LineageDirection::Both);
-    let kinds = params.choice("kind", &dimensions)?.into_iter().map(Into::into).collect();
-    Ok((v1::LineageQuestion { kinds, ..window.query(starts, direction, u32::try_from(depth)?) }, window.purpose))
+    let direction = params
+        .choice("direction", &DIRECTIONS)?
+        .unwrap_or(LineageDirection::Both);
+    let kinds = params
+        .choice("kind", &dimensions)?
+        .into_iter()
+        .map(Into::into)
+        .collect();
+    Ok((
+        v1::LineageQuestion {
+            kinds,
+            ..window.query(starts, direction, u32::try_from(depth)?)
+        },
+        window.purpose,
+    ))
 }
 
 /// The query for all descendants of some keys.
@@ -69,13 +100,21 @@ pub(crate) fn below(keys: QueryParams) -> QueryParams {
 }
 
 pub(crate) fn time_option(query: &QueryParams, name: &str) -> String {
-    query.time(name).ok().flatten().map(rfc3339_of_nanoseconds).unwrap_or_default()
+    query
+        .time(name)
+        .ok()
+        .flatten()
+        .map(rfc3339_of_nanoseconds)
+        .unwrap_or_default()
 }
 
 /// Adds a lineage query's options to a command.
 pub(crate) fn line(command: CommandLine, query: &QueryParams) -> CommandLine {
-    let line = command.options(&KEYS, query).options(&["direction", "depth", "kind"], query);
-    line.option("from", time_option(query, "from")).option("to", time_option(query, "to"))
+    let line = command
+        .options(&KEYS, query)
+        .options(&["direction", "depth", "kind"], query);
+    line.option("from", time_option(query, "from"))
+        .option("to", time_option(query, "to"))
 }
 
 /// The result of a page's lineage query.
@@ -92,7 +131,11 @@ impl std::ops::Deref for LineageTrace {
 
 impl<S: Screen> View<S> {
     /// Runs a lineage query, and shows each page once it is verified.
-    pub(crate) async fn trace(&self, part: fn(&mut S) -> &mut LineageTrace, params: &QueryParams) -> Result<()> {
+    pub(crate) async fn trace(
+        &self,
+        part: fn(&mut S) -> &mut LineageTrace,
+        params: &QueryParams,
+    ) -> Result<()> {
         let (query, purpose) = parse_query(&self.tenant, params)?;
         let query = views::names::query(query, self.connection()).await?;
         self.update(|screen| part(screen).0 = LiveLineage::new(&query));
@@ -109,10 +152,26 @@ impl<S: Screen> View<S> {
             }
         };
         // Without a quorum no query is recorded or answered, but a node still lists a session.
-        let sessions = if matches!(proof, ProofStatus::Failed(ErrorKind::Unreachable, _)) { params.all("session") } else { Vec::new() };
+        let sessions = if matches!(proof, ProofStatus::Failed(ErrorKind::Unreachable, _)) {
+            params.all("session")
+        } else {
+            Vec::new()
+        };
         for session in sessions {
-            let Ok(found) = self.connection().with_short_timeout().client.session(&self.session(&session)).await else { break };
-            let entries = found.members.iter().map(|it| LogEntry::parse(&it.entry)).collect::<Result<Vec<_>, _>>()?;
+            let Ok(found) = self
+                .connection()
+                .with_short_timeout()
+                .client
+                .session(&self.session(&session))
+                .await
+            else {
+                break;
+            };
+            let entries = found
+                .members
+                .iter()
+                .map(|it| LogEntry::parse(&it.entry))
+                .collect::<Result<Vec<_>, _>>()?;
             self.update(|screen| part(screen).add(self, &entries));
         }
         self.update(|screen| part(screen).0.proof = proof);
@@ -128,7 +187,11 @@ impl LineageTrace {
 
     /// Formats a total, marked as partial unless the result is verified complete.
     pub(crate) fn total(&self, count: usize, thing: &str) -> String {
-        format!("{}{}", html::count(count, thing), if self.is_complete() { "" } else { " so far" })
+        format!(
+            "{}{}",
+            html::count(count, thing),
+            if self.is_complete() { "" } else { " so far" }
+        )
     }
 
     /// The text of an empty table. Only a complete result shows that there is nothing.
@@ -166,7 +229,12 @@ impl LineageTrace {
     }
 
     /// Renders an entry with its verdict, and an intent with its outcome.
-    pub(crate) fn row(&self, at: &RequestContext, action: &WithBasis<Action<'_>>, names_session: bool) -> Markup {
+    pub(crate) fn row(
+        &self,
+        at: &RequestContext,
+        action: &WithBasis<Action<'_>>,
+        names_session: bool,
+    ) -> Markup {
         let entry = action.entry;
         html! {
             tr.refused[is_blocked(entry)] data-key=(entry.index) {
@@ -181,7 +249,12 @@ impl LineageTrace {
     }
 
     /// Renders how an action ended, or `missing` if it should have an outcome.
-    pub(crate) fn outcome(&self, at: &RequestContext, action: &Action<'_>, missing: &str) -> Markup {
+    pub(crate) fn outcome(
+        &self,
+        at: &RequestContext,
+        action: &Action<'_>,
+        missing: &str,
+    ) -> Markup {
         html! {
             @if let Some(outcome) = &action.outcome {
                 @if action.ran_despite_block() {

@@ -1,4 +1,5 @@
-//! The state behind an open page. It is loaded once, then updated from the tenant's entry stream while a browser watches.
+//! The state behind an open page. It is loaded once, then updated from the tenant's entry stream
+//! while a browser watches.
 
 use std::{
     ops::Deref,
@@ -35,7 +36,8 @@ pub(crate) trait Screen: Default + Send + 'static {
     /// Queries the ledger, and stores each response in the view as it arrives.
     fn load(view: &View<Self>) -> impl Future<Output = Result<()>> + Send;
 
-    /// Applies entries from the stream. The loaded data may already cover the first ones. Read-audit entries are never among them.
+    /// Applies entries from the stream. The loaded data may already cover the first ones.
+    /// Read-audit entries are never among them.
     fn add(_view: &View<Self>, _entries: &[LogEntry]) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
@@ -50,7 +52,8 @@ pub(crate) trait Screen: Default + Send + 'static {
         None
     }
 
-    /// Does what the page's button for content asks. [`Self::set_content`] with `NotRead` must forget the result.
+    /// Does what the page's button for content asks. [`Self::set_content`] with `NotRead` must
+    /// forget the result.
     fn read_content(view: &View<Self>) -> impl Future<Output = ()> + Send {
         async {
             if let Some(request) = view.read(|it| it.content_request(view)) {
@@ -93,24 +96,41 @@ impl<S: Screen> View<S> {
     }
 
     pub(crate) fn count_entries(&self, entries: usize) {
-        self.status.send_modify(|it| it.entries = it.entries.max(entries));
+        self.status
+            .send_modify(|it| it.entries = it.entries.max(entries));
     }
 
     /// Awaits one response and stores it in the screen.
-    pub(crate) async fn fill<T>(&self, part: fn(&mut S) -> &mut T, answer: impl Future<Output = T>) {
+    pub(crate) async fn fill<T>(
+        &self,
+        part: fn(&mut S) -> &mut T,
+        answer: impl Future<Output = T>,
+    ) {
         let answer = answer.await;
         self.update(|screen| *part(screen) = answer);
     }
 
     async fn run(self, clicks: mpsc::Receiver<oneshot::Sender<()>>) {
-        // An alert may arrive before this node has published its entry. If this fails, each response still says where it ends.
-        drop(self.connection().with_short_timeout().client.all_published().await);
+        // An alert may arrive before this node has published its entry. If this fails, each
+        // response still says where it ends.
+        drop(
+            self.connection()
+                .with_short_timeout()
+                .client
+                .all_published()
+                .await,
+        );
         // Taken before the query, so that no entry falls between the result and the stream.
         let from = self.check_checkpoint().await;
         let problem = S::load(&self).await.err().map(|error| self.error(&error));
         let from = from.filter(|_| S::IS_LIVE && problem.is_none());
-        let live = if S::IS_LIVE && from.is_none() { StreamStatus::Never } else { StreamStatus::Off };
-        self.status.send_modify(|it| (it.is_loaded, it.problem, it.live) = (true, problem, live));
+        let live = if S::IS_LIVE && from.is_none() {
+            StreamStatus::Never
+        } else {
+            StreamStatus::Off
+        };
+        self.status
+            .send_modify(|it| (it.is_loaded, it.problem, it.live) = (true, problem, live));
         let checking = async {
             loop {
                 sleep(CHECKPOINT_INTERVAL).await;
@@ -138,8 +158,13 @@ impl<S: Screen> View<S> {
     }
 
     async fn check_checkpoint(&self) -> Option<u64> {
-        let checked =
-            self.connection().with_short_timeout().checked_checkpoint().await.map(|it| it.checkpoint).map_err(|error| self.error(&error));
+        let checked = self
+            .connection()
+            .with_short_timeout()
+            .checked_checkpoint()
+            .await
+            .map(|it| it.checkpoint)
+            .map_err(|error| self.error(&error));
         let size = checked.as_ref().ok().map(|it| it.size.0);
         self.status.send_modify(|it| it.checkpoint = Some(checked));
         size
@@ -147,7 +172,12 @@ impl<S: Screen> View<S> {
 
     async fn watched(&self, is_watched: bool) {
         // The sender lives as long as this task.
-        drop(self.watchers.clone().wait_for(|count| (*count > 0) == is_watched).await);
+        drop(
+            self.watchers
+                .clone()
+                .wait_for(|count| (*count > 0) == is_watched)
+                .await,
+        );
     }
 
     /// A node allows few streams per reader, so only a visible page holds one.
@@ -159,7 +189,11 @@ impl<S: Screen> View<S> {
                 () = self.watched(false) => StreamStatus::Off,
                 ended = self.stream(&mut next) => ended.map_or_else(|error| StreamStatus::Broken(self.error(&error)), |()| StreamStatus::Off),
             };
-            let pause = if matches!(live, StreamStatus::Broken(_)) { RECONNECT_DELAY } else { Duration::ZERO };
+            let pause = if matches!(live, StreamStatus::Broken(_)) {
+                RECONNECT_DELAY
+            } else {
+                Duration::ZERO
+            };
             self.status.send_modify(|it| it.live = live);
             sleep(pause).await;
         }
@@ -168,7 +202,8 @@ impl<S: Screen> View<S> {
     async fn stream(&self, next: &mut u64) -> Result<()> {
         let connection = self.connection().with_short_timeout();
         let mut stream = TenantStream::open(&self.tenant, *next, &connection).await?;
-        self.status.send_modify(|it| it.live = StreamStatus::From(stream.node.clone()));
+        self.status
+            .send_modify(|it| it.live = StreamStatus::From(stream.node.clone()));
         while let Some(entries) = stream.next(&connection).await? {
             if !entries.is_empty() {
                 S::add(self, &entries).await?;
@@ -196,11 +231,31 @@ pub(crate) struct ViewSubscriber(pub(crate) Arc<ViewHandle>);
 
 impl ViewHandle {
     pub(crate) fn of<S: Screen>(visit: RequestContext) -> Self {
-        let (screen, status, watchers) = (Arc::<Mutex<S>>::default(), watch::channel(ViewStatus::default()), watch::channel(0));
-        let view = View { visit: visit.clone(), screen: Arc::clone(&screen), status: status.0, watchers: watchers.1 };
+        let (screen, status, watchers) = (
+            Arc::<Mutex<S>>::default(),
+            watch::channel(ViewStatus::default()),
+            watch::channel(0),
+        );
+        let view = View {
+            visit: visit.clone(),
+            screen: Arc::clone(&screen),
+            status: status.0,
+            watchers: watchers.1,
+        };
         let (clicks, clicked) = mpsc::channel(1);
-        let (task, show) = (tokio::spawn(view.run(clicked)).abort_handle(), Box::new(move |at: &RequestContext| locked(&screen).show(at)));
-        Self { visit, status: status.1, show, watchers: watchers.0, clicks, left: Mutex::new(Instant::now()), task }
+        let (task, show) = (
+            tokio::spawn(view.run(clicked)).abort_handle(),
+            Box::new(move |at: &RequestContext| locked(&screen).show(at)),
+        );
+        Self {
+            visit,
+            status: status.1,
+            show,
+            watchers: watchers.0,
+            clicks,
+            left: Mutex::new(Instant::now()),
+            task,
+        }
     }
 
     /// Reads the page's content, and returns when the page has it or has failed to.
@@ -221,7 +276,11 @@ impl ViewHandle {
     }
 
     pub(crate) fn unwatched_for(&self) -> Duration {
-        if *self.watchers.borrow() > 0 { Duration::ZERO } else { locked(&self.left).elapsed() }
+        if *self.watchers.borrow() > 0 {
+            Duration::ZERO
+        } else {
+            locked(&self.left).elapsed()
+        }
     }
 }
 

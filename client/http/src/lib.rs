@@ -1,7 +1,8 @@
-//! The policy of all outgoing HTTP: which proxy a request takes, and which root certificates it trusts.
+//! The policy of all outgoing HTTP: which proxy a request takes, and which root certificates it
+//! trusts.
 //!
-//! Invariants: a request to this machine or to a part of Proofline never uses a proxy. No client follows a redirect unless its owner says
-//! which.
+//! Invariants: a request to this machine or to a part of Proofline never uses a proxy. No client
+//! follows a redirect unless its owner says which.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -21,7 +22,8 @@ use thiserror::Error;
 /// Whom a client calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// Somebody else's server, through the proxy of `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY` unless `NO_PROXY` names it.
+    /// Somebody else's server, through the proxy of `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`
+    /// unless `NO_PROXY` names it.
     External,
     /// A node or a relay.
     Internal,
@@ -70,7 +72,14 @@ impl<'a> Roots<'a> {
     /// The system's roots, if the URL needs any.
     #[must_use]
     pub fn for_url(url: &str) -> Self {
-        if url.get(.."https:".len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:")) { Self::System } else { Self::None }
+        if url
+            .get(.."https:".len())
+            .is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"))
+        {
+            Self::System
+        } else {
+            Self::None
+        }
     }
 
     fn load(self) -> Result<RootCertStore, PolicyError> {
@@ -78,15 +87,26 @@ impl<'a> Roots<'a> {
         match self {
             Self::None => (),
             Self::System => {
-                if store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs).0 == 0 {
+                if store
+                    .add_parsable_certificates(rustls_native_certs::load_native_certs().certs)
+                    .0
+                    == 0
+                {
                     return Err(PolicyError::NoSystemRoots);
                 }
             }
             Self::File(path) => {
-                let unusable = |reason: &dyn ToString| PolicyError::RootFile { path: path.to_owned(), reason: reason.to_string() };
+                let unusable = |reason: &dyn ToString| PolicyError::RootFile {
+                    path: path.to_owned(),
+                    reason: reason.to_string(),
+                };
                 let bytes = std::fs::read(path).map_err(|error| unusable(&error))?;
-                for certificate in CertificateDer::pem_slice_iter(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes)) {
-                    store.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;
+                for certificate in CertificateDer::pem_slice_iter(
+                    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes),
+                ) {
+                    store
+                        .add(certificate.map_err(|error| unusable(&error))?)
+                        .map_err(|error| unusable(&error))?;
                 }
                 if store.is_empty() {
                     return Err(unusable(&"the file holds no certificate"));
@@ -101,7 +121,10 @@ impl<'a> Roots<'a> {
 ///
 /// # Errors
 /// [`PolicyError`].
-pub fn client_builder(destination: Destination, roots: Roots<'_>) -> Result<ClientBuilder, PolicyError> {
+pub fn client_builder(
+    destination: Destination,
+    roots: Roots<'_>,
+) -> Result<ClientBuilder, PolicyError> {
     client_builder_with(destination, tls_config(roots)?)
 }
 
@@ -110,8 +133,11 @@ pub fn client_builder(destination: Destination, roots: Roots<'_>) -> Result<Clie
 /// # Errors
 /// [`PolicyError`].
 pub fn tls_config(roots: Roots<'_>) -> Result<ClientConfig, PolicyError> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider())).with_safe_default_protocol_versions()?;
-    let mut config = builder.with_root_certificates(roots.load()?).with_no_client_auth();
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()?;
+    let mut config = builder
+        .with_root_certificates(roots.load()?)
+        .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)
 }
@@ -120,8 +146,14 @@ pub fn tls_config(roots: Roots<'_>) -> Result<ClientConfig, PolicyError> {
 ///
 /// # Errors
 /// [`PolicyError`].
-pub fn client_builder_with(destination: Destination, tls: ClientConfig) -> Result<ClientBuilder, PolicyError> {
-    let builder = Client::builder().tls_backend_preconfigured(tls).redirect(redirect::Policy::none()).no_proxy();
+pub fn client_builder_with(
+    destination: Destination,
+    tls: ClientConfig,
+) -> Result<ClientBuilder, PolicyError> {
+    let builder = Client::builder()
+        .tls_backend_preconfigured(tls)
+        .redirect(redirect::Policy::none())
+        .no_proxy();
     Ok(match destination {
         Destination::External => builder.proxy(web_proxy(|name| env::var(name).ok())?),
         Destination::Internal => builder,
@@ -131,16 +163,37 @@ pub fn client_builder_with(destination: Destination, tls: ClientConfig) -> Resul
 /// Reads the proxy variables, in upper or lower case.
 fn web_proxy(variable: impl Fn(&str) -> Option<String>) -> Result<Proxy, PolicyError> {
     let lookup = |name: &str| {
-        let found = |name: String| variable(&name).filter(|value| !value.trim().is_empty()).map(|value| (name, value));
+        let found = |name: String| {
+            variable(&name)
+                .filter(|value| !value.trim().is_empty())
+                .map(|value| (name, value))
+        };
         found(name.to_owned()).or_else(|| found(name.to_ascii_lowercase()))
     };
-    let proxy_for = |name: &str| lookup(name).or_else(|| lookup("ALL_PROXY")).map(|(name, value)| parse_proxy(name, value.trim()));
-    let (https, http) = (proxy_for("HTTPS_PROXY").transpose()?, proxy_for("HTTP_PROXY").transpose()?);
+    let proxy_for = |name: &str| {
+        lookup(name)
+            .or_else(|| lookup("ALL_PROXY"))
+            .map(|(name, value)| parse_proxy(name, value.trim()))
+    };
+    let (https, http) = (
+        proxy_for("HTTPS_PROXY").transpose()?,
+        proxy_for("HTTP_PROXY").transpose()?,
+    );
 
-    // reqwest applies no exceptions to a custom proxy. Only whether the matcher intercepts counts, not its address.
-    let exceptions = lookup("NO_PROXY").map(|(_, hosts)| hosts).unwrap_or_default();
-    let matcher = Matcher::builder().all("http://proxy.invalid").no(exceptions).build();
-    let is_excepted = move |url: &Url| url.as_str().parse().is_ok_and(|uri| matcher.intercept(&uri).is_none());
+    // reqwest applies no exceptions to a custom proxy. Only whether the matcher intercepts counts,
+    // not its address.
+    let exceptions = lookup("NO_PROXY")
+        .map(|(_, hosts)| hosts)
+        .unwrap_or_default();
+    let matcher = Matcher::builder()
+        .all("http://proxy.invalid")
+        .no(exceptions)
+        .build();
+    let is_excepted = move |url: &Url| {
+        url.as_str()
+            .parse()
+            .is_ok_and(|uri| matcher.intercept(&uri).is_none())
+    };
 
     Ok(Proxy::custom(move |url| match url.scheme() {
         _ if url.host_str().is_some_and(host::is_this_machine) || is_excepted(url) => None,
@@ -150,7 +203,11 @@ fn web_proxy(variable: impl Fn(&str) -> Option<String>) -> Result<Proxy, PolicyE
 }
 
 fn parse_proxy(variable: String, value: &str) -> Result<Url, PolicyError> {
-    let url = if value.contains("://") { Url::parse(value) } else { Url::parse(&format!("http://{value}")) };
+    let url = if value.contains("://") {
+        Url::parse(value)
+    } else {
+        Url::parse(&format!("http://{value}"))
+    };
     url.map_err(|_| PolicyError::Proxy(variable))
 }
 
@@ -175,7 +232,10 @@ mod tests {
                 while !request.ends_with(b"\r\n\r\n") {
                     request.push(stream.read_u8().await.unwrap());
                 }
-                let response = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{name} {}", String::from_utf8_lossy(&request));
+                let response = format!(
+                    "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{name} {}",
+                    String::from_utf8_lossy(&request)
+                );
                 stream.write_all(response.as_bytes()).await.unwrap();
             }
         });
@@ -190,28 +250,59 @@ mod tests {
             "NO_PROXY" => Some("other.example, .intranet.example".to_owned()),
             _ => None,
         };
-        let client = client_builder(Destination::Internal, Roots::None).unwrap().proxy(web_proxy(variables).unwrap());
-        let client = client.resolve("crm.example", direct).resolve("crm.intranet.example", direct).resolve("localhost", direct);
+        let client = client_builder(Destination::Internal, Roots::None)
+            .unwrap()
+            .proxy(web_proxy(variables).unwrap());
+        let client = client
+            .resolve("crm.example", direct)
+            .resolve("crm.intranet.example", direct)
+            .resolve("localhost", direct);
         let client = client.build().unwrap();
 
-        for (host, route) in
-            [("crm.example", "proxy"), ("crm.intranet.example", "direct"), ("localhost", "direct"), ("127.0.0.1", "direct")]
-        {
-            let response = client.get(format!("http://{host}:{}/", direct.port())).send().await.unwrap().text().await.unwrap();
+        for (host, route) in [
+            ("crm.example", "proxy"),
+            ("crm.intranet.example", "direct"),
+            ("localhost", "direct"),
+            ("127.0.0.1", "direct"),
+        ] {
+            let response = client
+                .get(format!("http://{host}:{}/", direct.port()))
+                .send()
+                .await
+                .unwrap()
+                .text()
+                .await
+                .unwrap();
             assert!(response.starts_with(route), "{host}: {response}");
-            assert_eq!(response.contains("proxy-authorization: Basic YW5uOnNlY3JldA=="), route == "proxy", "{host}: {response}");
+            assert_eq!(
+                response.contains("proxy-authorization: Basic YW5uOnNlY3JldA=="),
+                route == "proxy",
+                "{host}: {response}"
+            );
         }
     }
 
     #[test]
     fn an_invalid_proxy_is_an_error_without_its_password() {
-        let error = web_proxy(|name| (name == "HTTPS_PROXY").then(|| "http://ann:secret@proxy:port".to_owned())).unwrap_err().to_string();
-        assert!(error.starts_with("HTTPS_PROXY is not") && !error.contains("secret"), "{error}");
+        let error = web_proxy(|name| {
+            (name == "HTTPS_PROXY").then(|| "http://ann:secret@proxy:port".to_owned())
+        })
+        .unwrap_err()
+        .to_string();
+        assert!(
+            error.starts_with("HTTPS_PROXY is not") && !error.contains("secret"),
+            "{error}"
+        );
     }
 
     #[test]
     fn a_root_file_without_certificates_is_an_error() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        assert!(tls_config(Roots::File(file.path())).unwrap_err().to_string().contains("holds no certificate"));
+        assert!(
+            tls_config(Roots::File(file.path()))
+                .unwrap_err()
+                .to_string()
+                .contains("holds no certificate")
+        );
     }
 }

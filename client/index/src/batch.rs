@@ -1,4 +1,5 @@
-//! Sums up consecutive entries in memory, so that each row of the file is written once for all of them. This decides what the index holds.
+//! Sums up consecutive entries in memory, so that each row of the file is written once for all of
+//! them. This decides what the index holds.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -91,7 +92,12 @@ pub(crate) struct RequestAnswer {
 
 impl Batch {
     pub fn new(feed: Feed) -> Self {
-        Self { feed, tenants: BTreeMap::new(), entries: 0, bytes: 0 }
+        Self {
+            feed,
+            tenants: BTreeMap::new(),
+            entries: 0,
+            bytes: 0,
+        }
     }
 
     /// Returns whether it is time to commit.
@@ -108,14 +114,31 @@ impl Batch {
             (_, Some(Action::OpenIncident(it))) => Some(&it.tenant_id),
             (_, Some(Action::ResolveApproval(it))) => Some(&it.tenant_id),
             (_, Some(Action::WithdrawApproval(it))) => Some(&it.tenant_id),
-            _ => keys.carried.iter().map(|key| &key.tenant_id).find(|tenant| !tenant.is_empty()),
+            _ => keys
+                .carried
+                .iter()
+                .map(|key| &key.tenant_id)
+                .find(|tenant| !tenant.is_empty()),
         };
-        let is_of_feed = |tenant: &&String| *tenant != "*" && (self.feed == Feed::AllTenants || self.feed.name() == *tenant);
-        let Some(tenant) = tenant.filter(is_of_feed).cloned() else { return };
-        let own = keys.carried.into_iter().filter(|key| key.tenant_id == tenant || key.dimension == Dimension::Collector);
+        let is_of_feed = |tenant: &&String| {
+            *tenant != "*" && (self.feed == Feed::AllTenants || self.feed.name() == *tenant)
+        };
+        let Some(tenant) = tenant.filter(is_of_feed).cloned() else {
+            return;
+        };
+        let own = keys
+            .carried
+            .into_iter()
+            .filter(|key| key.tenant_id == tenant || key.dimension == Dimension::Collector);
         let keys: Vec<_> = own.map(|key| (key.dimension, key.value)).collect();
-        self.bytes += keys.iter().map(|(_, value)| value.len() + ROW_BYTES).sum::<usize>();
-        self.tenants.entry(tenant).or_default().add(entry, keys, command.as_ref());
+        self.bytes += keys
+            .iter()
+            .map(|(_, value)| value.len() + ROW_BYTES)
+            .sum::<usize>();
+        self.tenants
+            .entry(tenant)
+            .or_default()
+            .add(entry, keys, command.as_ref());
     }
 }
 
@@ -134,36 +157,93 @@ impl TenantBatch {
         let (index, unix_ns) = (entry.index.0, happened(entry).min(entry.committed_unix_ns));
         let mut carried = Vec::new();
         for (dimension, value) in keys {
-            let kind = if dimension == Dimension::ParentSession { Dimension::Session } else { dimension };
+            let kind = if dimension == Dimension::ParentSession {
+                Dimension::Session
+            } else {
+                dimension
+            };
             let slot = self.slot(NameKind::Key(kind), value);
             let used = self.uses.entry(slot).or_default();
-            *used = NameUse { entries: used.entries + u64::from(kind == dimension), last_index: index, last_ns: used.last_ns.max(unix_ns) };
+            *used = NameUse {
+                entries: used.entries + u64::from(kind == dimension),
+                last_index: index,
+                last_ns: used.last_ns.max(unix_ns),
+            };
             carried.push((dimension, slot));
         }
-        let first = |wanted| carried.iter().find(|(dimension, _)| *dimension == wanted).map(|(_, slot)| *slot);
+        let first = |wanted| {
+            carried
+                .iter()
+                .find(|(dimension, _)| *dimension == wanted)
+                .map(|(_, slot)| *slot)
+        };
         let actor = self.actor(entry);
-        let counts = self.count(entry, command, actor, Counts { last_index: index, last_unix_ns: unix_ns, ..Counts::default() });
-        let session = entry.session.as_ref().and_then(|it| self.named(NameKind::Key(Dimension::Session), &it.session_id));
-        if entry.decision.as_ref().is_some_and(|it| it.verdict() == Verdict::RequireApproval) {
+        let counts = self.count(
+            entry,
+            command,
+            actor,
+            Counts {
+                last_index: index,
+                last_unix_ns: unix_ns,
+                ..Counts::default()
+            },
+        );
+        let session = entry
+            .session
+            .as_ref()
+            .and_then(|it| self.named(NameKind::Key(Dimension::Session), &it.session_id));
+        if entry
+            .decision
+            .as_ref()
+            .is_some_and(|it| it.verdict() == Verdict::RequireApproval)
+        {
             let tool = first(Dimension::Tool);
-            self.requests.push(Request { intent_index: index, committed_ns: entry.committed_unix_ns, session, actor, tool });
+            self.requests.push(Request {
+                intent_index: index,
+                committed_ns: entry.committed_unix_ns,
+                session,
+                actor,
+                tool,
+            });
         }
         if let Some((intent_index, answer)) = command.and_then(answer) {
             let signers = operator_decision(entry).map(|it| it.operator_ids.join(", "));
             let operator = signers.and_then(|signers| self.named(NameKind::Operator, &signers));
-            self.answers.push(RequestAnswer { entry_index: index, intent_index, committed_ns: entry.committed_unix_ns, answer, operator });
+            self.answers.push(RequestAnswer {
+                entry_index: index,
+                intent_index,
+                committed_ns: entry.committed_unix_ns,
+                answer,
+                operator,
+            });
         }
         let Some(session) = session else { return };
         let purpose = purpose(entry).and_then(|id| self.named(NameKind::Purpose, id));
-        let begun = || SessionChange { first_index: index, first_ns: unix_ns, ..SessionChange::default() };
+        let begun = || SessionChange {
+            first_index: index,
+            first_ns: unix_ns,
+            ..SessionChange::default()
+        };
         let change = self.sessions.entry(session).or_insert_with(begun);
-        change.actor = Actor { agent: change.actor.agent.or(actor.agent), person: change.actor.person.or(actor.person) };
-        (change.parent, change.purpose) = (change.parent.or(first(Dimension::ParentSession)), change.purpose.or(purpose));
-        (change.first_ns, change.last_ns) = (change.first_ns.min(unix_ns), change.last_ns.max(unix_ns));
+        change.actor = Actor {
+            agent: change.actor.agent.or(actor.agent),
+            person: change.actor.person.or(actor.person),
+        };
+        (change.parent, change.purpose) = (
+            change.parent.or(first(Dimension::ParentSession)),
+            change.purpose.or(purpose),
+        );
+        (change.first_ns, change.last_ns) =
+            (change.first_ns.min(unix_ns), change.last_ns.max(unix_ns));
         change.entries += 1;
         change.counts += counts;
         change.is_sealed |= matches!(command, Some(Action::SealSession(_)));
-        let filtered = carried.iter().filter(|(dimension, _)| matches!(dimension, Dimension::Tool | Dimension::Resource | Dimension::Rule));
+        let filtered = carried.iter().filter(|(dimension, _)| {
+            matches!(
+                dimension,
+                Dimension::Tool | Dimension::Resource | Dimension::Rule
+            )
+        });
         change.keys.extend(filtered.map(|(_, slot)| slot));
         if let (Some(event), Some(decision)) = (&entry.event, &entry.decision) {
             change.add_event(event, decision);
@@ -171,17 +251,43 @@ impl TenantBatch {
     }
 
     fn actor(&mut self, entry: &LogEntry) -> Actor {
-        let Some(by) = entry.event.as_ref().and_then(|it| it.attribution.as_ref()) else { return Actor::default() };
-        let person = by.initiator.as_ref().filter(|it| !it.subject.is_empty()).map(|it| {
-            self.named(NameKind::Issuer, &it.issuer);
-            self.slot(NameKind::Key(Dimension::Principal), proofline_views::lineage::principal_key(it))
-        });
-        Actor { agent: by.agent.as_ref().and_then(|it| self.named(NameKind::Key(Dimension::Agent), &it.agent_id)), person }
+        let Some(by) = entry.event.as_ref().and_then(|it| it.attribution.as_ref()) else {
+            return Actor::default();
+        };
+        let person = by
+            .initiator
+            .as_ref()
+            .filter(|it| !it.subject.is_empty())
+            .map(|it| {
+                self.named(NameKind::Issuer, &it.issuer);
+                self.slot(
+                    NameKind::Key(Dimension::Principal),
+                    proofline_views::lineage::principal_key(it),
+                )
+            });
+        Actor {
+            agent: by
+                .agent
+                .as_ref()
+                .and_then(|it| self.named(NameKind::Key(Dimension::Agent), &it.agent_id)),
+            person,
+        }
     }
 
-    /// Adds an entry to the totals of its tenant, its agent and its rules. Returns what it adds to the first.
-    fn count(&mut self, entry: &LogEntry, command: Option<&Action>, actor: Actor, nothing: Counts) -> Counts {
-        let verdict = entry.decision.as_ref().filter(|_| is_action(entry)).map(v1::Decision::verdict);
+    /// Adds an entry to the totals of its tenant, its agent and its rules. Returns what it adds to
+    /// the first.
+    fn count(
+        &mut self,
+        entry: &LogEntry,
+        command: Option<&Action>,
+        actor: Actor,
+        nothing: Counts,
+    ) -> Counts {
+        let verdict = entry
+            .decision
+            .as_ref()
+            .filter(|_| is_action(entry))
+            .map(v1::Decision::verdict);
         let mut counts = Counts {
             actions: verdict.is_some().into(),
             denied: (verdict == Some(Verdict::Deny)).into(),
@@ -191,15 +297,31 @@ impl TenantBatch {
         };
         let (hour, action) = (nothing.last_unix_ns / HOUR_NS, counts);
         for finding in entry.decision.iter().flat_map(|it| &it.findings) {
-            let found = Counts { findings: 1, severity: finding.severity(), ..nothing };
+            let found = Counts {
+                findings: 1,
+                severity: finding.severity(),
+                ..nothing
+            };
             let rule = self.slot(NameKind::Key(Dimension::Rule), finding.rule_id.clone());
-            // A finding is as old as its commit, so a severe one cannot be hidden by dating its event back.
-            let made = Counts { findings: 1, severity: found.severity, last_unix_ns: entry.committed_unix_ns, ..action };
-            *self.totals.entry((made.last_unix_ns / HOUR_NS, rule)).or_default() += made;
+            // A finding is as old as its commit, so a severe one cannot be hidden by dating its
+            // event back.
+            let made = Counts {
+                findings: 1,
+                severity: found.severity,
+                last_unix_ns: entry.committed_unix_ns,
+                ..action
+            };
+            *self
+                .totals
+                .entry((made.last_unix_ns / HOUR_NS, rule))
+                .or_default() += made;
             counts += found;
         }
         if counts != nothing {
-            for slot in [self.slot(NameKind::Tenant, String::new())].into_iter().chain(actor.agent) {
+            for slot in [self.slot(NameKind::Tenant, String::new())]
+                .into_iter()
+                .chain(actor.agent)
+            {
                 *self.totals.entry((hour, slot)).or_default() += counts;
             }
         }
@@ -212,10 +334,14 @@ impl SessionChange {
         self.verdicts |= 1 << i32::from(decision.verdict());
         self.vantages |= 1 << i32::from(event.vantage());
         match &event.body {
-            Some(Body::ActionIntent(_)) if decision.verdict() == Verdict::Allow && decision.same_call_as == 0 => {
+            Some(Body::ActionIntent(_))
+                if decision.verdict() == Verdict::Allow && decision.same_call_as == 0 =>
+            {
                 self.opened.insert(event.event_id.clone());
             }
-            Some(Body::ActionOutcome(it)) if !self.opened.remove(&it.intent_event_id) => self.closed.push(it.intent_event_id.clone()),
+            Some(Body::ActionOutcome(it)) if !self.opened.remove(&it.intent_event_id) => {
+                self.closed.push(it.intent_event_id.clone())
+            }
             Some(Body::RunStarted(_)) => self.outcome = Some(v1::OutcomeStatus::Unspecified.into()),
             Some(Body::RunEnded(it)) => self.outcome = Some(it.status),
             _ => {}
@@ -225,18 +351,36 @@ impl SessionChange {
 
 fn answer(command: &Action) -> Option<(u64, Answer)> {
     match command {
-        Action::ResolveApproval(it) => {
-            Some((it.intent_index, if it.verdict() == Verdict::Allow { Answer::Approved } else { Answer::Denied }))
-        }
+        Action::ResolveApproval(it) => Some((
+            it.intent_index,
+            if it.verdict() == Verdict::Allow {
+                Answer::Approved
+            } else {
+                Answer::Denied
+            },
+        )),
         Action::WithdrawApproval(it) => Some((it.intent_index, Answer::Withdrawn)),
         _ => None,
     }
 }
 
-/// Returns the id of an event's purpose or workflow. A purpose that is only declared in words is free text, and stays out.
+/// Returns the id of an event's purpose or workflow. A purpose that is only declared in words is
+/// free text, and stays out.
 fn purpose(entry: &LogEntry) -> Option<&str> {
     let event = entry.event.as_ref()?;
-    let workflow = if let Some(Body::RunStarted(it)) = &event.body { Some(&it.workflow) } else { None };
-    let named = [entry.decision.as_ref().map(|it| &it.purpose_id), event.attribution.as_ref().map(|it| &it.purpose_id), workflow];
-    named.into_iter().flatten().map(String::as_str).find(|id| !id.is_empty())
+    let workflow = if let Some(Body::RunStarted(it)) = &event.body {
+        Some(&it.workflow)
+    } else {
+        None
+    };
+    let named = [
+        entry.decision.as_ref().map(|it| &it.purpose_id),
+        event.attribution.as_ref().map(|it| &it.purpose_id),
+        workflow,
+    ];
+    named
+        .into_iter()
+        .flatten()
+        .map(String::as_str)
+        .find(|id| !id.is_empty())
 }

@@ -11,7 +11,10 @@ pub enum IndexError {
     #[error("the index cannot be used: {0}")]
     Database(rusqlite::Error),
     #[error("the index cannot be kept in {}: {source}. Choose another directory with --index-dir", directory.display())]
-    Directory { directory: PathBuf, source: io::Error },
+    Directory {
+        directory: PathBuf,
+        source: io::Error,
+    },
     #[error("the index is not ready: {0}")]
     NotReady(String),
     #[error("the console's certificate has no role that reads the tenant {0:?}")]
@@ -23,9 +26,10 @@ impl From<rusqlite::Error> for IndexError {
         match &error {
             rusqlite::Error::SqliteFailure(failure, _) => match failure.code {
                 // A missing table is `Unknown`.
-                ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::ConstraintViolation | ErrorCode::Unknown => {
-                    Self::Damaged(error.to_string())
-                }
+                ErrorCode::DatabaseCorrupt
+                | ErrorCode::NotADatabase
+                | ErrorCode::ConstraintViolation
+                | ErrorCode::Unknown => Self::Damaged(error.to_string()),
                 _ => Self::Database(error),
             },
             rusqlite::Error::SqlInputError { .. }

@@ -3,7 +3,9 @@
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError},
     io,
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _},
+    os::unix::fs::{
+        DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+    },
     path::{Path, PathBuf},
 };
 
@@ -19,9 +21,13 @@ pub(crate) struct IndexFile {
 }
 
 impl IndexFile {
-    /// Takes the first index in a directory that no other process holds, and creates it if necessary.
+    /// Takes the first index in a directory that no other process holds, and creates it if
+    /// necessary.
     pub(crate) fn claim(directory: &Path) -> io::Result<Self> {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)?;
         for slot in 1..=SLOTS {
             let path = directory.join(format!("index-{slot}.sqlite"));
             let lock = private(&path.with_extension("lock"))?;
@@ -34,7 +40,8 @@ impl IndexFile {
         Err(io::Error::other(format!("{SLOTS} other consoles use it")))
     }
 
-    /// Replaces the database with an empty file. Nothing may have it open. A crash leaves the old database, perhaps damaged, or none.
+    /// Replaces the database with an empty file. Nothing may have it open. A crash leaves the old
+    /// database, perhaps damaged, or none.
     pub(crate) fn empty(&self) -> io::Result<()> {
         for extension in EXTENSIONS.into_iter().rev() {
             match fs::remove_file(self.path.with_extension(extension)) {
@@ -47,14 +54,26 @@ impl IndexFile {
 
     /// Identifies the files that are on disk now, or returns `None` if one is gone.
     pub(crate) fn inodes(&self) -> Option<Vec<u64>> {
-        let inode = |extension| Some(fs::metadata(self.path.with_extension(extension)).ok()?.ino());
-        (inode("lock")? == self.lock.metadata().ok()?.ino()).then(|| EXTENSIONS.into_iter().map(inode).collect())?
+        let inode = |extension| {
+            Some(
+                fs::metadata(self.path.with_extension(extension))
+                    .ok()?
+                    .ino(),
+            )
+        };
+        (inode("lock")? == self.lock.metadata().ok()?.ino())
+            .then(|| EXTENSIONS.into_iter().map(inode).collect())?
     }
 }
 
 /// SQLite gives its other files the mode of the database.
 fn private(path: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(path)?;
     file.set_permissions(Permissions::from_mode(0o600))?;
     Ok(file)
 }

@@ -13,13 +13,18 @@ pub(crate) const DAY: u64 = 24;
 pub enum Feed {
     /// The whole log, verified against a checkpoint.
     AllTenants,
-    /// One tenant's entries, as a node reports them: a role for one tenant cannot read the others that a proof would need.
+    /// One tenant's entries, as a node reports them: a role for one tenant cannot read the others
+    /// that a proof would need.
     Tenant(String),
 }
 
 impl Feed {
     pub(crate) fn new(tenant: &str) -> Self {
-        if tenant == "*" { Self::AllTenants } else { Self::Tenant(tenant.to_owned()) }
+        if tenant == "*" {
+            Self::AllTenants
+        } else {
+            Self::Tenant(tenant.to_owned())
+        }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -54,7 +59,8 @@ impl NameKind {
     }
 }
 
-/// The names of one kind in one tenant. Their ids are one range, so a search or a scan never visits another tenant's.
+/// The names of one kind in one tenant. Their ids are one range, so a search or a scan never visits
+/// another tenant's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scope {
     pub(crate) id: u64,
@@ -70,7 +76,8 @@ impl Scope {
 /// What happened in a period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Calls, accesses, spawns and hand-offs, whatever their verdict. A call that several sources report counts once.
+    /// Calls, accesses, spawns and hand-offs, whatever their verdict. A call that several sources
+    /// report counts once.
     pub actions: u64,
     /// The actions that were denied.
     pub denied: u64,

@@ -1,4 +1,5 @@
-//! Queries of one tenant. Each starts from a scope of that tenant, and all see the same state of the file.
+//! Queries of one tenant. Each starts from a scope of that tenant, and all see the same state of
+//! the file.
 
 mod answers;
 mod names;
@@ -40,7 +41,10 @@ impl<T> Page<T> {
     fn new(mut rows: Vec<T>, limit: usize, position: impl Fn(&T) -> u64) -> Self {
         let continues = rows.len() > limit;
         rows.truncate(limit);
-        Self { next: rows.last().filter(|_| continues).map(position), rows }
+        Self {
+            next: rows.last().filter(|_| continues).map(position),
+            rows,
+        }
     }
 }
 
@@ -48,20 +52,39 @@ impl TenantReader {
     pub fn open(path: &Path, tenant: &str) -> Result<Self, IndexError> {
         let database = connect(path)?;
         database.execute_batch("PRAGMA cache_size = -8192; PRAGMA temp_store = MEMORY; BEGIN")?;
-        Ok(Self { database, tenant: tenant.to_owned() })
+        Ok(Self {
+            database,
+            tenant: tenant.to_owned(),
+        })
     }
 
-    /// Returns the index after the last entry that the snapshot covers, and the earlier logs that it lacks in whole or in part.
+    /// Returns the index after the last entry that the snapshot covers, and the earlier logs that
+    /// it lacks in whole or in part.
     pub(crate) fn extent(&self) -> Result<(u64, Vec<u32>), IndexError> {
-        let next = self.rows("SELECT next_index FROM feeds WHERE feed IN ('*', ?)", [&self.tenant], |row| row.get(0))?;
-        let gaps = self.rows("SELECT from_index FROM gaps WHERE feed IN ('*', ?)", [&self.tenant], |row| row.get(0).map(logs::log_of))?;
+        let next = self.rows(
+            "SELECT next_index FROM feeds WHERE feed IN ('*', ?)",
+            [&self.tenant],
+            |row| row.get(0),
+        )?;
+        let gaps = self.rows(
+            "SELECT from_index FROM gaps WHERE feed IN ('*', ?)",
+            [&self.tenant],
+            |row| row.get(0).map(logs::log_of),
+        )?;
         Ok((next.into_iter().max().unwrap_or(0), gaps))
     }
 
     /// Returns an empty scope if the tenant has no such name.
     fn scope(&self, kind: NameKind) -> Result<Scope, IndexError> {
-        let mut query = self.database.prepare_cached("SELECT id, names FROM scopes WHERE tenant = ? AND kind = ?")?;
-        let found = query.query_row(params![self.tenant, kind.code()], |row| Ok(Scope { id: row.get(0)?, names: row.get(1)? }));
+        let mut query = self
+            .database
+            .prepare_cached("SELECT id, names FROM scopes WHERE tenant = ? AND kind = ?")?;
+        let found = query.query_row(params![self.tenant, kind.code()], |row| {
+            Ok(Scope {
+                id: row.get(0)?,
+                names: row.get(1)?,
+            })
+        });
         Ok(found.optional()?.unwrap_or(Scope { id: 0, names: 0 }))
     }
 
@@ -74,26 +97,50 @@ impl TenantReader {
     fn ids(&self, kind: NameKind, values: &[String]) -> Result<String, IndexError> {
         let (scope, mut ids) = (self.scope(kind)?, Vec::<u64>::new());
         for value in values {
-            ids.extend(
-                self.rows("SELECT id FROM names WHERE scope = ? AND value = ?", params![scope.id, value], |row| row.get::<_, u64>(0))?,
-            );
+            ids.extend(self.rows(
+                "SELECT id FROM names WHERE scope = ? AND value = ?",
+                params![scope.id, value],
+                |row| row.get::<_, u64>(0),
+            )?);
         }
-        Ok(format!("({})", ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")))
+        Ok(format!(
+            "({})",
+            ids.iter()
+                .map(u64::to_string)
+                .collect::<Vec<_>>()
+                .join(", ")
+        ))
     }
 
-    fn rows<T>(&self, query: &str, values: impl Params, row: impl FnMut(&Row<'_>) -> rusqlite::Result<T>) -> Result<Vec<T>, IndexError> {
-        Ok(self.database.prepare_cached(query)?.query_map(values, row)?.collect::<Result<_, _>>()?)
+    fn rows<T>(
+        &self,
+        query: &str,
+        values: impl Params,
+        row: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Result<Vec<T>, IndexError> {
+        Ok(self
+            .database
+            .prepare_cached(query)?
+            .query_map(values, row)?
+            .collect::<Result<_, _>>()?)
     }
 }
 
 /// Reads the whole file, and checks its structure.
 pub(crate) fn check_integrity(database: &Connection) -> Result<(), IndexError> {
     let verdict: String = database.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
-    if verdict == "ok" { Ok(()) } else { Err(IndexError::Damaged(verdict)) }
+    if verdict == "ok" {
+        Ok(())
+    } else {
+        Err(IndexError::Damaged(verdict))
+    }
 }
 
 pub(crate) fn connect(path: &Path) -> Result<Connection, IndexError> {
-    Ok(Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX)?)
+    Ok(Connection::open_with_flags(
+        path,
+        OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX,
+    )?)
 }
 
 /// SQLite's integers are signed.

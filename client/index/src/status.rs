@@ -1,4 +1,5 @@
-//! What the follower shares with the readers: where the file is, how far it has come, and what keeps it from going on.
+//! What the follower shares with the readers: where the file is, how far it has come, and what
+//! keeps it from going on.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -38,7 +39,8 @@ impl Coverage {
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) status: watch::Sender<Status>,
-    /// The file, once it is known to be of this ledger. A reader holds the lock while it has the file open.
+    /// The file, once it is known to be of this ledger. A reader holds the lock while it has the
+    /// file open.
     pub(crate) path: Arc<RwLock<Option<PathBuf>>>,
     /// Starts the follower's next round at once.
     pub(crate) wake: Notify,
@@ -65,12 +67,19 @@ impl Status {
     /// Returns how far a tenant's entries have been read, or `None` if no feed has them.
     pub(crate) fn position(&self, tenant: &str) -> Option<u64> {
         let feeds = self.feeds.as_ref()?;
-        feeds.get(&Feed::AllTenants).or_else(|| feeds.get(&Feed::new(tenant))).copied()
+        feeds
+            .get(&Feed::AllTenants)
+            .or_else(|| feeds.get(&Feed::new(tenant)))
+            .copied()
     }
 
     /// Counts the entries of all logs before an index.
     pub(crate) fn entries_before(&self, index: u64) -> u64 {
-        self.sizes.range(..logs::log_of(index)).map(|(_, size)| logs::within(*size)).sum::<u64>() + logs::within(index)
+        self.sizes
+            .range(..logs::log_of(index))
+            .map(|(_, size)| logs::within(*size))
+            .sum::<u64>()
+            + logs::within(index)
     }
 }
 
@@ -80,7 +89,13 @@ mod tests {
 
     #[test]
     fn entries_are_counted_across_ended_logs() {
-        let status = Status { sizes: [(0, 100), (1, logs::first(1) + 30), (2, logs::first(2) + 9)].into(), ..Status::default() };
-        assert_eq!([40, logs::first(1), logs::first(2) + 5].map(|index| status.entries_before(index)), [40, 100, 135]);
+        let status = Status {
+            sizes: [(0, 100), (1, logs::first(1) + 30), (2, logs::first(2) + 9)].into(),
+            ..Status::default()
+        };
+        assert_eq!(
+            [40, logs::first(1), logs::first(2) + 5].map(|index| status.entries_before(index)),
+            [40, 100, 135]
+        );
     }
 }

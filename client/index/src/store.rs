@@ -1,4 +1,5 @@
-//! Writes the index. A batch and the position of its feed are one transaction, so a crash counts no entry twice.
+//! Writes the index. A batch and the position of its feed are one transaction, so a crash counts no
+//! entry twice.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -48,16 +49,25 @@ pub(crate) struct Progress {
 
 impl From<&Checkpoint> for Head {
     fn from(checkpoint: &Checkpoint) -> Self {
-        Self { origin: checkpoint.origin.to_string(), size: checkpoint.size.0, root: checkpoint.root }
+        Self {
+            origin: checkpoint.origin.to_string(),
+            size: checkpoint.size.0,
+            root: checkpoint.root,
+        }
     }
 }
 
 impl Store {
-    /// Opens an index in a directory. One that is unreadable or of another version is replaced with an empty one.
+    /// Opens an index in a directory. One that is unreadable or of another version is replaced with
+    /// an empty one.
     pub fn open(directory: &Path) -> Result<Self, IndexError> {
         let file = IndexFile::claim(directory).map_err(unusable(directory))?;
         match connect(&file.path) {
-            Ok(database) => Ok(Self { database, inodes: file.inodes(), file }),
+            Ok(database) => Ok(Self {
+                database,
+                inodes: file.inodes(),
+                file,
+            }),
             Err(IndexError::Damaged(_)) => Self::create(file),
             Err(error) => Err(error),
         }
@@ -71,8 +81,13 @@ impl Store {
     }
 
     fn create(file: IndexFile) -> Result<Self, IndexError> {
-        file.empty().map_err(unusable(file.path.parent().unwrap_or(&file.path)))?;
-        Ok(Self { database: connect(&file.path)?, inodes: file.inodes(), file })
+        file.empty()
+            .map_err(unusable(file.path.parent().unwrap_or(&file.path)))?;
+        Ok(Self {
+            database: connect(&file.path)?,
+            inodes: file.inodes(),
+            file,
+        })
     }
 
     pub fn path(&self) -> PathBuf {
@@ -85,30 +100,58 @@ impl Store {
     }
 
     pub(crate) fn progress(&self) -> Result<Progress, IndexError> {
-        let head = |row: &rusqlite::Row<'_>| Ok(Head { origin: row.get(0)?, size: row.get(1)?, root: LogHash::from_bytes(row.get(2)?) });
+        let head = |row: &rusqlite::Row<'_>| {
+            Ok(Head {
+                origin: row.get(0)?,
+                size: row.get(1)?,
+                root: LogHash::from_bytes(row.get(2)?),
+            })
+        };
         let positions = |query| -> rusqlite::Result<Vec<(Feed, u64)>> {
-            self.database.prepare_cached(query)?.query_map([], |row| Ok((Feed::new(&row.get::<_, String>(0)?), row.get(1)?)))?.collect()
+            self.database
+                .prepare_cached(query)?
+                .query_map([], |row| {
+                    Ok((Feed::new(&row.get::<_, String>(0)?), row.get(1)?))
+                })?
+                .collect()
         };
         Ok(Progress {
-            head: self.database.query_row("SELECT origin, size, root FROM head", [], head).optional()?,
-            feeds: positions("SELECT feed, next_index FROM feeds")?.into_iter().collect(),
+            head: self
+                .database
+                .query_row("SELECT origin, size, root FROM head", [], head)
+                .optional()?,
+            feeds: positions("SELECT feed, next_index FROM feeds")?
+                .into_iter()
+                .collect(),
             gaps: positions("SELECT feed, from_index FROM gaps")?,
         })
     }
 
     pub(crate) fn set_head(&self, head: &Head) -> Result<(), IndexError> {
-        self.database.execute("INSERT OR REPLACE INTO head VALUES (1, ?, ?, ?)", params![head.origin, head.size, head.root.as_bytes()])?;
+        self.database.execute(
+            "INSERT OR REPLACE INTO head VALUES (1, ?, ?, ?)",
+            params![head.origin, head.size, head.root.as_bytes()],
+        )?;
         Ok(())
     }
 
     /// Records that a feed lacks the rest of a log, and continues at `next_index`.
-    pub(crate) fn skip(&mut self, feed: &Feed, from_index: u64, next_index: u64) -> Result<(), IndexError> {
+    pub(crate) fn skip(
+        &mut self,
+        feed: &Feed,
+        from_index: u64,
+        next_index: u64,
+    ) -> Result<(), IndexError> {
         let transaction = self.database.transaction()?;
-        transaction.execute("INSERT INTO gaps VALUES (?, ?)", params![feed.name(), from_index])?;
+        transaction.execute(
+            "INSERT INTO gaps VALUES (?, ?)",
+            params![feed.name(), from_index],
+        )?;
         Ok(finish(transaction, feed, next_index)?)
     }
 
-    /// Writes a batch, which has all entries of its feed since the last one and before `next_index`.
+    /// Writes a batch, which has all entries of its feed since the last one and before
+    /// `next_index`.
     pub fn commit(&mut self, batch: Batch, next_index: u64) -> Result<(), IndexError> {
         let transaction = self.database.transaction()?;
         let mut searchable = Vec::new();
@@ -121,14 +164,19 @@ impl Store {
         // The full-text table starts a new segment whenever an id is lower than the one before.
         searchable.sort_unstable();
         for (id, value) in searchable {
-            transaction.prepare_cached("INSERT INTO name_text (rowid, value) VALUES (?, ?)")?.execute(params![id, value])?;
+            transaction
+                .prepare_cached("INSERT INTO name_text (rowid, value) VALUES (?, ?)")?
+                .execute(params![id, value])?;
         }
         Ok(finish(transaction, &batch.feed, next_index)?)
     }
 }
 
 fn unusable(directory: &Path) -> impl Fn(io::Error) -> IndexError {
-    move |source| IndexError::Directory { directory: directory.to_owned(), source }
+    move |source| IndexError::Directory {
+        directory: directory.to_owned(),
+        source,
+    }
 }
 
 fn connect(path: &Path) -> Result<Connection, IndexError> {
@@ -136,7 +184,10 @@ fn connect(path: &Path) -> Result<Connection, IndexError> {
     database.set_prepared_statement_cache_capacity(32);
     database.execute_batch(SETTINGS)?;
     match database.pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0))? {
-        0 => database.execute_batch(&format!("BEGIN; {} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;", include_str!("schema.sql")))?,
+        0 => database.execute_batch(&format!(
+            "BEGIN; {} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;",
+            include_str!("schema.sql")
+        ))?,
         version if version == i64::from(SCHEMA_VERSION) => {}
         version => return Err(IndexError::Damaged(format!("it has version {version}"))),
     }
@@ -144,7 +195,10 @@ fn connect(path: &Path) -> Result<Connection, IndexError> {
 }
 
 fn finish(transaction: Transaction<'_>, feed: &Feed, next_index: u64) -> rusqlite::Result<()> {
-    transaction.execute("INSERT OR REPLACE INTO feeds VALUES (?, ?)", params![feed.name(), next_index])?;
+    transaction.execute(
+        "INSERT OR REPLACE INTO feeds VALUES (?, ?)",
+        params![feed.name(), next_index],
+    )?;
     transaction.commit()
 }
 
@@ -166,39 +220,71 @@ impl<'a> TenantWriter<'a> {
         searchable: &mut Vec<(u64, &'a str)>,
     ) -> rusqlite::Result<Self> {
         let scope_of = |kind: NameKind| {
-            let query =
-                "INSERT INTO scopes (tenant, kind, names) VALUES (?, ?, 0) ON CONFLICT DO UPDATE SET names = names RETURNING id, names";
-            database.prepare_cached(query)?.query_row(params![tenant, kind.code()], |row| Ok(Scope { id: row.get(0)?, names: row.get(1)? }))
+            let query = "INSERT INTO scopes (tenant, kind, names) VALUES (?, ?, 0) ON CONFLICT DO \
+                         UPDATE SET names = names RETURNING id, names";
+            database
+                .prepare_cached(query)?
+                .query_row(params![tenant, kind.code()], |row| {
+                    Ok(Scope {
+                        id: row.get(0)?,
+                        names: row.get(1)?,
+                    })
+                })
         };
-        let mut find = database.prepare_cached("SELECT id FROM names WHERE scope = ? AND value = ?")?;
+        let mut find =
+            database.prepare_cached("SELECT id FROM names WHERE scope = ? AND value = ?")?;
         let mut insert = database.prepare_cached("INSERT INTO names VALUES (?, ?, ?, ?, ?, ?)")?;
         let mut update = database.prepare_cached(
-            "UPDATE names SET entries = entries + ?, last_index = max(last_index, ?), last_ns = max(last_ns, ?) WHERE id = ?",
+            "UPDATE names SET entries = entries + ?, last_index = max(last_index, ?), last_ns = \
+             max(last_ns, ?) WHERE id = ?",
         )?;
         // In the order of their first entries, so that a higher id is a newer name.
-        let mut ordered: Vec<_> = changes.slots.iter().map(|((kind, value), slot)| (*kind, *slot, value.as_str())).collect();
+        let mut ordered: Vec<_> = changes
+            .slots
+            .iter()
+            .map(|((kind, value), slot)| (*kind, *slot, value.as_str()))
+            .collect();
         ordered.sort_unstable();
         let mut names = HashMap::new();
         for of_kind in ordered.chunk_by(|one, other| one.0 == other.0) {
-            let Some((kind, ..)) = of_kind.first() else { continue };
+            let Some((kind, ..)) = of_kind.first() else {
+                continue;
+            };
             let mut scope = scope_of(*kind)?;
             for (_, slot, value) in of_kind {
                 let used = changes.uses.get(slot).copied().unwrap_or_default();
-                let id = if let Some(id) = find.query_row(params![scope.id, value], |row| row.get(0)).optional()? {
+                let id = if let Some(id) = find
+                    .query_row(params![scope.id, value], |row| row.get(0))
+                    .optional()?
+                {
                     update.execute(params![used.entries, used.last_index, used.last_ns, id])?;
                     id
                 } else {
                     scope.names += 1;
                     let id = *scope.ids().end();
-                    insert.execute(params![id, scope.id, value, used.entries, used.last_index, used.last_ns])?;
+                    insert.execute(params![
+                        id,
+                        scope.id,
+                        value,
+                        used.entries,
+                        used.last_index,
+                        used.last_ns
+                    ])?;
                     searchable.extend(matches!(kind, NameKind::Key(_)).then_some((id, *value)));
                     id
                 };
                 names.insert(*slot, (scope.id, id));
             }
-            database.prepare_cached("UPDATE scopes SET names = ? WHERE id = ?")?.execute(params![scope.names, scope.id])?;
+            database
+                .prepare_cached("UPDATE scopes SET names = ? WHERE id = ?")?
+                .execute(params![scope.names, scope.id])?;
         }
-        Ok(Self { database, changes, tenant: scope_of(NameKind::Key(proofline_proto::v1::Dimension::Session))?.id, names })
+        Ok(Self {
+            database,
+            changes,
+            tenant: scope_of(NameKind::Key(proofline_proto::v1::Dimension::Session))?.id,
+            names,
+        })
     }
 
     fn id(&self, slot: impl Into<Option<NameSlot>>) -> Option<u64> {
@@ -206,51 +292,93 @@ impl<'a> TenantWriter<'a> {
     }
 
     fn sessions(&self) -> rusqlite::Result<()> {
-        let mut find = self.database.prepare_cached("SELECT first_index FROM sessions WHERE name = ?")?;
-        let mut upsert = self.database.prepare_cached(
-            "INSERT INTO sessions VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (tenant, first_index) DO UPDATE SET
+        let mut find = self
+            .database
+            .prepare_cached("SELECT first_index FROM sessions WHERE name = ?")?;
+        let mut upsert = self
+            .database
+            .prepare_cached("INSERT INTO sessions VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (tenant, first_index) DO UPDATE SET
                agent = coalesce(agent, excluded.agent), person = coalesce(person, excluded.person),
                parent = coalesce(parent, excluded.parent), purpose = coalesce(purpose, excluded.purpose),
                first_ns = min(first_ns, excluded.first_ns), last_ns = max(last_ns, excluded.last_ns),
                entries = entries + excluded.entries, actions = actions + excluded.actions, denied = denied + excluded.denied,
                held = held + excluded.held, outcome = coalesce(excluded.outcome, outcome), is_sealed = is_sealed | excluded.is_sealed,
-               verdicts = verdicts | excluded.verdicts, vantages = vantages | excluded.vantages",
-        )?;
-        let mut open = self.database.prepare_cached("INSERT OR IGNORE INTO open_intents VALUES (?, ?)")?;
-        let mut close = self.database.prepare_cached("DELETE FROM open_intents WHERE session = ? AND event_id = ?")?;
+               verdicts = verdicts | excluded.verdicts, vantages = vantages | excluded.vantages")?;
+        let mut open = self
+            .database
+            .prepare_cached("INSERT OR IGNORE INTO open_intents VALUES (?, ?)")?;
+        let mut close = self
+            .database
+            .prepare_cached("DELETE FROM open_intents WHERE session = ? AND event_id = ?")?;
         let mut keys = Vec::new();
         for (slot, it) in &self.changes.sessions {
-            let (name, Counts { actions, denied, held, .. }) = (self.id(*slot), it.counts);
-            let session: u64 = find.query_row([name], |row| row.get(0)).optional()?.unwrap_or(it.first_index);
-            let [agent, person, parent, purpose] = [it.actor.agent, it.actor.person, it.parent, it.purpose].map(|slot| self.id(slot));
+            let (
+                name,
+                Counts {
+                    actions,
+                    denied,
+                    held,
+                    ..
+                },
+            ) = (self.id(*slot), it.counts);
+            let session: u64 = find
+                .query_row([name], |row| row.get(0))
+                .optional()?
+                .unwrap_or(it.first_index);
+            let [agent, person, parent, purpose] =
+                [it.actor.agent, it.actor.person, it.parent, it.purpose].map(|slot| self.id(slot));
             #[rustfmt::skip]
             upsert.execute(params![
                 self.tenant, session, name, agent, person, parent, purpose, it.first_ns, it.last_ns, it.entries, actions, denied, held,
                 it.outcome, it.is_sealed, it.verdicts, it.vantages
             ])?;
-            it.closed.iter().try_for_each(|event_id| close.execute(params![session, event_id]).map(drop))?;
-            it.opened.iter().try_for_each(|event_id| open.execute(params![session, event_id]).map(drop))?;
+            it.closed
+                .iter()
+                .try_for_each(|event_id| close.execute(params![session, event_id]).map(drop))?;
+            it.opened
+                .iter()
+                .try_for_each(|event_id| open.execute(params![session, event_id]).map(drop))?;
             keys.extend(it.keys.iter().map(|key| (self.id(*key), session)));
         }
         keys.sort_unstable();
-        let mut insert = self.database.prepare_cached("INSERT OR IGNORE INTO session_keys VALUES (?, ?)")?;
-        keys.into_iter().try_for_each(|key| insert.execute(key).map(drop))
+        let mut insert = self
+            .database
+            .prepare_cached("INSERT OR IGNORE INTO session_keys VALUES (?, ?)")?;
+        keys.into_iter()
+            .try_for_each(|key| insert.execute(key).map(drop))
     }
 
     fn totals(&self) -> rusqlite::Result<()> {
         let mut rows = BTreeMap::<_, Counts>::new();
         for ((hour, slot), counts) in &self.changes.totals {
-            for (hours, (scope, name)) in [HOUR, DAY].into_iter().filter_map(|hours| Some((hours, self.names.get(slot)?))) {
-                *rows.entry((scope, hours, hour - hour % hours, name)).or_default() += *counts;
+            for (hours, (scope, name)) in [HOUR, DAY]
+                .into_iter()
+                .filter_map(|hours| Some((hours, self.names.get(slot)?)))
+            {
+                *rows
+                    .entry((scope, hours, hour - hour % hours, name))
+                    .or_default() += *counts;
             }
         }
-        let mut upsert = self.database.prepare_cached(
-            "INSERT INTO totals VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET
+        let mut upsert = self
+            .database
+            .prepare_cached("INSERT INTO totals VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET
                actions = actions + excluded.actions, denied = denied + excluded.denied, held = held + excluded.held,
                findings = findings + excluded.findings, incidents = incidents + excluded.incidents,
-               severity = max(severity, excluded.severity), last_index = excluded.last_index, last_ns = max(last_ns, excluded.last_ns)",
-        )?;
-        for ((scope, hours, start, name), Counts { actions, denied, held, findings, incidents, severity, last_index, last_unix_ns }) in rows
+               severity = max(severity, excluded.severity), last_index = excluded.last_index, last_ns = max(last_ns, excluded.last_ns)")?;
+        for (
+            (scope, hours, start, name),
+            Counts {
+                actions,
+                denied,
+                held,
+                findings,
+                incidents,
+                severity,
+                last_index,
+                last_unix_ns,
+            },
+        ) in rows
         {
             let severity = i32::from(severity);
             upsert.execute(params![
@@ -273,13 +401,33 @@ impl<'a> TenantWriter<'a> {
 
     fn approvals(&self) -> rusqlite::Result<()> {
         for it in &self.changes.requests {
-            let [session, agent, person, tool] = [it.session, it.actor.agent, it.actor.person, it.tool].map(|slot| self.id(slot));
-            let row = params![self.tenant, it.intent_index, it.committed_ns, session, agent, person, tool];
-            self.database.prepare_cached("INSERT INTO requests VALUES (?, ?, ?, ?, ?, ?, ?)")?.execute(row)?;
+            let [session, agent, person, tool] =
+                [it.session, it.actor.agent, it.actor.person, it.tool].map(|slot| self.id(slot));
+            let row = params![
+                self.tenant,
+                it.intent_index,
+                it.committed_ns,
+                session,
+                agent,
+                person,
+                tool
+            ];
+            self.database
+                .prepare_cached("INSERT INTO requests VALUES (?, ?, ?, ?, ?, ?, ?)")?
+                .execute(row)?;
         }
         for it in &self.changes.answers {
-            let row = params![self.tenant, it.entry_index, it.intent_index, it.committed_ns, it.answer as u8, self.id(it.operator)];
-            self.database.prepare_cached("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)")?.execute(row)?;
+            let row = params![
+                self.tenant,
+                it.entry_index,
+                it.intent_index,
+                it.committed_ns,
+                it.answer as u8,
+                self.id(it.operator)
+            ];
+            self.database
+                .prepare_cached("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)")?
+                .execute(row)?;
         }
         Ok(())
     }

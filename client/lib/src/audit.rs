@@ -21,7 +21,8 @@ pub(crate) mod verified_reader;
 
 pub use audit_export::{AuditExport, AuditRequest};
 pub use backup::{
-    Backup, BackupCheck, BackupError, BackupReport, BackupUpdateError, PayloadBackupCheck, PayloadBackupError, PayloadBackupReport,
+    Backup, BackupCheck, BackupError, BackupReport, BackupUpdateError, PayloadBackupCheck,
+    PayloadBackupError, PayloadBackupReport,
 };
 pub use checkpoint_store::{Comparison, HeldCheckpoints, HeldError};
 pub use entries::{EntryReader, EntryRun, ReadMode};
@@ -31,9 +32,10 @@ pub use lineage::{Lineage, LineageError, TracedPage};
 pub use node_policy::{PolicyDerivationError, PolicyOverTime};
 pub use proof_export::{ExportError, Receipt, SessionName, SessionView};
 pub use review::{
-    AccessReview, Authority, ChainLink, CollectorNumbering, Coverage, EpochNumbering, Explanation, HeldCredential, IntentMatch, LinkName,
-    NotAnAction, PurposeDeclared, ReportedAccess, ReportedAccesses, SILENCE_MAX_NS, Usage, agent_entries, authority_of, coverage_of,
-    explain, numbering_of, propose_purpose, review_access,
+    AccessReview, Authority, ChainLink, CollectorNumbering, Coverage, EpochNumbering, Explanation,
+    HeldCredential, IntentMatch, LinkName, NotAnAction, PurposeDeclared, ReportedAccess,
+    ReportedAccesses, SILENCE_MAX_NS, Usage, agent_entries, authority_of, coverage_of, explain,
+    numbering_of, propose_purpose, review_access,
 };
 pub use tile_archive::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
 pub use verified_entry::{ProofError, ProvenEntry};

@@ -1,4 +1,5 @@
-//! Classifies the errors of all operations, so that a program can choose its exit code and a user knows what to do.
+//! Classifies the errors of all operations, so that a program can choose its exit code and a user
+//! knows what to do.
 
 use proofline_verifier::{Outcome, Refusal as _};
 use tonic::Code;
@@ -16,7 +17,9 @@ use crate::{
         verified_entry::ProofError,
     },
     connection::{fault::Fault, retry::CallError},
-    ingest::{append_error::AppendError, lane::LaneError, payload::PayloadError, proposal::ProposeError},
+    ingest::{
+        append_error::AppendError, lane::LaneError, payload::PayloadError, proposal::ProposeError,
+    },
     privacy::PrivacyError,
 };
 
@@ -72,7 +75,11 @@ impl OperationError for AppendError {
         match self {
             Self::Call(call) | Self::Lane(LaneError::Call(call)) => call.kind(),
             Self::AcknowledgedAndLost { .. } => ErrorKind::ProvenWrong,
-            Self::Journal(_) | Self::Lane(_) | Self::EventTooLarge { .. } | Self::TakenOver { .. } | Self::NotOpen => ErrorKind::Failed,
+            Self::Journal(_)
+            | Self::Lane(_)
+            | Self::EventTooLarge { .. }
+            | Self::TakenOver { .. }
+            | Self::NotOpen => ErrorKind::Failed,
             Self::EpochNotNew { .. } | Self::WrongReceipt { .. } => ErrorKind::Failed,
         }
     }
@@ -90,13 +97,22 @@ impl OperationError for BackupUpdateError {
         match self {
             Self::Backup(error) => error.kind(),
             Self::Untrusted { source, .. } => ErrorKind::of(source.outcome()),
-            Self::Unrepaired { source, .. } if source.kind() == ErrorKind::ProvenWrong => ErrorKind::ProvenWrong,
-            Self::UnknownEnd(_) | Self::ShortLog(_) | Self::LaterLog { .. } | Self::Unrepaired { .. } => ErrorKind::Failed,
+            Self::Unrepaired { source, .. } if source.kind() == ErrorKind::ProvenWrong => {
+                ErrorKind::ProvenWrong
+            }
+            Self::UnknownEnd(_)
+            | Self::ShortLog(_)
+            | Self::LaterLog { .. }
+            | Self::Unrepaired { .. } => ErrorKind::Failed,
         }
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Backup(error) = self { error.call() } else { None }
+        if let Self::Backup(error) = self {
+            error.call()
+        } else {
+            None
+        }
     }
 }
 
@@ -111,7 +127,11 @@ impl OperationError for BackupError {
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -120,13 +140,19 @@ impl OperationError for CommandError {
         match self {
             Self::Call(call) => call.kind(),
             Self::FateUnknown(_) => ErrorKind::Unreachable,
-            Self::Layout(_) | Self::Expiry | Self::SignedAlready(_) | Self::NoRandomness(_) => ErrorKind::Failed,
+            Self::Layout(_) | Self::Expiry | Self::SignedAlready(_) | Self::NoRandomness(_) => {
+                ErrorKind::Failed
+            }
         }
     }
 
     fn call(&self) -> Option<&CallError> {
         // A command whose fate is unknown may have taken effect, so it is more than a failed call.
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -137,9 +163,12 @@ impl OperationError for EvidenceExportError {
             Self::Export(error) => error.kind(),
             Self::Lineage(error) => error.kind(),
             Self::Payload(error) => error.kind(),
-            Self::Checkpoint(_) | Self::Path(_) | Self::File { .. } | Self::Exists(_) | Self::NoPage | Self::Registrations => {
-                ErrorKind::Failed
-            }
+            Self::Checkpoint(_)
+            | Self::Path(_)
+            | Self::File { .. }
+            | Self::Exists(_)
+            | Self::NoPage
+            | Self::Registrations => ErrorKind::Failed,
         }
     }
 
@@ -160,7 +189,11 @@ impl OperationError for ExportError {
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -180,7 +213,11 @@ impl OperationError for HeldError {
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -195,7 +232,11 @@ impl OperationError for LineageError {
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -204,15 +245,25 @@ impl OperationError for MembershipError {
         match self {
             Self::Call(call) => call.kind(),
             Self::NoLeader | Self::FateUnknown { .. } => ErrorKind::Unreachable,
-            Self::Refused { fault: Fault::Refused(refusal), .. } if refusal.is_denial() => ErrorKind::Denied,
+            Self::Refused {
+                fault: Fault::Refused(refusal),
+                ..
+            } if refusal.is_denial() => ErrorKind::Denied,
             // A deadline error concerns the node being added: the cluster itself responds.
-            Self::Refused { fault: Fault::Refused(refusal), .. } if refusal.code == Code::Unavailable => ErrorKind::Unreachable,
+            Self::Refused {
+                fault: Fault::Refused(refusal),
+                ..
+            } if refusal.code == Code::Unavailable => ErrorKind::Unreachable,
             Self::Refused { .. } | Self::LeaderNotInProfile { .. } => ErrorKind::Failed,
         }
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -222,7 +273,11 @@ impl OperationError for PrivacyError {
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -235,17 +290,26 @@ impl OperationError for PayloadError {
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
 impl OperationError for ProofError {
     fn kind(&self) -> ErrorKind {
-        self.call().map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
+        self.call()
+            .map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -259,17 +323,26 @@ impl OperationError for ProposeError {
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Append(error) = self { error.call() } else { None }
+        if let Self::Append(error) = self {
+            error.call()
+        } else {
+            None
+        }
     }
 }
 
 impl OperationError for PolicyDerivationError {
     fn kind(&self) -> ErrorKind {
-        self.call().map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
+        self.call()
+            .map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }
 
@@ -279,11 +352,19 @@ impl OperationError for TileArchiveError {
             Self::Call(call) => call.kind(),
             Self::Differs { .. } | Self::OtherRoot { .. } => ErrorKind::ProvenWrong,
             Self::Missing { .. } => ErrorKind::Undecided,
-            Self::File { .. } | Self::InUse { .. } | Self::OtherLog { .. } | Self::Newer { .. } | Self::TooLong { .. } => ErrorKind::Failed,
+            Self::File { .. }
+            | Self::InUse { .. }
+            | Self::OtherLog { .. }
+            | Self::Newer { .. }
+            | Self::TooLong { .. } => ErrorKind::Failed,
         }
     }
 
     fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self { Some(call) } else { None }
+        if let Self::Call(call) = self {
+            Some(call)
+        } else {
+            None
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Appending events and requesting verdicts. A [`Collector`] signs batches, journals them, and retries them idempotently.
+//! Appending events and requesting verdicts. A [`Collector`] signs batches, journals them, and
+//! retries them idempotently.
 
 pub(crate) mod active_rules;
 pub(crate) mod append_error;
@@ -17,22 +18,24 @@ pub(crate) mod untrusted_target;
 
 pub use active_rules::UnprovenActivation;
 pub use append_error::AppendError;
-pub use collector::{AllowedAction, AppendReport, Collector, JournalBacklog, is_outcome_redundant, outcome_event};
+pub use collector::{
+    AllowedAction, AppendReport, Collector, JournalBacklog, is_outcome_redundant, outcome_event,
+};
 pub use content::{
-    AUTOMATIC_PROMPT, Content, ContentError, ContentLimits, ContentPolicy, ContentQueue, ContentStats, QueueMark, RESULT_BYTES_MAX,
-    owner_tags,
+    AUTOMATIC_PROMPT, Content, ContentError, ContentLimits, ContentPolicy, ContentQueue,
+    ContentStats, QueueMark, RESULT_BYTES_MAX, owner_tags,
 };
 #[doc(hidden)]
 pub use content::{RecordId, SealedStore, SealingKey};
 pub use journal::{JournalError, SourceOffset};
 pub use lane::{
-    BATCH_BYTES_MAX, BATCH_EVENTS_MAX, ChainPosition, EVENT_BYTES_MAX, Epoch, LANES, LaneError, LaneName, LaneSigner, Sequence,
-    VolatileLane,
+    BATCH_BYTES_MAX, BATCH_EVENTS_MAX, ChainPosition, EVENT_BYTES_MAX, Epoch, LANES, LaneError,
+    LaneName, LaneSigner, Sequence, VolatileLane,
 };
 pub use lane_events::{LaneCursor, LaneEventReader};
 pub use payload::{
-    ContentItem, PAYLOAD_BATCH_BYTES_MAX, PAYLOAD_BATCH_MAX, PayloadError, PayloadRead, PayloadReader, PayloadState, PayloadUpload,
-    commit_to,
+    ContentItem, PAYLOAD_BATCH_BYTES_MAX, PAYLOAD_BATCH_MAX, PayloadError, PayloadRead,
+    PayloadReader, PayloadState, PayloadUpload, commit_to,
 };
 pub use proposal::{ArgumentStorage, Proposal, ProposalDecision, ProposalResult, ProposeError};
 pub use proposer::{Permit, Proposer};

@@ -11,7 +11,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-pub use proofline_privacy::{EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, has_address, key_digests};
+pub use proofline_privacy::{
+    EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, has_address,
+    key_digests,
+};
 use proofline_proto::v1;
 use thiserror::Error;
 
@@ -44,8 +47,9 @@ pub enum PrivacyError {
     },
     /// An address was given, and there is no key to compute its pseudonym.
     #[error(
-        "the log has e-mail addresses as pseudonyms, and there is no pseudonym key in {path}: copy that file from the tenant's relay \
-         or importer, or run `proofline access keys tenant --add FILE`"
+        "the log has e-mail addresses as pseudonyms, and there is no pseudonym key in {path}: \
+         copy that file from the tenant's relay or importer, or run `proofline access keys tenant \
+         --add FILE`"
     )]
     NoKey {
         /// Where the key is expected.
@@ -67,9 +71,11 @@ impl PrivacyError {
     }
 }
 
-/// Filters events: secrets are redacted, and user names in home paths and e-mail addresses become pseudonyms.
+/// Filters events: secrets are redacted, and user names in home paths and e-mail addresses become
+/// pseudonyms.
 ///
-/// Cheap to clone. A tenant's keys are read or created when they are first needed, and then kept until the program ends.
+/// Cheap to clone. A tenant's keys are read or created when they are first needed, and then kept
+/// until the program ends.
 #[derive(Clone, Debug)]
 pub struct Privacy {
     client: Client,
@@ -92,17 +98,26 @@ impl std::fmt::Debug for Cache {
 }
 
 impl Privacy {
-    /// Creates a filter with the keys of the client's profile. `own_directory` is the program's own: it may hold an older `pseudonym.key`,
-    /// and takes new keys if the profile's directory is read-only.
+    /// Creates a filter with the keys of the client's profile. `own_directory` is the program's
+    /// own: it may hold an older `pseudonym.key`, and takes new keys if the profile's directory is
+    /// read-only.
     #[must_use]
     pub fn new(client: &Client, own_directory: &Path) -> Self {
-        Self::with_keys(client, TenantKeys::of_profile(client.profile_path()).with_own_directory(own_directory))
+        Self::with_keys(
+            client,
+            TenantKeys::of_profile(client.profile_path()).with_own_directory(own_directory),
+        )
     }
 
     /// Creates a filter with the given keys.
     #[must_use]
     pub fn with_keys(client: &Client, keys: TenantKeys) -> Self {
-        Self { client: client.clone(), keys, redactor: Redactor::default(), cache: Arc::default() }
+        Self {
+            client: client.clone(),
+            keys,
+            redactor: Redactor::default(),
+            cache: Arc::default(),
+        }
     }
 
     /// Replaces the redactor.
@@ -126,7 +141,11 @@ impl Privacy {
             return Ok(*key);
         }
         let key = self.keys.ensure_digest_key(tenant)?;
-        Ok(*self.cache().digest_keys.entry(tenant.to_owned()).or_insert(key))
+        Ok(*self
+            .cache()
+            .digest_keys
+            .entry(tenant.to_owned())
+            .or_insert(key))
     }
 
     /// Describes a tenant's key files. Creates nothing.
@@ -137,7 +156,8 @@ impl Privacy {
         self.keys.report(tenant)
     }
 
-    /// Returns the subject that the filter gives to an address. A subject that needs no filtering is returned as it is.
+    /// Returns the subject that the filter gives to an address. A subject that needs no filtering
+    /// is returned as it is.
     ///
     /// # Errors
     /// [`PrivacyError`] if the key cannot be read or written.
@@ -148,26 +168,31 @@ impl Privacy {
         Ok(self.spellings(tenant, "", address)?.current().to_owned())
     }
 
-    /// Returns `false` if neither [`Self::filter`] nor [`Self::filter_names`] can change an event. It does not decode the event.
+    /// Returns `false` if neither [`Self::filter`] nor [`Self::filter_names`] can change an event.
+    /// It does not decode the event.
     #[must_use]
     pub fn may_change(&self, encoded_event: &[u8]) -> bool {
         self.probe().may_change(encoded_event) || proofline_privacy::may_have_digest(encoded_event)
     }
 
-    /// Filters every string of an event except the names that bind its session, keys the digests of its commands' operands, and returns
-    /// whether it changed. Call [`Self::filter_names`] afterwards.
+    /// Filters every string of an event except the names that bind its session, keys the digests of
+    /// its commands' operands, and returns whether it changed. Call [`Self::filter_names`]
+    /// afterwards.
     ///
     /// # Errors
     /// [`PrivacyError`] if the key is needed, and cannot be read or written.
     pub fn filter(&self, event: &mut v1::Event) -> Result<bool, PrivacyError> {
-        // First, because a pattern for secrets could mask a plain digest, and so give different commands the same name.
+        // First, because a pattern for secrets could mask a plain digest, and so give different
+        // commands the same name.
         let had_digests = proofline_privacy::key_digests(event, |tenant| self.digest_key(tenant))?;
         if !self.probe().would_change(event) {
             return Ok(had_digests);
         }
 
         let keys = self.pseudonym_keys(&event.tenant_id)?;
-        Ok(keys.first().is_some_and(|current| EventFilter::new(&self.redactor, current.clone()).filter(event)))
+        Ok(keys
+            .first()
+            .is_some_and(|current| EventFilter::new(&self.redactor, current.clone()).filter(event)))
     }
 
     /// Whether something changes does not depend on the key, so clean events need none.
@@ -180,7 +205,10 @@ impl Privacy {
     }
 
     fn spellings(&self, tenant: &str, issuer: &str, name: &str) -> Result<Spellings, PrivacyError> {
-        Ok(Spellings::of_id(&self.redactor, &self.pseudonym_keys(tenant)?, name).with_imported(&self.pseudonym_keys(tenant)?, issuer))
+        Ok(
+            Spellings::of_id(&self.redactor, &self.pseudonym_keys(tenant)?, name)
+                .with_imported(&self.pseudonym_keys(tenant)?, issuer),
+        )
     }
 
     /// Returns at least one key, the current one first.
@@ -189,7 +217,12 @@ impl Privacy {
             return Ok(Arc::clone(keys));
         }
         let keys = self.keys.ensure_pseudonym_keys(tenant)?.into();
-        Ok(Arc::clone(self.cache().pseudonym_keys.entry(tenant.to_owned()).or_insert(keys)))
+        Ok(Arc::clone(
+            self.cache()
+                .pseudonym_keys
+                .entry(tenant.to_owned())
+                .or_insert(keys),
+        ))
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {

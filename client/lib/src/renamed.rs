@@ -1,11 +1,13 @@
 //! The names that public types had in earlier releases.
 //!
-//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in imports and patterns.
+//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in
+//! imports and patterns.
 
 #[doc(hidden)]
 pub use crate::{
-    CoalescingStream as Gathering, IfExists as Existing, IncludePayloads as PayloadsWanted, IntentMatch as Explained,
-    PolicyDerivationError as RegisteredError, ProposalResult as Proposed, PurposeDeclared as Declared, ReadMode as Reading,
+    CoalescingStream as Gathering, IfExists as Existing, IncludePayloads as PayloadsWanted,
+    IntentMatch as Explained, PolicyDerivationError as RegisteredError, ProposalResult as Proposed,
+    PurposeDeclared as Declared, ReadMode as Reading,
 };
 
 #[doc(hidden)]

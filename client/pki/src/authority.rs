@@ -9,8 +9,9 @@ use std::{
 use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, write_file, write_pem};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PublicKeyData, SanType, SerialNumber, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
+    SerialNumber, date_time_ymd,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -61,20 +62,29 @@ impl Validity {
     pub fn days(days: u32) -> Self {
         let now = OffsetDateTime::now_utc();
         // Allows for clock skew.
-        Self { from: now - Duration::hours(1), to: now + Duration::days(days.into()) }
+        Self {
+            from: now - Duration::hours(1),
+            to: now + Duration::days(days.into()),
+        }
     }
 
     /// Valid from now for the lifetime of a development certificate.
     #[must_use]
     pub fn development() -> Self {
         let now = OffsetDateTime::now_utc();
-        Self { from: now - Duration::days(1), to: now + Duration::days(DEVELOPMENT_DAYS) }
+        Self {
+            from: now - Duration::days(1),
+            to: now + Duration::days(DEVELOPMENT_DAYS),
+        }
     }
 
     /// Expired long ago.
     #[must_use]
     pub fn expired() -> Self {
-        Self { from: date_time_ymd(2020, 1, 1), to: date_time_ymd(2020, 1, 2) }
+        Self {
+            from: date_time_ymd(2020, 1, 1),
+            to: date_time_ymd(2020, 1, 2),
+        }
     }
 }
 
@@ -90,9 +100,14 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let now = OffsetDateTime::now_utc();
-        (params.not_before, params.not_after) = (now - Duration::days(1), now + Duration::days(ROOT_DAYS));
+        (params.not_before, params.not_after) =
+            (now - Duration::days(1), now + Duration::days(ROOT_DAYS));
         let pem = params.self_signed(&key)?.pem();
-        Ok(Self { key: key.serialize_pem(), issuer: Issuer::new(params, key), pem })
+        Ok(Self {
+            key: key.serialize_pem(),
+            issuer: Issuer::new(params, key),
+            pem,
+        })
     }
 
     /// Creates an authority from its certificate and key.
@@ -100,7 +115,11 @@ impl Authority {
     /// # Errors
     /// When either cannot be parsed.
     pub fn from_pem(pem: String, key: String) -> Result<Self> {
-        Ok(Self { issuer: Issuer::from_ca_cert_pem(&pem, KeyPair::from_pem(&key)?)?, pem, key })
+        Ok(Self {
+            issuer: Issuer::from_ca_cert_pem(&pem, KeyPair::from_pem(&key)?)?,
+            pem,
+            key,
+        })
     }
 
     /// Reads a root that [`Self::write`] wrote.
@@ -108,8 +127,13 @@ impl Authority {
     /// # Errors
     /// When its files cannot be read.
     pub fn load(directory: &Path, name: &str) -> Result<Self> {
-        let read = |path: std::path::PathBuf| fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()));
-        Self::from_pem(read(directory.join(format!("{name}.pem")))?, read(directory.join(format!("{name}.key.pem")))?)
+        let read = |path: std::path::PathBuf| {
+            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
+        };
+        Self::from_pem(
+            read(directory.join(format!("{name}.pem")))?,
+            read(directory.join(format!("{name}.key.pem")))?,
+        )
     }
 
     /// Writes `NAME.pem` and `NAME.key.pem` into a directory.
@@ -117,8 +141,15 @@ impl Authority {
     /// # Errors
     /// When the files cannot be written, or are there already.
     pub fn write(&self, directory: &Path, name: &str) -> Result<()> {
-        write_file(&directory.join(format!("{name}.pem")), self.pem.as_bytes(), IfExists::Kept)?;
-        Ok(write_pem(&directory.join(format!("{name}.key.pem")), &self.key)?)
+        write_file(
+            &directory.join(format!("{name}.pem")),
+            self.pem.as_bytes(),
+            IfExists::Kept,
+        )?;
+        Ok(write_pem(
+            &directory.join(format!("{name}.key.pem")),
+            &self.key,
+        )?)
     }
 
     /// Returns the root certificate.
@@ -141,48 +172,96 @@ impl Authority {
         self.issue_at(spiffe_id, validity, IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 
-    /// Issues a certificate with a new key for `spiffe_id`, valid for loopback addresses and `address`.
+    /// Issues a certificate with a new key for `spiffe_id`, valid for loopback addresses and
+    /// `address`.
     ///
     /// # Errors
     /// When the id is not a URI, or the random number generator fails.
-    pub fn issue_at(&self, spiffe_id: &str, validity: Validity, address: IpAddr) -> Result<IssuedCertificate> {
+    pub fn issue_at(
+        &self,
+        spiffe_id: &str,
+        validity: Validity,
+        address: IpAddr,
+    ) -> Result<IssuedCertificate> {
         self.issue_for(CertificateUsage::Both, spiffe_id, validity, address)
     }
 
-    /// Issues a certificate for server authentication only: a common mistake with a self-managed certificate authority.
+    /// Issues a certificate for server authentication only: a common mistake with a self-managed
+    /// certificate authority.
     ///
     /// # Errors
     /// When the id is not a URI, or the random number generator fails.
     pub fn issue_without_client_use(&self, spiffe_id: &str) -> Result<IssuedCertificate> {
-        self.issue_for(CertificateUsage::Server, spiffe_id, Validity::development(), IpAddr::V4(Ipv4Addr::LOCALHOST))
+        self.issue_for(
+            CertificateUsage::Server,
+            spiffe_id,
+            Validity::development(),
+            IpAddr::V4(Ipv4Addr::LOCALHOST),
+        )
     }
 
     /// Issues a new certificate for an existing PEM key, valid for loopback addresses.
     ///
     /// # Errors
     /// When the key cannot be parsed, or the id is not a URI.
-    pub fn reissue(&self, key: &str, spiffe_id: &str, validity: Validity) -> Result<IssuedCertificate> {
+    pub fn reissue(
+        &self,
+        key: &str,
+        spiffe_id: &str,
+        validity: Validity,
+    ) -> Result<IssuedCertificate> {
         let hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-        let certificate = self.certify(&KeyPair::from_pem(key)?, spiffe_id, &hosts, CertificateUsage::Both, validity)?;
-        Ok(IssuedCertificate { certificate, key: key.to_owned() })
+        let certificate = self.certify(
+            &KeyPair::from_pem(key)?,
+            spiffe_id,
+            &hosts,
+            CertificateUsage::Both,
+            validity,
+        )?;
+        Ok(IssuedCertificate {
+            certificate,
+            key: key.to_owned(),
+        })
     }
 
-    fn issue_for(&self, uses: CertificateUsage, spiffe_id: &str, validity: Validity, address: IpAddr) -> Result<IssuedCertificate> {
+    fn issue_for(
+        &self,
+        uses: CertificateUsage,
+        spiffe_id: &str,
+        validity: Validity,
+        address: IpAddr,
+    ) -> Result<IssuedCertificate> {
         let key = KeyPair::generate()?;
-        let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
+        let mut hosts = vec![
+            "localhost".to_owned(),
+            "127.0.0.1".to_owned(),
+            "::1".to_owned(),
+        ];
         if !address.is_loopback() {
             hosts.push(address.to_string());
         }
         let certificate = self.certify(&key, spiffe_id, &hosts, uses, validity)?;
-        Ok(IssuedCertificate { certificate, key: key.serialize_pem() })
+        Ok(IssuedCertificate {
+            certificate,
+            key: key.serialize_pem(),
+        })
     }
 
-    /// Signs the public key of a PKCS#10 request. The names and usage come from the arguments, never from the request.
+    /// Signs the public key of a PKCS#10 request. The names and usage come from the arguments,
+    /// never from the request.
     ///
     /// # Errors
     /// When the request is malformed, or does not prove possession of the key.
-    pub fn sign(&self, request: &str, spiffe_id: &str, hosts: &[String], uses: CertificateUsage, validity: Validity) -> Result<String> {
-        let request = CertificateSigningRequestParams::from_pem(request).context("the certificate signing request is invalid")?;
+    pub fn sign(
+        &self,
+        request: &str,
+        spiffe_id: &str,
+        hosts: &[String],
+        uses: CertificateUsage,
+        validity: Validity,
+    ) -> Result<String> {
+        let request = CertificateSigningRequestParams::from_pem(request)
+            .context("the certificate signing request is invalid")?;
         self.certify(&request.public_key, spiffe_id, hosts, uses, validity)
     }
 
@@ -195,17 +274,25 @@ impl Authority {
         validity: Validity,
     ) -> Result<String> {
         let mut params = CertificateParams::new(hosts.to_vec())?;
-        params.distinguished_name.push(DnType::CommonName, "proofline");
-        params.subject_alt_names.push(SanType::URI(spiffe_id.try_into()?));
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "proofline");
+        params
+            .subject_alt_names
+            .push(SanType::URI(spiffe_id.try_into()?));
         params.extended_key_usages = match uses {
             CertificateUsage::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
             CertificateUsage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
-            CertificateUsage::Both => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+            CertificateUsage::Both => vec![
+                ExtendedKeyUsagePurpose::ServerAuth,
+                ExtendedKeyUsagePurpose::ClientAuth,
+            ],
         };
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // A random serial number distinguishes a renewed certificate for the same key.
         let mut serial = [0; SERIAL_BYTES];
-        getrandom::fill(&mut serial).map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
+        getrandom::fill(&mut serial)
+            .map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
         params.serial_number = Some(SerialNumber::from_slice(&serial));
         (params.not_before, params.not_after) = (validity.from, validity.to);
         Ok(params.signed_by(key, &self.issuer)?.pem())
@@ -231,7 +318,12 @@ impl IssuedCertificate {
 /// When it cannot be written.
 pub fn write_private(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
     use std::{io::Write as _, os::unix::fs::OpenOptionsExt as _};
-    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+    let mut file = fs::OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path);
     file.as_mut()
         .map_err(|error| anyhow::anyhow!("{error}"))
         .and_then(|file| Ok(file.write_all(content.as_ref())?))

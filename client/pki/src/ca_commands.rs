@@ -1,4 +1,5 @@
-//! The commands of the certificate authority, for `proofline ca`. Renewals reuse the holders' existing keys.
+//! The commands of the certificate authority, for `proofline ca`. Renewals reuse the holders'
+//! existing keys.
 
 use std::{
     fmt,
@@ -28,7 +29,12 @@ pub enum CaCommand {
         #[arg(long)]
         passphrase: bool,
         /// Directory for the root keys: keep it off the machines of the ledger
-        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR")]
+        #[arg(
+            long,
+            env = "PROOFLINE_ROOTS",
+            default_value = "roots",
+            value_name = "DIR"
+        )]
         roots: PathBuf,
     },
     /// Add certificates to requests, which a registrar then admits
@@ -40,28 +46,44 @@ pub enum CaCommand {
         /// Days that the certificates are valid
         #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
         days: u32,
-        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        #[arg(
+            long,
+            env = "PROOFLINE_ROOTS",
+            default_value = "roots",
+            value_name = "DIR",
+            help = "Directory of the root keys"
+        )]
         roots: PathBuf,
     },
-    /// Renew the certificates that expire soon; their holders fetch the new ones from the cluster. Needs a profile whose certificate has
-    /// the role operator
-    #[command(
-        after_help = "Examples:\n  proofline ca renew\n  proofline ca renew --out renewed\n  proofline ca renew --alias node-1=ledger.example --alias node-2=ledger.example"
-    )]
+    /// Renew the certificates that expire soon; their holders fetch the new ones from the cluster.
+    /// Needs a profile whose certificate has the role operator
+    #[command(after_help = "Examples:\n  \
+                      proofline ca renew\n  \
+                      proofline ca renew --out renewed\n  \
+                      proofline ca renew --alias node-1=ledger.example --alias \
+                      node-2=ledger.example")]
     Renew {
         /// Renew certificates that expire within this many days
         #[arg(long, default_value_t = 30, value_name = "DAYS")]
         ending_within: u32,
-        /// Also renew this node's certificates now, with one more host name or address: a load balancer's, or its new one; repeatable
+        /// Also renew this node's certificates now, with one more host name or address: a load
+        /// balancer's, or its new one; repeatable
         #[arg(long = "alias", value_name = "NODE=HOST", value_parser = node_and_host)]
         aliases: Vec<(String, String)>,
-        /// Also write the certificates into this directory, for holders whose own have expired; then no node has to respond
+        /// Also write the certificates into this directory, for holders whose own have expired;
+        /// then no node has to respond
         #[arg(long, value_name = "DIR")]
         out: Option<PathBuf>,
         /// Days that the new certificates are valid
         #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
         days: u32,
-        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        #[arg(
+            long,
+            env = "PROOFLINE_ROOTS",
+            default_value = "roots",
+            value_name = "DIR",
+            help = "Directory of the root keys"
+        )]
         roots: PathBuf,
     },
     /// Stop renewing a holder's certificates; `proofline access remove --roots` does this too
@@ -69,11 +91,20 @@ pub enum CaCommand {
     Remove {
         /// Name or SPIFFE id
         name: String,
-        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        #[arg(
+            long,
+            env = "PROOFLINE_ROOTS",
+            default_value = "roots",
+            value_name = "DIR",
+            help = "Directory of the root keys"
+        )]
         roots: PathBuf,
     },
-    /// After the loss of a majority: replace the root for calls between nodes, and certify only the survivor under it
-    #[command(after_help = "Example:\n  proofline ca new-peer-root --survivor node-1 --out for-node-1")]
+    /// After the loss of a majority: replace the root for calls between nodes, and certify only the
+    /// survivor under it
+    #[command(
+        after_help = "Example:\n  proofline ca new-peer-root --survivor node-1 --out for-node-1"
+    )]
     NewPeerRoot {
         /// Name of the surviving node
         #[arg(long, value_name = "NODE")]
@@ -84,13 +115,25 @@ pub enum CaCommand {
         /// Days that its certificate is valid
         #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
         days: u32,
-        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        #[arg(
+            long,
+            env = "PROOFLINE_ROOTS",
+            default_value = "roots",
+            value_name = "DIR",
+            help = "Directory of the root keys"
+        )]
         roots: PathBuf,
     },
     /// List the certificates, and when they expire
     #[command(after_help = "Example:\n  proofline ca list")]
     List {
-        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        #[arg(
+            long,
+            env = "PROOFLINE_ROOTS",
+            default_value = "roots",
+            value_name = "DIR",
+            help = "Directory of the root keys"
+        )]
         roots: PathBuf,
     },
 }
@@ -102,7 +145,12 @@ pub enum CaStep {
     /// The root keys were created.
     RootsCreated { domain: String, directory: String },
     /// A request got its certificates.
-    Signed { request: String, name: String, summary: String, fingerprint: String },
+    Signed {
+        request: String,
+        name: String,
+        summary: String,
+        fingerprint: String,
+    },
     /// A certificate was renewed.
     Renewed { spiffe_id: String },
     /// A node received the renewed certificates, and stored this many.
@@ -124,14 +172,33 @@ pub enum CaStep {
 impl fmt::Display for CaStep {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::RootsCreated { domain, directory } => write!(out, "the root keys of {domain} are in {directory}"),
-            Self::Signed { request, name, summary, fingerprint } => write!(out, "{request}  {name}, {summary}, fingerprint {fingerprint}"),
+            Self::RootsCreated { domain, directory } => {
+                write!(out, "the root keys of {domain} are in {directory}")
+            }
+            Self::Signed {
+                request,
+                name,
+                summary,
+                fingerprint,
+            } => write!(
+                out,
+                "{request}  {name}, {summary}, fingerprint {fingerprint}"
+            ),
             Self::Renewed { spiffe_id } => write!(out, "renewed  {spiffe_id}"),
             Self::Published { endpoint, stored } => write!(out, "{endpoint}: took {stored}"),
             Self::NotPublished { endpoint, error } => write!(out, "{endpoint}: {error}"),
             Self::Written { file } => write!(out, "wrote {file}"),
-            Self::Certificate { spiffe_id, days_left } => write!(out, "{days_left:>4} days left  {spiffe_id}"),
-            Self::Removed { spiffe_id, days_left } => write!(out, "{days_left:>4} days left  {spiffe_id}, removed: it is not renewed"),
+            Self::Certificate {
+                spiffe_id,
+                days_left,
+            } => write!(out, "{days_left:>4} days left  {spiffe_id}"),
+            Self::Removed {
+                spiffe_id,
+                days_left,
+            } => write!(
+                out,
+                "{days_left:>4} days left  {spiffe_id}, removed: it is not renewed"
+            ),
             Self::Installed => write!(out, "installed the certificate of this profile"),
             Self::Next { instruction } => write!(out, "next: {instruction}"),
         }
@@ -139,60 +206,134 @@ impl fmt::Display for CaStep {
 }
 
 impl CaCommand {
-    /// Runs the command, and passes each completed step to `report`. Only a renewal calls `connect`.
+    /// Runs the command, and passes each completed step to `report`. Only a renewal calls
+    /// `connect`.
     ///
     /// # Errors
-    /// The root keys or a request cannot be read, a file cannot be written, or a node did not get the renewed certificates. The steps that
-    /// were reported before stay done.
-    pub async fn run(self, connect: impl FnOnce() -> Result<Client>, mut report: impl FnMut(CaStep)) -> Result<()> {
+    /// The root keys or a request cannot be read, a file cannot be written, or a node did not get
+    /// the renewed certificates. The steps that were reported before stay done.
+    pub async fn run(
+        self,
+        connect: impl FnOnce() -> Result<Client>,
+        mut report: impl FnMut(CaStep),
+    ) -> Result<()> {
         match self {
-            Self::Init { domain, passphrase: has_passphrase, roots } => {
-                let chosen = has_passphrase.then(|| new_passphrase("the roots")).transpose()?;
+            Self::Init {
+                domain,
+                passphrase: has_passphrase,
+                roots,
+            } => {
+                let chosen = has_passphrase
+                    .then(|| new_passphrase("the roots"))
+                    .transpose()?;
                 RootStore::create(&roots, &domain, chosen.as_deref().map(String::as_str))?;
-                report(CaStep::RootsCreated { domain, directory: roots.display().to_string() });
-                let instruction = "`proofline access join` on each machine and for each person, then `proofline access admit`".to_owned();
+                report(CaStep::RootsCreated {
+                    domain,
+                    directory: roots.display().to_string(),
+                });
+                let instruction = "`proofline access join` on each machine and for each person, \
+                                   then `proofline access admit`"
+                    .to_owned();
                 report(CaStep::Next { instruction });
             }
-            Self::Sign { requests, days, roots } => {
+            Self::Sign {
+                requests,
+                days,
+                roots,
+            } => {
                 let keeper = open(&roots)?;
                 for path in requests {
                     let mut request = JoinRequest::read(&path)?;
-                    keeper.sign(&mut request, days).with_context(|| path.display().to_string())?;
+                    keeper
+                        .sign(&mut request, days)
+                        .with_context(|| path.display().to_string())?;
                     request.write(&path, IfExists::Replaced)?;
-                    let (summary, fingerprint) = (request.summary(), request.fingerprint().to_string());
-                    report(CaStep::Signed { request: path.display().to_string(), name: request.name, summary, fingerprint });
+                    let (summary, fingerprint) =
+                        (request.summary(), request.fingerprint().to_string());
+                    report(CaStep::Signed {
+                        request: path.display().to_string(),
+                        name: request.name,
+                        summary,
+                        fingerprint,
+                    });
                 }
             }
-            Self::Renew { ending_within, aliases, out, days, roots } => {
+            Self::Renew {
+                ending_within,
+                aliases,
+                out,
+                days,
+                roots,
+            } => {
                 let (client, keeper) = (connect()?, open(&roots)?);
                 for (node, host) in aliases {
-                    report(CaStep::Renewed { spiffe_id: keeper.add_alias(&node, &host, days)?.spiffe_id });
+                    report(CaStep::Renewed {
+                        spiffe_id: keeper.add_alias(&node, &host, days)?.spiffe_id,
+                    });
                 }
-                keeper.renew(ending_within, days)?.into_iter().for_each(|it| report(CaStep::Renewed { spiffe_id: it.spiffe_id }));
+                keeper
+                    .renew(ending_within, days)?
+                    .into_iter()
+                    .for_each(|it| {
+                        report(CaStep::Renewed {
+                            spiffe_id: it.spiffe_id,
+                        })
+                    });
                 distribute(&client, &keeper, out.as_deref(), report).await?;
             }
             Self::Remove { name, roots } => {
-                report(describe(open(&roots)?.remove(&name)?.with_context(|| format!("these roots signed for nobody named {name:?}"))?));
+                report(describe(open(&roots)?.remove(&name)?.with_context(
+                    || format!("these roots signed for nobody named {name:?}"),
+                )?));
             }
-            Self::NewPeerRoot { survivor, out, days, roots } => new_peer_root(&survivor, &out, days, &roots, report)?,
-            Self::List { roots } => open(&roots)?.issued()?.into_iter().map(describe).for_each(report),
+            Self::NewPeerRoot {
+                survivor,
+                out,
+                days,
+                roots,
+            } => new_peer_root(&survivor, &out, days, &roots, report)?,
+            Self::List { roots } => open(&roots)?
+                .issued()?
+                .into_iter()
+                .map(describe)
+                .for_each(report),
         }
         Ok(())
     }
 }
 
 fn node_and_host(text: &str) -> Result<(String, String)> {
-    let (node, host) = text.split_once('=').context("write NODE=HOST, such as node-1=ledger.example")?;
+    let (node, host) = text
+        .split_once('=')
+        .context("write NODE=HOST, such as node-1=ledger.example")?;
     Ok((node.to_owned(), parse_host(host)?))
 }
 
 fn describe(issue: IssuanceRecord) -> CaStep {
-    let (days_left, spiffe_id) = ((issue.not_after_unix_s - time::OffsetDateTime::now_utc().unix_timestamp()) / DAY_S, issue.spiffe_id);
-    if issue.removed { CaStep::Removed { spiffe_id, days_left } } else { CaStep::Certificate { spiffe_id, days_left } }
+    let (days_left, spiffe_id) = (
+        (issue.not_after_unix_s - time::OffsetDateTime::now_utc().unix_timestamp()) / DAY_S,
+        issue.spiffe_id,
+    );
+    if issue.removed {
+        CaStep::Removed {
+            spiffe_id,
+            days_left,
+        }
+    } else {
+        CaStep::Certificate {
+            spiffe_id,
+            days_left,
+        }
+    }
 }
 
 /// Passes on all renewed certificates, earlier ones too: a node may have been unreachable then.
-async fn distribute(client: &Client, keeper: &RootStore, out: Option<&Path>, mut report: impl FnMut(CaStep)) -> Result<()> {
+async fn distribute(
+    client: &Client,
+    keeper: &RootStore,
+    out: Option<&Path>,
+    mut report: impl FnMut(CaStep),
+) -> Result<()> {
     let renewed = keeper.renewed()?;
     for (_, pem) in &renewed {
         if client.install_certificate(pem.as_bytes())? {
@@ -203,47 +344,88 @@ async fn distribute(client: &Client, keeper: &RootStore, out: Option<&Path>, mut
         std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
         for (at, (name, pem)) in renewed.iter().enumerate() {
             // A person and a collector may have the same name.
-            let earlier = renewed.iter().take(at).filter(|(other, _)| other == name).count();
-            let path = out.join(if earlier == 0 { name.clone() } else { format!("{name}.{}", earlier + 1) });
-            write_file(&path, pem.as_bytes(), IfExists::Replaced).with_context(|| path.display().to_string())?;
-            report(CaStep::Written { file: path.display().to_string() });
+            let earlier = renewed
+                .iter()
+                .take(at)
+                .filter(|(other, _)| other == name)
+                .count();
+            let path = out.join(if earlier == 0 {
+                name.clone()
+            } else {
+                format!("{name}.{}", earlier + 1)
+            });
+            write_file(&path, pem.as_bytes(), IfExists::Replaced)
+                .with_context(|| path.display().to_string())?;
+            report(CaStep::Written {
+                file: path.display().to_string(),
+            });
         }
     }
     client.learn_members().await;
-    let certificates = renewed.into_iter().map(|(_, pem)| pem.into_bytes()).collect();
+    let certificates = renewed
+        .into_iter()
+        .map(|(_, pem)| pem.into_bytes())
+        .collect();
     let mut missed = 0;
     for node in client.publish_certificates(certificates).await {
         missed += usize::from(node.fault.is_some());
         report(match node.fault {
-            Some(fault) => CaStep::NotPublished { endpoint: node.endpoint, error: fault.to_string() },
-            None => CaStep::Published { endpoint: node.endpoint, stored: node.taken.to_string() },
+            Some(fault) => CaStep::NotPublished {
+                endpoint: node.endpoint,
+                error: fault.to_string(),
+            },
+            None => CaStep::Published {
+                endpoint: node.endpoint,
+                stored: node.taken.to_string(),
+            },
         });
     }
     if out.is_some() {
-        let instruction = "copy each file over the one of the same name on its holder's machine; nothing needs a restart".to_owned();
+        let instruction = "copy each file over the one of the same name on its holder's machine; \
+                           nothing needs a restart"
+            .to_owned();
         report(CaStep::Next { instruction });
     }
     ensure!(
         missed == 0 || out.is_some(),
-        "{missed} nodes did not get the certificates: repeat the command when they run. If their certificates have expired, run \
-         `proofline ca renew --out renewed`, and copy the files"
+        "{missed} nodes did not get the certificates: repeat the command when they run. If their \
+         certificates have expired, run `proofline ca renew --out renewed`, and copy the files"
     );
     Ok(())
 }
 
-fn new_peer_root(survivor: &str, out: &Path, days: u32, roots: &Path, mut report: impl FnMut(CaStep)) -> Result<()> {
+fn new_peer_root(
+    survivor: &str,
+    out: &Path,
+    days: u32,
+    roots: &Path,
+    mut report: impl FnMut(CaStep),
+) -> Result<()> {
     let mut typed = None;
-    let mut keeper = RootStore::open(roots, || Ok(typed.insert(passphrase("the roots")?).to_string()))?;
+    let mut keeper = RootStore::open(roots, || {
+        Ok(typed.insert(passphrase("the roots")?).to_string())
+    })?;
     std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
     let made = keeper.replace_peer_root(survivor, days, typed.as_deref().map(String::as_str))?;
-    for (name, pem) in [("peers-root.pem".to_owned(), made.peers_root), (format!("{survivor}.peer-tls.pem"), made.peer)] {
+    for (name, pem) in [
+        ("peers-root.pem".to_owned(), made.peers_root),
+        (format!("{survivor}.peer-tls.pem"), made.peer),
+    ] {
         let path = out.join(name);
-        write_file(&path, pem.context("the survivor is not a node")?.as_bytes(), IfExists::Replaced)
-            .with_context(|| path.display().to_string())?;
-        report(CaStep::Written { file: path.display().to_string() });
+        write_file(
+            &path,
+            pem.context("the survivor is not a node")?.as_bytes(),
+            IfExists::Replaced,
+        )
+        .with_context(|| path.display().to_string())?;
+        report(CaStep::Written {
+            file: path.display().to_string(),
+        });
     }
-    let instruction =
-        format!("on {survivor}, copy them over `roots` and `certificate` of [peer_tls], then run `proofline-node recover begin`");
+    let instruction = format!(
+        "on {survivor}, copy them over `roots` and `certificate` of [peer_tls], then run \
+         `proofline-node recover begin`"
+    );
     report(CaStep::Next { instruction });
     Ok(())
 }

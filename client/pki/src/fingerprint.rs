@@ -20,9 +20,23 @@ impl Fingerprint {
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         let digest = Sha256::digest(bytes);
-        let bits = digest.iter().flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1)).collect::<Vec<_>>();
-        let letter = |bits: &[u8]| ALPHABET.get(bits.iter().fold(0_usize, |number, bit| number << 1 | usize::from(*bit)));
-        Self(bits.chunks(5).take(LETTERS).filter_map(letter).map(|letter| char::from(*letter)).collect())
+        let bits = digest
+            .iter()
+            .flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1))
+            .collect::<Vec<_>>();
+        let letter = |bits: &[u8]| {
+            ALPHABET.get(
+                bits.iter()
+                    .fold(0_usize, |number, bit| number << 1 | usize::from(*bit)),
+            )
+        };
+        Self(
+            bits.chunks(5)
+                .take(LETTERS)
+                .filter_map(letter)
+                .map(|letter| char::from(*letter))
+                .collect(),
+        )
     }
 }
 
@@ -43,8 +57,16 @@ impl FromStr for Fingerprint {
 
     /// Parses a typed fingerprint, ignoring case, dashes and spaces.
     fn from_str(text: &str) -> Result<Self> {
-        let letters: String = text.chars().filter(|it| it.is_ascii_alphanumeric()).map(|it| it.to_ascii_lowercase()).collect();
-        ensure!(letters.len() == LETTERS, "a fingerprint has {LETTERS} letters and digits, as in {}", Self::of(b""));
+        let letters: String = text
+            .chars()
+            .filter(|it| it.is_ascii_alphanumeric())
+            .map(|it| it.to_ascii_lowercase())
+            .collect();
+        ensure!(
+            letters.len() == LETTERS,
+            "a fingerprint has {LETTERS} letters and digits, as in {}",
+            Self::of(b"")
+        );
         Ok(Self(letters))
     }
 }
@@ -59,7 +81,12 @@ mod tests {
         let fingerprint = Fingerprint::of(b"answer");
         let text = fingerprint.to_string();
         assert_eq!((text.len(), text.matches('-').count()), (19, 3), "{text}");
-        for typed in [text.clone(), text.to_uppercase(), text.replace('-', " "), text.replace('-', "")] {
+        for typed in [
+            text.clone(),
+            text.to_uppercase(),
+            text.replace('-', " "),
+            text.replace('-', ""),
+        ] {
             assert_eq!(typed.parse::<Fingerprint>().unwrap(), fingerprint);
         }
         assert_ne!(Fingerprint::of(b"other"), fingerprint);

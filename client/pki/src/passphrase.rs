@@ -24,9 +24,12 @@ pub fn passphrase(label: &str) -> Result<Zeroizing<String>> {
         Err(_) => {
             ensure!(
                 io::stdin().is_terminal(),
-                "{label} is encrypted, and there is no terminal to ask for the passphrase: set {PASSPHRASE}"
+                "{label} is encrypted, and there is no terminal to ask for the passphrase: set \
+                 {PASSPHRASE}"
             );
-            Ok(Zeroizing::new(rpassword::prompt_password(format!("Passphrase of {label}: "))?))
+            Ok(Zeroizing::new(rpassword::prompt_password(format!(
+                "Passphrase of {label}: "
+            ))?))
         }
     }
 }
@@ -54,7 +57,9 @@ pub fn read_key(path: &Path) -> Result<SigningKey> {
     let read = read_key_with(path, || {
         passphrase(&path.display().to_string()).map_err(|error| {
             refused = Some(error);
-            KeyFileError::Locked { path: path.to_owned() }
+            KeyFileError::Locked {
+                path: path.to_owned(),
+            }
         })
     });
     match refused {

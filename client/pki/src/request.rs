@@ -1,11 +1,13 @@
-//! The join request file. It goes to the holder of the root keys and then to registrars, who add certificates and signed commands. Each of
-//! them can read it.
+//! The join request file. It goes to the holder of the root keys and then to registrars, who add
+//! certificates and signed commands. Each of them can read it.
 
 use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{IfExists, generate_key, write_file, write_key, write_pem};
-use rcgen::{CertificateParams, CertificateSigningRequestParams, DnType, KeyPair, PublicKeyData as _};
+use rcgen::{
+    CertificateParams, CertificateSigningRequestParams, DnType, KeyPair, PublicKeyData as _,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::fingerprint::Fingerprint;
@@ -55,7 +57,8 @@ pub enum RequestedIdentity {
         /// The subject by which events name the person. A person without one cannot approve.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         subject: String,
-        /// Set only for the server of an ended log, which is admitted like an auditor: the address for its readers.
+        /// Set only for the server of an ended log, which is admitted like an auditor: the address
+        /// for its readers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         serves_at: Option<String>,
     },
@@ -159,13 +162,15 @@ impl KeyFiles<'_> {
     /// Returns the path of a node's TLS key for peer connections.
     #[must_use]
     pub fn peer_tls(&self) -> std::path::PathBuf {
-        self.directory.join(format!("{}.peer-tls-key.pem", self.name))
+        self.directory
+            .join(format!("{}.peer-tls-key.pem", self.name))
     }
 
     /// Returns the path of the signing key.
     #[must_use]
     pub fn signing(&self) -> std::path::PathBuf {
-        self.directory.join(format!("{}.signing-key.pem", self.name))
+        self.directory
+            .join(format!("{}.signing-key.pem", self.name))
     }
 
     /// Returns the file of the log key.
@@ -179,18 +184,27 @@ impl JoinRequest {
     /// Generates the required keys and a request for them.
     ///
     /// # Errors
-    /// When a key file cannot be written, or exists. Only a person's keys are used again, to request more.
+    /// When a key file cannot be written, or exists. Only a person's keys are used again, to
+    /// request more.
     pub fn new(wants: RequestedIdentity, files: &KeyFiles<'_>) -> Result<Self> {
         let name = files.name;
-        let is_name =
-            !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it));
-        ensure!(is_name, "{name:?} is not a valid name: use letters, digits, dots, - and _, at most {NAME_BYTES_MAX}");
+        let is_name = !name.is_empty()
+            && name.len() <= NAME_BYTES_MAX
+            && name
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it));
+        ensure!(
+            is_name,
+            "{name:?} is not a valid name: use letters, digits, dots, - and _, at most \
+             {NAME_BYTES_MAX}"
+        );
         let is_node = matches!(wants, RequestedIdentity::Node { .. });
         let is_person = matches!(wants, RequestedIdentity::Person { .. });
         let signs = !matches!(&wants, RequestedIdentity::Person { signs, .. } if signs.is_empty());
         let tls = |path: &Path| -> Result<String> {
             let key = if is_person && path.exists() {
-                KeyPair::from_pem(&proofline_client::read_text(path)?).with_context(|| path.display().to_string())?
+                KeyPair::from_pem(&proofline_client::read_text(path)?)
+                    .with_context(|| path.display().to_string())?
             } else {
                 let key = KeyPair::generate()?;
                 write_pem(path, &key.serialize_pem())?;
@@ -202,7 +216,11 @@ impl JoinRequest {
         };
         let signing = |path: &Path| -> Result<String> {
             if is_person && path.exists() {
-                return Ok(hex::encode(crate::passphrase::read_key(path)?.verifying_key().as_bytes()));
+                return Ok(hex::encode(
+                    crate::passphrase::read_key(path)?
+                        .verifying_key()
+                        .as_bytes(),
+                ));
             }
             let key = generate_key()?;
             write_key(path, &key)?;
@@ -214,7 +232,14 @@ impl JoinRequest {
             signing: signs.then(|| signing(&files.signing())).transpose()?,
             log: is_node.then(|| signing(&files.log())).transpose()?,
         };
-        Ok(Self { schema: SCHEMA.to_owned(), name: name.to_owned(), wants, keys, certificates: None, commands: Vec::new() })
+        Ok(Self {
+            schema: SCHEMA.to_owned(),
+            name: name.to_owned(),
+            wants,
+            keys,
+            certificates: None,
+            commands: Vec::new(),
+        })
     }
 
     /// Reads a request.
@@ -223,10 +248,18 @@ impl JoinRequest {
     /// When the file is not a valid request.
     pub fn read(path: &Path) -> Result<Self> {
         let shown_path = || path.display().to_string();
-        ensure!(fs::metadata(path).with_context(shown_path)?.len() <= FILE_BYTES_MAX, "{} is too long to be a request", shown_path());
-        let request: Self =
-            serde_json::from_str(&proofline_client::read_text(path)?).with_context(|| format!("{} is not a request", shown_path()))?;
-        ensure!(request.schema == SCHEMA, "{} is not a request of the form {SCHEMA}", shown_path());
+        ensure!(
+            fs::metadata(path).with_context(shown_path)?.len() <= FILE_BYTES_MAX,
+            "{} is too long to be a request",
+            shown_path()
+        );
+        let request: Self = serde_json::from_str(&proofline_client::read_text(path)?)
+            .with_context(|| format!("{} is not a request", shown_path()))?;
+        ensure!(
+            request.schema == SCHEMA,
+            "{} is not a request of the form {SCHEMA}",
+            shown_path()
+        );
         Ok(request)
     }
 
@@ -240,7 +273,8 @@ impl JoinRequest {
         write_file(path, &text, existing).with_context(|| path.display().to_string())
     }
 
-    /// Returns the fingerprint that both parties compare. It covers the name, the requested identity and the keys, but nothing added later.
+    /// Returns the fingerprint that both parties compare. It covers the name, the requested
+    /// identity and the keys, but nothing added later.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&serde_json::to_vec(&self.original()).unwrap_or_default())
@@ -248,33 +282,97 @@ impl JoinRequest {
 
     /// Returns the public keys that its certificates are for.
     pub(crate) fn tls_keys(&self) -> Result<Vec<Vec<u8>>> {
-        let key = |pem: &String| Ok(CertificateSigningRequestParams::from_pem(pem)?.public_key.der_bytes().to_vec());
-        [&self.keys.client].into_iter().chain(&self.keys.peer).map(key).collect()
+        let key = |pem: &String| {
+            Ok(CertificateSigningRequestParams::from_pem(pem)?
+                .public_key
+                .der_bytes()
+                .to_vec())
+        };
+        [&self.keys.client]
+            .into_iter()
+            .chain(&self.keys.peer)
+            .map(key)
+            .collect()
     }
 
     /// Returns the request without the certificates and commands added later.
     pub(crate) fn original(&self) -> Self {
-        Self { certificates: None, commands: Vec::new(), ..self.clone() }
+        Self {
+            certificates: None,
+            commands: Vec::new(),
+            ..self.clone()
+        }
     }
 
     /// Describes the request in one line.
     #[must_use]
     pub fn summary(&self) -> String {
         match &self.wants {
-            RequestedIdentity::Person { roles, tenant, signs, subject, serves_at } => {
-                let roles: Vec<_> = roles.iter().map(|role| format!("{role:?}").to_lowercase()).collect();
-                let signs: Vec<_> = signs.iter().map(|role| format!("{role:?}").to_lowercase()).collect();
-                let signs = if signs.is_empty() { String::new() } else { format!(", signs as {}", signs.join(" and ")) };
-                let known = if subject.is_empty() { String::new() } else { format!(", known as {subject}") };
-                let who = serves_at.as_ref().map_or_else(|| "person".to_owned(), |host| format!("log server at {host}"));
-                format!("{who}, calls as {} of {}{signs}{known}", roles.join(" and "), shown(tenant))
+            RequestedIdentity::Person {
+                roles,
+                tenant,
+                signs,
+                subject,
+                serves_at,
+            } => {
+                let roles: Vec<_> = roles
+                    .iter()
+                    .map(|role| format!("{role:?}").to_lowercase())
+                    .collect();
+                let signs: Vec<_> = signs
+                    .iter()
+                    .map(|role| format!("{role:?}").to_lowercase())
+                    .collect();
+                let signs = if signs.is_empty() {
+                    String::new()
+                } else {
+                    format!(", signs as {}", signs.join(" and "))
+                };
+                let known = if subject.is_empty() {
+                    String::new()
+                } else {
+                    format!(", known as {subject}")
+                };
+                let who = serves_at.as_ref().map_or_else(
+                    || "person".to_owned(),
+                    |host| format!("log server at {host}"),
+                );
+                format!(
+                    "{who}, calls as {} of {}{signs}{known}",
+                    roles.join(" and "),
+                    shown(tenant)
+                )
             }
-            RequestedIdentity::Collector { tenant, vantages, agents, relay } => {
-                let of = if agents == &["*"] { "all agents".to_owned() } else { agents.join(", ") };
-                format!("{} of {}, {}, {of}", if *relay { "relay" } else { "collector" }, shown(tenant), vantages.join(" and "))
+            RequestedIdentity::Collector {
+                tenant,
+                vantages,
+                agents,
+                relay,
+            } => {
+                let of = if agents == &["*"] {
+                    "all agents".to_owned()
+                } else {
+                    agents.join(", ")
+                };
+                format!(
+                    "{} of {}, {}, {of}",
+                    if *relay { "relay" } else { "collector" },
+                    shown(tenant),
+                    vantages.join(" and ")
+                )
             }
-            RequestedIdentity::Node { host, aliases, peer_port, client_port, .. } => {
-                let also = if aliases.is_empty() { String::new() } else { format!(", also named {}", aliases.join(" and ")) };
+            RequestedIdentity::Node {
+                host,
+                aliases,
+                peer_port,
+                client_port,
+                ..
+            } => {
+                let also = if aliases.is_empty() {
+                    String::new()
+                } else {
+                    format!(", also named {}", aliases.join(" and "))
+                };
                 format!("node at {host}, ports {peer_port} and {client_port}{also}")
             }
         }
@@ -282,7 +380,11 @@ impl JoinRequest {
 }
 
 fn shown(tenant: &str) -> String {
-    if tenant == "*" { "every tenant".to_owned() } else { format!("tenant {tenant}") }
+    if tenant == "*" {
+        "every tenant".to_owned()
+    } else {
+        format!("tenant {tenant}")
+    }
 }
 
 /// Reads a host name or an address, without the brackets of IPv6.
@@ -290,8 +392,14 @@ fn shown(tenant: &str) -> String {
 /// # Errors
 /// When no certificate could name it.
 pub fn parse_host(text: &str) -> Result<String> {
-    let host = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-    let is_name = !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    let host = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+        .unwrap_or(text);
+    let is_name = !host.is_empty()
+        && host
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     ensure!(
         is_name || host.parse::<std::net::IpAddr>().is_ok(),
         "{text:?} is not a host name or an address: give it without a scheme or a port"

@@ -74,7 +74,16 @@ impl JoinResponse {
         endpoints: Vec<String>,
         certificates: Certificates,
     ) -> Self {
-        Self { schema: SCHEMA.to_owned(), name, wants, origin, policy, endpoints, certificates, place: None }
+        Self {
+            schema: SCHEMA.to_owned(),
+            name,
+            wants,
+            origin,
+            policy,
+            endpoints,
+            certificates,
+            place: None,
+        }
     }
 
     /// Reads a response, and returns it with its fingerprint.
@@ -83,10 +92,18 @@ impl JoinResponse {
     /// When the file is not a valid response.
     pub fn read(path: &Path) -> Result<(Self, Fingerprint)> {
         let shown_path = || path.display().to_string();
-        ensure!(fs::metadata(path).with_context(shown_path)?.len() <= FILE_BYTES_MAX, "{} is too long to be an answer", shown_path());
+        ensure!(
+            fs::metadata(path).with_context(shown_path)?.len() <= FILE_BYTES_MAX,
+            "{} is too long to be an answer",
+            shown_path()
+        );
         let answer: Self = serde_json::from_str(&proofline_client::read_text(path)?)
             .with_context(|| format!("{} is not an answer to a request", shown_path()))?;
-        ensure!(answer.schema == SCHEMA, "{} is not an answer of the form {SCHEMA}", shown_path());
+        ensure!(
+            answer.schema == SCHEMA,
+            "{} is not an answer of the form {SCHEMA}",
+            shown_path()
+        );
         let fingerprint = answer.fingerprint()?;
         Ok((answer, fingerprint))
     }

@@ -1,4 +1,6 @@
-"""A gateway between an agent and its tools: a tool runs only if the ledger allows the call."""
+"""A gateway between an agent and its tools: a tool runs only if the ledger allows the
+call.
+"""
 
 import sys
 from collections.abc import Callable

@@ -1,4 +1,7 @@
-"""An agent with a declared purpose leaves it, and so does its sub-agent. Prints what the ledger says to each call."""
+"""An agent with a declared purpose leaves it, and so does its sub-agent.
+
+Prints what the ledger says to each call.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +10,16 @@ from typing import Any
 from proofline import NotAllowed, ask, record, session
 
 DANA = "00u-dana"
-TOKEN = {"credential_id": "tok-dana-1", "kind": "human_delegated", "scopes": ["invoices.read", "hr.read"]}
+TOKEN = {
+    "credential_id": "tok-dana-1",
+    "kind": "human_delegated",
+    "scopes": ["invoices.read", "hr.read"],
+}
 
 
-def call(tool: str, arguments: dict[str, Any], result: Any = None, server: str | None = None) -> None:
+def call(
+    tool: str, arguments: dict[str, Any], result: Any = None, server: str | None = None
+) -> None:
     try:
         with ask(tool, arguments, server=server, timeout_s=20) as permit:
             permit.report("succeeded", result)

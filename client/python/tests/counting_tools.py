@@ -1,4 +1,6 @@
-"""Calls tools through the gateway of the examples. Each tool notes in a file that it ran.
+"""Calls tools through the gateway of the examples.
+
+Each tool notes in a file that it ran.
 
 Usage: counting_tools.py FILE TOOL...
 """

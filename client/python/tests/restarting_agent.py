@@ -1,6 +1,7 @@
 """An agent that may be killed at any moment and then goes on where it was.
 
-It keeps three files: what the relay answered to its questions, which calls ran, and which events the relay has.
+It keeps three files: what the relay answered to its questions, which calls ran, and
+which events the relay has.
 """
 
 from __future__ import annotations
@@ -52,7 +53,8 @@ def main() -> None:
             while not relay.report(id, {"status": "succeeded"}):
                 time.sleep(RETRY_S)
         note("answered", f"{id} {'go' if go else 'no'}")
-        # Not before: a call that an earlier life of this agent began is brought to its end.
+        # Not before: a call that an earlier life of this agent began is brought to its
+        # end.
         if (DIRECTORY / "stop").exists():
             return
 

@@ -85,17 +85,53 @@ def inner_cycle(value):
     return row
 
 
-# Each makes a new value that differs from those of all others, although many look the same as JSON or as text.
+# Each makes a new value that differs from those of all others, although many look the
+# same as JSON or as text.
 LEAVES = [
-    *(lambda value=value: value for value in (None, True, 1, 1.0, "1", "None", "nan", "b'1'", 0.0, -0.0, Level.ONE)),
-    *(lambda value=value: value for value in (2**64, 2**64 + 1, "\udc80", "\udc81", "\ufffd", "\ud83e\udd14", "🤔")),
+    *(
+        lambda value=value: value
+        for value in (
+            None,
+            True,
+            1,
+            1.0,
+            "1",
+            "None",
+            "nan",
+            "b'1'",
+            0.0,
+            -0.0,
+            Level.ONE,
+        )
+    ),
+    *(
+        lambda value=value: value
+        for value in (
+            2**64,
+            2**64 + 1,
+            "\udc80",
+            "\udc81",
+            "\ufffd",
+            "\ud83e\udd14",
+            "🤔",
+        )
+    ),
     *(lambda text=text: float(text) for text in ("nan", "inf")),
     *(lambda text=text: decimal.Decimal(text) for text in ("1", "1.0")),
-    *(lambda keys=keys: dict(zip(keys, "ab")) for keys in ([1], ["1"], [True], [(1,)], ["(1,)"], [1, "1"], ["1", 1])),
+    *(
+        lambda keys=keys: dict(zip(keys, "ab"))
+        for keys in ([1], ["1"], [True], [(1,)], ["(1,)"], [1, "1"], ["1", 1])
+    ),
     *(lambda kind=kind: kind([1]) for kind in (bytes, bytearray, set, frozenset)),
-    *(lambda fold=fold: datetime.datetime(2026, 10, 25, 2, fold=fold) for fold in (0, 1)),
+    *(
+        lambda fold=fold: datetime.datetime(2026, 10, 25, 2, fold=fold)
+        for fold in (0, 1)
+    ),
     *(lambda last=last: re.compile("a" * 300 + last) for last in "bc"),
-    *(lambda keys=keys: collections.OrderedDict.fromkeys(keys) for keys in ("ab", "ba")),
+    *(
+        lambda keys=keys: collections.OrderedDict.fromkeys(keys)
+        for keys in ("ab", "ba")
+    ),
     lambda: "2026-10-25T02:00:00",
     lambda: pathlib.PurePosixPath("1"),
     lambda: uuid.UUID(int=1),
@@ -109,7 +145,10 @@ WRAPPERS = [
     lambda value: {"amount": value, "currency": "EUR"},
     lambda value: collections.deque([value]),
     *(Order, Secretive, Box, Pair, box_with_private, cycle, inner_cycle),
-    *(with_private(base) for base in (dict, list, set, tuple, str, int, float, decimal.Decimal)),
+    *(
+        with_private(base)
+        for base in (dict, list, set, tuple, str, int, float, decimal.Decimal)
+    ),
     with_private(datetime.date, 2026, 1, 2),
 ]
 
@@ -124,51 +163,97 @@ def build(recipe):
 
 def as_the_relay_reads(members):
     """It has floats for large integers, and U+FFFD for half a surrogate pair."""
-    read = json.loads(json.dumps(members), parse_int=lambda text: int(text) if int(text) < 2**64 else float(text))
-    return re.sub("[\ud800-\udfff]", "\ufffd", json.dumps(read, sort_keys=True, ensure_ascii=False, allow_nan=False))
+    read = json.loads(
+        json.dumps(members),
+        parse_int=lambda text: int(text) if int(text) < 2**64 else float(text),
+    )
+    return re.sub(
+        "[\ud800-\udfff]",
+        "\ufffd",
+        json.dumps(read, sort_keys=True, ensure_ascii=False, allow_nan=False),
+    )
 
 
 def test_values_have_the_same_encoding_only_if_they_are_equal():
     rng = random.Random(1)
-    recipes = {*itertools.product(range(len(LEAVES)), range(len(WRAPPERS))), *((leaf,) for leaf in range(len(LEAVES)))}
+    recipes = {
+        *itertools.product(range(len(LEAVES)), range(len(WRAPPERS))),
+        *((leaf,) for leaf in range(len(LEAVES))),
+    }
     for _ in range(1000):
-        recipes.add((rng.randrange(len(LEAVES)), *rng.choices(range(len(WRAPPERS)), k=rng.randint(2, 4))))
+        recipes.add(
+            (
+                rng.randrange(len(LEAVES)),
+                *rng.choices(range(len(WRAPPERS)), k=rng.randint(2, 4)),
+            )
+        )
 
     seen = {}
     for recipe in sorted(recipes):
         values = [build(recipe), build(recipe)]
         one, again = (Encoding().apply({"order": value}) for value in values)
         assert not one.incomplete, recipe
-        assert as_the_relay_reads(one.members()) == as_the_relay_reads(again.members()), recipe
+        assert as_the_relay_reads(one.members()) == as_the_relay_reads(
+            again.members()
+        ), recipe
         assert seen.setdefault(as_the_relay_reads(one.members()), recipe) == recipe
 
 
 def random_json(rng, depth):
     if depth == 0 or rng.random() < 0.3:
-        return rng.choice([None, True, rng.randint(-(2**63), 2**63), rng.random(), "é🤔", "", "<x at 0x1>"])
+        return rng.choice(
+            [
+                None,
+                True,
+                rng.randint(-(2**63), 2**63),
+                rng.random(),
+                "é🤔",
+                "",
+                "<x at 0x1>",
+            ]
+        )
     items = [random_json(rng, depth - 1) for _ in range(rng.randrange(4))]
-    return items if rng.random() < 0.5 else dict(zip(("self", "$digest", "arguments"), items))
+    return (
+        items
+        if rng.random() < 0.5
+        else dict(zip(("self", "$digest", "arguments"), items))
+    )
 
 
 def test_plain_json_is_sent_as_it_is():
     rng = random.Random(2)
     for _ in range(300):
         value = random_json(rng, 4)
-        assert Encoding().apply(value).members() == {"arguments": value, "arguments_digest": None}
+        assert Encoding().apply(value).members() == {
+            "arguments": value,
+            "arguments_digest": None,
+        }
 
 
 def test_what_cannot_be_read_is_incomplete_wherever_it_is():
     with closing(sqlite3.connect(":memory:")) as connection:
-        opaque = [connection, threading.Lock(), io.BytesIO(), object(), lambda: 1, (item for item in [1]), json]
+        opaque = [
+            connection,
+            threading.Lock(),
+            io.BytesIO(),
+            object(),
+            lambda: 1,
+            (item for item in [1]),
+            json,
+        ]
         for value, wrap in itertools.product(opaque, WRAPPERS):
-            assert Encoding().apply({"amount": 1, "db": wrap(value)}).incomplete == ["db"], (value, wrap)
+            assert Encoding().apply({"amount": 1, "db": wrap(value)}).incomplete == [
+                "db"
+            ], (value, wrap)
 
 
 def test_approvers_see_the_public_attributes_of_an_object():
     order = Order(10)
     order._password = "hunter2"
 
-    assert Encoding().apply({"order": order}).rendered == {"order": {"amount": 10, "currency": "EUR"}}
+    assert Encoding().apply({"order": order}).rendered == {
+        "order": {"amount": 10, "currency": "EUR"}
+    }
 
 
 @pytest.fixture
@@ -180,20 +265,30 @@ def relay():
 def test_a_call_with_a_connection_runs_only_without_an_approval(relay):
     options = {"session": "run-1", "relay": relay.client(), "wait_s": 600}
 
-    assert guarded(tool="read", **options)(lambda db: "rows")(threading.Lock()) == "rows"
+    assert (
+        guarded(tool="read", **options)(lambda db: "rows")(threading.Lock()) == "rows"
+    )
     with pytest.raises(ApprovalNeeded, match="`db` cannot be encoded"):
         guarded(tool="pay", **options)(lambda amount, db: None)(10, threading.Lock())
-    assert [question["arguments_incomplete"] for question in relay.questions] == [True, True]
+    assert [question["arguments_incomplete"] for question in relay.questions] == [
+        True,
+        True,
+    ]
 
 
 def test_a_parameter_can_be_excluded_or_encoded(relay):
-    guard = guarded(session="run-1", relay=relay.client(), exclude=["db"], encode={"file": io.StringIO.getvalue})
+    guard = guarded(
+        session="run-1",
+        relay=relay.client(),
+        exclude=["db"],
+        encode={"file": io.StringIO.getvalue},
+    )
 
     guard(lambda db, file: None)(threading.Lock(), io.StringIO("rows"))
 
-    assert {name: value for name, value in relay.questions[0].items() if "arguments" in name} == {
-        "arguments": {"file": "rows"}
-    }
+    assert {
+        name: value for name, value in relay.questions[0].items() if "arguments" in name
+    } == {"arguments": {"file": "rows"}}
     with pytest.raises(TypeError, match="'db', which is no parameter"):
         guard(lambda database, file: None)
 
@@ -209,8 +304,13 @@ def test_the_object_of_a_method_and_the_shape_of_keywords_are_bound(relay):
     Account(2).close("late", reason=8)
     Account(1).close("late", options={"reason": 8})
 
-    assert all(question["arguments"] == {"reason": "late", "options": {"reason": 8}} for question in relay.questions)
-    first, again, *others = (question["arguments_digest"] for question in relay.questions)
+    assert all(
+        question["arguments"] == {"reason": "late", "options": {"reason": 8}}
+        for question in relay.questions
+    )
+    first, again, *others = (
+        question["arguments_digest"] for question in relay.questions
+    )
     assert first == again
     assert first not in others
 
@@ -233,7 +333,11 @@ def test_an_older_relay_gets_the_digest_among_the_arguments(relay, monkeypatch):
 
     def refuse_unknown(path, body):
         for name in body.keys() & {"arguments_digest", "arguments_incomplete"}:
-            return 400, {"go": False, "error": "invalid", "message": f"unknown field `{name}`, expected one of `id`"}
+            return 400, {
+                "go": False,
+                "error": "invalid",
+                "message": f"unknown field `{name}`, expected one of `id`",
+            }
         return take(path, body)
 
     monkeypatch.setattr(relay, "_take", refuse_unknown)
@@ -261,7 +365,9 @@ def with_default(amount):
 
 
 def with_class_attribute(amount):
-    return functools.partial(pay, type("Order", (), {"amount": decimal.Decimal(amount)})())
+    return functools.partial(
+        pay, type("Order", (), {"amount": decimal.Decimal(amount)})()
+    )
 
 
 def decorated(function):
@@ -286,7 +392,9 @@ def decorated(function):
 )
 def test_what_a_callable_carries_is_bound(relay, make):
     for amount in (10, 10, 99000):
-        guarded(tool="read", session="run-1", relay=relay.client())(make(amount))("customer-7")
+        guarded(tool="read", session="run-1", relay=relay.client())(make(amount))(
+            "customer-7"
+        )
 
     first, again, other = (question["arguments_digest"] for question in relay.questions)
     assert first == again != other
@@ -295,7 +403,10 @@ def test_what_a_callable_carries_is_bound(relay, make):
 def test_what_a_callable_carries_can_be_excluded(relay):
     options = {"tool": "pay", "session": "run-1", "relay": relay.client()}
 
-    for name, function in {"self": Payer(threading.Lock()), "amount": functools.partial(pay, threading.Lock())}.items():
+    for name, function in {
+        "self": Payer(threading.Lock()),
+        "amount": functools.partial(pay, threading.Lock()),
+    }.items():
         with pytest.raises(ApprovalNeeded, match=f"`{name}` cannot be encoded"):
             guarded(**options)(function)("customer-7")
         with pytest.raises(ApprovalNeeded):
@@ -305,15 +416,24 @@ def test_what_a_callable_carries_can_be_excluded(relay):
 
 def test_a_sentinel_as_a_default_leaves_a_call_plain(relay):
     missing = object()
-    guarded(tool="read", session="run-1", relay=relay.client())(lambda amount, to=missing, db=None: None)(10)
+    guarded(tool="read", session="run-1", relay=relay.client())(
+        lambda amount, to=missing, db=None: None
+    )(10)
 
     assert [name for name in relay.questions[0] if "arguments" in name] == ["arguments"]
 
 
 def test_credentials_and_nested_members_are_not_sent(relay):
     client = Order(10)
-    vars(client).update(auth=("app", "hunter2"), api_key="hunter2", inner=Order("hunter2"), url="db://app:hunter2@db")
-    function = functools.partial(lambda amount, password, client: None, 99000, "hunter2")
+    vars(client).update(
+        auth=("app", "hunter2"),
+        api_key="hunter2",
+        inner=Order("hunter2"),
+        url="db://app:hunter2@db",
+    )
+    function = functools.partial(
+        lambda amount, password, client: None, 99000, "hunter2"
+    )
 
     guarded(tool="read", session="run-1", relay=relay.client())(function)(client)
 
@@ -324,9 +444,13 @@ def test_credentials_and_nested_members_are_not_sent(relay):
 
 def test_approvers_see_the_object_that_a_partial_holds(relay):
     for order in (Order(10), {"amount": 10, "currency": "EUR"}):
-        guarded(tool="read", session="run-1", relay=relay.client())(functools.partial(lambda order: None, order))()
+        guarded(tool="read", session="run-1", relay=relay.client())(
+            functools.partial(lambda order: None, order)
+        )()
 
-        assert relay.questions[-1]["arguments"] == {"order": {"amount": 10, "currency": "EUR"}}
+        assert relay.questions[-1]["arguments"] == {
+            "order": {"amount": 10, "currency": "EUR"}
+        }
 
 
 class Dotted(dict):
@@ -355,7 +479,10 @@ def test_no_error_escapes_from_reading_a_value(relay, make):
 def test_a_part_that_raises_is_incomplete_and_hides_no_other():
     encoded = Encoding().apply({"order": {"amount": 10, "note": Broken()}})
 
-    assert (encoded.rendered, encoded.incomplete) == ({"order": {"amount": 10, "note": "<Broken>"}}, ["order"])
+    assert (encoded.rendered, encoded.incomplete) == (
+        {"order": {"amount": 10, "note": "<Broken>"}},
+        ["order"],
+    )
 
 
 @pytest.mark.parametrize("kind", [Order, Box])
@@ -375,7 +502,10 @@ def test_dictionaries_that_all_refer_to_each_other_are_shown_once():
     for row in rows:
         row["peers"] = list(rows)
 
-    assert json.dumps(Encoding().apply(rows[0]).rendered).count('"id"') <= 2 * len(rows) ** 2
+    assert (
+        json.dumps(Encoding().apply(rows[0]).rendered).count('"id"')
+        <= 2 * len(rows) ** 2
+    )
 
 
 def test_a_value_beyond_the_bounds_is_incomplete():

@@ -30,7 +30,11 @@ def test_only_what_is_allowed_runs_and_has_its_outcome():
             remove()
     assert ran == [7]
     asked, denied = relay.questions
-    assert (asked["tool"], asked["arguments"], asked["session"]) == ("refund", {"customer": 7}, "run-1")
+    assert (asked["tool"], asked["arguments"], asked["session"]) == (
+        "refund",
+        {"customer": 7},
+        "run-1",
+    )
     assert denied["session"] == "run-2"
     assert relay.outcomes[asked["id"]]["status"] == "succeeded"
     assert relay.outcomes[asked["id"]]["result"] == {"refund": 5}
@@ -100,9 +104,14 @@ def test_without_a_relay_nothing_runs_and_recording_does_not_raise():
 
 def test_events_are_recorded():
     with Double() as relay:
-        assert relay.client().record({"model_call": {"provider": "x"}}, session="run-1", agent="billing")
+        assert relay.client().record(
+            {"model_call": {"provider": "x"}}, session="run-1", agent="billing"
+        )
     assert relay.events[0]["model_call"] == {"provider": "x"}
-    assert (relay.events[0]["session"], relay.events[0]["agent"]) == ("run-1", "billing")
+    assert (relay.events[0]["session"], relay.events[0]["agent"]) == (
+        "run-1",
+        "billing",
+    )
 
 
 def test_arguments_and_results_without_a_json_form_are_sent():
@@ -119,26 +128,40 @@ def test_arguments_and_results_without_a_json_form_are_sent():
 
         refund(Decimal("12.50"), datetime.date(2026, 1, 2))
     assert relay.questions[0]["arguments"] == {"amount": "12.50", "day": "2026-01-02"}
-    assert relay.outcomes[relay.questions[0]["id"]]["result"] == {"amount": "12.50", "rate": "nan"}
+    assert relay.outcomes[relay.questions[0]["id"]]["result"] == {
+        "amount": "12.50",
+        "rate": "nan",
+    }
 
 
 def test_defaults_that_are_data_are_sent_as_arguments(monkeypatch):
     sent, dumps = [], json.dumps
-    monkeypatch.setattr(json, "dumps", lambda value, **more: sent.append(dumps(value, **more)) or sent[-1])
+    monkeypatch.setattr(
+        json,
+        "dumps",
+        lambda value, **more: sent.append(dumps(value, **more)) or sent[-1],
+    )
     with Double() as relay:
 
         @guarded(session="run-1", relay=relay.client())
-        def refund(customer, amount=Decimal(5000), *, note=None, client=relay, tags=("late",)):
+        def refund(
+            customer, amount=Decimal(5000), *, note=None, client=relay, tags=("late",)
+        ):
             return None
 
         refund(7)
         refund(7, 12, tags=[])
-    on_the_wire = [body["arguments"] for body in map(json.loads, sent) if "arguments" in body]
+    on_the_wire = [
+        body["arguments"] for body in map(json.loads, sent) if "arguments" in body
+    ]
     assert on_the_wire == [
         {"customer": 7, "amount": "5000", "tags": ["late"]},
         {"customer": 7, "amount": 12, "tags": []},
     ]
-    assert [question.get("defaults") for question in relay.questions] == [{"amount": "5000", "tags": ["late"]}, None]
+    assert [question.get("defaults") for question in relay.questions] == [
+        {"amount": "5000", "tags": ["late"]},
+        None,
+    ]
 
 
 def outcomes(relay):
@@ -190,7 +213,9 @@ def test_an_asynchronous_generator_is_reported_when_it_ends_in_the_session_that_
 
     async def run(client):
         with session("caller"):
-            whole, failing = (guarded(relay=client)(rows)(fails) for fails in (False, True))
+            whole, failing = (
+                guarded(relay=client)(rows)(fails) for fails in (False, True)
+            )
             denied = guarded(tool="drop", relay=client)(rows)("denied")
         with session("consumer"):
             assert [row async for row in whole] == [1]

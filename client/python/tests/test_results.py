@@ -36,7 +36,11 @@ def test_a_result_is_unwrapped_where_nothing_is_lost(given, sent):
         result("No such customer.", isError=True),
         result("Write to eve@example.com.", structuredContent={"id": 7}),
         result(structuredContent=FORGED),
-        {"content": [{"type": "resource", "resource": {"uri": "crm://7", "text": "Ada"}}]},
+        {
+            "content": [
+                {"type": "resource", "resource": {"uri": "crm://7", "text": "Ada"}}
+            ]
+        },
     ],
 )
 def test_any_other_result_stays_whole(given):

@@ -10,7 +10,12 @@ import pytest
 from proofline import NoAnswer, carry, guarded, session, using_prompt
 from proofline.testing import Relay as Double
 
-DANA = {"subject": "dana", "agent": "lead", "purpose": "invoices", "credential": {"credential_id": "tok-1"}}
+DANA = {
+    "subject": "dana",
+    "agent": "lead",
+    "purpose": "invoices",
+    "credential": {"credential_id": "tok-1"},
+}
 INTENT = {"intent_declared": {"declared_purpose": "invoices"}}
 
 
@@ -21,7 +26,14 @@ def relay():
 
 
 def brief(requests):
-    return [{k: v for k, v in it.items() if k not in ("id", "tool", "arguments", "timeout_ms")} for it in requests]
+    return [
+        {
+            k: v
+            for k, v in it.items()
+            if k not in ("id", "tool", "arguments", "timeout_ms")
+        }
+        for it in requests
+    ]
 
 
 def test_calls_and_events_have_the_context_of_their_block_and_only_what_is_set(relay):
@@ -35,7 +47,10 @@ def test_calls_and_events_have_the_context_of_their_block_and_only_what_is_set(r
     client.ask("ls", session="after")
     client.ask("ls", session="direct", parent_session="run", **DANA)
     assert brief(relay.questions) == [
-        *({"session": "run", "prompt": prompt, **DANA} for prompt in ("Sum up.", "Go on.", "Computed.")),
+        *(
+            {"session": "run", "prompt": prompt, **DANA}
+            for prompt in ("Sum up.", "Go on.", "Computed.")
+        ),
         {"session": "after"},
         {"session": "direct", "parent_session": "run", **DANA},
     ]
@@ -48,17 +63,30 @@ def test_prompts_and_spawns_are_recorded_once_before_a_descendants_first_call(re
     leaf = {**child, "session": "leaf", "parent_session": "child"}
     opening = [
         {"session": "run", **DANA, "prompt": "Sum up.", **INTENT},
-        {"session": "run", **DANA, "sub_agent_spawned": {"child_session_id": "child", "child_agent_id": "helper"}},
+        {
+            "session": "run",
+            **DANA,
+            "sub_agent_spawned": {
+                "child_session_id": "child",
+                "child_agent_id": "helper",
+            },
+        },
         {**child, "prompt": "Read.", **INTENT},
         {
             **DANA,
             "session": "child",
             "agent": "helper",
-            "sub_agent_spawned": {"child_session_id": "leaf", "child_agent_id": "helper"},
+            "sub_agent_spawned": {
+                "child_session_id": "leaf",
+                "child_agent_id": "helper",
+            },
         },
         {**leaf, **INTENT},
     ]
-    with session("run", prompt="Sum up.", **DANA), session("child", agent="helper", prompt="Read."):
+    with (
+        session("run", prompt="Sum up.", **DANA),
+        session("child", agent="helper", prompt="Read."),
+    ):
         for _ in range(2):
             with session("leaf"):
                 client.ask("ls")
@@ -66,7 +94,9 @@ def test_prompts_and_spawns_are_recorded_once_before_a_descendants_first_call(re
     assert brief(relay.questions) == [leaf, leaf]
 
 
-def test_a_sub_agent_whose_start_is_not_recorded_makes_no_call_and_retries_under_the_same_ids(relay):
+def test_a_sub_agent_whose_start_is_not_recorded_makes_no_call_and_retries_under_the_same_ids(
+    relay,
+):
     take, refused = relay._take, []
 
     def refuse(path, body):
@@ -75,7 +105,9 @@ def test_a_sub_agent_whose_start_is_not_recorded_makes_no_call_and_retries_under
 
     with session("run"), session("child"):
         relay._take = refuse
-        with pytest.raises(NoAnswer, match="'child' was not recorded: the queue is full"):
+        with pytest.raises(
+            NoAnswer, match="'child' was not recorded: the queue is full"
+        ):
             relay.client().ask("ls")
         relay._take = take
         relay.client().ask("ls")
@@ -94,7 +126,9 @@ def test_threads_and_tasks_that_overlap_keep_their_own_sessions(relay):
     async def in_task(name):
         async with session(name, subject=name):
             await asyncio.sleep(0)
-            await asyncio.create_task(guarded(tool=name, relay=client)(asyncio.sleep)(0))
+            await asyncio.create_task(
+                guarded(tool=name, relay=client)(asyncio.sleep)(0)
+            )
 
     async def tasks():
         await asyncio.gather(in_task("c"), in_task("d"))
@@ -102,7 +136,9 @@ def test_threads_and_tasks_that_overlap_keep_their_own_sessions(relay):
     with ThreadPoolExecutor(2) as pool:
         list(pool.map(in_thread, "ab"))
     asyncio.run(tasks())
-    assert sorted(it["tool"] + it["session"] + it["subject"] for it in relay.questions) == ["aaa", "bbb", "ccc", "ddd"]
+    assert sorted(
+        it["tool"] + it["session"] + it["subject"] for it in relay.questions
+    ) == ["aaa", "bbb", "ccc", "ddd"]
     assert not relay.events
 
 
@@ -129,11 +165,22 @@ def test_a_task_that_outlives_its_block_must_carry_it(relay):
 
     async def run():
         with session("run"):
-            tasks = [asyncio.create_task(it) for it in (call(0), start(), carry(call)(0), start(parent=""))]
+            tasks = [
+                asyncio.create_task(it)
+                for it in (call(0), start(), carry(call)(0), start(parent=""))
+            ]
         return await asyncio.gather(*tasks, return_exceptions=True)
 
-    assert ["outlived" in str(result) for result in asyncio.run(run())] == [True, True, False, False]
-    assert sorted(brief(relay.questions), key=str) == [{"session": "next"}, {"session": "run"}]
+    assert ["outlived" in str(result) for result in asyncio.run(run())] == [
+        True,
+        True,
+        False,
+        False,
+    ]
+    assert sorted(brief(relay.questions), key=str) == [
+        {"session": "next"},
+        {"session": "run"},
+    ]
 
 
 def test_a_call_cannot_contradict_its_block(relay):
@@ -143,7 +190,10 @@ def test_a_call_cannot_contradict_its_block(relay):
             client.ask("ls", session="other")
         with pytest.raises(ValueError, match="has the agent 'lead', not 'helper'"):
             client.record({"model_call": {}}, agent="helper")
-        with pytest.raises(ValueError, match="has the subject 'dana', not 'bob'"), session("child", subject="bob"):
+        with (
+            pytest.raises(ValueError, match="has the subject 'dana', not 'bob'"),
+            session("child", subject="bob"),
+        ):
             pass
         with session("own", subject="bob", parent=""):
             client.ask("ls")
@@ -155,7 +205,10 @@ def test_integers_and_uuids_are_ids(relay):
     with session(id, subject=7):
         relay.client().ask("ls")
     relay.client().ask("ls", session=1)
-    assert brief(relay.questions) == [{"session": str(id), "subject": "7"}, {"session": "1"}]
+    assert brief(relay.questions) == [
+        {"session": str(id), "subject": "7"},
+        {"session": "1"},
+    ]
 
 
 @pytest.mark.parametrize(

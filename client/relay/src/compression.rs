@@ -17,19 +17,34 @@ pub(crate) fn decompress(encoding: &str, body: Bytes) -> Result<Bytes, ApiError>
         "" | "identity" | "none" => return Ok(body),
         "gzip" | "x-gzip" => read(MultiGzDecoder::new(&body[..])),
         // The standard means zlib's format, and some clients leave its header out.
-        "deflate" | "zlib" => read(ZlibDecoder::new(&body[..])).or_else(|_| read(DeflateDecoder::new(&body[..]))),
+        "deflate" | "zlib" => {
+            read(ZlibDecoder::new(&body[..])).or_else(|_| read(DeflateDecoder::new(&body[..])))
+        }
         "zstd" => ZstdFrames::new(&body[..]).and_then(read),
-        _ => return Err(ApiError::invalid("body", format!("the encoding {encoding:?} is none of gzip, deflate and zstd"))),
+        _ => {
+            return Err(ApiError::invalid(
+                "body",
+                format!("the encoding {encoding:?} is none of gzip, deflate and zstd"),
+            ));
+        }
     };
-    match message.map_err(|error| ApiError::invalid("body", format!("the body is not {encoding}: {error}")))? {
+    match message.map_err(|error| {
+        ApiError::invalid("body", format!("the body is not {encoding}: {error}"))
+    })? {
         message if message.len() <= MESSAGE_BYTES_MAX => Ok(message.into()),
-        _ => Err(ApiError::new(ErrorCode::TooLarge, format!("the message is longer than {MESSAGE_BYTES_MAX} bytes"))),
+        _ => Err(ApiError::new(
+            ErrorCode::TooLarge,
+            format!("the message is longer than {MESSAGE_BYTES_MAX} bytes"),
+        )),
     }
 }
 
 fn read(decoder: impl Read) -> io::Result<Vec<u8>> {
     let mut message = Vec::new();
-    decoder.take(MESSAGE_BYTES_MAX as u64 + 1).read_to_end(&mut message).map(|_| message)
+    decoder
+        .take(MESSAGE_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut message)
+        .map(|_| message)
 }
 
 #[cfg(test)]
@@ -44,16 +59,37 @@ mod tests {
         let zstd = [&[0x28, 0xb5, 0x2f, 0xfd, 0x20, 5, 0x29, 0, 0], plain].concat();
         let bodies = [
             ("GZIP", read(read::GzEncoder::new(plain, level)).unwrap()),
-            ("deflate", read(read::ZlibEncoder::new(plain, level)).unwrap()),
-            ("deflate", read(read::DeflateEncoder::new(plain, level)).unwrap()),
+            (
+                "deflate",
+                read(read::ZlibEncoder::new(plain, level)).unwrap(),
+            ),
+            (
+                "deflate",
+                read(read::DeflateEncoder::new(plain, level)).unwrap(),
+            ),
             ("zstd", zstd),
             ("identity", plain.to_vec()),
         ];
         for (encoding, body) in bodies {
-            assert_eq!(decompress(encoding, body.into()).unwrap(), plain, "{encoding}");
+            assert_eq!(
+                decompress(encoding, body.into()).unwrap(),
+                plain,
+                "{encoding}"
+            );
         }
-        assert!(["gzip", "zstd", "br"].iter().all(|encoding| decompress(encoding, plain.into()).is_err()));
-        let bomb = read(read::GzEncoder::new(io::repeat(0).take(MESSAGE_BYTES_MAX as u64 + 1), level)).unwrap();
-        assert_eq!(decompress("gzip", bomb.into()).unwrap_err().error, ErrorCode::TooLarge);
+        assert!(
+            ["gzip", "zstd", "br"]
+                .iter()
+                .all(|encoding| decompress(encoding, plain.into()).is_err())
+        );
+        let bomb = read(read::GzEncoder::new(
+            io::repeat(0).take(MESSAGE_BYTES_MAX as u64 + 1),
+            level,
+        ))
+        .unwrap();
+        assert_eq!(
+            decompress("gzip", bomb.into()).unwrap_err().error,
+            ErrorCode::TooLarge
+        );
     }
 }

@@ -83,7 +83,8 @@ pub struct Config {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenConfig {
-    /// The HTTP address. It must be on loopback unless `hosts` and `tls` are given. Default: `127.0.0.1:7460`.
+    /// The HTTP address. It must be on loopback unless `hosts` and `tls` are given. Default:
+    /// `127.0.0.1:7460`.
     pub http: SocketAddr,
     /// A Unix socket, on which callers are identified by their user.
     pub socket: Option<PathBuf>,
@@ -95,7 +96,12 @@ pub struct ListenConfig {
 
 impl Default for ListenConfig {
     fn default() -> Self {
-        Self { http: HTTP, socket: None, hosts: Vec::new(), tls: None }
+        Self {
+            http: HTTP,
+            socket: None,
+            hosts: Vec::new(),
+            tls: None,
+        }
     }
 }
 
@@ -117,18 +123,23 @@ pub struct TenantConfig {
     pub id: String,
     /// The collector's profile, as `proofline access join` writes it.
     pub profile: PathBuf,
-    /// The vantage of recorded events. Default: `self-reported`, which is right for agents, their hooks and their telemetry.
+    /// The vantage of recorded events. Default: `self-reported`, which is right for agents, their
+    /// hooks and their telemetry.
     #[serde(default = "self_reported", deserialize_with = "vantage")]
     pub vantage: v1::Vantage,
-    /// Tool maps: files, shipped names, or `log:NAME` for a map that only the log has. A map in the log replaces the shipped one of its name. Later ones override earlier ones.
+    /// Tool maps: files, shipped names, or `log:NAME` for a map that only the log has. A map in the
+    /// log replaces the shipped one of its name. Later ones override earlier ones.
     #[serde(default)]
     pub tools: Vec<String>,
-    /// What is stored as erasable payloads. Without it, as with `none`, only the arguments of calls that need approval are.
+    /// What is stored as erasable payloads. Without it, as with `none`, only the arguments of calls
+    /// that need approval are.
     pub content: Option<ContentLevel>,
-    /// The maximum size of the queue for content. Content that does not fit is dropped. Default: 256.
+    /// The maximum size of the queue for content. Content that does not fit is dropped.
+    /// Default: 256.
     #[serde(default = "content_max_mib")]
     pub content_max_mib: u64,
-    /// The maximum size of what the relay remembers of sessions, for `known` and for the origin of targets. 0 turns that off. Default: 256.
+    /// The maximum size of what the relay remembers of sessions, for `known` and for the origin of
+    /// targets. 0 turns that off. Default: 256.
     #[serde(default = "content_max_mib")]
     pub memory_max_mib: u64,
     /// Files with more patterns of secrets to redact.
@@ -137,7 +148,8 @@ pub struct TenantConfig {
     /// Tools that may run while the ledger is unreachable. A trailing `*` is a wildcard.
     #[serde(default)]
     pub when_away: Vec<String>,
-    /// The lanes for authorization requests. Two carry all of them, in shared batches; the others replace a lane that stalls. Default: 16.
+    /// The lanes for authorization requests. Two carry all of them, in shared batches; the others
+    /// replace a lane that stalls. Default: 16.
     #[serde(default = "lanes")]
     pub lanes: usize,
     /// After this time without a report, a call's outcome is UNKNOWN. Default: 900.
@@ -149,7 +161,8 @@ pub struct TenantConfig {
     /// How long a call seen in telemetry waits for the span that names its agent. Default: 600.
     #[serde(default = "agent_within_s")]
     pub agent_within_s: u64,
-    /// After this time without a message, a process that exports telemetry counts as lost. Default: 150.
+    /// After this time without a message, a process that exports telemetry counts as lost.
+    /// Default: 150.
     #[serde(default = "silent_after_s")]
     pub silent_after_s: u64,
     /// The maximum size of the queue for the ledger. Default: 1,024.
@@ -202,7 +215,8 @@ pub struct CallerConfig {
     pub user: Option<String>,
     /// The agents that it may name, or `["*"]` for all. The first is the default.
     pub agents: Vec<String>,
-    /// The people that it may name, by the identity provider's ids, or `["*"]` for all. The first is the default.
+    /// The people that it may name, by the identity provider's ids, or `["*"]` for all. The first
+    /// is the default.
     pub subjects: Vec<String>,
     /// The identity provider that issues those ids.
     #[serde(default)]
@@ -210,7 +224,8 @@ pub struct CallerConfig {
     /// The purposes that it may name. If given, a session without one of them gets no verdicts.
     #[serde(default)]
     pub purposes: Vec<String>,
-    /// The purpose of its sessions that name none, as those of hooks. Without `purposes`, it may name no other.
+    /// The purpose of its sessions that name none, as those of hooks. Without `purposes`, it may
+    /// name no other.
     pub purpose: Option<String>,
 }
 
@@ -222,7 +237,8 @@ pub struct IdentityConfig {
     pub issuer: String,
     /// The `aud` claim that its tokens must have.
     pub audience: String,
-    /// Its public keys as a JWK set: a file or a URL. Required for SPIFFE; otherwise OIDC discovery finds them.
+    /// Its public keys as a JWK set: a file or a URL. Required for SPIFFE; otherwise OIDC discovery
+    /// finds them.
     pub keys: Option<String>,
     /// The maximum age of a sign-in. Default: 300.
     #[serde(default = "fresh_s")]
@@ -249,8 +265,16 @@ pub struct ServerConfig {
 impl ServerConfig {
     /// Returns the first validation error.
     pub(crate) fn validation_error(&self) -> Option<String> {
-        let is_name = !self.name.is_empty() && self.name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
-        if is_name { None } else { Some("`name` may have only letters, digits, `.`, `_` and `-`".to_owned()) }
+        let is_name = !self.name.is_empty()
+            && self
+                .name
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
+        if is_name {
+            None
+        } else {
+            Some("`name` may have only letters, digits, `.`, `_` and `-`".to_owned())
+        }
     }
 }
 
@@ -297,9 +321,16 @@ fn journal_max_mib() -> u64 {
 
 fn vantage<'de, D: Deserializer<'de>>(from: D) -> Result<v1::Vantage, D::Error> {
     let text = String::deserialize(from)?;
-    let found = v1::Vantage::from_str_name(&format!("VANTAGE_{}", text.replace('-', "_").to_ascii_uppercase()));
+    let found = v1::Vantage::from_str_name(&format!(
+        "VANTAGE_{}",
+        text.replace('-', "_").to_ascii_uppercase()
+    ));
     let found = found.filter(|it| *it != v1::Vantage::Unspecified);
-    found.ok_or_else(|| de::Error::custom(format!("{text:?}: expected self-reported, gateway-observed, target-observed or idp-observed")))
+    found.ok_or_else(|| {
+        de::Error::custom(format!(
+            "{text:?}: expected self-reported, gateway-observed, target-observed or idp-observed"
+        ))
+    })
 }
 
 impl Config {
@@ -310,12 +341,27 @@ impl Config {
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let config = Self::parse(path, &read(path)?)?;
 
-        let names: BTreeSet<&str> = config.callers.iter().map(|caller| caller.name.as_str()).collect();
-        let repeated = (names.len() < config.callers.len()).then(|| "two callers have the same name".to_owned());
-        let faulty =
-            || config.callers.iter().find_map(|caller| Some(format!("caller {:?}: {}", caller.name, config.caller_error(caller)?)));
+        let names: BTreeSet<&str> = config
+            .callers
+            .iter()
+            .map(|caller| caller.name.as_str())
+            .collect();
+        let repeated = (names.len() < config.callers.len())
+            .then(|| "two callers have the same name".to_owned());
+        let faulty = || {
+            config.callers.iter().find_map(|caller| {
+                Some(format!(
+                    "caller {:?}: {}",
+                    caller.name,
+                    config.caller_error(caller)?
+                ))
+            })
+        };
         match repeated.or_else(faulty) {
-            Some(what) => Err(ConfigError::Wrong { path: path.to_owned(), what }),
+            Some(what) => Err(ConfigError::Wrong {
+                path: path.to_owned(),
+                what,
+            }),
             None => Ok(config),
         }
     }
@@ -326,17 +372,26 @@ impl Config {
     /// [`ConfigError`].
     pub fn load_with_faulty_callers(path: &Path) -> Result<Self, ConfigError> {
         let tables = CallerTables::split(path, &read(path)?);
-        Ok(Self { callers: tables.callers, unreadable_callers: tables.unreadable, ..Self::parse(path, &tables.rest)? })
+        Ok(Self {
+            callers: tables.callers,
+            unreadable_callers: tables.unreadable,
+            ..Self::parse(path, &tables.rest)?
+        })
     }
 
     /// Parses the text of the file at `path`, and validates all but the callers.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let mut config: Self =
-            toml::from_str(text).map_err(|source| ConfigError::Form { path: path.to_owned(), source: Box::new(source) })?;
+        let mut config: Self = toml::from_str(text).map_err(|source| ConfigError::Form {
+            path: path.to_owned(),
+            source: Box::new(source),
+        })?;
         path.clone_into(&mut config.path);
         config.resolve_paths(path.parent().unwrap_or(Path::new("")));
         match config.validation_error() {
-            Some(what) => Err(ConfigError::Wrong { path: path.to_owned(), what }),
+            Some(what) => Err(ConfigError::Wrong {
+                path: path.to_owned(),
+                what,
+            }),
             None => Ok(config),
         }
     }
@@ -344,14 +399,35 @@ impl Config {
     fn resolve_paths(&mut self, directory: &Path) {
         let of_tenants = self.tenants.iter_mut().flat_map(|it| {
             let team = it.identity_team.as_mut().map(|it| &mut it.token_file);
-            [Some(&mut it.profile), team].into_iter().flatten().chain(&mut it.secret_patterns)
+            [Some(&mut it.profile), team]
+                .into_iter()
+                .flatten()
+                .chain(&mut it.secret_patterns)
         });
-        let tokens = self.callers.iter_mut().map(|it| &mut it.token_file).chain(self.mcp_servers.iter_mut().map(|it| &mut it.token_file));
-        let tls = self.listen.tls.iter_mut().flat_map(|it| [&mut it.certificate, &mut it.key]);
-        for path in of_tenants.chain(tokens.flatten()).chain(tls).chain(self.listen.socket.as_mut()).chain([&mut self.data_dir]) {
+        let tokens = self
+            .callers
+            .iter_mut()
+            .map(|it| &mut it.token_file)
+            .chain(self.mcp_servers.iter_mut().map(|it| &mut it.token_file));
+        let tls = self
+            .listen
+            .tls
+            .iter_mut()
+            .flat_map(|it| [&mut it.certificate, &mut it.key]);
+        for path in of_tenants
+            .chain(tokens.flatten())
+            .chain(tls)
+            .chain(self.listen.socket.as_mut())
+            .chain([&mut self.data_dir])
+        {
             *path = directory.join(&*path);
         }
-        for keys in self.identities.iter_mut().filter_map(|it| it.keys.as_mut()).filter(|it| !it.contains("://")) {
+        for keys in self
+            .identities
+            .iter_mut()
+            .filter_map(|it| it.keys.as_mut())
+            .filter(|it| !it.contains("://"))
+        {
             *keys = directory.join(&*keys).display().to_string();
         }
         for map in self.tenants.iter_mut().flat_map(|it| &mut it.tools) {
@@ -365,7 +441,10 @@ impl Config {
     fn validation_error(&self) -> Option<String> {
         let is_beyond = !self.listen.http.ip().is_loopback();
         if is_beyond && (self.listen.tls.is_none() || self.listen.hosts.is_empty()) {
-            return Some(format!("{} is not a loopback address, so [listen] needs `hosts` and `tls`", self.listen.http));
+            return Some(format!(
+                "{} is not a loopback address, so [listen] needs `hosts` and `tls`",
+                self.listen.http
+            ));
         }
         let tenants: BTreeSet<&str> = self.tenants.iter().map(|it| it.id.as_str()).collect();
         if tenants.len() < self.tenants.len() {
@@ -375,31 +454,50 @@ impl Config {
             return Some(format!("tenant {:?}: `lanes` must be 1 to 63", tenant.id));
         }
         if let Some(tenant) = self.tenants.iter().find(|it| it.content_max_mib == 0) {
-            return Some(format!("tenant {:?}: `content_max_mib` must be at least 1; `content = \"none\"` stores less", tenant.id));
+            return Some(format!(
+                "tenant {:?}: `content_max_mib` must be at least 1; `content = \"none\"` stores \
+                 less",
+                tenant.id
+            ));
         }
         self.server_error(&tenants)
     }
 
-    /// Returns what is wrong with a caller's table. Health shows it, so it quotes no value that may be a secret.
+    /// Returns what is wrong with a caller's table. Health shows it, so it quotes no value that may
+    /// be a secret.
     pub(crate) fn caller_error(&self, caller: &CallerConfig) -> Option<String> {
-        let digests = [("token_sha256", &caller.token_sha256), ("telemetry_token_sha256", &caller.telemetry_token_sha256)];
-        let wrong_digest = digests.into_iter().find(|(_, digest)| digest.as_deref().is_some_and(|digest| !is_sha256(digest)));
+        let digests = [
+            ("token_sha256", &caller.token_sha256),
+            ("telemetry_token_sha256", &caller.telemetry_token_sha256),
+        ];
+        let wrong_digest = digests
+            .into_iter()
+            .find(|(_, digest)| digest.as_deref().is_some_and(|digest| !is_sha256(digest)));
 
-        Some(if !self.tenants.iter().any(|tenant| tenant.id == caller.tenant) {
-            format!("there is no tenant {:?}", caller.tenant)
-        } else if caller.token_file.is_none() && caller.token_sha256.is_none() && caller.user.is_none() {
-            "add `token_file` or `user`, by which the relay recognises it".to_owned()
-        } else if let Some((key, _)) = wrong_digest {
-            format!("`{key}` is not a SHA-256: expected 64 hexadecimal digits")
-        } else if caller.user.is_some() && self.listen.socket.is_none() {
-            "`user` works only over the Unix socket: add `socket` to [listen]".to_owned()
-        } else if caller.agents.is_empty() || caller.subjects.is_empty() {
-            "add `agents` and `subjects`, which it may name".to_owned()
-        } else if caller.purpose.as_ref().is_some_and(|own| !caller.purposes.is_empty() && !caller.purposes.contains(own)) {
-            "its `purpose` is not among its `purposes`".to_owned()
-        } else {
-            return None;
-        })
+        Some(
+            if !self.tenants.iter().any(|tenant| tenant.id == caller.tenant) {
+                format!("there is no tenant {:?}", caller.tenant)
+            } else if caller.token_file.is_none()
+                && caller.token_sha256.is_none()
+                && caller.user.is_none()
+            {
+                "add `token_file` or `user`, by which the relay recognises it".to_owned()
+            } else if let Some((key, _)) = wrong_digest {
+                format!("`{key}` is not a SHA-256: expected 64 hexadecimal digits")
+            } else if caller.user.is_some() && self.listen.socket.is_none() {
+                "`user` works only over the Unix socket: add `socket` to [listen]".to_owned()
+            } else if caller.agents.is_empty() || caller.subjects.is_empty() {
+                "add `agents` and `subjects`, which it may name".to_owned()
+            } else if caller
+                .purpose
+                .as_ref()
+                .is_some_and(|own| !caller.purposes.is_empty() && !caller.purposes.contains(own))
+            {
+                "its `purpose` is not among its `purposes`".to_owned()
+            } else {
+                return None;
+            },
+        )
     }
 
     fn server_error(&self, tenants: &BTreeSet<&str>) -> Option<String> {
@@ -419,15 +517,23 @@ impl Config {
 
 /// Reads the text of a configuration file.
 pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
-    proofline_client::read_text(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })
+    proofline_client::read_text(path).map_err(|source| ConfigError::Unreadable {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// Returns the built-in patterns of secrets, and the tenant's own.
 pub(crate) fn redactor(config: &TenantConfig) -> Result<Redactor> {
-    config.secret_patterns.iter().try_fold(Redactor::default(), |redactor, path| {
-        let context = || format!("cannot read the secret patterns in {}", path.display());
-        redactor.with_patterns(&proofline_client::read_text(path).with_context(context)?).with_context(context)
-    })
+    config
+        .secret_patterns
+        .iter()
+        .try_fold(Redactor::default(), |redactor, path| {
+            let context = || format!("cannot read the secret patterns in {}", path.display());
+            redactor
+                .with_patterns(&proofline_client::read_text(path).with_context(context)?)
+                .with_context(context)
+        })
 }
 
 #[cfg(test)]
@@ -460,24 +566,62 @@ mod tests {
     #[test]
     fn paths_are_beside_the_file_and_shipped_maps_are_names() {
         let config = read(WHOLE).unwrap();
-        assert!(config.data_dir.is_absolute() && config.tenants[0].profile.ends_with("gateway/profile.toml"));
+        assert!(
+            config.data_dir.is_absolute()
+                && config.tenants[0].profile.ends_with("gateway/profile.toml")
+        );
         assert_eq!(config.tenants[0].tools[0], "claude-code");
         assert!(config.tenants[0].tools[1].starts_with('/'));
-        assert_eq!((config.tenants[0].vantage, config.listen.http), (v1::Vantage::SelfReported, HTTP));
+        assert_eq!(
+            (config.tenants[0].vantage, config.listen.http),
+            (v1::Vantage::SelfReported, HTTP)
+        );
     }
 
     #[test]
     fn what_does_not_fit_is_named() {
         let cases = [
-            ("socket = \"relay.sock\"", "http = \"0.0.0.0:7460\"", "not a loopback address"),
-            ("tenant = \"acme\"", "tenant = \"other\"", "there is no tenant \"other\""),
-            ("token_file = \"billing.token\"", "", "`token_file` or `user`"),
-            ("id = \"acme\"", "id = \"acme\"\ncontent = \"everything\"", "expected one of `none`, `arguments`, `all`"),
-            ("subjects = [\"00u1\"]", "subjects = []", "which it may name"),
-            ("id = \"acme\"", "id = \"acme\"\nvantage = \"inside\"", "expected self-reported"),
+            (
+                "socket = \"relay.sock\"",
+                "http = \"0.0.0.0:7460\"",
+                "not a loopback address",
+            ),
+            (
+                "tenant = \"acme\"",
+                "tenant = \"other\"",
+                "there is no tenant \"other\"",
+            ),
+            (
+                "token_file = \"billing.token\"",
+                "",
+                "`token_file` or `user`",
+            ),
+            (
+                "id = \"acme\"",
+                "id = \"acme\"\ncontent = \"everything\"",
+                "expected one of `none`, `arguments`, `all`",
+            ),
+            (
+                "subjects = [\"00u1\"]",
+                "subjects = []",
+                "which it may name",
+            ),
+            (
+                "id = \"acme\"",
+                "id = \"acme\"\nvantage = \"inside\"",
+                "expected self-reported",
+            ),
             ("data_dir", "datadir", "unknown field"),
-            ("[[caller]]", "[[mcp]]\nname = \"crm\"\ntenant = \"other\"\nurl = \"\"\n[[caller]]", "mcp \"crm\": there is no tenant"),
-            ("[[caller]]", "[[mcp]]\nname = \"c/m\"\ntenant = \"acme\"\nurl = \"\"\n[[caller]]", "`name`"),
+            (
+                "[[caller]]",
+                "[[mcp]]\nname = \"crm\"\ntenant = \"other\"\nurl = \"\"\n[[caller]]",
+                "mcp \"crm\": there is no tenant",
+            ),
+            (
+                "[[caller]]",
+                "[[mcp]]\nname = \"c/m\"\ntenant = \"acme\"\nurl = \"\"\n[[caller]]",
+                "`name`",
+            ),
         ];
         for (text, other, expected) in cases {
             let said = read(&WHOLE.replacen(text, other, 1)).unwrap_err();

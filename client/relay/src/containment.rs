@@ -1,9 +1,12 @@
-//! Decides, while the ledger is unreachable, whether containment can be ruled out for a call. If it cannot, the call is refused.
+//! Decides, while the ledger is unreachable, whether containment can be ruled out for a call. If it
+//! cannot, the call is refused.
 //!
-//! The relay follows the containments in force, so it can check what an event itself names. It cannot work out a session's ancestors, since
-//! any collector may have recorded them. So while a session, agent, instance or credential is contained, it keeps asking a node for the
-//! status of its recent sessions. Always true: a clearance is the ledger's own result, it is newer than every containment that the relay
-//! knows of, and no event that the relay has taken since could have changed it.
+//! The relay follows the containments in force, so it can check what an event itself names. It
+//! cannot work out a session's ancestors, since any collector may have recorded them. So while a
+//! session, agent, instance or credential is contained, it keeps asking a node for the status of
+//! its recent sessions. Always true: a clearance is the ledger's own result, it is newer than every
+//! containment that the relay knows of, and no event that the relay has taken since could have
+//! changed it.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -26,7 +29,8 @@ use crate::progress::DeliveryProgress;
 
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// A new stream begins with a heartbeat if nothing is left to send. An open one would take five seconds to say so.
+/// A new stream begins with a heartbeat if nothing is left to send. An open one would take five
+/// seconds to say so.
 const CAUGHT_UP_AFTER: Duration = Duration::from_millis(200);
 /// Other collectors may record a spawn at any time.
 const REFRESH_ALL_EVERY: Duration = Duration::from_secs(5);
@@ -53,7 +57,8 @@ struct CacheState {
     sessions: HashMap<String, RecentSession>,
     /// Counts the uses of sessions, to find the least recent.
     clock: u64,
-    /// Sessions whose ancestors, agent or identities an event may have changed since the last request for statuses began.
+    /// Sessions whose ancestors, agent or identities an event may have changed since the last
+    /// request for statuses began.
     altered: HashSet<String>,
 }
 
@@ -69,7 +74,8 @@ impl ContainmentCache {
         self.state().is_known
     }
 
-    /// Tells whether it is certain, as of the ledger's last answers, that no containment covers an event.
+    /// Tells whether it is certain, as of the ledger's last answers, that no containment covers an
+    /// event.
     pub(crate) fn rules_out(&self, event: &v1::Event) -> bool {
         self.state().rules_out(event)
     }
@@ -77,7 +83,15 @@ impl ContainmentCache {
     /// Counts the recent sessions that need a status from a node, and have none.
     pub(crate) fn unchecked_sessions(&self) -> usize {
         let state = self.state();
-        if state.may_cover_sessions() { state.sessions.values().filter(|session| session.status.is_none()).count() } else { 0 }
+        if state.may_cover_sessions() {
+            state
+                .sessions
+                .values()
+                .filter(|session| session.status.is_none())
+                .count()
+        } else {
+            0
+        }
     }
 
     /// Takes note of events that the relay has queued or proposed.
@@ -129,29 +143,58 @@ impl ContainmentCache {
                     }
                     None => self.state().is_known = true,
                 }
-                read_timeout = if self.is_known() { Duration::MAX } else { CAUGHT_UP_AFTER };
+                read_timeout = if self.is_known() {
+                    Duration::MAX
+                } else {
+                    CAUGHT_UP_AFTER
+                };
             }
         }
     }
 
-    /// Keeps the statuses of the recent sessions current, and never returns. `queue` is the position of the newest queued event.
-    pub(crate) async fn refresh(&self, tenant: &str, client: &Client, progress: &DeliveryProgress, queue: watch::Receiver<u64>) {
+    /// Keeps the statuses of the recent sessions current, and never returns. `queue` is the
+    /// position of the newest queued event.
+    pub(crate) async fn refresh(
+        &self,
+        tenant: &str,
+        client: &Client,
+        progress: &DeliveryProgress,
+        queue: watch::Receiver<u64>,
+    ) {
         let mut all_due = Instant::now();
         loop {
-            let is_due = timeout_at(all_due, self.wanted.notified()).await.is_err() || all_due <= Instant::now();
+            let is_due = timeout_at(all_due, self.wanted.notified()).await.is_err()
+                || all_due <= Instant::now();
             if is_due {
                 all_due = Instant::now() + REFRESH_ALL_EVERY;
             }
-            let (generation, sessions) = self.state().begin_request(|session| is_due || session.status.is_none());
+            let (generation, sessions) = self
+                .state()
+                .begin_request(|session| is_due || session.status.is_none());
             let newest = *queue.borrow();
             // The node must have applied every event that the relay has taken so far.
             if !sessions.is_empty() && progress.wait_for_position(newest).await {
-                let subject = |id: &String| v1::Target { kind: TargetKind::Session.into(), tenant_id: tenant.to_owned(), id: id.clone() };
-                match client.containment_statuses(tenant, &sessions.iter().map(subject).collect::<Vec<_>>(), progress.log_size()).await {
-                    Ok(Some(statuses)) => self.state().store(generation, sessions.into_iter().zip(statuses)),
+                let subject = |id: &String| v1::Target {
+                    kind: TargetKind::Session.into(),
+                    tenant_id: tenant.to_owned(),
+                    id: id.clone(),
+                };
+                match client
+                    .containment_statuses(
+                        tenant,
+                        &sessions.iter().map(subject).collect::<Vec<_>>(),
+                        progress.log_size(),
+                    )
+                    .await
+                {
+                    Ok(Some(statuses)) => self
+                        .state()
+                        .store(generation, sessions.into_iter().zip(statuses)),
                     // An old node: no session is cleared.
                     Ok(None) => sleep(RETRY_AFTER).await,
-                    Err(error) => tracing::debug!(tenant, %error, "the status of recent sessions is not refreshed"),
+                    Err(error) => {
+                        tracing::debug!(tenant, %error, "the status of recent sessions is not refreshed")
+                    }
                 }
             }
             sleep(REFRESH_PAUSE).await;
@@ -165,31 +208,63 @@ impl ContainmentCache {
 
 impl CacheState {
     fn rules_out(&self, event: &v1::Event) -> bool {
-        let agent = event.attribution.as_ref().and_then(|by| by.agent.as_ref()).map_or("", |agent| agent.agent_id.as_str());
+        let agent = event
+            .attribution
+            .as_ref()
+            .and_then(|by| by.agent.as_ref())
+            .map_or("", |agent| agent.agent_id.as_str());
         let named = event_targets(event, agent);
-        if !self.is_known || self.in_force.values().flatten().any(|target| named.contains(target)) {
+        if !self.is_known
+            || self
+                .in_force
+                .values()
+                .flatten()
+                .any(|target| named.contains(target))
+        {
             return false;
         }
-        let Some(session) = event.session.as_ref().filter(|_| self.may_cover_sessions()) else { return true };
-        let Some(status) = self.sessions.get(&session.session_id).and_then(|recent| recent.status.as_ref()) else { return false };
+        let Some(session) = event.session.as_ref().filter(|_| self.may_cover_sessions()) else {
+            return true;
+        };
+        let Some(status) = self
+            .sessions
+            .get(&session.session_id)
+            .and_then(|recent| recent.status.as_ref())
+        else {
+            return false;
+        };
         // The status says nothing about another parent or agent than the ledger knows.
-        let is_same_parent = session.parent_session_id.is_empty() || status.ancestors.contains(&session.parent_session_id);
-        let is_same_agent = agent.is_empty() || status.agent_id.is_empty() || status.agent_id == agent;
+        let is_same_parent = session.parent_session_id.is_empty()
+            || status.ancestors.contains(&session.parent_session_id);
+        let is_same_agent =
+            agent.is_empty() || status.agent_id.is_empty() || status.agent_id == agent;
         status.containments.is_empty() && !status.too_wide && is_same_parent && is_same_agent
     }
 
     /// Tells whether a target is contained that can cover an event through its session.
     fn may_cover_sessions(&self) -> bool {
-        self.in_force.values().flatten().any(|target| match target.kind() {
-            TargetKind::Session | TargetKind::Agent | TargetKind::AgentInstance | TargetKind::Credential | TargetKind::Unspecified => true,
-            TargetKind::Tenant | TargetKind::Server => false,
-        })
+        self.in_force
+            .values()
+            .flatten()
+            .any(|target| match target.kind() {
+                TargetKind::Session
+                | TargetKind::Agent
+                | TargetKind::AgentInstance
+                | TargetKind::Credential
+                | TargetKind::Unspecified => true,
+                TargetKind::Tenant | TargetKind::Server => false,
+            })
     }
 
     fn change(&mut self, change: &v1::Containment) {
         match change.change() {
-            ContainmentChange::Began | ContainmentChange::Extended | ContainmentChange::Unspecified => {
-                self.in_force.entry(change.containment_id).or_default().extend(change.targets.iter().cloned());
+            ContainmentChange::Began
+            | ContainmentChange::Extended
+            | ContainmentChange::Unspecified => {
+                self.in_force
+                    .entry(change.containment_id)
+                    .or_default()
+                    .extend(change.targets.iter().cloned());
             }
             ContainmentChange::Released => drop(self.in_force.remove(&change.containment_id)),
         }
@@ -199,11 +274,15 @@ impl CacheState {
     fn void_all(&mut self) {
         self.generation += 1;
         self.altered.clear();
-        self.sessions.values_mut().for_each(|session| session.status = None);
+        self.sessions
+            .values_mut()
+            .for_each(|session| session.status = None);
     }
 
     fn observe(&mut self, event: &v1::Event) {
-        let Some(session) = &event.session else { return };
+        let Some(session) = &event.session else {
+            return;
+        };
         self.touch(&session.session_id);
         if !self.may_cover_sessions() {
             return;
@@ -219,12 +298,22 @@ impl CacheState {
 
     fn touch(&mut self, session: &str) {
         self.clock += 1;
-        self.sessions.entry(session.to_owned()).or_default().last_used = self.clock;
+        self.sessions
+            .entry(session.to_owned())
+            .or_default()
+            .last_used = self.clock;
         // Evicting half at once spares a search for each new session.
         if self.sessions.len() > 2 * SESSIONS_MAX {
-            let mut uses: Vec<u64> = self.sessions.values().map(|session| session.last_used).collect();
-            let oldest_kept = *uses.select_nth_unstable_by(SESSIONS_MAX - 1, |one, other| other.cmp(one)).1;
-            self.sessions.retain(|_, session| session.last_used >= oldest_kept);
+            let mut uses: Vec<u64> = self
+                .sessions
+                .values()
+                .map(|session| session.last_used)
+                .collect();
+            let oldest_kept = *uses
+                .select_nth_unstable_by(SESSIONS_MAX - 1, |one, other| other.cmp(one))
+                .1;
+            self.sessions
+                .retain(|_, session| session.last_used >= oldest_kept);
         }
     }
 
@@ -237,20 +326,41 @@ impl CacheState {
             return self.void_all();
         }
         for (id, session) in &mut self.sessions {
-            session.status.take_if(|status| id == altered || status.ancestors.iter().any(|ancestor| ancestor == altered));
+            session.status.take_if(|status| {
+                id == altered || status.ancestors.iter().any(|ancestor| ancestor == altered)
+            });
         }
     }
 
     /// Returns the generation, and the sessions to ask about.
     fn begin_request(&mut self, is_wanted: impl Fn(&RecentSession) -> bool) -> (u64, Vec<String>) {
         self.altered.clear();
-        let wanted = self.sessions.iter().filter(|(_, session)| is_wanted(session)).map(|(id, _)| id.clone());
-        (self.generation, if self.may_cover_sessions() { wanted.collect() } else { Vec::new() })
+        let wanted = self
+            .sessions
+            .iter()
+            .filter(|(_, session)| is_wanted(session))
+            .map(|(id, _)| id.clone());
+        (
+            self.generation,
+            if self.may_cover_sessions() {
+                wanted.collect()
+            } else {
+                Vec::new()
+            },
+        )
     }
 
-    fn store(&mut self, generation: u64, statuses: impl Iterator<Item = (String, v1::ContainmentStatus)>) {
+    fn store(
+        &mut self,
+        generation: u64,
+        statuses: impl Iterator<Item = (String, v1::ContainmentStatus)>,
+    ) {
         for (id, status) in statuses.filter(|_| generation == self.generation) {
-            let is_current = !self.altered.contains(&id) && !status.ancestors.iter().any(|ancestor| self.altered.contains(ancestor));
+            let is_current = !self.altered.contains(&id)
+                && !status
+                    .ancestors
+                    .iter()
+                    .any(|ancestor| self.altered.contains(ancestor));
             if let Some(session) = self.sessions.get_mut(&id) {
                 session.status = is_current.then_some(status);
             }
@@ -258,10 +368,13 @@ impl CacheState {
     }
 }
 
-/// Returns whether a watcher that moves on to a successor log had read past the end of its predecessor.
+/// Returns whether a watcher that moves on to a successor log had read past the end of its
+/// predecessor.
 async fn has_seen_lost_entries(before: u64, now: u64, client: &Client) -> bool {
     logs::log_of(before) != logs::log_of(now)
-        && client.learn_logs().await.is_ok_and(|known| known.is_beyond_end(before.saturating_sub(1)) && logs::within(before) > 0)
+        && client.learn_logs().await.is_ok_and(|known| {
+            known.is_beyond_end(before.saturating_sub(1)) && logs::within(before) > 0
+        })
 }
 
 /// Opens a stream of all containment changes from an entry on.
@@ -271,7 +384,10 @@ pub(crate) async fn watch(
     client: &Client,
 ) -> Result<tonic::Streaming<v1::WatchContainmentResponse>, CallError> {
     let call = |link: Link| {
-        let request = v1::WatchContainmentRequest { tenant_id: tenant.to_owned(), from_index };
+        let request = v1::WatchContainmentRequest {
+            tenant_id: tenant.to_owned(),
+            from_index,
+        };
         async move { link.control_api().watch_containment(request).await }
     };
     client.call(call).await

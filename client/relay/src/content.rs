@@ -1,4 +1,5 @@
-//! A tenant's privacy filter and content queue: what the relay stores of prompts, arguments and results.
+//! A tenant's privacy filter and content queue: what the relay stores of prompts, arguments and
+//! results.
 
 use std::{path::Path, time::Duration};
 
@@ -6,7 +7,8 @@ use anyhow::{Result, anyhow};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use proofline_client::{
-    ArgumentStorage, Client, Collector, Content, ContentError, ContentLimits, ContentPolicy, ContentQueue, Privacy, PrivacyError, QueueMark,
+    ArgumentStorage, Client, Collector, Content, ContentError, ContentLimits, ContentPolicy,
+    ContentQueue, Privacy, PrivacyError, QueueMark,
 };
 use proofline_proto::{
     content::{ARGUMENTS, ContentKind, RESULT},
@@ -35,27 +37,52 @@ pub(crate) struct TenantContent {
 }
 
 impl TenantContent {
-    /// Creates the tenant's keys if they are missing, so that a failure to do so stops the relay before it takes a request.
-    pub(crate) fn open(config: &TenantConfig, callers: usize, client: &Client, collector_id: &str, directory: &Path) -> Result<Self> {
+    /// Creates the tenant's keys if they are missing, so that a failure to do so stops the relay
+    /// before it takes a request.
+    pub(crate) fn open(
+        config: &TenantConfig,
+        callers: usize,
+        client: &Client,
+        collector_id: &str,
+        directory: &Path,
+    ) -> Result<Self> {
         let privacy = Privacy::new(client, directory).with_redactor(redactor(config)?);
         privacy.digest_key(&config.id)?;
         privacy.pseudonym(&config.id, "anyone@example.com")?;
         let mut limits = ContentLimits::default();
-        (limits.bytes, limits.callers, limits.unclaimed_timeout) = (config.content_max_mib.saturating_mul(1 << 20), callers, None);
+        (limits.bytes, limits.callers, limits.unclaimed_timeout) = (
+            config.content_max_mib.saturating_mul(1 << 20),
+            callers,
+            None,
+        );
         let path = directory.join("content");
-        let queue = ContentQueue::open(client, collector_id, &path, limits).map_err(|error| match error.kind() {
-            std::io::ErrorKind::WouldBlock => anyhow!("{} is in use by another process: stop the relay first", directory.display()),
-            _ => anyhow!("cannot open {}: {error}", path.display()),
-        })?;
-        Ok(Self { policy: ContentPolicy::new(privacy.clone()), privacy, queue, level: config.content.unwrap_or(ContentLevel::None) })
+        let queue =
+            ContentQueue::open(client, collector_id, &path, limits).map_err(|error| match error
+                .kind()
+            {
+                std::io::ErrorKind::WouldBlock => anyhow!(
+                    "{} is in use by another process: stop the relay first",
+                    directory.display()
+                ),
+                _ => anyhow!("cannot open {}: {error}", path.display()),
+            })?;
+        Ok(Self {
+            policy: ContentPolicy::new(privacy.clone()),
+            privacy,
+            queue,
+            level: config.content.unwrap_or(ContentLevel::None),
+        })
     }
 
     /// Gives a lane the tenant's filter and queue.
     pub(crate) fn configure(&self, collector: Collector) -> Collector {
-        collector.with_privacy(self.privacy.clone()).with_content(self.queue.clone())
+        collector
+            .with_privacy(self.privacy.clone())
+            .with_content(self.queue.clone())
     }
 
-    /// Returns whether the configuration stores this kind of content. The arguments of a call that needs approval are stored regardless.
+    /// Returns whether the configuration stores this kind of content. The arguments of a call that
+    /// needs approval are stored regardless.
     pub(crate) fn stores(&self, kind: ContentKind) -> bool {
         match self.level {
             ContentLevel::None => false,
@@ -65,50 +92,89 @@ impl TenantContent {
     }
 
     pub(crate) fn argument_storage(&self) -> ArgumentStorage {
-        if self.stores(ContentKind::Arguments) { ArgumentStorage::Always } else { ArgumentStorage::ForApproval }
+        if self.stores(ContentKind::Arguments) {
+            ArgumentStorage::Always
+        } else {
+            ArgumentStorage::ForApproval
+        }
     }
 
     /// Digests a prompt, so that it is recognized when it is sent again.
     pub(crate) fn prompt_digest(&self, tenant: &str, text: &str) -> Result<Vec<u8>, Fault> {
-        Ok(self.policy.keyed_digest(tenant, &["prompt", text])?.to_vec())
+        Ok(self
+            .policy
+            .keyed_digest(tenant, &["prompt", text])?
+            .to_vec())
     }
 
     /// Queues the beginning of a result if results are stored, and returns its commitment.
-    pub(crate) fn push_result(&self, caller: &str, result: Option<&Value>) -> Result<Option<v1::Commitment>, Fault> {
-        let Some(result) = result.filter(|_| self.stores(ContentKind::Result)) else { return Ok(None) };
+    pub(crate) fn push_result(
+        &self,
+        caller: &str,
+        result: Option<&Value>,
+    ) -> Result<Option<v1::Commitment>, Fault> {
+        let Some(result) = result.filter(|_| self.stores(ContentKind::Result)) else {
+            return Ok(None);
+        };
         Ok(Some(self.queue.push(caller, self.policy.result(result)?)))
     }
 
-    /// Filters the event of a report, and returns the content to attach to it. Payloads are stored at every level, since the caller has
-    /// asked for that.
-    pub(crate) fn prepare_report(&self, report: &EventReport, event: &mut v1::Event) -> Result<Vec<Content>, ApiError> {
+    /// Filters the event of a report, and returns the content to attach to it. Payloads are stored
+    /// at every level, since the caller has asked for that.
+    pub(crate) fn prepare_report(
+        &self,
+        report: &EventReport,
+        event: &mut v1::Event,
+    ) -> Result<Vec<Content>, ApiError> {
         if report.payloads.len() > PAYLOADS_MAX {
-            return Err(ApiError::invalid("payloads", format!("at most {PAYLOADS_MAX}")));
+            return Err(ApiError::invalid(
+                "payloads",
+                format!("at most {PAYLOADS_MAX}"),
+            ));
         }
         self.privacy.filter(event).map_err(Fault::from)?;
         let mut contents = Vec::new();
         for payload in &report.payloads {
             let (bytes, media_type) = read(payload)?;
-            let media_type = if payload.media_type.is_empty() { media_type } else { &payload.media_type };
-            let content = match (&event.body, payload.name.as_str(), std::str::from_utf8(&bytes)) {
-                (Some(Body::ActionIntent(_)), ARGUMENTS, Ok(text)) => self.policy.bind_arguments(event, &canonical(text)),
+            let media_type = if payload.media_type.is_empty() {
+                media_type
+            } else {
+                &payload.media_type
+            };
+            let content = match (
+                &event.body,
+                payload.name.as_str(),
+                std::str::from_utf8(&bytes),
+            ) {
+                (Some(Body::ActionIntent(_)), ARGUMENTS, Ok(text)) => {
+                    self.policy.bind_arguments(event, &canonical(text))
+                }
                 _ => self.policy.payload(&payload.name, media_type, &bytes),
             };
             contents.push(content.map_err(Fault::from)?);
         }
         let is_given = |name: &str| report.payloads.iter().any(|payload| payload.name == name);
-        let (kind, content) = match (&event.body, &report.prompt, &report.arguments, &report.result) {
+        let (kind, content) = match (
+            &event.body,
+            &report.prompt,
+            &report.arguments,
+            &report.result,
+        ) {
             (_, None, None, None) => return Ok(contents),
-            (Some(Body::IntentDeclared(_)), Some(prompt), None, None) => (ContentKind::Prompt, self.policy.prompt(prompt)),
-            (Some(Body::ActionIntent(_)), None, Some(arguments), None) if !is_given(ARGUMENTS) => {
-                (ContentKind::Arguments, self.policy.bind_arguments(event, &canonical_json(arguments.clone())))
+            (Some(Body::IntentDeclared(_)), Some(prompt), None, None) => {
+                (ContentKind::Prompt, self.policy.prompt(prompt))
             }
+            (Some(Body::ActionIntent(_)), None, Some(arguments), None) if !is_given(ARGUMENTS) => (
+                ContentKind::Arguments,
+                self.policy
+                    .bind_arguments(event, &canonical_json(arguments.clone())),
+            ),
             (Some(Body::ActionOutcome(_)), None, None, Some(result)) if !is_given(RESULT) => {
                 (ContentKind::Result, self.policy.result(result))
             }
             _ => {
-                let rule =
-                    "`prompt` belongs to `intent_declared`, `arguments` to `action_intent` and `result` to `action_outcome`, each once";
+                let rule = "`prompt` belongs to `intent_declared`, `arguments` to `action_intent` \
+                            and `result` to `action_outcome`, each once";
                 return Err(ApiError::invalid("events", rule));
             }
         };
@@ -116,29 +182,41 @@ impl TenantContent {
         if self.stores(kind) {
             contents.push(content);
         } else {
-            event.payloads.retain(|commitment| commitment.digest != content.commitment().digest);
+            event
+                .payloads
+                .retain(|commitment| commitment.digest != content.commitment().digest);
         }
         Ok(contents)
     }
 
     /// Schedules the uploads of an event whose entry is known, although its receipt is not.
     pub(crate) fn claim(&self, event: &Bytes, index: u64) {
-        let receipt = v1::AppendResponse { first_index: index, events: vec![v1::EventReceipt::default()], ..Default::default() };
+        let receipt = v1::AppendResponse {
+            first_index: index,
+            events: vec![v1::EventReceipt::default()],
+            ..Default::default()
+        };
         self.queue.claim(std::slice::from_ref(event), &receipt);
     }
 }
 
-/// Finds the content of events that were never sent, such as those of a request that timed out before it was signed.
+/// Finds the content of events that were never sent, such as those of a request that timed out
+/// before it was signed.
 pub(crate) struct UnclaimedSweep {
     mark: QueueMark,
     since: Instant,
-    /// The queue position that must be delivered first. It is read one timeout after the mark, when those events have long been queued.
+    /// The queue position that must be delivered first. It is read one timeout after the mark, when
+    /// those events have long been queued.
     position: Option<u64>,
 }
 
 impl UnclaimedSweep {
     pub(crate) fn new(queue: &ContentQueue) -> Self {
-        Self { mark: queue.mark(), since: Instant::now(), position: None }
+        Self {
+            mark: queue.mark(),
+            since: Instant::now(),
+            position: None,
+        }
     }
 
     /// `settled` is `None` while the lanes may still hold events from before the mark.
@@ -148,7 +226,9 @@ impl UnclaimedSweep {
             self.since = Instant::now();
             return;
         };
-        if self.since.elapsed() >= UNCLAIMED_TIMEOUT && settled >= *self.position.get_or_insert(newest) {
+        if self.since.elapsed() >= UNCLAIMED_TIMEOUT
+            && settled >= *self.position.get_or_insert(newest)
+        {
             queue.discard_unclaimed(self.mark);
             *self = Self::new(queue);
         }
@@ -185,9 +265,17 @@ fn read(payload: &Payload) -> Result<(Vec<u8>, &'static str), ApiError> {
         (Some(text), None, None) => Ok((text.clone().into_bytes(), "text/plain")),
         (None, Some(json), None) => Ok((json.to_string().into_bytes(), "application/json")),
         (None, None, Some(base64)) => {
-            let content = BASE64_STANDARD.decode(base64).map_err(|error| ApiError::invalid("base64", error.to_string()))?;
+            let content = BASE64_STANDARD
+                .decode(base64)
+                .map_err(|error| ApiError::invalid("base64", error.to_string()))?;
             Ok((content, "application/octet-stream"))
         }
-        _ => Err(ApiError::invalid("payloads", format!("{:?} needs exactly one of `text`, `json` and `base64`", payload.name))),
+        _ => Err(ApiError::invalid(
+            "payloads",
+            format!(
+                "{:?} needs exactly one of `text`, `json` and `base64`",
+                payload.name
+            ),
+        )),
     }
 }

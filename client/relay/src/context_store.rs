@@ -50,7 +50,11 @@ pub(crate) struct TreeState {
 
 impl TreeState {
     /// After a call that the relay no longer remembers.
-    pub(crate) const UNKNOWN: Self = Self { read_free_text: true, has_written: true, has_gap: true };
+    pub(crate) const UNKNOWN: Self = Self {
+        read_free_text: true,
+        has_written: true,
+        has_gap: true,
+    };
 
     pub(crate) fn join(self, other: Self) -> Self {
         Self {
@@ -77,7 +81,13 @@ struct RecentContexts {
 
 impl SessionContexts {
     pub(crate) fn read(&self, store: &RelayStore, key: &str) -> Result<SessionContext, Fault> {
-        if let Some(context) = self.recent.lock().unwrap_or_else(PoisonError::into_inner).by_key.get(key) {
+        if let Some(context) = self
+            .recent
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .by_key
+            .get(key)
+        {
             return Ok(context.clone());
         }
         Ok(store.json_record(key)?.unwrap_or_default())
@@ -90,9 +100,16 @@ impl SessionContexts {
         if recent.by_key.insert(key.clone(), context).is_none() {
             recent.order.push_back(key.clone());
         }
-        if let Some(oldest) = (recent.order.len() > RECENT_MAX).then(|| recent.order.pop_front()).flatten() {
+        if let Some(oldest) = (recent.order.len() > RECENT_MAX)
+            .then(|| recent.order.pop_front())
+            .flatten()
+        {
             recent.by_key.remove(&oldest);
         }
-        WriteOp::PutIdempotencyRecord { key, record, at_s: now_s() + KEPT_S }
+        WriteOp::PutIdempotencyRecord {
+            key,
+            record,
+            at_s: now_s() + KEPT_S,
+        }
     }
 }

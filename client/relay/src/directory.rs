@@ -8,7 +8,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proofline_client::{Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy, read_key};
+use proofline_client::{
+    Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy,
+    read_key,
+};
 use proofline_proto::v1;
 use serde::Deserialize;
 
@@ -26,7 +29,8 @@ const OWNER_ONLY: u32 = 0o700;
 pub(crate) struct TenantDirectory {
     pub(crate) path: PathBuf,
     pub(crate) client: Client,
-    /// Of lane 0, which carries the queue. The other lanes carry authorization requests and their outcomes.
+    /// Of lane 0, which carries the queue. The other lanes carry authorization requests and their
+    /// outcomes.
     pub(crate) signer: LaneSigner,
     pub(crate) content: TenantContent,
     pub(crate) document_keys: Arc<DocumentKeys>,
@@ -53,13 +57,26 @@ impl TenantDirectory {
         let collector = collector(config)?;
         let profile = Profile::load(&config.profile)?;
         let client = Client::connect(&profile, RetryPolicy::default())?;
-        let lane = LaneName { origin: profile.origin.clone(), collector_id: collector.id, lane: 0 };
+        let lane = LaneName {
+            origin: profile.origin.clone(),
+            collector_id: collector.id,
+            lane: 0,
+        };
         let signer = LaneSigner::new(lane, Arc::new(read_key(&collector.key)?));
         let path = tenant_path(&relay.data_dir, &config.id);
-        fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(&path).with_context(|| path.display().to_string())?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(OWNER_ONLY)
+            .create(&path)
+            .with_context(|| path.display().to_string())?;
         client.keep_members_in(&path.join("members"));
-        let callers = relay.callers.iter().filter(|caller| caller.tenant == config.id).count();
-        let content = TenantContent::open(config, callers, &client, &signer.name().collector_id, &path)?;
+        let callers = relay
+            .callers
+            .iter()
+            .filter(|caller| caller.tenant == config.id)
+            .count();
+        let content =
+            TenantContent::open(config, callers, &client, &signer.name().collector_id, &path)?;
         let document_keys = Arc::new(DocumentKeys::open(&path.join("telemetry-keys"))?);
         Ok(Self {
             path,
@@ -79,19 +96,35 @@ impl TenantDirectory {
     }
 
     pub(crate) fn open_lane(&self, lane: u32) -> Result<Collector> {
-        Ok(self.content.configure(Collector::open(self.client.clone(), self.signer.on_lane(lane), &self.journal(lane))?))
+        Ok(self.content.configure(Collector::open(
+            self.client.clone(),
+            self.signer.on_lane(lane),
+            &self.journal(lane),
+        )?))
     }
 
     /// Opens the queue, whose events the collector of lane 0 signs.
     pub(crate) async fn open_store(&self, collector: &Collector) -> Result<Arc<RelayStore>> {
         let path = self.path.join("records.redb");
         upgrade_store(&path, &self.content, &self.document_keys).await?;
-        let gaps = GapPolicy { tenant_id: self.tenant_id.clone(), vantage: self.vantage, read_to: collector.read_to().position };
-        Ok(Arc::new(RelayStore::open(&path, self.queue_bytes_max, gaps)?))
+        let gaps = GapPolicy {
+            tenant_id: self.tenant_id.clone(),
+            vantage: self.vantage,
+            read_to: collector.read_to().position,
+        };
+        Ok(Arc::new(RelayStore::open(
+            &path,
+            self.queue_bytes_max,
+            gaps,
+        )?))
     }
 
     pub(crate) fn telemetry_stores(&self, records: &Arc<RelayStore>) -> TelemetryStores {
-        TelemetryStores { records: Arc::clone(records), content: self.content.clone(), keys: Arc::clone(&self.document_keys) }
+        TelemetryStores {
+            records: Arc::clone(records),
+            content: self.content.clone(),
+            keys: Arc::clone(&self.document_keys),
+        }
     }
 
     /// Reads the journals of the authorization lanes that were ever opened.
@@ -100,7 +133,13 @@ impl TenantDirectory {
         for lane in (1..LANES).filter(|lane| self.journal(*lane).is_dir()) {
             let collector = self.open_lane(lane)?;
             if collector.epoch() > Epoch(0) {
-                used.push((LaneName { lane, ..self.signer.name().clone() }, collector.backlog()));
+                used.push((
+                    LaneName {
+                        lane,
+                        ..self.signer.name().clone()
+                    },
+                    collector.backlog(),
+                ));
             }
         }
         Ok(used)
@@ -121,18 +160,41 @@ fn collector(config: &TenantConfig) -> Result<CollectorTable> {
     let profile: CollectorProfile = toml::from_str(&text).with_context(path)?;
     let Some(own) = profile.collector else {
         bail!(
-            "{} is not the profile of a collector: it has no [collector] table. `proofline access join collector --relay` requests one",
+            "{} is not the profile of a collector: it has no [collector] table. `proofline access \
+             join collector --relay` requests one",
             path()
         );
     };
-    ensure!(own.tenant.as_ref().is_none_or(|tenant| *tenant == config.id), "collector {:?} is registered for another tenant", own.id);
-    Ok(CollectorTable { key: config.profile.parent().unwrap_or(Path::new("")).join(&own.key), ..own })
+    ensure!(
+        own.tenant
+            .as_ref()
+            .is_none_or(|tenant| *tenant == config.id),
+        "collector {:?} is registered for another tenant",
+        own.id
+    );
+    Ok(CollectorTable {
+        key: config
+            .profile
+            .parent()
+            .unwrap_or(Path::new(""))
+            .join(&own.key),
+        ..own
+    })
 }
 
 /// Returns the name of a directory for a tenant: any two have different ones.
 fn file_name(tenant: &str) -> String {
     let plain = |it: u8| it.is_ascii_alphanumeric() || it == b'-' || it == b'_';
-    tenant.bytes().map(|it| if plain(it) { char::from(it).to_string() } else { format!("%{it:02x}") }).collect()
+    tenant
+        .bytes()
+        .map(|it| {
+            if plain(it) {
+                char::from(it).to_string()
+            } else {
+                format!("%{it:02x}")
+            }
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -143,7 +205,11 @@ mod tests {
     fn tenants_have_directories_of_their_own() {
         assert_eq!(
             (file_name("acme-1"), file_name("../acme"), file_name("%")),
-            ("acme-1".to_owned(), "%2e%2e%2facme".to_owned(), "%25".to_owned())
+            (
+                "acme-1".to_owned(),
+                "%2e%2e%2facme".to_owned(),
+                "%25".to_owned()
+            )
         );
     }
 }

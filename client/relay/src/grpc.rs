@@ -40,28 +40,53 @@ where
     Output: Future<Output = Result<Reply, ApiError>> + Send + 'static,
     Reply: prost::Message + 'static,
 {
-    post(move |State(relay): State<Arc<Relay>>, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap, body: Body| {
-        serve(headers, body, move |headers, message| handler(GrpcCall { relay: Arc::clone(&relay), origin, headers, message }))
-    })
+    post(
+        move |State(relay): State<Arc<Relay>>,
+              Extension(origin): Extension<RequestOrigin>,
+              headers: HeaderMap,
+              body: Body| {
+            serve(headers, body, move |headers, message| {
+                handler(GrpcCall {
+                    relay: Arc::clone(&relay),
+                    origin,
+                    headers,
+                    message,
+                })
+            })
+        },
+    )
 }
 
 /// Maps an error to its gRPC code. Of these, an exporter retries only UNAVAILABLE.
 pub(crate) const fn code(error: ErrorCode) -> Code {
     match error {
         ErrorCode::UnknownCaller => Code::Unauthenticated,
-        ErrorCode::JournalFull | ErrorCode::LedgerAway | ErrorCode::StaleDirectory => Code::Unavailable,
+        ErrorCode::JournalFull | ErrorCode::LedgerAway | ErrorCode::StaleDirectory => {
+            Code::Unavailable
+        }
         ErrorCode::TooLarge => Code::ResourceExhausted,
         _ => Code::InvalidArgument,
     }
 }
 
-async fn serve<Output, Reply>(mut headers: HeaderMap, body: Body, handler: impl Fn(HeaderMap, Bytes) -> Output) -> Response<Body>
+async fn serve<Output, Reply>(
+    mut headers: HeaderMap,
+    body: Body,
+    handler: impl Fn(HeaderMap, Bytes) -> Output,
+) -> Response<Body>
 where
     Output: Future<Output = Result<Reply, ApiError>>,
     Reply: prost::Message,
 {
     let encoding = headers.remove("grpc-encoding");
-    let body = match plain_frame(encoding.as_ref().map_or("", |value| value.to_str().unwrap_or("?")), body).await {
+    let body = match plain_frame(
+        encoding
+            .as_ref()
+            .map_or("", |value| value.to_str().unwrap_or("?")),
+        body,
+    )
+    .await
+    {
         Ok(body) => body,
         Err(status) => return status.into_http(),
     };
@@ -69,7 +94,9 @@ where
         let (metadata, _, message) = request.into_parts();
         let output = handler(metadata.into_headers(), message);
         async move {
-            let reply = output.await.map_err(|problem| Status::new(code(problem.error), problem.message))?;
+            let reply = output
+                .await
+                .map_err(|problem| Status::new(code(problem.error), problem.message))?;
             Ok(tonic::Response::new(reply.encode_to_vec()))
         }
     });
@@ -79,11 +106,18 @@ where
     grpc.unary(service, request).await.map(Body::new)
 }
 
-/// Returns the request's one frame without compression, of which tonic knows fewer kinds than exporters do.
+/// Returns the request's one frame without compression, of which tonic knows fewer kinds than
+/// exporters do.
 async fn plain_frame(encoding: &str, body: Body) -> Result<Bytes, Status> {
-    let too_large = |_| Status::resource_exhausted(format!("the request did not arrive whole, or has more than {BODY_BYTES_MAX} bytes"));
+    let too_large = |_| {
+        Status::resource_exhausted(format!(
+            "the request did not arrive whole, or has more than {BODY_BYTES_MAX} bytes"
+        ))
+    };
     let frame = to_bytes(body, BODY_BYTES_MAX).await.map_err(too_large)?;
-    let Some(([is_compressed, length @ ..], message)) = frame.split_first_chunk::<5>() else { return Err(Status::internal("no frame")) };
+    let Some(([is_compressed, length @ ..], message)) = frame.split_first_chunk::<5>() else {
+        return Err(Status::internal("no frame"));
+    };
     if u32::from_be_bytes(*length) as usize != message.len() {
         return Err(Status::internal("the request is not one whole frame"));
     }
@@ -91,10 +125,25 @@ async fn plain_frame(encoding: &str, body: Body) -> Result<Bytes, Status> {
         return Ok(frame);
     }
     let status = |problem: ApiError| {
-        Status::new(if problem.error == ErrorCode::TooLarge { code(problem.error) } else { Code::Internal }, problem.message)
+        Status::new(
+            if problem.error == ErrorCode::TooLarge {
+                code(problem.error)
+            } else {
+                Code::Internal
+            },
+            problem.message,
+        )
     };
     let message = decompress(encoding, frame.slice(5..)).map_err(status)?;
-    Ok([&[0], &u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes()[..], &message].concat().into())
+    Ok([
+        &[0],
+        &u32::try_from(message.len())
+            .unwrap_or(u32::MAX)
+            .to_be_bytes()[..],
+        &message,
+    ]
+    .concat()
+    .into())
 }
 
 /// Passes messages through as bytes.
@@ -144,7 +193,13 @@ mod tests {
     use super::*;
 
     fn frame(is_compressed: u8, length: usize, message: &[u8]) -> Bytes {
-        [&[is_compressed], &u32::try_from(length).unwrap().to_be_bytes()[..], message].concat().into()
+        [
+            &[is_compressed],
+            &u32::try_from(length).unwrap().to_be_bytes()[..],
+            message,
+        ]
+        .concat()
+        .into()
     }
 
     fn compressed(message: &[u8]) -> Bytes {
@@ -156,12 +211,23 @@ mod tests {
 
     /// Calls a method that echoes its message as a `BytesValue`, and fails on an empty one.
     async fn echo(body: Bytes) -> (Code, Bytes) {
-        let headers = HeaderMap::from_iter([("grpc-encoding".parse().unwrap(), "gzip".parse().unwrap())]);
-        let handler =
-            async |_, message: Bytes| if message.is_empty() { Err(ApiError::new(ErrorCode::JournalFull, "später")) } else { Ok(message) };
+        let headers =
+            HeaderMap::from_iter([("grpc-encoding".parse().unwrap(), "gzip".parse().unwrap())]);
+        let handler = async |_, message: Bytes| {
+            if message.is_empty() {
+                Err(ApiError::new(ErrorCode::JournalFull, "später"))
+            } else {
+                Ok(message)
+            }
+        };
         let (head, body) = serve(headers, body.into(), handler).await.into_parts();
         let body = body.collect().await.unwrap();
-        (Status::from_header_map(body.trailers().unwrap_or(&head.headers)).unwrap().code(), body.to_bytes())
+        (
+            Status::from_header_map(body.trailers().unwrap_or(&head.headers))
+                .unwrap()
+                .code(),
+            body.to_bytes(),
+        )
     }
 
     #[tokio::test]
@@ -174,10 +240,19 @@ mod tests {
     #[tokio::test]
     async fn only_a_full_journal_gets_a_status_that_exporters_retry() {
         assert_eq!(echo(frame(0, 0, b"")).await.0, Code::Unavailable);
-        for broken in [frame(0, 6, b"spans"), frame(1, 5, b"spans"), Bytes::from_static(&[0, 0])] {
+        for broken in [
+            frame(0, 6, b"spans"),
+            frame(1, 5, b"spans"),
+            Bytes::from_static(&[0, 0]),
+        ] {
             assert_eq!(echo(broken).await.0, Code::Internal);
         }
         // Without retry information, this code is final in OTLP.
-        assert_eq!(echo(frame(0, BODY_BYTES_MAX, &vec![0; BODY_BYTES_MAX])).await.0, Code::ResourceExhausted);
+        assert_eq!(
+            echo(frame(0, BODY_BYTES_MAX, &vec![0; BODY_BYTES_MAX]))
+                .await
+                .0,
+            Code::ResourceExhausted
+        );
     }
 }

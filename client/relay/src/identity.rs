@@ -1,4 +1,5 @@
-//! Verifies tokens: an agent's workload identity, and a person's step-up sign-in. Tokens are never stored.
+//! Verifies tokens: an agent's workload identity, and a person's step-up sign-in. Tokens are never
+//! stored.
 
 mod identity_team;
 mod keys;
@@ -109,10 +110,21 @@ impl TextOrList {
 impl TokenVerifier {
     pub(crate) fn new(configured: &[IdentityConfig]) -> Result<Self> {
         let issuer = |config: &IdentityConfig| {
-            ensure!(!config.audience.is_empty(), "identity {:?}: add `audience`, the `aud` of its tokens", config.issuer);
-            Ok(Issuer { config: config.clone(), keys: JwksCache::new(config)?.into() })
+            ensure!(
+                !config.audience.is_empty(),
+                "identity {:?}: add `audience`, the `aud` of its tokens",
+                config.issuer
+            );
+            Ok(Issuer {
+                config: config.clone(),
+                keys: JwksCache::new(config)?.into(),
+            })
         };
-        configured.iter().map(issuer).collect::<Result<_>>().map(Self)
+        configured
+            .iter()
+            .map(issuer)
+            .collect::<Result<_>>()
+            .map(Self)
     }
 
     /// Returns the credential that a workload token shows.
@@ -123,9 +135,15 @@ impl TokenVerifier {
             () if claims.act.is_some() => CredentialKind::OauthDelegated,
             () => CredentialKind::OauthAccess,
         };
-        let bound = claims.cnf.and_then(|it| it.certificate).and_then(|it| BASE64_URL_SAFE_NO_PAD.decode(it).ok());
+        let bound = claims
+            .cnf
+            .and_then(|it| it.certificate)
+            .and_then(|it| BASE64_URL_SAFE_NO_PAD.decode(it).ok());
         Ok(v1::Credential {
-            credential_id: [claims.jti, claims.uti].into_iter().find(|id| !id.is_empty() && !issuer.is_spiffe()).unwrap_or(claims.sub),
+            credential_id: [claims.jti, claims.uti]
+                .into_iter()
+                .find(|id| !id.is_empty() && !issuer.is_spiffe())
+                .unwrap_or(claims.sub),
             kind: kind.into(),
             issuer: issuer.config.issuer.clone(),
             audience: issuer.config.audience.clone(),
@@ -141,32 +159,58 @@ impl TokenVerifier {
     pub(crate) async fn person(&self, token: &str) -> Result<VerifiedSignIn, ApiError> {
         let (issuer, claims) = self.check(token, "token").await?;
         let Some(at) = claims.auth_time else {
-            let message = "the token does not say when the person signed in: request one with `max_age=0`, which has `auth_time`";
+            let message = "the token does not say when the person signed in: request one with \
+                           `max_age=0`, which has `auth_time`";
             return Err(ApiError::invalid("token", message));
         };
         let age = now_s() - at;
         if age > Duration::from_secs(issuer.config.fresh_s).as_secs_f64() {
-            let message = format!("the person signed in {age:.0} seconds ago, and {} are allowed: sign in again", issuer.config.fresh_s);
+            let message = format!(
+                "the person signed in {age:.0} seconds ago, and {} are allowed: sign in again",
+                issuer.config.fresh_s
+            );
             return Err(ApiError::invalid("token", message));
         }
-        let event = v1::StepUpCleared { acr: claims.acr, amr: claims.amr, authenticated_unix_ns: nanoseconds(at) };
-        Ok(VerifiedSignIn { issuer: issuer.config.issuer.clone(), subject: claims.sub, event })
+        let event = v1::StepUpCleared {
+            acr: claims.acr,
+            amr: claims.amr,
+            authenticated_unix_ns: nanoseconds(at),
+        };
+        Ok(VerifiedSignIn {
+            issuer: issuer.config.issuer.clone(),
+            subject: claims.sub,
+            event,
+        })
     }
 
-    /// Verifies a token's signature, issuer, audience and validity period. `field` names the request member in errors.
+    /// Verifies a token's signature, issuer, audience and validity period. `field` names the
+    /// request member in errors.
     async fn check(&self, token: &str, field: &str) -> Result<(&Issuer, Claims), ApiError> {
-        let refused = |why: &str| ApiError::invalid(field, format!("the token is not valid: {why}"));
+        let refused =
+            |why: &str| ApiError::invalid(field, format!("the token is not valid: {why}"));
         let token = SignedToken::parse(token).map_err(|why| refused(&why))?;
         let claims: Claims = token.claims().map_err(|why| refused(&why))?;
         let Some(issuer) = self.0.iter().find(|it| it.has_issued(&claims)) else {
-            let message = format!("the configuration has no [[identity]] for the token issuer {:?}", claims.iss);
+            let message = format!(
+                "the configuration has no [[identity]] for the token issuer {:?}",
+                claims.iss
+            );
             return Err(ApiError::invalid(field, message));
         };
-        token.verify(&issuer.keys.find(token.key_id(), field).await?).map_err(|why| refused(&why))?;
+        token
+            .verify(&issuer.keys.find(token.key_id(), field).await?)
+            .map_err(|why| refused(&why))?;
         match claims.exp {
-            _ if !claims.aud.has(&issuer.config.audience) => Err(refused("it is for another audience")),
+            _ if !claims.aud.has(&issuer.config.audience) => {
+                Err(refused("it is for another audience"))
+            }
             _ if claims.sub.is_empty() => Err(refused("it has no `sub`")),
-            _ if claims.nbf.is_some_and(|not_before| not_before > now_s() + CLOCK_SKEW_S) => Err(refused("its time has not begun")),
+            _ if claims
+                .nbf
+                .is_some_and(|not_before| not_before > now_s() + CLOCK_SKEW_S) =>
+            {
+                Err(refused("its time has not begun"))
+            }
             Some(expiry) if expiry >= now_s() - CLOCK_SKEW_S => Ok((issuer, claims)),
             Some(_) => Err(refused("it has expired")),
             None => Err(refused("it has no `exp`")),
@@ -181,8 +225,17 @@ impl Issuer {
 
     /// SPIFFE tokens need no `iss`: the trust domain is in `sub`.
     fn has_issued(&self, claims: &Claims) -> bool {
-        let of_domain = || claims.sub.strip_prefix(self.config.issuer.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'));
-        if self.is_spiffe() { of_domain() } else { claims.iss == self.config.issuer }
+        let of_domain = || {
+            claims
+                .sub
+                .strip_prefix(self.config.issuer.trim_end_matches('/'))
+                .is_some_and(|rest| rest.starts_with('/'))
+        };
+        if self.is_spiffe() {
+            of_domain()
+        } else {
+            claims.iss == self.config.issuer
+        }
     }
 }
 
@@ -191,7 +244,10 @@ fn now_s() -> f64 {
 }
 
 fn nanoseconds(seconds: f64) -> u64 {
-    Duration::try_from_secs_f64(seconds).ok().and_then(|it| u64::try_from(it.as_nanos()).ok()).unwrap_or_default()
+    Duration::try_from_secs_f64(seconds)
+        .ok()
+        .and_then(|it| u64::try_from(it.as_nanos()).ok())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

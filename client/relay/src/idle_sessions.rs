@@ -1,4 +1,5 @@
-//! Sessions for stateless MCP clients that name no trace: one for each caller, agent and person, across servers, until it is idle.
+//! Sessions for stateless MCP clients that name no trace: one for each caller, agent and person,
+//! across servers, until it is idle.
 
 use std::collections::HashMap;
 
@@ -38,10 +39,19 @@ impl IdleSessions {
             Some(last) => last.id,
             None => format!("mcp-{}", uuid::Uuid::now_v7()),
         };
-        let session = IdleSession { id: id.clone(), used_s: now_s };
+        let session = IdleSession {
+            id: id.clone(),
+            used_s: now_s,
+        };
         // Cannot fail: it has no floats, and no maps.
         let record = serde_json::to_vec(&session).unwrap_or_default();
-        store.write_best_effort(vec![WriteOp::PutIdempotencyRecord { key: key.clone(), record, at_s: NEVER_EXPIRES_S }]).await;
+        store
+            .write_best_effort(vec![WriteOp::PutIdempotencyRecord {
+                key: key.clone(),
+                record,
+                at_s: NEVER_EXPIRES_S,
+            }])
+            .await;
         known.retain(|_, other| now_s < other.used_s + IDLE_S);
         known.insert(key, session);
         Ok(id)

@@ -21,13 +21,27 @@ pub(crate) struct InFlightGuard {
 impl InFlight {
     pub(crate) fn begin(&self, key: &str) -> InFlightGuard {
         let finished = CancellationToken::new();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(key.to_owned()).or_default().push(finished.clone());
-        InFlightGuard { of: self.clone(), key: key.to_owned(), finished }
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(key.to_owned())
+            .or_default()
+            .push(finished.clone());
+        InFlightGuard {
+            of: self.clone(),
+            key: key.to_owned(),
+            finished,
+        }
     }
 
     /// Waits for the work that has begun under a key, and for none that begins later.
     pub(crate) async fn wait(&self, key: &str) {
-        let begun = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
+        let begun = self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(key)
+            .cloned();
         for finished in begun.into_iter().flatten() {
             finished.cancelled().await;
         }
@@ -38,7 +52,12 @@ impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.finished.cancel();
         let mut all = self.of.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let left: Vec<_> = all.remove(&self.key).into_iter().flatten().filter(|other| !other.is_cancelled()).collect();
+        let left: Vec<_> = all
+            .remove(&self.key)
+            .into_iter()
+            .flatten()
+            .filter(|other| !other.is_cancelled())
+            .collect();
         if !left.is_empty() {
             all.insert(std::mem::take(&mut self.key), left);
         }

@@ -1,6 +1,7 @@
 //! Follows the structure of JSON text without parsing it, in constant memory.
 
-/// Of every request: each parsed value costs some hundred bytes on its way to the log, and takes two in the text.
+/// Of every request: each parsed value costs some hundred bytes on its way to the log, and takes
+/// two in the text.
 pub(crate) const VALUES_MAX: usize = 500_000;
 
 #[derive(Default)]

@@ -1,7 +1,9 @@
-//! Remembers what hooks and MCP proxies were told about each call, so that later reports of the call are recognized.
+//! Remembers what hooks and MCP proxies were told about each call, so that later reports of the
+//! call are recognized.
 //!
-//! The records are idempotency records. They hold what the log holds, and a keyed digest of the arguments. That of a stopped call is on
-//! disk before the response. If a crash loses that of an allowed call, telemetry reports the call as if no hook had seen it.
+//! The records are idempotency records. They hold what the log holds, and a keyed digest of the
+//! arguments. That of a stopped call is on disk before the response. If a crash loses that of an
+//! allowed call, telemetry reports the call as if no hook had seen it.
 
 use proofline_proto::{
     clock,
@@ -20,7 +22,8 @@ use crate::{
 
 /// The `via` of a hook's authorization request.
 pub(crate) const VIA_HOOK: &str = "/hook";
-/// How much longer than other idempotency records a call is remembered: telemetry reports it when it has ended.
+/// How much longer than other idempotency records a call is remembered: telemetry reports it when
+/// it has ended.
 const CALL_KEPT_S: u64 = 3_600;
 const CONVERSATION_KEPT_S: u64 = 24 * 3_600;
 
@@ -81,43 +84,77 @@ pub(crate) struct UnmatchedCall {
     pub(crate) call: JudgedCall,
 }
 
-/// Removes the description of a command: the model words it differently each time, and an approval is for one exact call.
+/// Removes the description of a command: the model words it differently each time, and an approval
+/// is for one exact call.
 pub(crate) fn remove_description(arguments: &mut Value) {
-    if let Some(arguments) = arguments.as_object_mut().filter(|it| it.contains_key("command")) {
+    if let Some(arguments) = arguments
+        .as_object_mut()
+        .filter(|it| it.contains_key("command"))
+    {
         arguments.remove("description");
     }
 }
 
-pub(crate) fn arguments_digest(content: &TenantContent, tenant: &str, mut arguments: Value) -> Result<Vec<u8>, Fault> {
+pub(crate) fn arguments_digest(
+    content: &TenantContent,
+    tenant: &str,
+    mut arguments: Value,
+) -> Result<Vec<u8>, Fault> {
     remove_description(&mut arguments);
     arguments.sort_all_objects();
-    Ok(content.policy.keyed_digest(tenant, &["call arguments", &arguments.to_string()])?.to_vec())
+    Ok(content
+        .policy
+        .keyed_digest(tenant, &["call arguments", &arguments.to_string()])?
+        .to_vec())
 }
 
 /// Returns the session that holds a conversation's calls, including those of its sub-agents.
 pub(crate) fn root<'a>(session: &'a str, parent_session: &'a str) -> &'a str {
-    if parent_session.is_empty() { session } else { parent_session }
+    if parent_session.is_empty() {
+        session
+    } else {
+        parent_session
+    }
 }
 
 impl JudgedCall {
     /// Prepares the record of a hook's or a proxy's request, and returns it with its root session.
-    pub(crate) fn of(request: &AuthorizationRequest, event: &v1::Event, content: &TenantContent) -> Result<Option<(String, Self)>, Fault> {
+    pub(crate) fn of(
+        request: &AuthorizationRequest,
+        event: &v1::Event,
+        content: &TenantContent,
+    ) -> Result<Option<(String, Self)>, Fault> {
         if request.action_key.is_none() || request.call_id.is_empty() {
             return Ok(None);
         }
         // The relay gives a call without an id that of its request.
         let has_own_id = request.id.as_ref() != Some(&request.call_id);
         let call = Self {
-            event: v1::Event { payloads: Vec::new(), correlation: None, ..event.clone() },
+            event: v1::Event {
+                payloads: Vec::new(),
+                correlation: None,
+                ..event.clone()
+            },
             is_allowed: false,
             is_hooked: request.via == VIA_HOOK,
-            arguments_digest: if has_own_id { Vec::new() } else { arguments_digest(content, &event.tenant_id, request.arguments.clone())? },
+            arguments_digest: if has_own_id {
+                Vec::new()
+            } else {
+                arguments_digest(content, &event.tenant_id, request.arguments.clone())?
+            },
         };
-        Ok(Some((root(&request.session, &request.parent_session).to_owned(), call)))
+        Ok(Some((
+            root(&request.session, &request.parent_session).to_owned(),
+            call,
+        )))
     }
 
     pub(crate) fn tool(&self) -> Option<&v1::Tool> {
-        if let Some(Body::ActionIntent(intent)) = &self.event.body { intent.tool.as_ref() } else { None }
+        if let Some(Body::ActionIntent(intent)) = &self.event.body {
+            intent.tool.as_ref()
+        } else {
+            None
+        }
     }
 
     pub(crate) fn id(&self) -> &str {
@@ -138,15 +175,26 @@ impl UnmatchedCall {
 
 impl CallerRecords<'_> {
     pub(crate) async fn remember_call(self, root: &str, call: &JudgedCall) {
-        let mut writes = vec![put(self.key("call", &[root, call.id()]), call.encode_to_vec(), CALL_KEPT_S)];
+        let mut writes = vec![put(
+            self.key("call", &[root, call.id()]),
+            call.encode_to_vec(),
+            CALL_KEPT_S,
+        )];
         if !call.arguments_digest.is_empty() {
             let position = format!("{:020} {}", clock::now_unix_ns(), call.id());
-            writes.push(put(self.key("unmatched-call", &[root, &position]), call.id().into(), CALL_KEPT_S));
+            writes.push(put(
+                self.key("unmatched-call", &[root, &position]),
+                call.id().into(),
+                CALL_KEPT_S,
+            ));
         }
         if call.is_allowed {
             self.store.write_best_effort(writes).await;
         } else if let Err(fault) = self.store.write(writes).await {
-            tracing::error!(caller = self.caller, "later reports of a stopped call will not be recognized: {fault}");
+            tracing::error!(
+                caller = self.caller,
+                "later reports of a stopped call will not be recognized: {fault}"
+            );
         }
     }
 
@@ -160,8 +208,15 @@ impl CallerRecords<'_> {
         let mut calls = Vec::new();
         for position in self.store.idempotency_keys(&prefix)? {
             let key = format!("{prefix}{position}");
-            if let Some(id) = self.store.idempotency_record(&key)?.filter(|id| !id.is_empty()) {
-                calls.extend(self.call(root, &String::from_utf8_lossy(&id))?.map(|call| UnmatchedCall { key, call }));
+            if let Some(id) = self
+                .store
+                .idempotency_record(&key)?
+                .filter(|id| !id.is_empty())
+            {
+                calls.extend(
+                    self.call(root, &String::from_utf8_lossy(&id))?
+                        .map(|call| UnmatchedCall { key, call }),
+                );
             }
         }
         Ok(calls)
@@ -169,17 +224,34 @@ impl CallerRecords<'_> {
 
     /// Returns the write which says that it is known how a call ended.
     pub(crate) fn note_outcome(self, root: &str, id: &str) -> WriteOp {
-        put(self.key("call-outcome", &[root, id]), Vec::new(), CALL_KEPT_S)
+        put(
+            self.key("call-outcome", &[root, id]),
+            Vec::new(),
+            CALL_KEPT_S,
+        )
     }
 
     pub(crate) fn has_outcome(self, root: &str, id: &str) -> Result<bool, Fault> {
-        Ok(self.store.idempotency_record(&self.key("call-outcome", &[root, id]))?.is_some())
+        Ok(self
+            .store
+            .idempotency_record(&self.key("call-outcome", &[root, id]))?
+            .is_some())
     }
 
-    /// `conversation` is the id that the agent's telemetry uses. Codex gives each sub-agent its own.
+    /// `conversation` is the id that the agent's telemetry uses. Codex gives each sub-agent its
+    /// own.
     pub(crate) async fn remember_session(self, conversation: &str, hooked: &HookedSession) {
-        let session = put(self.key("conversation", &[conversation]), hooked.encode_to_vec(), CONVERSATION_KEPT_S);
-        self.store.write_best_effort(vec![session, self.note_sighting(SightingKind::Hook, &hooked.session)]).await;
+        let session = put(
+            self.key("conversation", &[conversation]),
+            hooked.encode_to_vec(),
+            CONVERSATION_KEPT_S,
+        );
+        self.store
+            .write_best_effort(vec![
+                session,
+                self.note_sighting(SightingKind::Hook, &hooked.session),
+            ])
+            .await;
     }
 
     pub(crate) fn session(self, conversation: &str) -> Result<Option<HookedSession>, Fault> {
@@ -187,7 +259,15 @@ impl CallerRecords<'_> {
     }
 
     pub(crate) fn note_sighting(self, kind: SightingKind, session: &str) -> WriteOp {
-        put(self.key(kind.name(), &[]), Sighting { session: session.to_owned(), at_s: now_s() }.encode_to_vec(), CONVERSATION_KEPT_S)
+        put(
+            self.key(kind.name(), &[]),
+            Sighting {
+                session: session.to_owned(),
+                at_s: now_s(),
+            }
+            .encode_to_vec(),
+            CONVERSATION_KEPT_S,
+        )
     }
 
     pub(crate) fn sighting(self, kind: SightingKind) -> Result<Option<Sighting>, Fault> {
@@ -199,8 +279,16 @@ impl CallerRecords<'_> {
     }
 
     fn read<T: Message + Default>(self, key: &str) -> Result<Option<T>, Fault> {
-        let damaged = |error| Fault::new(FaultCause::DiskError, format!("the stored record {key:?} is damaged: {error}"));
-        self.store.idempotency_record(key)?.map(|record| T::decode(record.as_slice()).map_err(damaged)).transpose()
+        let damaged = |error| {
+            Fault::new(
+                FaultCause::DiskError,
+                format!("the stored record {key:?} is damaged: {error}"),
+            )
+        };
+        self.store
+            .idempotency_record(key)?
+            .map(|record| T::decode(record.as_slice()).map_err(damaged))
+            .transpose()
     }
 }
 
@@ -214,5 +302,9 @@ impl SightingKind {
 }
 
 fn put(key: String, record: Vec<u8>, kept_s: u64) -> WriteOp {
-    WriteOp::PutIdempotencyRecord { key, record, at_s: now_s() + kept_s }
+    WriteOp::PutIdempotencyRecord {
+        key,
+        record,
+        at_s: now_s() + kept_s,
+    }
 }

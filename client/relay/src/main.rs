@@ -1,4 +1,5 @@
-//! `proofline-relay`: runs the relay, and the commands that agents start next to it: hooks, and a proxy for an MCP server.
+//! `proofline-relay`: runs the relay, and the commands that agents start next to it: hooks, and a
+//! proxy for an MCP server.
 
 use std::{
     path::{Path, PathBuf},
@@ -8,13 +9,19 @@ use std::{
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 use proofline_daemon::{log, panic};
-use proofline_relay::{Config, HookArguments, McpArguments, SetupArguments, check, hook, mcp, recover, run, setup};
+use proofline_relay::{
+    Config, HookArguments, McpArguments, SetupArguments, check, hook, mcp, recover, run, setup,
+};
 use proofline_workspace_hack as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Debug, Parser)]
-#[command(name = "proofline-relay", about = "Runs next to your agents, which ask it for verdicts and report to it", version)]
+#[command(
+    name = "proofline-relay",
+    about = "Runs next to your agents, which ask it for verdicts and report to it",
+    version
+)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -26,33 +33,57 @@ enum Command {
     #[command(after_help = "Example:\n  proofline-relay run --config /etc/proofline/relay.toml")]
     Run {
         /// Configuration file, see docs/reference/configuration.md#relay
-        #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
+        #[arg(
+            long,
+            value_name = "FILE",
+            env = "PROOFLINE_RELAY_CONFIG",
+            default_value = "/etc/proofline/relay.toml"
+        )]
         config: PathBuf,
     },
     /// Check the configuration, and say what it does not record
     #[command(after_help = "Example:\n  proofline-relay check --config relay.toml")]
     Check {
         /// Configuration file, see docs/reference/configuration.md#relay
-        #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
+        #[arg(
+            long,
+            value_name = "FILE",
+            env = "PROOFLINE_RELAY_CONFIG",
+            default_value = "/etc/proofline/relay.toml"
+        )]
         config: PathBuf,
     },
-    /// Take over with a data directory that is out of date, and keep only the events that the ledger lacks
+    /// Take over with a data directory that is out of date, and keep only the events that the
+    /// ledger lacks
     ///
-    /// For a relay that was restored from a snapshot or a backup, and refuses to start. Stop every relay that uses the same registration
-    /// first: afterwards this directory is the current one. The ledger must be reachable.
-    #[command(after_help = "Example:\n  sudo -u proofline-relay proofline-relay recover --config /etc/proofline-relay/relay.toml")]
+    /// For a relay that was restored from a snapshot or a backup, and refuses to start. Stop every
+    /// relay that uses the same registration first: afterwards this directory is the current one.
+    /// The ledger must be reachable.
+    #[command(after_help = "Example:\n  \
+                      sudo -u proofline-relay proofline-relay recover --config \
+                      /etc/proofline-relay/relay.toml")]
     Recover {
         /// Configuration file, see docs/reference/configuration.md#relay
-        #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
+        #[arg(
+            long,
+            value_name = "FILE",
+            env = "PROOFLINE_RELAY_CONFIG",
+            default_value = "/etc/proofline/relay.toml"
+        )]
         config: PathBuf,
     },
-    /// Print the hook settings for a coding agent, and what they do not cover. `proofline connect` installs them
-    #[command(after_help = "Example:\n  proofline-relay setup codex --relay unix:/run/proofline-relay/relay.sock")]
+    /// Print the hook settings for a coding agent, and what they do not cover. `proofline connect`
+    /// installs them
+    #[command(after_help = "Example:\n  \
+                            proofline-relay setup codex --relay \
+                            unix:/run/proofline-relay/relay.sock")]
     Setup(SetupArguments),
-    /// Answer a hook of a coding agent, as JSON on standard input. `setup` prints the settings for it
-    #[command(
-        after_help = "Exit codes:\n  0  answered\n  1  a prompt or the outcome of a call could not be reported\n  2  the call must not run"
-    )]
+    /// Answer a hook of a coding agent, as JSON on standard input. `setup` prints the settings for
+    /// it
+    #[command(after_help = "Exit codes:\n  \
+                      0  answered\n  \
+                      1  a prompt or the outcome of a call could not be reported\n  \
+                      2  the call must not run")]
     Hook(HookArguments),
     /// Run an MCP server, and ask for a verdict before each tool call
     Mcp(McpArguments),
@@ -86,7 +117,10 @@ async fn serve(config: &Path) -> Result<()> {
     start_logging()?;
     let config = Config::load_with_faulty_callers(config)?;
     let stop = CancellationToken::new();
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let (mut terminate, mut interrupt) = (
+        signal(SignalKind::terminate())?,
+        signal(SignalKind::interrupt())?,
+    );
     let asked = stop.clone();
     tokio::spawn(async move {
         tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () }
@@ -98,8 +132,15 @@ async fn serve(config: &Path) -> Result<()> {
 fn check_file(config: &Path) -> Result<()> {
     let config = Config::load(config)?;
     let notes = check(&config)?;
-    let count = |number: usize, noun: &str| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
-    println!("{}, {}, listening at {}", count(config.tenants.len(), "tenant"), count(config.callers.len(), "caller"), config.listen.http);
+    let count = |number: usize, noun: &str| {
+        format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+    };
+    println!(
+        "{}, {}, listening at {}",
+        count(config.tenants.len(), "tenant"),
+        count(config.callers.len(), "caller"),
+        config.listen.http
+    );
     notes.iter().for_each(|note| eprintln!("{note}"));
     Ok(())
 }

@@ -1,8 +1,10 @@
-//! The Model Context Protocol: each tool call, and each read of a resource or a prompt, is authorized before it is forwarded.
+//! The Model Context Protocol: each tool call, and each read of a resource or a prompt, is
+//! authorized before it is forwarded.
 //!
-//! There are three entry points: a proxy for streamable HTTP servers, a gRPC service for agentgateway, and `proofline-relay mcp`, a
-//! separate process in front of a stdio server. All of them request verdicts as an `McpClient` and follow calls in a `CallGate`. Other
-//! messages are forwarded unchanged.
+//! There are three entry points: a proxy for streamable HTTP servers, a gRPC service for
+//! agentgateway, and `proofline-relay mcp`, a separate process in front of a stdio server. All of
+//! them request verdicts as an `McpClient` and follow calls in a `CallGate`. Other messages are
+//! forwarded unchanged.
 
 mod agentgateway;
 mod client;
@@ -32,18 +34,30 @@ pub use stdio::{McpArguments, mcp};
 pub(crate) use streamable::{UpstreamMarker, UpstreamServers};
 
 pub(crate) fn routes() -> Router<Arc<Relay>> {
-    Router::new().route("/mcp", get(identity).post(authorize).put(prolong)).merge(streamable::routes()).merge(agentgateway::routes())
+    Router::new()
+        .route("/mcp", get(identity).post(authorize).put(prolong))
+        .merge(streamable::routes())
+        .merge(agentgateway::routes())
 }
 
-/// Returns who the caller is, and the tenant's vantage: a proxy that runs as the agent's user must not use a relay that observes agents from outside.
-async fn identity(State(relay): State<Arc<Relay>>, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap) -> Response<Body> {
+/// Returns who the caller is, and the tenant's vantage: a proxy that runs as the agent's user must
+/// not use a relay that observes agents from outside.
+async fn identity(
+    State(relay): State<Arc<Relay>>,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+) -> Response<Body> {
     match relay.caller(&headers, origin) {
-        Ok((caller, tenant)) => response(StatusCode::OK, &ledger::CallerIdentity::of(&tenant, &caller)),
+        Ok((caller, tenant)) => response(
+            StatusCode::OK,
+            &ledger::CallerIdentity::of(&tenant, &caller),
+        ),
         Err(problem) => problem.into_http_response(),
     }
 }
 
-/// Serves the stdio proxy: takes an authorization request like `POST /v1/ask`, from an agent that retries under a new id.
+/// Serves the stdio proxy: takes an authorization request like `POST /v1/ask`, from an agent that
+/// retries under a new id.
 async fn authorize(
     State(relay): State<Arc<Relay>>,
     Extension(origin): Extension<RequestOrigin>,
@@ -68,8 +82,15 @@ async fn prolong(
     body: Bytes,
 ) -> Response<Body> {
     let asking = async {
-        let ((caller, tenant), call) = (relay.caller(&headers, origin)?, read::<ledger::RunningCallName>(&body)?);
+        let ((caller, tenant), call) = (
+            relay.caller(&headers, origin)?,
+            read::<ledger::RunningCallName>(&body)?,
+        );
         tenant.prolong(&call.id, &caller, &call.server).await
     };
-    asking.await.map_or_else(crate::response::ApiError::into_denial, |go| response(StatusCode::OK, &json!({ "go": go })))
+    asking
+        .await
+        .map_or_else(crate::response::ApiError::into_denial, |go| {
+            response(StatusCode::OK, &json!({ "go": go }))
+        })
 }

@@ -1,4 +1,5 @@
-//! The relay's metrics, in the OpenMetrics text format. The labels are tenants and causes, so their cardinality is bounded.
+//! The relay's metrics, in the OpenMetrics text format. The labels are tenants and causes, so their
+//! cardinality is bounded.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,45 +29,110 @@ impl Relay {
             registry.register(name, help, family.clone());
             family
         };
-        let waiting = gauge("waiting_events", "Acknowledged events and outcomes that the ledger does not have yet");
+        let waiting = gauge(
+            "waiting_events",
+            "Acknowledged events and outcomes that the ledger does not have yet",
+        );
         let bytes = gauge("waiting_bytes", "Bytes of queued events, without outcomes");
-        let unnamed = gauge("unnamed_calls", "Calls in telemetry that wait for the span that names their agent");
+        let unnamed = gauge(
+            "unnamed_calls",
+            "Calls in telemetry that wait for the span that names their agent",
+        );
         let watched = gauge("watched_sessions", "Sessions that telemetry is watching");
-        let unchecked = gauge("unchecked_sessions", "Recent sessions for which containment cannot be ruled out without the ledger");
-        let away = gauge("ledger_away_seconds", "Seconds for which the ledger has been unreachable");
-        let content_bytes = gauge("content_waiting_bytes", "Bytes of prompts, arguments and results that the ledger does not have yet");
-        let memory_bytes = gauge("session_memory_bytes", "Bytes that are remembered of sessions, which `memory_max_mib` limits");
-        let certificate = gauge("certificate_ends_seconds", "Time until the profile's certificate expires; 0 if it has, or is unreadable");
+        let unchecked = gauge(
+            "unchecked_sessions",
+            "Recent sessions for which containment cannot be ruled out without the ledger",
+        );
+        let away = gauge(
+            "ledger_away_seconds",
+            "Seconds for which the ledger has been unreachable",
+        );
+        let content_bytes = gauge(
+            "content_waiting_bytes",
+            "Bytes of prompts, arguments and results that the ledger does not have yet",
+        );
+        let memory_bytes = gauge(
+            "session_memory_bytes",
+            "Bytes that are remembered of sessions, which `memory_max_mib` limits",
+        );
+        let certificate = gauge(
+            "certificate_ends_seconds",
+            "Time until the profile's certificate expires; 0 if it has, or is unreadable",
+        );
         let mut counter = |name: &str, help: &str| {
             let family = Family::<[(&'static str, String); 1], Counter>::default();
             registry.register(name, help, family.clone());
             family
         };
-        let metrics = counter("otlp_metrics_dropped", "OTLP metrics messages that were accepted and dropped");
-        let cut = counter("cut_events", "Events that were truncated to fit the ledger's limits");
-        let rejected = counter("rejected_events", "Queued events that the ledger recorded as rejections");
-        let conflicts = counter("lane_conflicts", "Times that another process with the same registration used a lane of the relay");
+        let metrics = counter(
+            "otlp_metrics_dropped",
+            "OTLP metrics messages that were accepted and dropped",
+        );
+        let cut = counter(
+            "cut_events",
+            "Events that were truncated to fit the ledger's limits",
+        );
+        let rejected = counter(
+            "rejected_events",
+            "Queued events that the ledger recorded as rejections",
+        );
+        let conflicts = counter(
+            "lane_conflicts",
+            "Times that another process with the same registration used a lane of the relay",
+        );
         let delivered = counter("content_delivered", "Payloads that the ledger has stored");
-        let damaged = counter("damaged_records", "Records that the disk has damaged, and that are lost");
+        let damaged = counter(
+            "damaged_records",
+            "Records that the disk has damaged, and that are lost",
+        );
         let dropped = Family::<[(&'static str, String); 2], Counter>::default();
-        registry.register("content_dropped", "Payloads that were not stored, by `reason`", dropped.clone());
+        registry.register(
+            "content_dropped",
+            "Payloads that were not stored, by `reason`",
+            dropped.clone(),
+        );
         let problems = Family::<[(&'static str, String); 2], Gauge>::default();
-        registry.register("problem", "1 while this `cause` keeps the relay from taking or delivering events", problems.clone());
+        registry.register(
+            "problem",
+            "1 while this `cause` keeps the relay from taking or delivering events",
+            problems.clone(),
+        );
         for tenant in self.tenants.values() {
             let of = [("tenant", tenant.id.clone())];
-            let away_s = tenant.progress.unreachable_for().map_or(0, |away| away.as_secs());
+            let away_s = tenant
+                .progress
+                .unreachable_for()
+                .map_or(0, |away| away.as_secs());
             let (faults, counters) = (tenant.faults(), &tenant.progress.counters);
             for cause in FaultCause::ALL {
-                let labels = [("tenant", tenant.id.clone()), ("cause", cause.name().to_owned())];
-                problems.get_or_create(&labels).set(faults.iter().any(|fault| fault.cause == cause).into());
+                let labels = [
+                    ("tenant", tenant.id.clone()),
+                    ("cause", cause.name().to_owned()),
+                ];
+                problems
+                    .get_or_create(&labels)
+                    .set(faults.iter().any(|fault| fault.cause == cause).into());
             }
-            for (family, counted) in [(&cut, &counters.cut), (&rejected, &counters.rejected), (&conflicts, &counters.lane_conflicts)] {
-                family.get_or_create(&of).inc_by(counted.load(Ordering::Relaxed));
+            for (family, counted) in [
+                (&cut, &counters.cut),
+                (&rejected, &counters.rejected),
+                (&conflicts, &counters.lane_conflicts),
+            ] {
+                family
+                    .get_or_create(&of)
+                    .inc_by(counted.load(Ordering::Relaxed));
             }
             let content = tenant.content.queue.stats();
-            let by_reason = DropReason::ALL.map(|reason| (reason.name(), content.dropped.get(&reason).copied().unwrap_or(0)));
+            let by_reason = DropReason::ALL.map(|reason| {
+                (
+                    reason.name(),
+                    content.dropped.get(&reason).copied().unwrap_or(0),
+                )
+            });
             for (reason, count) in by_reason.into_iter().chain([("refused", content.refused)]) {
-                dropped.get_or_create(&[("tenant", tenant.id.clone()), ("reason", reason.to_owned())]).inc_by(count);
+                dropped
+                    .get_or_create(&[("tenant", tenant.id.clone()), ("reason", reason.to_owned())])
+                    .inc_by(count);
             }
             content_bytes.get_or_create(&of).set(content.waiting_bytes);
             memory_bytes.get_or_create(&of).set(tenant.memory.bytes());
@@ -78,12 +144,20 @@ impl Relay {
             bytes.get_or_create(&of).set(tenant.store.waiting_bytes());
             unnamed.get_or_create(&of).set(count(&counts.unnamed));
             watched.get_or_create(&of).set(count(&counts.watched));
-            unchecked.get_or_create(&of).set(tenant.containments.unchecked_sessions() as u64);
+            unchecked
+                .get_or_create(&of)
+                .set(tenant.containments.unchecked_sessions() as u64);
             away.get_or_create(&of).set(away_s);
-            if let Some(left) = tenant.client.certificate().map_or(Some(0), |own| own.map(|it| it.left().as_secs())) {
+            if let Some(left) = tenant
+                .client
+                .certificate()
+                .map_or(Some(0), |own| own.map(|it| it.left().as_secs()))
+            {
                 certificate.get_or_create(&of).set(left);
             }
-            metrics.get_or_create(&of).inc_by(counts.metrics.load(Ordering::Relaxed));
+            metrics
+                .get_or_create(&of)
+                .inc_by(counts.metrics.load(Ordering::Relaxed));
         }
         registry.register(
             "log_lines_dropped",

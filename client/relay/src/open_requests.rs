@@ -1,4 +1,5 @@
-//! A tenant's open authorization requests, and the state of each. The `authorization` module makes the transitions.
+//! A tenant's open authorization requests, and the state of each. The `authorization` module makes
+//! the transitions.
 
 use std::{
     collections::HashMap,
@@ -94,21 +95,45 @@ pub(crate) struct PendingApproval {
     pub(crate) index: u64,
     key: String,
     event: Vec<u8>,
-    /// Kept only in memory. After a restart they are stored for the entry that requested the approval, and not again for the retry.
+    /// Kept only in memory. After a restart they are stored for the entry that requested the
+    /// approval, and not again for the retry.
     #[serde(skip)]
     arguments: Option<Content>,
 }
 
 impl PendingApproval {
     pub(crate) fn new(index: u64, pending: &PendingRequest) -> Self {
-        Self { index, key: pending.key.clone(), event: pending.event.encode_to_vec(), arguments: pending.arguments.clone() }
+        Self {
+            index,
+            key: pending.key.clone(),
+            event: pending.event.encode_to_vec(),
+            arguments: pending.arguments.clone(),
+        }
     }
 
     /// Rebuilds the request, to propose it again.
-    pub(crate) fn pending(&self, answer: &AuthorizationResponse, fingerprint: [u8; 32]) -> Result<PendingRequest, ApiError> {
-        let event = v1::Event::decode(self.event.as_slice()).map_err(|error| ApiError::unreachable(error.to_string()))?;
+    pub(crate) fn pending(
+        &self,
+        answer: &AuthorizationResponse,
+        fingerprint: [u8; 32],
+    ) -> Result<PendingRequest, ApiError> {
+        let event = v1::Event::decode(self.event.as_slice())
+            .map_err(|error| ApiError::unreachable(error.to_string()))?;
         let (key, arguments) = (self.key.clone(), self.arguments.clone());
-        let caller = key.strip_suffix(&answer.id).and_then(|rest| rest.strip_suffix('/')).unwrap_or(&key).to_owned();
-        Ok(PendingRequest { id: answer.id.clone(), caller, key, fingerprint, event, arguments, for_approver: None, call: None })
+        let caller = key
+            .strip_suffix(&answer.id)
+            .and_then(|rest| rest.strip_suffix('/'))
+            .unwrap_or(&key)
+            .to_owned();
+        Ok(PendingRequest {
+            id: answer.id.clone(),
+            caller,
+            key,
+            fingerprint,
+            event,
+            arguments,
+            for_approver: None,
+            call: None,
+        })
     }
 }

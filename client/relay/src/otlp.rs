@@ -1,6 +1,8 @@
-//! The OpenTelemetry receiver: OTLP traces and logs over HTTP and gRPC, as SDKs and collectors send them.
+//! The OpenTelemetry receiver: OTLP traces and logs over HTTP and gRPC, as SDKs and collectors send
+//! them.
 //!
-//! Only retryable errors get a status on which exporters retry. Of metrics, only the sender is recorded.
+//! Only retryable errors get a status on which exporters retry. Of metrics, only the sender is
+//! recorded.
 
 use std::sync::Arc;
 
@@ -77,12 +79,19 @@ struct RpcStatus {
     message: String,
 }
 
-/// An endpoint of its own for each caller, because many exporters take an address and nothing else; the others send the token.
+/// An endpoint of its own for each caller, because many exporters take an address and nothing else;
+/// the others send the token.
 pub(crate) fn routes() -> Router<Arc<Relay>> {
     let by_header = |signal: OtlpSignal| {
         post(
-            move |State(relay): State<Arc<Relay>>, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap, body: Bytes| async move {
-                let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
+            move |State(relay): State<Arc<Relay>>,
+                  Extension(origin): Extension<RequestOrigin>,
+                  headers: HeaderMap,
+                  body: Bytes| async move {
+                let authorization = headers
+                    .get(header::AUTHORIZATION)
+                    .and_then(|value| value.to_str().ok())
+                    .map(str::to_owned);
                 export(&relay, signal, authorization, origin, &headers, body).await
             },
         )
@@ -92,15 +101,36 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
         .route("/v1/traces", by_header(OtlpSignal::Traces))
         .route("/v1/logs", by_header(OtlpSignal::Logs))
         .route("/v1/metrics", by_header(OtlpSignal::Metrics))
-        .route("/opentelemetry.proto.collector.trace.v1.TraceService/Export", by_grpc(OtlpSignal::Traces))
-        .route("/opentelemetry.proto.collector.logs.v1.LogsService/Export", by_grpc(OtlpSignal::Logs))
-        .route("/opentelemetry.proto.collector.metrics.v1.MetricsService/Export", by_grpc(OtlpSignal::Metrics))
+        .route(
+            "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
+            by_grpc(OtlpSignal::Traces),
+        )
+        .route(
+            "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
+            by_grpc(OtlpSignal::Logs),
+        )
+        .route(
+            "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
+            by_grpc(OtlpSignal::Metrics),
+        )
 }
 
 fn by_grpc(signal: OtlpSignal) -> MethodRouter<Arc<Relay>> {
     grpc::unary(move |call: GrpcCall| async move {
-        let authorization = call.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-        ingest(&call.relay, signal, authorization, call.origin, OtlpEncoding::Protobuf, call.message).await.map(export_response)
+        let authorization = call
+            .headers
+            .get(header::AUTHORIZATION)
+            .and_then(|value| value.to_str().ok());
+        ingest(
+            &call.relay,
+            signal,
+            authorization,
+            call.origin,
+            OtlpEncoding::Protobuf,
+            call.message,
+        )
+        .await
+        .map(export_response)
     })
 }
 
@@ -112,8 +142,22 @@ async fn by_path(
     body: Bytes,
 ) -> Response<Body> {
     match OtlpSignal::named(&signal) {
-        Some(signal) => export(&relay, signal, Some(format!("Bearer {token}")), origin, &headers, body).await,
-        None => ApiError::new(ErrorCode::NotFound, "expected `traces`, `logs` or `metrics`").into_http_response(),
+        Some(signal) => {
+            export(
+                &relay,
+                signal,
+                Some(format!("Bearer {token}")),
+                origin,
+                &headers,
+                body,
+            )
+            .await
+        }
+        None => ApiError::new(
+            ErrorCode::NotFound,
+            "expected `traces`, `logs` or `metrics`",
+        )
+        .into_http_response(),
     }
 }
 
@@ -125,15 +169,34 @@ async fn export(
     headers: &HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    let is = |name, value: &str| headers.get(name).is_some_and(|it| it.as_bytes().starts_with(value.as_bytes()));
-    let form = if is(header::CONTENT_TYPE, JSON) { OtlpEncoding::Json } else { OtlpEncoding::Protobuf };
+    let is = |name, value: &str| {
+        headers
+            .get(name)
+            .is_some_and(|it| it.as_bytes().starts_with(value.as_bytes()))
+    };
+    let form = if is(header::CONTENT_TYPE, JSON) {
+        OtlpEncoding::Json
+    } else {
+        OtlpEncoding::Protobuf
+    };
     let taking = async {
-        let body = decompress(headers.get(header::CONTENT_ENCODING).map_or("", |value| value.to_str().unwrap_or("?")), body)?;
+        let body = decompress(
+            headers
+                .get(header::CONTENT_ENCODING)
+                .map_or("", |value| value.to_str().unwrap_or("?")),
+            body,
+        )?;
         ingest(relay, signal, authorization.as_deref(), origin, form, body).await
     };
     match (taking.await, form) {
-        (Ok(refused), OtlpEncoding::Protobuf) => response(StatusCode::OK, form, export_response(refused).encode_to_vec()),
-        (Ok(refused), OtlpEncoding::Json) if refused == RejectedRecords::default() => response(StatusCode::OK, form, b"{}".to_vec()),
+        (Ok(refused), OtlpEncoding::Protobuf) => response(
+            StatusCode::OK,
+            form,
+            export_response(refused).encode_to_vec(),
+        ),
+        (Ok(refused), OtlpEncoding::Json) if refused == RejectedRecords::default() => {
+            response(StatusCode::OK, form, b"{}".to_vec())
+        }
         (Ok(RejectedRecords { count, why }), OtlpEncoding::Json) => {
             let partial = json!({ "partialSuccess": { signal.rejected(): count.to_string(), "errorMessage": why } });
             response(StatusCode::OK, form, partial.to_string().into_bytes())
@@ -151,23 +214,40 @@ async fn ingest(
     form: OtlpEncoding,
     body: Bytes,
 ) -> Result<RejectedRecords, ApiError> {
-    let (caller, tenant) = relay.with_tenant(relay.callers.find_exporter(authorization, origin)?, origin)?;
+    let (caller, tenant) =
+        relay.with_tenant(relay.callers.find_exporter(authorization, origin)?, origin)?;
     // In JSON, the empty request is an object without members.
-    let is_empty_object = form == OtlpEncoding::Json && body.iter().filter(|byte| !byte.is_ascii_whitespace()).eq(b"{}");
+    let is_empty_object = form == OtlpEncoding::Json
+        && body
+            .iter()
+            .filter(|byte| !byte.is_ascii_whitespace())
+            .eq(b"{}");
     if body.is_empty() || is_empty_object {
         return Ok(RejectedRecords::default());
     }
     if signal == OtlpSignal::Metrics {
-        return tenant.telemetry.receive_metrics(&caller, form, &body).await.map(|()| RejectedRecords::default());
+        return tenant
+            .telemetry
+            .receive_metrics(&caller, form, &body)
+            .await
+            .map(|()| RejectedRecords::default());
     }
     tenant.check_recording()?;
-    tenant.telemetry.receive(&caller, form, body, &tenant.store).await
+    tenant
+        .telemetry
+        .receive(&caller, form, body, &tenant.store)
+        .await
 }
 
 fn export_response(refused: RejectedRecords) -> ExportResponse {
     let RejectedRecords { count, why } = refused;
-    let partial = PartialSuccess { rejected: i64::try_from(count).unwrap_or(i64::MAX), error_message: why };
-    ExportResponse { partial_success: Some(partial).filter(|it| *it != PartialSuccess::default()) }
+    let partial = PartialSuccess {
+        rejected: i64::try_from(count).unwrap_or(i64::MAX),
+        error_message: why,
+    };
+    ExportResponse {
+        partial_success: Some(partial).filter(|it| *it != PartialSuccess::default()),
+    }
 }
 
 fn refusal(problem: &ApiError, form: OtlpEncoding) -> Response<Body> {
@@ -175,18 +255,28 @@ fn refusal(problem: &ApiError, form: OtlpEncoding) -> Response<Body> {
         ErrorCode::UnknownCaller => StatusCode::UNAUTHORIZED,
         ErrorCode::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         // The only errors that an exporter retries.
-        ErrorCode::JournalFull | ErrorCode::LedgerAway | ErrorCode::StaleDirectory => StatusCode::SERVICE_UNAVAILABLE,
+        ErrorCode::JournalFull | ErrorCode::LedgerAway | ErrorCode::StaleDirectory => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         _ => StatusCode::BAD_REQUEST,
     };
     let said = match form {
-        OtlpEncoding::Json => json!({ "code": i32::from(grpc::code(problem.error)), "message": problem.message }).to_string().into_bytes(),
-        OtlpEncoding::Protobuf => {
-            RpcStatus { code: i32::from(grpc::code(problem.error)), message: problem.message.clone() }.encode_to_vec()
+        OtlpEncoding::Json => {
+            json!({ "code": i32::from(grpc::code(problem.error)), "message": problem.message })
+                .to_string()
+                .into_bytes()
         }
+        OtlpEncoding::Protobuf => RpcStatus {
+            code: i32::from(grpc::code(problem.error)),
+            message: problem.message.clone(),
+        }
+        .encode_to_vec(),
     };
     let mut response = response(status, form, said);
     if status == StatusCode::SERVICE_UNAVAILABLE {
-        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
+        response
+            .headers_mut()
+            .insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
     }
     response
 }
@@ -194,8 +284,14 @@ fn refusal(problem: &ApiError, form: OtlpEncoding) -> Response<Body> {
 fn response(status: StatusCode, form: OtlpEncoding, body: Vec<u8>) -> Response<Body> {
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
-    let kind = if form == OtlpEncoding::Json { JSON } else { PROTOBUF };
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    let kind = if form == OtlpEncoding::Json {
+        JSON
+    } else {
+        PROTOBUF
+    };
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 
@@ -207,9 +303,21 @@ mod tests {
     fn only_what_may_pass_later_is_to_be_sent_again() {
         let answer = |word| {
             let answer = refusal(&ApiError::new(word, "no"), OtlpEncoding::Protobuf);
-            (answer.status().as_u16(), answer.headers().contains_key(header::RETRY_AFTER))
+            (
+                answer.status().as_u16(),
+                answer.headers().contains_key(header::RETRY_AFTER),
+            )
         };
-        let answers = [ErrorCode::JournalFull, ErrorCode::Invalid, ErrorCode::UnknownCaller, ErrorCode::TooLarge].map(answer);
-        assert_eq!(answers, [(503, true), (400, false), (401, false), (413, false)]);
+        let answers = [
+            ErrorCode::JournalFull,
+            ErrorCode::Invalid,
+            ErrorCode::UnknownCaller,
+            ErrorCode::TooLarge,
+        ]
+        .map(answer);
+        assert_eq!(
+            answers,
+            [(503, true), (400, false), (401, false), (413, false)]
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! One tenant's delivery progress, and what blocks it. The forwarder writes it; request handlers and the health check read it.
+//! One tenant's delivery progress, and what blocks it. The forwarder writes it; request handlers
+//! and the health check read it.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -26,7 +27,8 @@ pub(crate) struct DeliveryProgress {
     /// The log has at least this many entries.
     log_size: AtomicU64,
     pub(crate) counters: DeliveryCounters,
-    /// Notified when another process has used an authorization lane. The forwarder then uses lane 0 to decide which one continues.
+    /// Notified when another process has used an authorization lane. The forwarder then uses lane 0
+    /// to decide which one continues.
     pub(crate) lane_conflict: Notify,
 }
 
@@ -62,10 +64,19 @@ impl DeliveryProgress {
         }
     }
 
-    /// Notes events that are on disk, so that authorization requests of their sessions are ordered after them.
-    pub(crate) fn note_queued<'a>(&self, events: impl IntoIterator<Item = &'a v1::Event>, newest: u64) {
-        let sessions = events.into_iter().filter_map(|event| event.session.as_ref());
-        self.state().sessions.extend(sessions.map(|session| (session.session_id.clone(), newest)));
+    /// Notes events that are on disk, so that authorization requests of their sessions are ordered
+    /// after them.
+    pub(crate) fn note_queued<'a>(
+        &self,
+        events: impl IntoIterator<Item = &'a v1::Event>,
+        newest: u64,
+    ) {
+        let sessions = events
+            .into_iter()
+            .filter_map(|event| event.session.as_ref());
+        self.state()
+            .sessions
+            .extend(sessions.map(|session| (session.session_id.clone(), newest)));
     }
 
     /// Forgets the sessions whose events are all delivered.
@@ -73,7 +84,8 @@ impl DeliveryProgress {
         self.state().sessions.retain(|_, newest| *newest > position);
     }
 
-    /// Waits until the log has every event of a session that was taken before. Returns false if delivery ends first.
+    /// Waits until the log has every event of a session that was taken before. Returns false if
+    /// delivery ends first.
     pub(crate) async fn wait_for_session(&self, session: &str) -> bool {
         let position = self.state().sessions.get(session).copied();
         self.wait_for_position(position.unwrap_or(0)).await
@@ -86,7 +98,11 @@ impl DeliveryProgress {
 
     /// Waits until the log has the queue up to a position. Returns false if delivery ends first.
     pub(crate) async fn wait_for_position(&self, position: u64) -> bool {
-        self.settled.clone().wait_for(|settled| *settled >= position).await.is_ok()
+        self.settled
+            .clone()
+            .wait_for(|settled| *settled >= position)
+            .await
+            .is_ok()
     }
 
     /// Takes note of an entry that the ledger has.
@@ -100,21 +116,43 @@ impl DeliveryProgress {
 
     /// Returns why the ledger rejected what a request brought, if it did lately.
     pub(crate) fn rejected(&self, request_id: &str) -> Option<ApiError> {
-        self.state().rejected.iter().find(|(id, _)| id == request_id).map(|(_, problem)| problem.clone())
+        self.state()
+            .rejected
+            .iter()
+            .find(|(id, _)| id == request_id)
+            .map(|(_, problem)| problem.clone())
     }
 
     /// Takes note of what the ledger rejected of a batch.
-    pub(crate) fn note_rejected(&self, events: &[(u64, QueuedEvent)], receipt: &v1::AppendResponse) {
-        for (((_, prepared), event), index) in events.iter().zip(&receipt.events).zip(receipt.first_index..) {
+    pub(crate) fn note_rejected(
+        &self,
+        events: &[(u64, QueuedEvent)],
+        receipt: &v1::AppendResponse,
+    ) {
+        for (((_, prepared), event), index) in events
+            .iter()
+            .zip(&receipt.events)
+            .zip(receipt.first_index..)
+        {
             if event.rejection == 0 {
                 continue;
             }
             let problem = ApiError::rejected(index, event);
-            tracing::warn!(index, session = prepared.session, "an event has no effect: {}", problem.message);
+            tracing::warn!(
+                index,
+                session = prepared.session,
+                "an event has no effect: {}",
+                problem.message
+            );
             self.counters.rejected.fetch_add(1, Ordering::Relaxed);
-            let correlation = v1::Event::decode(prepared.event.clone()).ok().and_then(|event| event.correlation);
+            let correlation = v1::Event::decode(prepared.event.clone())
+                .ok()
+                .and_then(|event| event.correlation);
             let rejected = &mut self.state().rejected;
-            rejected.push_back((correlation.map_or_else(String::new, |it| it.request_id), problem));
+            rejected.push_back((
+                correlation.map_or_else(String::new, |it| it.request_id),
+                problem,
+            ));
             if rejected.len() > REJECTED_MAX {
                 rejected.pop_front();
             }
@@ -131,7 +169,9 @@ impl DeliveryProgress {
     }
 
     pub(crate) fn note_unreachable(&self) {
-        self.state().unreachable_since.get_or_insert_with(Instant::now);
+        self.state()
+            .unreachable_since
+            .get_or_insert_with(Instant::now);
     }
 
     /// Returns why the last attempt to deliver failed, if it did.

@@ -29,17 +29,34 @@ pub(crate) struct PromptRecord {
 
 impl PromptRecord {
     /// Makes this the latest prompt of a session, and that of its turn, if the agent names one.
-    pub(crate) fn writes(&self, caller: &Caller, session: &str, turn: Option<&str>) -> Vec<WriteOp> {
+    pub(crate) fn writes(
+        &self,
+        caller: &Caller,
+        session: &str,
+        turn: Option<&str>,
+    ) -> Vec<WriteOp> {
         // Cannot fail: it has no floats, and no maps with non-string keys.
         let record = serde_json::to_vec(self).unwrap_or_default();
-        let keys = [Some(key(caller.name(), session, None)), turn.map(|turn| key(caller.name(), session, Some(turn)))];
+        let keys = [
+            Some(key(caller.name(), session, None)),
+            turn.map(|turn| key(caller.name(), session, Some(turn))),
+        ];
         keys.into_iter()
             .flatten()
-            .map(|key| WriteOp::PutIdempotencyRecord { key, record: record.clone(), at_s: now_s() + KEPT_S })
+            .map(|key| WriteOp::PutIdempotencyRecord {
+                key,
+                record: record.clone(),
+                at_s: now_s() + KEPT_S,
+            })
             .collect()
     }
 
-    pub(crate) fn read(store: &RelayStore, caller: &str, session: &str, turn: Option<&str>) -> Result<Option<Self>, Fault> {
+    pub(crate) fn read(
+        store: &RelayStore,
+        caller: &str,
+        session: &str,
+        turn: Option<&str>,
+    ) -> Result<Option<Self>, Fault> {
         store.json_record(&key(caller, session, turn))
     }
 }
@@ -48,7 +65,8 @@ fn key(caller: &str, session: &str, turn: Option<&str>) -> String {
     format!("prompt:{caller}\n{session}\n{}", turn.unwrap_or(""))
 }
 
-/// Keeps parallel calls of a session from recording their prompt twice. Sessions share the locks by hash.
+/// Keeps parallel calls of a session from recording their prompt twice. Sessions share the locks by
+/// hash.
 #[derive(Debug, Default)]
 pub(crate) struct PromptLocks {
     locks: [Mutex<()>; 32],
@@ -57,7 +75,8 @@ pub(crate) struct PromptLocks {
 
 impl PromptLocks {
     pub(crate) async fn lock(&self, session: &str) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-        let position = usize::try_from(self.hasher.hash_one(session) % self.locks.len() as u64).ok()?;
+        let position =
+            usize::try_from(self.hasher.hash_one(session) % self.locks.len() as u64).ok()?;
         Some(self.locks.get(position)?.lock().await)
     }
 }
@@ -65,6 +84,12 @@ impl PromptLocks {
 impl EventReport {
     pub(crate) fn of_prompt(session: String, parent_session: String, prompt: String) -> Self {
         let body = Map::from_iter([("intent_declared".to_owned(), Map::new().into())]);
-        Self { session, parent_session, prompt: Some(prompt), body, ..Self::default() }
+        Self {
+            session,
+            parent_session,
+            prompt: Some(prompt),
+            body,
+            ..Self::default()
+        }
     }
 }

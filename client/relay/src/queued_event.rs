@@ -17,7 +17,13 @@ pub(crate) struct QueuedEvent {
 
 impl QueuedEvent {
     pub(crate) fn new(event: &v1::Event) -> Self {
-        let session = event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
-        Self { event: event.encode_to_vec().into(), session }
+        let session = event
+            .session
+            .as_ref()
+            .map_or_else(String::new, |it| it.session_id.clone());
+        Self {
+            event: event.encode_to_vec().into(),
+            session,
+        }
     }
 }

@@ -41,7 +41,13 @@ impl Tenant {
     ) -> Result<(), Fault> {
         for item in items {
             if matches!(item, MemoryItem::Text(SessionText::Gap, _)) {
-                update.mark(session, TreeState { has_gap: true, ..TreeState::default() })?;
+                update.mark(
+                    session,
+                    TreeState {
+                        has_gap: true,
+                        ..TreeState::default()
+                    },
+                )?;
                 continue;
             }
             let tree = update.tree(session)?;
@@ -51,62 +57,145 @@ impl Tenant {
             if !(has_written && tree.state.has_gap) {
                 let stored = self.memory.remember(&tree.key, scope, item);
                 let has_gap = stored.lost_written || (stored.was_empty && tree.state.has_written);
-                update.mark(session, TreeState { read_free_text, has_written, has_gap })?;
+                update.mark(
+                    session,
+                    TreeState {
+                        read_free_text,
+                        has_written,
+                        has_gap,
+                    },
+                )?;
             }
         }
         Ok(())
     }
 
-    /// Returns the names under which erasures may name the person, the owners and the session of an event.
+    /// Returns the names under which erasures may name the person, the owners and the session of an
+    /// event.
     pub(crate) fn erasure_scope(&self, event: &v1::Event) -> Result<ErasureScope, Fault> {
         let spellings = |name: Option<&String>| -> Result<BTreeSet<String>, Fault> {
-            let Some(name) = name else { return Ok(BTreeSet::new()) };
-            Ok([name.clone(), self.content.privacy.pseudonym(&self.id, name)?].into())
+            let Some(name) = name else {
+                return Ok(BTreeSet::new());
+            };
+            Ok([
+                name.clone(),
+                self.content.privacy.pseudonym(&self.id, name)?,
+            ]
+            .into())
         };
-        let mut subjects = spellings(event.attribution.as_ref().and_then(|by| by.initiator.as_ref()).map(|it| &it.subject))?;
+        let mut subjects = spellings(
+            event
+                .attribution
+                .as_ref()
+                .and_then(|by| by.initiator.as_ref())
+                .map(|it| &it.subject),
+        )?;
         subjects.extend(proofline_client::owner_tags(event));
-        Ok(ErasureScope { subjects, sessions: spellings(event.session.as_ref().map(|it| &it.session_id))? })
+        Ok(ErasureScope {
+            subjects,
+            sessions: spellings(event.session.as_ref().map(|it| &it.session_id))?,
+        })
     }
 
-    /// Remembers a call that may run now. `is_judged` is false if it runs without a verdict, which teaches the baseline nothing.
-    pub(crate) async fn remember_allowed(&self, pending: &PendingRequest, is_judged: bool) -> Result<(), Fault> {
+    /// Remembers a call that may run now. `is_judged` is false if it runs without a verdict, which
+    /// teaches the baseline nothing.
+    pub(crate) async fn remember_allowed(
+        &self,
+        pending: &PendingRequest,
+        is_judged: bool,
+    ) -> Result<(), Fault> {
         let mut update = ContextUpdate::new(self, &pending.caller);
         let Some(call) = &pending.call else {
-            let session = pending.event.session.as_ref().map_or("", |it| &it.session_id);
+            let session = pending
+                .event
+                .session
+                .as_ref()
+                .map_or("", |it| &it.session_id);
             update.mark(session, TreeState::UNKNOWN)?;
             return update.commit().await;
         };
-        let written =
-            call.may_write.then(|| MemoryItem::Text(SessionText::written(&call.arguments, TEXT_BYTES_MAX), TextSource::default()));
-        self.remember(&mut update, &call.session, &call.scope, written.into_iter().chain(MemoryItem::of_call(&pending.key, call)))?;
-        update.mark(&call.session, TreeState { read_free_text: call.is_untrusted, ..TreeState::default() })?;
+        let written = call.may_write.then(|| {
+            MemoryItem::Text(
+                SessionText::written(&call.arguments, TEXT_BYTES_MAX),
+                TextSource::default(),
+            )
+        });
+        self.remember(
+            &mut update,
+            &call.session,
+            &call.scope,
+            written
+                .into_iter()
+                .chain(MemoryItem::of_call(&pending.key, call)),
+        )?;
+        update.mark(
+            &call.session,
+            TreeState {
+                read_free_text: call.is_untrusted,
+                ..TreeState::default()
+            },
+        )?;
         update.commit().await?;
-        let learned = call.new_targets.iter().filter(|_| is_judged).map(|key| WriteOp::PutIdempotencyRecord {
-            key: key.clone(),
-            record: Vec::new(),
-            at_s: now_s() + BASELINE_KEPT_S,
+        let learned = call.new_targets.iter().filter(|_| is_judged).map(|key| {
+            WriteOp::PutIdempotencyRecord {
+                key: key.clone(),
+                record: Vec::new(),
+                at_s: now_s() + BASELINE_KEPT_S,
+            }
         });
-        let spawned = call.spawn_keys.iter().map(|key| WriteOp::PutIdempotencyRecord {
-            key: key.clone(),
-            record: call.session.clone().into(),
-            at_s: now_s(),
-        });
+        let spawned = call
+            .spawn_keys
+            .iter()
+            .map(|key| WriteOp::PutIdempotencyRecord {
+                key: key.clone(),
+                record: call.session.clone().into(),
+                at_s: now_s(),
+            });
         let writes: Vec<_> = learned.chain(spawned).collect();
         // The next request must see them.
-        if writes.is_empty() { Ok(()) } else { self.store.write(writes).await }
+        if writes.is_empty() {
+            Ok(())
+        } else {
+            self.store.write(writes).await
+        }
     }
 
-    /// Returns the keys under which to recognize the prompts of a spawning call when a new session begins with one.
-    pub(crate) fn spawn_keys(&self, caller: &str, intent: &v1::Event, arguments: &Value) -> Result<Vec<String>, Fault> {
+    /// Returns the keys under which to recognize the prompts of a spawning call when a new session
+    /// begins with one.
+    pub(crate) fn spawn_keys(
+        &self,
+        caller: &str,
+        intent: &v1::Event,
+        arguments: &Value,
+    ) -> Result<Vec<String>, Fault> {
         let is_spawn = matches!(&intent.body, Some(Body::ActionIntent(intent)) if intent.verb() == v1::ActionVerb::Spawn);
-        let texts = arguments.as_object().filter(|_| is_spawn).into_iter().flat_map(|members| members.values().filter_map(Value::as_str));
-        texts.filter(|text| text.len() >= SPAWN_PROMPT_BYTES_MIN).take(8).map(|text| self.spawn_key(caller, intent, text)).collect()
+        let texts = arguments
+            .as_object()
+            .filter(|_| is_spawn)
+            .into_iter()
+            .flat_map(|members| members.values().filter_map(Value::as_str));
+        texts
+            .filter(|text| text.len() >= SPAWN_PROMPT_BYTES_MIN)
+            .take(8)
+            .map(|text| self.spawn_key(caller, intent, text))
+            .collect()
     }
 
     fn spawn_key(&self, caller: &str, event: &v1::Event, prompt: &str) -> Result<String, Fault> {
-        let subject = event.attribution.as_ref().and_then(|by| by.initiator.as_ref()).map_or("", |it| &it.subject);
+        let subject = event
+            .attribution
+            .as_ref()
+            .and_then(|by| by.initiator.as_ref())
+            .map_or("", |it| &it.subject);
         let subject = self.content.privacy.pseudonym(&self.id, subject)?;
-        Ok(format!("spawned:{}", hex::encode(self.content.policy.keyed_digest(&self.id, &["spawn", caller, &subject, prompt.trim()])?)))
+        Ok(format!(
+            "spawned:{}",
+            hex::encode(
+                self.content
+                    .policy
+                    .keyed_digest(&self.id, &["spawn", caller, &subject, prompt.trim()])?
+            )
+        ))
     }
 
     /// Links the sessions that a reported event shows to be parent and child.
@@ -118,44 +207,93 @@ impl Tenant {
         event: &v1::Event,
     ) -> Result<(), Fault> {
         match (&event.body, report.prompt_text()) {
-            (Some(Body::SubAgentSpawned(spawned)), _) => update.link(&spawned.child_session_id, &report.session),
+            (Some(Body::SubAgentSpawned(spawned)), _) => {
+                update.link(&spawned.child_session_id, &report.session)
+            }
             (Some(Body::HandedOff(handed)), _) if update.is_new(&handed.to_session_id)? => {
                 update.link(&handed.to_session_id, &report.session)
             }
             (Some(Body::IntentDeclared(_)), Some(prompt)) => {
-                let spawner = self.store.idempotency_record(&self.spawn_key(caller.name(), event, prompt)?)?;
-                update.link(&report.session, &String::from_utf8_lossy(&spawner.unwrap_or_default()))
+                let spawner = self.store.idempotency_record(&self.spawn_key(
+                    caller.name(),
+                    event,
+                    prompt,
+                )?)?;
+                update.link(
+                    &report.session,
+                    &String::from_utf8_lossy(&spawner.unwrap_or_default()),
+                )
             }
             _ => Ok(()),
         }
     }
 
-    /// Remembers the prompt, the arguments or the result of a reported event. No map has read such a result, so it vouches for nothing.
-    pub(crate) fn remember_report(&self, update: &mut ContextUpdate<'_>, report: &EventReport, event: &v1::Event) -> Result<(), Fault> {
-        let texts = match (&event.body, report.prompt_text(), &report.arguments, &report.result) {
-            (Some(Body::IntentDeclared(intent)), Some(prompt), ..) if update.tree(&report.session)?.sessions.len() == 1 => {
+    /// Remembers the prompt, the arguments or the result of a reported event. No map has read such
+    /// a result, so it vouches for nothing.
+    pub(crate) fn remember_report(
+        &self,
+        update: &mut ContextUpdate<'_>,
+        report: &EventReport,
+        event: &v1::Event,
+    ) -> Result<(), Fault> {
+        let texts = match (
+            &event.body,
+            report.prompt_text(),
+            &report.arguments,
+            &report.result,
+        ) {
+            (Some(Body::IntentDeclared(intent)), Some(prompt), ..)
+                if update.tree(&report.session)?.sessions.len() == 1 =>
+            {
                 prompt_author::session_texts(prompt, intent)
             }
             // An agent wrote a sub-agent's prompt.
-            (Some(Body::IntentDeclared(_)), Some(prompt), ..) => vec![SessionText::Written(vec![prompt.to_owned()])],
+            (Some(Body::IntentDeclared(_)), Some(prompt), ..) => {
+                vec![SessionText::Written(vec![prompt.to_owned()])]
+            }
             (.., Some(arguments), _) => vec![SessionText::written(arguments, TEXT_BYTES_MAX)],
             (.., Some(result)) => {
-                let result = SessionText::result(&ToolResult::read(result.clone()), &Value::Null, ResultTrust::Nothing, TEXT_BYTES_MAX);
+                let result = SessionText::result(
+                    &ToolResult::read(result.clone()),
+                    &Value::Null,
+                    ResultTrust::Nothing,
+                    TEXT_BYTES_MAX,
+                );
                 vec![SessionText::Result(result)]
             }
             _ => return Ok(()),
         };
 
-        let source = TextSource { event_id: event.event_id.clone(), owners: proofline_client::owner_tags(event), ..TextSource::default() };
-        let items = texts.into_iter().map(|text| MemoryItem::Text(text, source.clone()));
+        let source = TextSource {
+            event_id: event.event_id.clone(),
+            owners: proofline_client::owner_tags(event),
+            ..TextSource::default()
+        };
+        let items = texts
+            .into_iter()
+            .map(|text| MemoryItem::Text(text, source.clone()));
         self.remember(update, &report.session, &self.erasure_scope(event)?, items)
     }
 
     /// Returns what a caller's server last said of a tool.
-    pub(crate) fn hints(&self, caller: &str, server: &str, tool: &str) -> Result<Option<ToolHints>, Fault> {
-        let damaged = |error| Fault::new(FaultCause::DiskError, format!("the stored definition of tool {tool:?} is damaged: {error}"));
-        let record = self.store.idempotency_record(&hints_key(caller, server, tool))?;
-        record.map(|record| serde_json::from_slice(&record).map_err(damaged)).transpose()
+    pub(crate) fn hints(
+        &self,
+        caller: &str,
+        server: &str,
+        tool: &str,
+    ) -> Result<Option<ToolHints>, Fault> {
+        let damaged = |error| {
+            Fault::new(
+                FaultCause::DiskError,
+                format!("the stored definition of tool {tool:?} is damaged: {error}"),
+            )
+        };
+        let record = self
+            .store
+            .idempotency_record(&hints_key(caller, server, tool))?;
+        record
+            .map(|record| serde_json::from_slice(&record).map_err(damaged))
+            .transpose()
     }
 
     /// Applies the ledger's erasures to the memory and expires it. Never returns.
@@ -163,9 +301,16 @@ impl Tenant {
         let mut last_error = String::new();
         loop {
             self.memory.expire();
-            let error = self.apply_erasures().await.err().map_or_else(String::new, |error| format!("{error:#}"));
+            let error = self
+                .apply_erasures()
+                .await
+                .err()
+                .map_or_else(String::new, |error| format!("{error:#}"));
             if !error.is_empty() && error != last_error {
-                tracing::warn!(tenant = self.id, "erasures do not reach the memory of sessions: {error}");
+                tracing::warn!(
+                    tenant = self.id,
+                    "erasures do not reach the memory of sessions: {error}"
+                );
             }
             last_error = error;
             tokio::time::sleep(ERASURE_POLL_INTERVAL).await;
@@ -175,7 +320,9 @@ impl Tenant {
     async fn apply_erasures(&self) -> Result<()> {
         loop {
             let cursor = self.store.idempotency_record(ERASURE_CURSOR_KEY)?;
-            let after = cursor.and_then(|cursor| cursor.try_into().ok()).map_or(0, u64::from_be_bytes);
+            let after = cursor
+                .and_then(|cursor| cursor.try_into().ok())
+                .map_or(0, u64::from_be_bytes);
             let page = match self.client.erasures_after(&self.collector_id, after).await {
                 Ok(page) if page.next_after > after => page,
                 // Health checks report an outage.
@@ -183,16 +330,32 @@ impl Tenant {
                 Err(error) => return Err(error.into()),
             };
             self.memory.erase(&page.erasures).await?;
-            self.store.put_idempotency_record(ERASURE_CURSOR_KEY.to_owned(), page.next_after.to_be_bytes().into(), NEVER_EXPIRES_S).await?;
+            self.store
+                .put_idempotency_record(
+                    ERASURE_CURSOR_KEY.to_owned(),
+                    page.next_after.to_be_bytes().into(),
+                    NEVER_EXPIRES_S,
+                )
+                .await?;
         }
     }
 }
 
 /// Returns the write that keeps what a `tool_defined` event's definition says.
-pub(crate) fn hints_write(caller: &str, report: &EventReport, event: &v1::Event) -> Option<WriteOp> {
-    let Some(Body::ToolDefined(tool)) = &event.body else { return None };
+pub(crate) fn hints_write(
+    caller: &str,
+    report: &EventReport,
+    event: &v1::Event,
+) -> Option<WriteOp> {
+    let Some(Body::ToolDefined(tool)) = &event.body else {
+        return None;
+    };
     let record = serde_json::to_vec(&ToolHints::of_definition(report.definition.as_ref()?)).ok()?;
-    Some(WriteOp::PutIdempotencyRecord { key: hints_key(caller, &tool.server_id, &tool.name), record, at_s: NEVER_EXPIRES_S })
+    Some(WriteOp::PutIdempotencyRecord {
+        key: hints_key(caller, &tool.server_id, &tool.name),
+        record,
+        at_s: NEVER_EXPIRES_S,
+    })
 }
 
 fn hints_key(caller: &str, server: &str, tool: &str) -> String {

@@ -1,7 +1,8 @@
 //! Reads the JSON body of a report, however large a tool has made its result.
 //!
-//! Refusing such a body would lose the status and the resources of a call that has run. So beyond the limit of other requests, its largest
-//! members are replaced while it streams in, in bounded memory.
+//! Refusing such a body would lose the status and the resources of a call that has run. So beyond
+//! the limit of other requests, its largest members are replaced while it streams in, in bounded
+//! memory.
 
 use axum::body::Body;
 use futures::StreamExt as _;
@@ -27,9 +28,16 @@ pub(crate) struct ReportBody {
 
 impl ReportBody {
     pub(crate) async fn read(body: Body) -> Result<Self, ApiError> {
-        let (mut chunks, mut whole, mut pruner, mut bytes) = (body.into_data_stream(), Vec::new(), JsonPruner::default(), 0);
+        let (mut chunks, mut whole, mut pruner, mut bytes) = (
+            body.into_data_stream(),
+            Vec::new(),
+            JsonPruner::default(),
+            0,
+        );
         while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| ApiError::invalid("body", format!("the body did not arrive whole: {error}")))?;
+            let chunk = chunk.map_err(|error| {
+                ApiError::invalid("body", format!("the body did not arrive whole: {error}"))
+            })?;
             bytes += chunk.len();
             whole.extend_from_slice(&chunk);
             if bytes > BODY_BYTES_MAX {
@@ -38,15 +46,23 @@ impl ReportBody {
             if bytes > STREAM_BYTES_MAX || pruner.kept.len() > BODY_BYTES_MAX {
                 return Err(ApiError::new(
                     ErrorCode::TooLarge,
-                    format!("the body is too large even for a report: it has more than {bytes} bytes"),
+                    format!(
+                        "the body is too large even for a report: it has more than {bytes} bytes"
+                    ),
                 ));
             }
         }
         if bytes <= BODY_BYTES_MAX && !has_too_many_values(&whole) {
-            return Ok(Self { json: whole, cut: Vec::new() });
+            return Ok(Self {
+                json: whole,
+                cut: Vec::new(),
+            });
         }
         pruner.feed(&whole);
-        Ok(Self { json: pruner.kept, cut: pruner.cut })
+        Ok(Self {
+            json: pruner.kept,
+            cut: pruner.cut,
+        })
     }
 
     pub(crate) fn is_cut(&self) -> bool {
@@ -58,7 +74,8 @@ impl ReportBody {
     }
 }
 
-/// Copies a JSON object, and replaces the values that are too long. It only finds where values end; the parser judges the result.
+/// Copies a JSON object, and replaces the values that are too long. It only finds where values end;
+/// the parser judges the result.
 #[derive(Default)]
 struct JsonPruner {
     kept: Vec<u8>,
@@ -87,7 +104,9 @@ impl JsonPruner {
             }
             match (self.value, byte) {
                 (None, b':') if is_top_level => self.value = Some((self.kept.len(), 0)),
-                (None, b'{' | b',') if self.scanner.is_top_level() => self.name_start = self.kept.len(),
+                (None, b'{' | b',') if self.scanner.is_top_level() => {
+                    self.name_start = self.kept.len()
+                }
                 _ => {}
             }
         }
@@ -95,11 +114,22 @@ impl JsonPruner {
 
     fn end_member(&mut self) {
         let has_too_many = std::mem::take(&mut self.scanner.values) > MEMBER_VALUES_MAX;
-        let Some((start, length)) = self.value.take().filter(|(_, length)| has_too_many || *length > MEMBER_BYTES_MAX) else { return };
+        let Some((start, length)) = self
+            .value
+            .take()
+            .filter(|(_, length)| has_too_many || *length > MEMBER_BYTES_MAX)
+        else {
+            return;
+        };
         // A name that does not parse fails the whole body later.
-        self.cut.extend(self.kept.get(self.name_start..start - 1).and_then(|name| serde_json::from_slice(name).ok()));
+        self.cut.extend(
+            self.kept
+                .get(self.name_start..start - 1)
+                .and_then(|name| serde_json::from_slice(name).ok()),
+        );
         self.kept.truncate(start);
-        self.kept.extend_from_slice(format!("\"[cut from {length} bytes]\"").as_bytes());
+        self.kept
+            .extend_from_slice(format!("\"[cut from {length} bytes]\"").as_bytes());
     }
 }
 
@@ -113,9 +143,12 @@ mod tests {
     fn only_long_values_are_replaced_wherever_the_chunks_end() {
         let tricky = json!({ "a,b": ["}", "\\\"", { "c": "\\" }] });
         let long = json!({ "text": "\"},".repeat(MEMBER_BYTES_MAX / 3) });
-        let body = format!("{{ \"first:\" : {tricky},\n \"result\":{long}, \"status\": \"succeeded\"}}");
+        let body =
+            format!("{{ \"first:\" : {tricky},\n \"result\":{long}, \"status\": \"succeeded\"}}");
         let mut pruner = JsonPruner::default();
-        body.as_bytes().chunks(4_093).for_each(|chunk| pruner.feed(chunk));
+        body.as_bytes()
+            .chunks(4_093)
+            .for_each(|chunk| pruner.feed(chunk));
         let mark = format!("[cut from {} bytes]", long.to_string().len());
         assert_eq!(
             serde_json::from_slice::<Value>(&pruner.kept).unwrap(),

@@ -36,7 +36,8 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) arguments: Value,
     /// Identifies values of which `arguments` has only a rendering. An approval binds both.
     pub(crate) arguments_digest: Option<String>,
-    /// The call has a value that neither `arguments` nor `arguments_digest` identifies, so no approval may let it run.
+    /// The call has a value that neither `arguments` nor `arguments_digest` identifies, so no
+    /// approval may let it run.
     #[serde(default)]
     pub(crate) arguments_incomplete: bool,
     pub(crate) cwd: Option<String>,
@@ -117,7 +118,8 @@ pub(crate) struct OutcomeReport {
 }
 
 impl OutcomeReport {
-    /// Takes the result out of the report. If it says that the tool failed, so does the report afterwards.
+    /// Takes the result out of the report. If it says that the tool failed, so does the report
+    /// afterwards.
     pub(crate) fn take_result(&mut self) -> Option<ToolResult> {
         let result = ToolResult::read(self.result.take()?);
         if result.is_error && self.status == ReportedStatus::Succeeded {
@@ -127,12 +129,15 @@ impl OutcomeReport {
         Some(result)
     }
 
-    /// Takes note of what was cut from the body, in which `result` is the member with the tool's result. The result becomes its mark,
-    /// and `error_type` carries that too: resources that the tool map would have found in it are missing.
+    /// Takes note of what was cut from the body, in which `result` is the member with the tool's
+    /// result. The result becomes its mark, and `error_type` carries that too: resources that the
+    /// tool map would have found in it are missing.
     pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {
         self.is_cut = body.has_cut(result) || body.has_cut("error_type");
         if let Some(Value::String(mark)) = self.result.as_ref().filter(|_| body.has_cut(result)) {
-            self.error_type = format!("result {mark} {}", self.error_type).trim_end().to_owned();
+            self.error_type = format!("result {mark} {}", self.error_type)
+                .trim_end()
+                .to_owned();
         }
     }
 }
@@ -200,7 +205,13 @@ impl EventReport {
 
     /// Returns the text of its prompt, which may be a payload.
     pub(crate) fn prompt_text(&self) -> Option<&str> {
-        self.prompt.as_deref().or_else(|| self.payloads.iter().find(|payload| payload.name == PROMPT)?.text.as_deref())
+        self.prompt.as_deref().or_else(|| {
+            self.payloads
+                .iter()
+                .find(|payload| payload.name == PROMPT)?
+                .text
+                .as_deref()
+        })
     }
 }
 
@@ -225,19 +236,27 @@ pub(crate) struct SignInRequest {
     pub(crate) token: String,
 }
 
-/// Reads a body, or says which member is wrong. A byte-order mark is skipped, and half a surrogate pair becomes U+FFFD.
+/// Reads a body, or says which member is wrong. A byte-order mark is skipped, and half a surrogate
+/// pair becomes U+FFFD.
 pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     check_value_count(body)?;
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     let value = serde_json::from_slice(body).or_else(|error| {
-        if error.is_syntax() { serde_json::from_slice(&proofline_traces::replace_lone_surrogates(body)) } else { Err(error) }
+        if error.is_syntax() {
+            serde_json::from_slice(&proofline_traces::replace_lone_surrogates(body))
+        } else {
+            Err(error)
+        }
     });
     value.map_err(|error| ApiError::invalid(member(&error.to_string()), error.to_string()))
 }
 
 pub(crate) fn check_value_count(body: &[u8]) -> Result<(), ApiError> {
     if has_too_many_values(body) {
-        return Err(ApiError::new(ErrorCode::TooLarge, format!("the body has more than {VALUES_MAX} JSON values")));
+        return Err(ApiError::new(
+            ErrorCode::TooLarge,
+            format!("the body has more than {VALUES_MAX} JSON values"),
+        ));
     }
     Ok(())
 }
@@ -249,9 +268,21 @@ fn member(error: &str) -> String {
 
 /// Checks the caller's id, or makes one.
 pub(crate) fn id(given: Option<&str>) -> Result<String, ApiError> {
-    let Some(id) = given else { return Ok(uuid::Uuid::now_v7().to_string()) };
-    let is_id = (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_alphanumeric() || b"._:-".contains(&it));
-    if is_id { Ok(id.to_owned()) } else { Err(ApiError::invalid("id", "1 to 128 letters, digits, `.`, `_`, `:` and `-`")) }
+    let Some(id) = given else {
+        return Ok(uuid::Uuid::now_v7().to_string());
+    };
+    let is_id = (1..=ID_BYTES_MAX).contains(&id.len())
+        && id
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || b"._:-".contains(&it));
+    if is_id {
+        Ok(id.to_owned())
+    } else {
+        Err(ApiError::invalid(
+            "id",
+            "1 to 128 letters, digits, `.`, `_`, `:` and `-`",
+        ))
+    }
 }
 
 #[cfg(test)]
@@ -260,15 +291,30 @@ mod tests {
 
     #[test]
     fn half_an_emoji_and_a_byte_order_mark_are_read() {
-        let body = [b"\xEF\xBB\xBF", br#"["\ud83e", "\udd14\ud83e\udd14", "\\ud83e"]"#.as_slice()].concat();
-        assert_eq!(read::<Vec<String>>(&body).unwrap(), ["\u{fffd}", "\u{fffd}\u{1f914}", r"\ud83e"]);
+        let body = [
+            b"\xEF\xBB\xBF",
+            br#"["\ud83e", "\udd14\ud83e\udd14", "\\ud83e"]"#.as_slice(),
+        ]
+        .concat();
+        assert_eq!(
+            read::<Vec<String>>(&body).unwrap(),
+            ["\u{fffd}", "\u{fffd}\u{1f914}", r"\ud83e"]
+        );
     }
 
     #[test]
     fn a_wrong_member_is_named() {
-        let wrong = |text: &str| read::<AuthorizationRequest>(text.as_bytes()).unwrap_err().field.unwrap();
+        let wrong = |text: &str| {
+            read::<AuthorizationRequest>(text.as_bytes())
+                .unwrap_err()
+                .field
+                .unwrap()
+        };
         assert_eq!(wrong(r#"{"tool": "pay"}"#), "session");
-        assert_eq!(wrong(r#"{"session": "s", "tool": "pay", "tenant": "acme"}"#), "tenant");
+        assert_eq!(
+            wrong(r#"{"session": "s", "tool": "pay", "tenant": "acme"}"#),
+            "tenant"
+        );
         assert_eq!(wrong("nothing"), "body");
         assert!(id(Some("a/b")).is_err() && id(Some("")).is_err() && id(None).is_ok());
     }

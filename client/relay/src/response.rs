@@ -1,4 +1,5 @@
-//! HTTP responses: verdicts and errors. Every response to an authorization request has the member `go`.
+//! HTTP responses: verdicts and errors. Every response to an authorization request has the member
+//! `go`.
 
 use axum::{
     body::Body,
@@ -8,14 +9,16 @@ use proofline_proto::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// The ledger's verdict on an authorization request. It is also stored under the request's id, to make retries idempotent.
+/// The ledger's verdict on an authorization request. It is also stored under the request's id, to
+/// make retries idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AuthorizationResponse {
     pub(crate) id: String,
     pub(crate) go: bool,
     pub(crate) verdict: Verdict,
     pub(crate) message: String,
-    /// Why the call was stopped and what to do instead, from the descriptions of the rules that decided.
+    /// Why the call was stopped and what to do instead, from the descriptions of the rules that
+    /// decided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) explanation: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -50,7 +53,10 @@ pub(crate) struct Finding {
 impl Finding {
     pub(crate) fn from_proto(finding: &v1::Finding) -> Self {
         let severity = finding.severity().label().to_ascii_lowercase();
-        Self { rule: finding.rule_id.clone(), severity }
+        Self {
+            rule: finding.rule_id.clone(),
+            severity,
+        }
     }
 }
 
@@ -102,14 +108,19 @@ impl ErrorCode {
             Self::NotFound | Self::UnknownId => StatusCode::NOT_FOUND,
             Self::IdReused | Self::AlreadyReported | Self::NotAllowed => StatusCode::CONFLICT,
             Self::Rejected => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::LedgerAway | Self::IssuerAway | Self::StaleDirectory => StatusCode::SERVICE_UNAVAILABLE,
+            Self::LedgerAway | Self::IssuerAway | Self::StaleDirectory => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             Self::JournalFull => StatusCode::INSUFFICIENT_STORAGE,
         }
     }
 
     /// Returns whether a retry of the same request may succeed.
     const fn is_retryable(self) -> bool {
-        matches!(self, Self::LedgerAway | Self::IssuerAway | Self::JournalFull)
+        matches!(
+            self,
+            Self::LedgerAway | Self::IssuerAway | Self::JournalFull
+        )
     }
 }
 
@@ -127,27 +138,47 @@ const RETRY_AFTER_S: &str = "1";
 
 impl ApiError {
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
-        Self { error, message: message.into(), field: None, index: None }
+        Self {
+            error,
+            message: message.into(),
+            field: None,
+            index: None,
+        }
     }
 
     pub(crate) fn invalid(field: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { field: Some(field.into()), ..Self::new(ErrorCode::Invalid, message) }
+        Self {
+            field: Some(field.into()),
+            ..Self::new(ErrorCode::Invalid, message)
+        }
     }
 
     pub(crate) fn too_large(field: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { field: Some(field.into()), ..Self::new(ErrorCode::TooLarge, message) }
+        Self {
+            field: Some(field.into()),
+            ..Self::new(ErrorCode::TooLarge, message)
+        }
     }
 
     pub(crate) fn forbidden(field: &str, message: String) -> Self {
-        Self { field: Some(field.to_owned()), ..Self::new(ErrorCode::NotYours, message) }
+        Self {
+            field: Some(field.to_owned()),
+            ..Self::new(ErrorCode::NotYours, message)
+        }
     }
 
     pub(crate) fn unknown_id(id: &str) -> Self {
-        Self::new(ErrorCode::UnknownId, format!("this caller has no recent authorization request with the id {id:?}"))
+        Self::new(
+            ErrorCode::UnknownId,
+            format!("this caller has no recent authorization request with the id {id:?}"),
+        )
     }
 
     pub(crate) fn reused(id: &str) -> Self {
-        Self::new(ErrorCode::IdReused, format!("the id {id:?} was used for another request"))
+        Self::new(
+            ErrorCode::IdReused,
+            format!("the id {id:?} was used for another request"),
+        )
     }
 
     pub(crate) fn unreachable(message: impl Into<String>) -> Self {
@@ -157,9 +188,14 @@ impl ApiError {
     /// The ledger records what it rejects, with the reason.
     pub(crate) fn rejected(index: u64, receipt: &v1::EventReceipt) -> Self {
         let reason = receipt.rejection().label().to_ascii_lowercase();
-        let message = format!("the ledger rejected the event ({reason}), and recorded the rejection");
+        let message =
+            format!("the ledger rejected the event ({reason}), and recorded the rejection");
         let field = Some(receipt.field.clone()).filter(|it| !it.is_empty());
-        Self { field, index: Some(index.to_string()), ..Self::new(ErrorCode::Rejected, message) }
+        Self {
+            field,
+            index: Some(index.to_string()),
+            ..Self::new(ErrorCode::Rejected, message)
+        }
     }
 
     /// Builds the response to an authorization request, which must always have `go`.
@@ -183,7 +219,9 @@ impl ApiError {
         body.extend(self.index.map(|index| ("index".to_owned(), index.into())));
         let mut response = response(self.error.status(), &body);
         if self.error.is_retryable() {
-            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
+            response
+                .headers_mut()
+                .insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
         }
         response
     }
@@ -198,7 +236,12 @@ pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response<Bo
     };
     let mut response = Response::new(Body::from(text));
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.headers_mut().insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/json"),
+    );
+    response
+        .headers_mut()
+        .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }

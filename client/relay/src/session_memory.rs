@@ -1,7 +1,8 @@
-//! What the relay remembers of each tree of sessions: prompts, results, what agents wrote, and calls that are running.
+//! What the relay remembers of each tree of sessions: prompts, results, what agents wrote, and
+//! calls that are running.
 //!
-//! That is content, so each item is a sealed record, and is destroyed when it expires, when room is needed, and when a person or a session
-//! that it concerns is erased. Only an index is in memory.
+//! That is content, so each item is a sealed record, and is destroyed when it expires, when room is
+//! needed, and when a person or a session that it concerns is erased. Only an index is in memory.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -46,7 +47,8 @@ pub(crate) enum MemoryItem {
 impl MemoryItem {
     /// Returns `None` for a call that is too large to be remembered.
     pub(crate) fn of_call(request_key: &str, call: &ToolCall) -> Option<Self> {
-        (call.argument_bytes <= TEXT_BYTES_MAX).then(|| Self::Call(request_key.to_owned(), Box::new(call.clone())))
+        (call.argument_bytes <= TEXT_BYTES_MAX)
+            .then(|| Self::Call(request_key.to_owned(), Box::new(call.clone())))
     }
 }
 
@@ -124,81 +126,156 @@ pub(crate) struct SessionMemory {
 impl SessionMemory {
     pub(crate) fn open(directory: &Path, bytes_max: u64) -> Result<Self> {
         let (mut index, mut dropped) = (MemoryIndex::default(), Vec::new());
-        let store = SealedStore::open(directory, |id, _, record| match serde_json::from_slice(&record) {
-            Ok(stored) => dropped.extend(index.insert(id, record.len(), stored).iter().map(|item| item.id)),
-            Err(_) => dropped.push(id),
+        let store = SealedStore::open(directory, |id, _, record| {
+            match serde_json::from_slice(&record) {
+                Ok(stored) => dropped.extend(
+                    index
+                        .insert(id, record.len(), stored)
+                        .iter()
+                        .map(|item| item.id),
+                ),
+                Err(_) => dropped.push(id),
+            }
         });
-        let memory =
-            Self { store: store.with_context(|| format!("cannot open {}", directory.display()))?, index: Mutex::new(index), bytes_max };
+        let memory = Self {
+            store: store.with_context(|| format!("cannot open {}", directory.display()))?,
+            index: Mutex::new(index),
+            bytes_max,
+        };
         dropped.into_iter().for_each(|id| memory.store.remove(id));
         memory.expire();
         Ok(memory)
     }
 
-    pub(crate) fn remember(&self, tree: &str, scope: &ErasureScope, item: MemoryItem) -> StoreResult {
-        let stored = StoredItem { tree: tree.to_owned(), at_s: now_s(), scope: scope.clone(), item };
+    pub(crate) fn remember(
+        &self,
+        tree: &str,
+        scope: &ErasureScope,
+        item: MemoryItem,
+    ) -> StoreResult {
+        let stored = StoredItem {
+            tree: tree.to_owned(),
+            at_s: now_s(),
+            scope: scope.clone(),
+            item,
+        };
         // Cannot fail: every map has strings as keys.
         let record = serde_json::to_vec(&stored).unwrap_or_default();
         let (bytes, mut index) = (record.len(), self.index());
         let (kind, was_empty) = (index.kind(&stored.item), !index.trees.contains_key(tree));
-        let has_room = self.store.free_bytes() >= DISK_RESERVE_BYTES && self.store.unwritten_bytes() <= UNWRITTEN_BYTES_MAX;
+        let has_room = self.store.free_bytes() >= DISK_RESERVE_BYTES
+            && self.store.unwritten_bytes() <= UNWRITTEN_BYTES_MAX;
         // A result has its call's arguments beside it, and JSON escapes some letters.
         if !has_room || bytes > 3 * TEXT_BYTES_MAX || bytes as u64 > self.bytes_max {
-            index.take_named(tree, kind).into_iter().for_each(|outdated| self.store.remove(outdated.id));
-            return StoreResult { was_empty, lost_written: kind == ItemKind::Written };
+            index
+                .take_named(tree, kind)
+                .into_iter()
+                .for_each(|outdated| self.store.remove(outdated.id));
+            return StoreResult {
+                was_empty,
+                lost_written: kind == ItemKind::Written,
+            };
         }
         let dropped = index.insert(self.store.put(None, record), bytes, stored);
         dropped.iter().for_each(|item| self.store.remove(item.id));
         self.forget_oldest(&mut index, |index, _| index.bytes > self.bytes_max);
-        StoreResult { was_empty, lost_written: dropped.iter().any(|item| item.kind == ItemKind::Written) }
+        StoreResult {
+            was_empty,
+            lost_written: dropped.iter().any(|item| item.kind == ItemKind::Written),
+        }
     }
 
     /// Returns a tree's texts, oldest first. One that cannot be read leaves a gap.
     pub(crate) async fn texts(&self, tree: &str) -> Vec<(SessionText, TextSource)> {
-        let items = self.read(tree, |kind| !matches!(kind, ItemKind::Record(_) | ItemKind::Call(_))).await;
-        let text =
-            |item| if let Some(MemoryItem::Text(text, source)) = item { (text, source) } else { (SessionText::Gap, TextSource::default()) };
+        let items = self
+            .read(tree, |kind| {
+                !matches!(kind, ItemKind::Record(_) | ItemKind::Call(_))
+            })
+            .await;
+        let text = |item| {
+            if let Some(MemoryItem::Text(text, source)) = item {
+                (text, source)
+            } else {
+                (SessionText::Gap, TextSource::default())
+            }
+        };
         items.into_iter().map(text).collect()
     }
 
     pub(crate) fn has_untrusted_result(&self, tree: &str) -> bool {
-        self.index().trees.get(tree).is_some_and(|tree| tree.items.iter().any(|item| item.kind == ItemKind::Result { is_untrusted: true }))
+        self.index().trees.get(tree).is_some_and(|tree| {
+            tree.items
+                .iter()
+                .any(|item| item.kind == ItemKind::Result { is_untrusted: true })
+        })
     }
 
     /// Returns the remembered records of some resources.
     pub(crate) async fn records(&self, tree: &str, uris: &[String]) -> BTreeMap<String, Value> {
-        let kinds: Vec<_> = uris.iter().map(|uri| ItemKind::Record(self.index().hasher.hash_one(uri))).collect();
+        let kinds: Vec<_> = uris
+            .iter()
+            .map(|uri| ItemKind::Record(self.index().hasher.hash_one(uri)))
+            .collect();
         let items = self.read(tree, |kind| kinds.contains(&kind)).await;
-        items.into_iter().filter_map(|item| if let MemoryItem::Record(uri, record) = item? { Some((uri, record)) } else { None }).collect()
+        items
+            .into_iter()
+            .filter_map(|item| {
+                if let MemoryItem::Record(uri, record) = item? {
+                    Some((uri, record))
+                } else {
+                    None
+                }
+            })
+            .collect()
     }
 
     /// Returns the call of a request.
     pub(crate) async fn call(&self, tree: &str, request_key: &str) -> Option<Box<ToolCall>> {
         let wanted = ItemKind::Call(self.index().hasher.hash_one(request_key));
         let item = self.read(tree, |kind| kind == wanted).await.pop()??;
-        if let MemoryItem::Call(key, call) = item { (key == request_key).then_some(call) } else { None }
+        if let MemoryItem::Call(key, call) = item {
+            (key == request_key).then_some(call)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn forget_call(&self, tree: &str, request_key: &str) {
         let mut index = self.index();
         let kind = ItemKind::Call(index.hasher.hash_one(request_key));
-        index.take_named(tree, kind).into_iter().for_each(|item| self.store.remove(item.id));
+        index
+            .take_named(tree, kind)
+            .into_iter()
+            .for_each(|item| self.store.remove(item.id));
     }
 
     /// Forgets the trees that have been idle for too long.
     pub(crate) fn expire(&self) {
-        self.forget_oldest(&mut self.index(), |index, oldest| index.bytes > self.bytes_max || oldest.last_s + IDLE_S < now_s());
+        self.forget_oldest(&mut self.index(), |index, oldest| {
+            index.bytes > self.bytes_max || oldest.last_s + IDLE_S < now_s()
+        });
     }
 
     /// Forgets every tree that an erasure concerns. On return that is durable.
     pub(crate) async fn erase(&self, erasures: &[v1::ErasureSummary]) -> std::io::Result<()> {
         let is_erased = |scope: &ErasureScope| {
-            erasures.iter().any(|it| scope.subjects.contains(&it.subject) || it.session_ids.iter().any(|id| scope.sessions.contains(id)))
+            erasures.iter().any(|it| {
+                scope.subjects.contains(&it.subject)
+                    || it.session_ids.iter().any(|id| scope.sessions.contains(id))
+            })
         };
         {
             let mut index = self.index();
-            let erased: Vec<_> = index.trees.iter().filter(|(_, tree)| is_erased(&tree.scope)).map(|(key, _)| key.clone()).collect();
-            erased.iter().flat_map(|key| index.remove(key)).for_each(|item| self.store.remove(item.id));
+            let erased: Vec<_> = index
+                .trees
+                .iter()
+                .filter(|(_, tree)| is_erased(&tree.scope))
+                .map(|(key, _)| key.clone())
+                .collect();
+            erased
+                .iter()
+                .flat_map(|key| index.remove(key))
+                .for_each(|item| self.store.remove(item.id));
         }
         self.sync().await
     }
@@ -215,21 +292,49 @@ impl SessionMemory {
         self.index().bytes
     }
 
-    fn forget_oldest(&self, index: &mut MemoryIndex, is_due: impl Fn(&MemoryIndex, &TreeIndex) -> bool) {
-        while let Some(key) = index.by_age.values().next().filter(|key| index.trees.get(*key).is_some_and(|it| is_due(index, it))).cloned()
+    fn forget_oldest(
+        &self,
+        index: &mut MemoryIndex,
+        is_due: impl Fn(&MemoryIndex, &TreeIndex) -> bool,
+    ) {
+        while let Some(key) = index
+            .by_age
+            .values()
+            .next()
+            .filter(|key| index.trees.get(*key).is_some_and(|it| is_due(index, it)))
+            .cloned()
         {
-            index.remove(&key).into_iter().for_each(|item| self.store.remove(item.id));
+            index
+                .remove(&key)
+                .into_iter()
+                .for_each(|item| self.store.remove(item.id));
         }
     }
 
-    async fn read(&self, tree: &str, is_wanted: impl Fn(ItemKind) -> bool) -> Vec<Option<MemoryItem>> {
-        let wanted = |tree: &TreeIndex| tree.items.iter().filter(|item| is_wanted(item.kind)).map(|item| item.id).collect();
+    async fn read(
+        &self,
+        tree: &str,
+        is_wanted: impl Fn(ItemKind) -> bool,
+    ) -> Vec<Option<MemoryItem>> {
+        let wanted = |tree: &TreeIndex| {
+            tree.items
+                .iter()
+                .filter(|item| is_wanted(item.kind))
+                .map(|item| item.id)
+                .collect()
+        };
         let ids: Vec<_> = self.index().trees.get(tree).map(wanted).unwrap_or_default();
         if ids.is_empty() {
             return Vec::new();
         }
         let records = self.store.read(ids).await.into_iter();
-        records.map(|record| serde_json::from_slice::<StoredItem>(&record.ok()?).ok().map(|stored| stored.item)).collect()
+        records
+            .map(|record| {
+                serde_json::from_slice::<StoredItem>(&record.ok()?)
+                    .ok()
+                    .map(|stored| stored.item)
+            })
+            .collect()
     }
 
     fn index(&self) -> MutexGuard<'_, MemoryIndex> {
@@ -241,7 +346,9 @@ impl MemoryIndex {
     fn kind(&self, item: &MemoryItem) -> ItemKind {
         match item {
             MemoryItem::Text(SessionText::Prompt(_), _) => ItemKind::Prompt,
-            MemoryItem::Text(text @ SessionText::Result(_), _) => ItemKind::Result { is_untrusted: text.is_untrusted() },
+            MemoryItem::Text(text @ SessionText::Result(_), _) => ItemKind::Result {
+                is_untrusted: text.is_untrusted(),
+            },
             MemoryItem::Text(..) => ItemKind::Written,
             MemoryItem::Record(uri, _) => ItemKind::Record(self.hasher.hash_one(uri)),
             MemoryItem::Call(key, _) => ItemKind::Call(self.hasher.hash_one(key)),
@@ -250,7 +357,11 @@ impl MemoryIndex {
 
     /// Adds an item, and returns those that it replaces or displaces.
     fn insert(&mut self, id: RecordId, bytes: usize, stored: StoredItem) -> Vec<IndexedItem> {
-        let item = IndexedItem { id, kind: self.kind(&stored.item), bytes: ITEM_BYTES_MIN.max(bytes as u64) };
+        let item = IndexedItem {
+            id,
+            kind: self.kind(&stored.item),
+            bytes: ITEM_BYTES_MIN.max(bytes as u64),
+        };
         let mut dropped = Vec::from_iter(self.take_named(&stored.tree, item.kind));
         let tree = self.trees.entry(stored.tree.clone()).or_default();
         if self.by_age.get(&tree.newest) == Some(&stored.tree) {
@@ -272,14 +383,20 @@ impl MemoryIndex {
 
     /// Takes the record or the call of the same name.
     fn take_named(&mut self, tree: &str, kind: ItemKind) -> Option<IndexedItem> {
-        let items = &mut self.trees.get_mut(tree).filter(|_| matches!(kind, ItemKind::Record(_) | ItemKind::Call(_)))?.items;
+        let items = &mut self
+            .trees
+            .get_mut(tree)
+            .filter(|_| matches!(kind, ItemKind::Record(_) | ItemKind::Call(_)))?
+            .items;
         let item = items.remove(items.iter().rposition(|item| item.kind == kind)?);
         self.bytes -= item.bytes;
         Some(item)
     }
 
     fn remove(&mut self, key: &str) -> Vec<IndexedItem> {
-        let Some(tree) = self.trees.remove(key) else { return Vec::new() };
+        let Some(tree) = self.trees.remove(key) else {
+            return Vec::new();
+        };
         self.by_age.remove(&tree.newest);
         self.bytes -= tree.items.iter().map(|item| item.bytes).sum::<u64>();
         tree.items
@@ -287,15 +404,27 @@ impl MemoryIndex {
 }
 
 impl TreeIndex {
-    /// Prompts, and what agents wrote, may take a quarter and a half of a full tree. Of the rest, untrusted results go last: they are the
-    /// only record of what an attacker has suggested.
+    /// Prompts, and what agents wrote, may take a quarter and a half of a full tree. Of the rest,
+    /// untrusted results go last: they are the only record of what an attacker has suggested.
     fn next_to_drop(&self) -> Option<usize> {
-        let bytes = |of: &dyn Fn(ItemKind) -> bool| self.items.iter().filter(|item| of(item.kind)).map(|item| item.bytes).sum::<u64>();
+        let bytes = |of: &dyn Fn(ItemKind) -> bool| {
+            self.items
+                .iter()
+                .filter(|item| of(item.kind))
+                .map(|item| item.bytes)
+                .sum::<u64>()
+        };
         if bytes(&|_| true) <= TREE_BYTES_MAX {
             return None;
         }
-        let shares = [(ItemKind::Prompt, 4), (ItemKind::Written, 2), (ItemKind::Result { is_untrusted: true }, 4)];
-        let over = shares.iter().find(|(kind, part)| bytes(&|it| it == *kind) > TREE_BYTES_MAX / part);
+        let shares = [
+            (ItemKind::Prompt, 4),
+            (ItemKind::Written, 2),
+            (ItemKind::Result { is_untrusted: true }, 4),
+        ];
+        let over = shares
+            .iter()
+            .find(|(kind, part)| bytes(&|it| it == *kind) > TREE_BYTES_MAX / part);
         self.items.iter().position(|item| match over {
             Some((kind, _)) => item.kind == *kind,
             None => shares.iter().all(|(kind, _)| item.kind != *kind),

@@ -1,7 +1,8 @@
 //! Tracks which sessions telemetry covers, and reports that coverage to the log.
 //!
-//! Each message of an exporting process, including metrics, is a heartbeat. While heartbeats arrive, its sessions count as watched. Silence
-//! means nothing from a process that has only ever sent agent spans: it may have none to send.
+//! Each message of an exporting process, including metrics, is a heartbeat. While heartbeats
+//! arrive, its sessions count as watched. Silence means nothing from a process that has only ever
+//! sent agent spans: it may have none to send.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -20,12 +21,16 @@ const NS_PER_S: u64 = 1_000_000_000;
 const PROCESS: u8 = b'p';
 const SESSION: u8 = b's';
 
-/// Hooks and proxies are no processes of their own to the relay: they count as one each for a caller.
+/// Hooks and proxies are no processes of their own to the relay: they count as one each for a
+/// caller.
 const GATE_INSTANCES: [(&str, ExporterId); 2] = [("/hook", ExporterId(1)), ("/mcp", ExporterId(2))];
 
 /// Returns who watches where the relay is asked about each call.
 pub(crate) fn gate_instance(via: &str) -> ExporterId {
-    GATE_INSTANCES.iter().find(|(name, _)| *name == via).map_or(ExporterId(0), |(_, instance)| *instance)
+    GATE_INSTANCES
+        .iter()
+        .find(|(name, _)| *name == via)
+        .map_or(ExporterId(0), |(_, instance)| *instance)
 }
 
 /// A value to store under a key, or `None` to delete the key.
@@ -80,17 +85,34 @@ pub(crate) struct CoverageReport {
 impl SessionMonitor {
     /// Takes back what the disk knows.
     pub(crate) fn restore(&mut self, key: &[u8], value: &[u8]) {
-        let Some((kind, rest)) = key.split_first() else { return };
-        let Some((instance, rest)) = rest.split_first_chunk() else { return };
+        let Some((kind, rest)) = key.split_first() else {
+            return;
+        };
+        let Some((instance, rest)) = rest.split_first_chunk() else {
+            return;
+        };
         let instance = ExporterId(u64::from_be_bytes(*instance));
-        match (*kind, WatchedSession::decode(value), value.split_first_chunk()) {
+        match (
+            *kind,
+            WatchedSession::decode(value),
+            value.split_first_chunk(),
+        ) {
             (SESSION, Ok(session), _) => {
-                self.sessions.insert((instance, String::from_utf8_lossy(rest).into_owned()), session);
+                self.sessions.insert(
+                    (instance, String::from_utf8_lossy(rest).into_owned()),
+                    session,
+                );
             }
             (PROCESS, _, Some((heard, signs))) => {
                 let heard_s = u64::from_be_bytes(*heard);
-                self.processes
-                    .insert(instance, ExporterState { last_message_s: heard_s, persisted_s: heard_s, sends_heartbeats: signs == [1] });
+                self.processes.insert(
+                    instance,
+                    ExporterState {
+                        last_message_s: heard_s,
+                        persisted_s: heard_s,
+                        sends_heartbeats: signs == [1],
+                    },
+                );
             }
             _ => (),
         }
@@ -105,18 +127,27 @@ impl SessionMonitor {
 
     /// Takes note of an event that a process reported.
     pub(crate) fn note_event(&mut self, event: &v1::Event, instance: ExporterId, now_s: u64) {
-        let Some(session) = &event.session else { return };
+        let Some(session) = &event.session else {
+            return;
+        };
         let at = event.observed_unix_ns;
-        let known = self.sessions.entry((instance, session.session_id.clone())).or_insert_with(|| WatchedSession {
-            since_unix_ns: at,
-            session: Some(v1::SessionRef { parent_event_id: Vec::new(), ..session.clone() }),
-            by: event.attribution.clone(),
-            ..WatchedSession::default()
-        });
+        let known = self
+            .sessions
+            .entry((instance, session.session_id.clone()))
+            .or_insert_with(|| WatchedSession {
+                since_unix_ns: at,
+                session: Some(v1::SessionRef {
+                    parent_event_id: Vec::new(),
+                    ..session.clone()
+                }),
+                by: event.attribution.clone(),
+                ..WatchedSession::default()
+            });
         known.since_unix_ns = known.since_unix_ns.min(at);
         known.seen_s = now_s;
         if at >= known.newest_unix_ns {
-            (known.newest_unix_ns, known.is_over) = (at, matches!(event.body, Some(Body::RunEnded(_))));
+            (known.newest_unix_ns, known.is_over) =
+                (at, matches!(event.body, Some(Body::RunEnded(_))));
         }
     }
 
@@ -124,8 +155,8 @@ impl SessionMonitor {
         self.sessions.len()
     }
 
-    /// Returns the coverage reports that are due, and the state to persist with them. `is_refused` identifies sessions in which the ledger
-    /// accepts no more events.
+    /// Returns the coverage reports that are due, and the state to persist with them. `is_refused`
+    /// identifies sessions in which the ledger accepts no more events.
     pub(crate) fn due_reports(
         &mut self,
         caller: &str,
@@ -139,22 +170,39 @@ impl SessionMonitor {
                 .processes
                 .get(instance)
                 .copied()
-                .unwrap_or(ExporterState { last_message_s: session.seen_s, ..ExporterState::default() });
+                .unwrap_or(ExporterState {
+                    last_message_s: session.seen_s,
+                    ..ExporterState::default()
+                });
             let heard_s = process.last_message_s;
-            let is_lost = process.sends_heartbeats && now_s.saturating_sub(heard_s) >= silent_after_s;
+            let is_lost =
+                process.sends_heartbeats && now_s.saturating_sub(heard_s) >= silent_after_s;
             if !is_lost && session.by.as_ref().is_none_or(|by| by.agent.is_none()) {
                 // A single call without a known session needs no monitoring.
                 return false;
             }
-            let Some(state) = session.next(process, now_s, silent_after_s) else { return true };
+            let Some(state) = session.next(process, now_s, silent_after_s) else {
+                return true;
+            };
             let was_said = std::mem::replace(&mut session.said_s, now_s) > 0;
             let is_refused = was_said && is_refused(id);
             let goes_on = matches!(state, WatchState::Watching { .. }) && !is_refused;
             if !is_refused {
                 let asking = GATE_INSTANCES.iter().find(|(_, known)| known == instance);
-                let connector = asking.map_or_else(|| format!("{caller}/{:08x}", instance.0 >> 32), |(via, _)| format!("{caller}{via}"));
-                let at_unix_ns = session.newest_unix_ns.max(if session.is_over { 0 } else { heard_s * NS_PER_S });
-                let watch = Watch { connector, since_unix_ns: session.since_unix_ns, state };
+                let connector = asking.map_or_else(
+                    || format!("{caller}/{:08x}", instance.0 >> 32),
+                    |(via, _)| format!("{caller}{via}"),
+                );
+                let at_unix_ns = session.newest_unix_ns.max(if session.is_over {
+                    0
+                } else {
+                    heard_s * NS_PER_S
+                });
+                let watch = Watch {
+                    connector,
+                    since_unix_ns: session.since_unix_ns,
+                    state,
+                };
                 said.push(CoverageReport {
                     session: session.session.clone().unwrap_or_default(),
                     attribution: session.by.clone(),
@@ -173,7 +221,13 @@ impl SessionMonitor {
             if is_forgotten || process.last_message_s >= process.persisted_s + PERSIST_INTERVAL_S {
                 process.persisted_s = process.last_message_s;
                 let key = [&[PROCESS][..], &instance.0.to_be_bytes()].concat();
-                let value = || [&process.last_message_s.to_be_bytes()[..], &[u8::from(process.sends_heartbeats)]].concat();
+                let value = || {
+                    [
+                        &process.last_message_s.to_be_bytes()[..],
+                        &[u8::from(process.sends_heartbeats)],
+                    ]
+                    .concat()
+                };
                 kept.push((key, (!is_forgotten).then(value)));
             }
             !is_forgotten
@@ -190,13 +244,20 @@ impl WatchedSession {
         if self.is_over {
             Some(WatchState::Ended)
         } else if since(by.last_message_s) >= silent_after_s {
-            Some(if by.sends_heartbeats { WatchState::Lost } else { WatchState::Ended })
+            Some(if by.sends_heartbeats {
+                WatchState::Lost
+            } else {
+                WatchState::Ended
+            })
         } else if since(self.seen_s) >= IDLE_TIMEOUT_S {
             Some(WatchState::Ended)
         } else {
             // Backoff: the longer the session is idle, the rarer the reports.
-            let is_due = self.said_s == 0 || since(self.said_s) >= every_s.max(self.said_s.saturating_sub(self.seen_s));
-            is_due.then(|| WatchState::Watching { next_within_s: every_s.max(since(self.seen_s)) + silent_after_s })
+            let is_due = self.said_s == 0
+                || since(self.said_s) >= every_s.max(self.said_s.saturating_sub(self.seen_s));
+            is_due.then(|| WatchState::Watching {
+                next_within_s: every_s.max(since(self.seen_s)) + silent_after_s,
+            })
         }
     }
 }
@@ -211,8 +272,14 @@ mod tests {
     fn event(at_s: u64, body: Body) -> v1::Event {
         v1::Event {
             observed_unix_ns: at_s * NS_PER_S,
-            session: Some(v1::SessionRef { session_id: "run-42".to_owned(), ..Default::default() }),
-            attribution: Some(v1::Attribution { agent: Some(v1::Agent::default()), ..Default::default() }),
+            session: Some(v1::SessionRef {
+                session_id: "run-42".to_owned(),
+                ..Default::default()
+            }),
+            attribution: Some(v1::Attribution {
+                agent: Some(v1::Agent::default()),
+                ..Default::default()
+            }),
             body: Some(body),
             ..Default::default()
         }
@@ -225,7 +292,15 @@ mod tests {
     /// Returns the reported start, observation time and next interval, in seconds.
     fn said(watching: &mut SessionMonitor, now_s: u64) -> Vec<(u64, u64, WatchState)> {
         let (said, _) = watching.due_reports("billing", now_s, SILENT_S, |_| false);
-        said.iter().map(|it| (it.watch.since_unix_ns / NS_PER_S, it.at_unix_ns / NS_PER_S, it.watch.state)).collect()
+        said.iter()
+            .map(|it| {
+                (
+                    it.watch.since_unix_ns / NS_PER_S,
+                    it.at_unix_ns / NS_PER_S,
+                    it.watch.state,
+                )
+            })
+            .collect()
     }
 
     #[test]
@@ -233,12 +308,26 @@ mod tests {
         let mut watching = SessionMonitor::default();
         watching.note_message(PROCESS_A, 1_000, true);
         watching.note_event(&call(990), PROCESS_A, 1_000);
-        assert_eq!(said(&mut watching, 1_000), [(990, 1_000, WatchState::Watching { next_within_s: 210 })]);
+        assert_eq!(
+            said(&mut watching, 1_000),
+            [(990, 1_000, WatchState::Watching { next_within_s: 210 })]
+        );
         watching.note_message(PROCESS_A, 1_050, true);
         assert_eq!(said(&mut watching, 1_059), []);
-        assert_eq!(said(&mut watching, 1_060), [(990, 1_050, WatchState::Watching { next_within_s: 210 })], "a sign of life");
-        watching.note_event(&event(1_070, Body::RunEnded(v1::RunEnded::default())), PROCESS_A, 1_080);
-        assert_eq!(said(&mut watching, 1_080), [(990, 1_070, WatchState::Ended)]);
+        assert_eq!(
+            said(&mut watching, 1_060),
+            [(990, 1_050, WatchState::Watching { next_within_s: 210 })],
+            "a sign of life"
+        );
+        watching.note_event(
+            &event(1_070, Body::RunEnded(v1::RunEnded::default())),
+            PROCESS_A,
+            1_080,
+        );
+        assert_eq!(
+            said(&mut watching, 1_080),
+            [(990, 1_070, WatchState::Ended)]
+        );
         assert_eq!(said(&mut watching, 9_000), [], "nothing more is expected");
     }
 
@@ -249,12 +338,24 @@ mod tests {
         before.note_event(&call(990), PROCESS_A, 1_000);
         let (_, kept) = before.due_reports("billing", 1_000, SILENT_S, |_| false);
         let mut watching = SessionMonitor::default();
-        kept.iter().for_each(|(key, value)| watching.restore(key, value.as_ref().unwrap()));
+        kept.iter()
+            .for_each(|(key, value)| watching.restore(key, value.as_ref().unwrap()));
         watching.note_message(ExporterId(7), 1_140, true);
-        assert_eq!(said(&mut watching, 1_149).len(), 1, "it may have nothing to report");
-        assert_eq!(said(&mut watching, 1_150), [(990, 1_000, WatchState::Lost)], "another process does not speak for it");
+        assert_eq!(
+            said(&mut watching, 1_149).len(),
+            1,
+            "it may have nothing to report"
+        );
+        assert_eq!(
+            said(&mut watching, 1_150),
+            [(990, 1_000, WatchState::Lost)],
+            "another process does not speak for it"
+        );
         watching.note_event(&call(1_100), PROCESS_A, 1_300);
-        assert_eq!(said(&mut watching, 1_300), [(1_100, 1_100, WatchState::Lost)]);
+        assert_eq!(
+            said(&mut watching, 1_300),
+            [(1_100, 1_100, WatchState::Lost)]
+        );
     }
 
     #[test]
@@ -262,7 +363,10 @@ mod tests {
         let mut watching = SessionMonitor::default();
         watching.note_message(PROCESS_A, 1_000, false);
         watching.note_event(&call(990), PROCESS_A, 1_000);
-        assert_eq!(said(&mut watching, 1_150), [(990, 1_000, WatchState::Ended)]);
+        assert_eq!(
+            said(&mut watching, 1_150),
+            [(990, 1_000, WatchState::Ended)]
+        );
     }
 
     #[test]
@@ -272,9 +376,23 @@ mod tests {
         let mut told = Vec::new();
         for now_s in 1_000..2_000 {
             watching.note_message(PROCESS_A, now_s, true);
-            told.extend(said(&mut watching, now_s).iter().map(|(_, at_s, state)| (*at_s, *state == WatchState::Ended)));
+            told.extend(
+                said(&mut watching, now_s)
+                    .iter()
+                    .map(|(_, at_s, state)| (*at_s, *state == WatchState::Ended)),
+            );
         }
-        assert_eq!(told, [(1_000, false), (1_060, false), (1_120, false), (1_240, false), (1_480, false), (1_900, true)]);
+        assert_eq!(
+            told,
+            [
+                (1_000, false),
+                (1_060, false),
+                (1_120, false),
+                (1_240, false),
+                (1_480, false),
+                (1_900, true)
+            ]
+        );
         assert_eq!(watching.len(), 0);
     }
 
@@ -284,7 +402,8 @@ mod tests {
         watching.note_message(PROCESS_A, 1_000, true);
         watching.note_event(&call(1_000), PROCESS_A, 1_000);
         assert_eq!(said(&mut watching, 1_000).len(), 1);
-        let (said, kept) = watching.due_reports("billing", 1_060, SILENT_S, |session| session == "run-42");
+        let (said, kept) =
+            watching.due_reports("billing", 1_060, SILENT_S, |session| session == "run-42");
         assert!(said.is_empty() && matches!(&kept[..], [(_, None)]) && watching.len() == 0);
     }
 }

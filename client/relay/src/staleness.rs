@@ -1,11 +1,14 @@
-//! Finds out at the start whether the data directory is an old copy, without disturbing the relay that has the current one.
+//! Finds out at the start whether the data directory is an old copy, without disturbing the relay
+//! that has the current one.
 //!
-//! The collector of lane 0 guards itself at each opening. This covers what it cannot see: the authorization lanes, and a queue that was
-//! copied before its journal had signed anything.
+//! The collector of lane 0 guards itself at each opening. This covers what it cannot see: the
+//! authorization lanes, and a queue that was copied before its journal had signed anything.
 
 use anyhow::Result;
 use futures::future::try_join_all;
-use proofline_client::{CallError, Client, Collector, Epoch, LaneCursor, LaneEventReader, LaneName, Sequence};
+use proofline_client::{
+    CallError, Client, Collector, Epoch, LaneCursor, LaneEventReader, LaneName, Sequence,
+};
 use proofline_proto::v1;
 use prost::Message as _;
 
@@ -26,13 +29,32 @@ pub(crate) struct StalenessCheck {
 
 impl StalenessCheck {
     /// Reads the journals, so it must come before the proposer locks them.
-    pub(crate) fn prepare(directory: &TenantDirectory, collector: &Collector, records: &RelayStore) -> Result<Self> {
-        let first = records.after(0, BatchLimit { events: 1, event_bytes: 0 })?.pop();
-        let first = first.filter(|_| collector.epoch() == Epoch(0)).map(|(_, queued)| v1::Event::decode(queued.event)).transpose()?;
+    pub(crate) fn prepare(
+        directory: &TenantDirectory,
+        collector: &Collector,
+        records: &RelayStore,
+    ) -> Result<Self> {
+        let first = records
+            .after(
+                0,
+                BatchLimit {
+                    events: 1,
+                    event_bytes: 0,
+                },
+            )?
+            .pop();
+        let first = first
+            .filter(|_| collector.epoch() == Epoch(0))
+            .map(|(_, queued)| v1::Event::decode(queued.event))
+            .transpose()?;
         Ok(Self {
             queue_lane: directory.signer.name().clone(),
             first_unsigned_event: first.map(|event| event.event_id),
-            authorization_lanes: directory.authorization_lanes()?.into_iter().map(|(lane, backlog)| (lane, backlog.signed)).collect(),
+            authorization_lanes: directory
+                .authorization_lanes()?
+                .into_iter()
+                .map(|(lane, backlog)| (lane, backlog.signed))
+                .collect(),
         })
     }
 
@@ -41,21 +63,33 @@ impl StalenessCheck {
     }
 
     pub(crate) async fn run(&self, client: &Client) -> Result<(), Fault> {
-        let lanes = self.authorization_lanes.iter().map(|(lane, signed)| has_foreign_batches(client, lane, *signed));
-        let is_stale = try_join_all(lanes).await?.contains(&true) || self.is_queue_in_log(client).await?;
-        if is_stale { Err(Fault::stale_directory(self.collector_id())) } else { Ok(()) }
+        let lanes = self
+            .authorization_lanes
+            .iter()
+            .map(|(lane, signed)| has_foreign_batches(client, lane, *signed));
+        let is_stale =
+            try_join_all(lanes).await?.contains(&true) || self.is_queue_in_log(client).await?;
+        if is_stale {
+            Err(Fault::stale_directory(self.collector_id()))
+        } else {
+            Ok(())
+        }
     }
 
     /// The queue is delivered in order, so its first event tells.
     async fn is_queue_in_log(&self, client: &Client) -> Result<bool, CallError> {
-        let Some(first) = &self.first_unsigned_event else { return Ok(false) };
+        let Some(first) = &self.first_unsigned_event else {
+            return Ok(false);
+        };
         if client.newest_batch(&self.queue_lane).await? == LaneCursor::START.batch {
             return Ok(false);
         }
         let mut reader = LaneEventReader::new(client, &self.queue_lane, LaneCursor::START);
         loop {
             match reader.next_page().await {
-                Ok(Some(page)) if page.iter().any(|event| event.event_id == *first) => return Ok(true),
+                Ok(Some(page)) if page.iter().any(|event| event.event_id == *first) => {
+                    return Ok(true);
+                }
                 Ok(Some(_)) => {}
                 Ok(None) => return Ok(false),
                 Err(error) if LaneEventReader::is_unlistable(&error) => return Ok(true),
@@ -65,9 +99,13 @@ impl StalenessCheck {
     }
 }
 
-/// An intent is sent while its journal is being synced, so after a power cut the ledger may have one that the journal lacks. Anything more,
-/// or an outcome, came from another directory.
-async fn has_foreign_batches(client: &Client, lane: &LaneName, signed: LaneCursor) -> Result<bool, CallError> {
+/// An intent is sent while its journal is being synced, so after a power cut the ledger may have
+/// one that the journal lacks. Anything more, or an outcome, came from another directory.
+async fn has_foreign_batches(
+    client: &Client,
+    lane: &LaneName,
+    signed: LaneCursor,
+) -> Result<bool, CallError> {
     let newest = client.newest_batch(lane).await?;
     if newest <= signed.batch {
         return Ok(false);
@@ -76,10 +114,15 @@ async fn has_foreign_batches(client: &Client, lane: &LaneName, signed: LaneCurso
     while unknown.len() < 2 {
         match reader.next_page().await {
             Ok(Some(page)) => unknown.extend(page),
-            Ok(None) => return Ok(unknown.iter().any(|event| !event.intent_event_id.is_empty())),
+            Ok(None) => {
+                return Ok(unknown
+                    .iter()
+                    .any(|event| !event.intent_event_id.is_empty()));
+            }
             Err(error) if LaneEventReader::is_unlistable(&error) => {
                 let (epoch, sequence) = signed.batch;
-                return Ok(newest != (epoch, Sequence(sequence.0 + 1)) && newest != (Epoch(epoch.0 + 1), Sequence(1)));
+                return Ok(newest != (epoch, Sequence(sequence.0 + 1))
+                    && newest != (Epoch(epoch.0 + 1), Sequence(1)));
             }
             Err(error) => return Err(error),
         }

@@ -1,7 +1,8 @@
-//! The relay's on-disk store: the queue of events for the ledger, and idempotency records for retried requests.
+//! The relay's on-disk store: the queue of events for the ledger, and idempotency records for
+//! retried requests.
 //!
-//! One thread writes, with group commit. Invariants: a confirmed write survives a crash, a failed write does not keep later ones from
-//! working, and a damaged record is never returned.
+//! One thread writes, with group commit. Invariants: a confirmed write survives a crash, a failed
+//! write does not keep later ones from working, and a damaged record is never returned.
 
 mod database;
 mod legacy;
@@ -32,7 +33,8 @@ use crate::{
 
 /// The capacity of the writer thread's queue.
 const QUEUE_CAPACITY: usize = 4_096;
-/// Free space that new work must leave, so that the outcomes of running calls can be stored and the queue can be delivered.
+/// Free space that new work must leave, so that the outcomes of running calls can be stored and the
+/// queue can be delivered.
 const RESERVE_BYTES: u64 = 1 << 20;
 
 /// The time of an idempotency record that never expires: the year 2500.
@@ -43,7 +45,8 @@ pub(crate) const NEVER_EXPIRES_S: u64 = 16_725_225_600;
 pub(crate) enum WriteOp {
     /// Appends an encoded [`QueuedEvent`] to the queue.
     Event(Vec<u8>),
-    /// The same, but idempotent: skipped if `key` has an idempotency record, which it otherwise gets with `fingerprint`.
+    /// The same, but idempotent: skipped if `key` has an idempotency record, which it otherwise
+    /// gets with `fingerprint`.
     EventOnce {
         event: Vec<u8>,
         key: String,
@@ -124,8 +127,16 @@ impl RelayStore {
         let (newest, newest_seen) = watch::channel(gaps.read_to.max(database.reopen(&gaps)?));
         let (orders, taken) = mpsc::channel(QUEUE_CAPACITY);
         let writer = StoreWriter::new(Arc::clone(&database), newest, gaps);
-        let thread = std::thread::Builder::new().name("records".to_owned()).spawn(move || writer.run(taken))?;
-        Ok(Self { database, requests: orders, newest: newest_seen, waiting_max, _thread: JoinOnDrop(Some(thread)) })
+        let thread = std::thread::Builder::new()
+            .name("records".to_owned())
+            .spawn(move || writer.run(taken))?;
+        Ok(Self {
+            database,
+            requests: orders,
+            newest: newest_seen,
+            waiting_max,
+            _thread: JoinOnDrop(Some(thread)),
+        })
     }
 
     /// Returns the position of the newest event, and hears of newer ones.
@@ -168,7 +179,10 @@ impl RelayStore {
                 let (free, needed) = (free >> 10, needed >> 10);
                 Err(Fault::new(
                     FaultCause::DiskFull,
-                    format!("the disk of the relay's `data_dir` has {free} KiB free, and needs {needed} KiB"),
+                    format!(
+                        "the disk of the relay's `data_dir` has {free} KiB free, and needs \
+                         {needed} KiB"
+                    ),
                 ))
             }
             _ => self.database.failure().map_or(Ok(()), Err),
@@ -180,49 +194,84 @@ impl RelayStore {
         if self.waiting_bytes() + bytes as u64 <= self.waiting_max {
             return Ok(());
         }
-        let message = format!("{} KiB wait for the ledger, which is all that `journal_max_mib` allows", self.waiting_bytes() >> 10);
+        let message = format!(
+            "{} KiB wait for the ledger, which is all that `journal_max_mib` allows",
+            self.waiting_bytes() >> 10
+        );
         Err(Fault::new(FaultCause::QueueFull, message))
     }
 
     /// Applies the operations atomically. On return they are on disk.
     pub(crate) async fn write(&self, writes: Vec<WriteOp>) -> Result<(), Fault> {
         let (done, is_done) = oneshot::channel();
-        self.requests.send(WriteRequest { writes, done: Some(done) }).await.map_err(|_| writer_ended())?;
+        self.requests
+            .send(WriteRequest {
+                writes,
+                done: Some(done),
+            })
+            .await
+            .map_err(|_| writer_ended())?;
         is_done.await.map_err(|_| writer_ended())?
     }
 
-    /// Queues writes that may be lost in a crash or on a full disk. Even an empty list lets the writer recover from a failure.
+    /// Queues writes that may be lost in a crash or on a full disk. Even an empty list lets the
+    /// writer recover from a failure.
     pub(crate) async fn write_best_effort(&self, writes: Vec<WriteOp>) {
         let count = writes.len();
-        // Callers can do nothing about it. `check_disk` fails from now on, so no further call is allowed.
-        if self.requests.send(WriteRequest { writes, done: None }).await.is_err() && count > 0 {
+        // Callers can do nothing about it. `check_disk` fails from now on, so no further call is
+        // allowed.
+        if self
+            .requests
+            .send(WriteRequest { writes, done: None })
+            .await
+            .is_err()
+            && count > 0
+        {
             tracing::error!(count, "writes were lost: {}", writer_ended());
         }
     }
 
     /// Stores an idempotency record. On return it is on disk.
-    pub(crate) async fn put_idempotency_record(&self, key: String, record: Vec<u8>, at_s: u64) -> Result<(), Fault> {
-        self.write(vec![WriteOp::PutIdempotencyRecord { key, record, at_s }]).await
+    pub(crate) async fn put_idempotency_record(
+        &self,
+        key: String,
+        record: Vec<u8>,
+        at_s: u64,
+    ) -> Result<(), Fault> {
+        self.write(vec![WriteOp::PutIdempotencyRecord { key, record, at_s }])
+            .await
     }
 
     /// Returns the idempotency record under a key.
     pub(crate) fn idempotency_record(&self, key: &str) -> Result<Option<Vec<u8>>, Fault> {
-        self.database.read(|read| ReadTable::open(read, IDEMPOTENCY_RECORDS)?.get(key.as_bytes()))
+        self.database
+            .read(|read| ReadTable::open(read, IDEMPOTENCY_RECORDS)?.get(key.as_bytes()))
     }
 
     /// Returns the JSON record under a key. A damaged one is an error, never an absent one.
     pub(crate) fn json_record<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Fault> {
-        let damaged = |error| Fault::new(FaultCause::DiskError, format!("the stored {key:?} is damaged: {error}"));
-        self.idempotency_record(key)?.map(|record| serde_json::from_slice(&record).map_err(damaged)).transpose()
+        let damaged = |error| {
+            Fault::new(
+                FaultCause::DiskError,
+                format!("the stored {key:?} is damaged: {error}"),
+            )
+        };
+        self.idempotency_record(key)?
+            .map(|record| serde_json::from_slice(&record).map_err(damaged))
+            .transpose()
     }
 
     /// Returns the rest of each key of an idempotency record that has a prefix.
     pub(crate) fn idempotency_keys(&self, prefix: &str) -> Result<Vec<String>, Fault> {
         self.database.read(|read| {
             let mut keys = Vec::new();
-            for row in ReadTable::open(read, IDEMPOTENCY_RECORDS)?.rows((Bound::Included(prefix.as_bytes()), Bound::Unbounded))? {
+            for row in ReadTable::open(read, IDEMPOTENCY_RECORDS)?
+                .rows((Bound::Included(prefix.as_bytes()), Bound::Unbounded))?
+            {
                 let key = row?.0;
-                let Some(rest) = key.strip_prefix(prefix.as_bytes()) else { break };
+                let Some(rest) = key.strip_prefix(prefix.as_bytes()) else {
+                    break;
+                };
                 keys.push(String::from_utf8_lossy(rest).into_owned());
             }
             Ok(keys)
@@ -232,17 +281,33 @@ impl RelayStore {
     /// Returns the telemetry whose events are not all queued yet.
     pub(crate) fn telemetry(&self) -> Result<StoredTelemetry, Fault> {
         self.database.read(|read| {
-            let all = |table| ReadTable::open(read, table)?.rows(table::ALL)?.collect::<Result<Vec<_>, _>>();
-            let documents = all(DOCUMENTS)?.into_iter().map(|(key, document)| Ok((number(&key)?, document)));
-            Ok(StoredTelemetry { documents: documents.collect::<Result<_, redb::Error>>()?, marks: all(MARKS)?, watches: all(WATCHES)? })
+            let all = |table| {
+                ReadTable::open(read, table)?
+                    .rows(table::ALL)?
+                    .collect::<Result<Vec<_>, _>>()
+            };
+            let documents = all(DOCUMENTS)?
+                .into_iter()
+                .map(|(key, document)| Ok((number(&key)?, document)));
+            Ok(StoredTelemetry {
+                documents: documents.collect::<Result<_, redb::Error>>()?,
+                marks: all(MARKS)?,
+                watches: all(WATCHES)?,
+            })
         })
     }
 
     /// Reads the events after a position, in their order.
-    pub(crate) fn after(&self, position: u64, limit: BatchLimit) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
+    pub(crate) fn after(
+        &self,
+        position: u64,
+        limit: BatchLimit,
+    ) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
         self.database.read(|read| {
             let (mut found, mut event_bytes) = (Vec::new(), 0);
-            for row in ReadTable::open(read, EVENTS)?.rows((Bound::Excluded(&position.to_be_bytes()), Bound::Unbounded))?.take(limit.events)
+            for row in ReadTable::open(read, EVENTS)?
+                .rows((Bound::Excluded(&position.to_be_bytes()), Bound::Unbounded))?
+                .take(limit.events)
             {
                 let (position, event) = decode(row?)?;
                 event_bytes += event.event.len();
@@ -256,10 +321,17 @@ impl RelayStore {
     }
 
     /// Reads the last `count` events up to a position, in their order.
-    pub(crate) fn last_until(&self, position: u64, count: usize) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
+    pub(crate) fn last_until(
+        &self,
+        position: u64,
+        count: usize,
+    ) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
         self.database.read(|read| {
             let mut found = Vec::new();
-            for row in ReadTable::open(read, EVENTS)?.rows((Bound::Unbounded, Bound::Included(&position.to_be_bytes())))?.rev().take(count)
+            for row in ReadTable::open(read, EVENTS)?
+                .rows((Bound::Unbounded, Bound::Included(&position.to_be_bytes())))?
+                .rev()
+                .take(count)
             {
                 found.push(decode(row?)?);
             }
@@ -270,13 +342,17 @@ impl RelayStore {
 }
 
 fn writer_ended() -> Fault {
-    Fault::new(FaultCause::DiskError, "the thread that writes to the relay's disk has ended: restart the relay")
+    Fault::new(
+        FaultCause::DiskError,
+        "the thread that writes to the relay's disk has ended: restart the relay",
+    )
 }
 
 fn decode((key, row): Row) -> Result<(u64, QueuedEvent), redb::Error> {
     let position = number(&key)?;
-    let event =
-        QueuedEvent::decode(row.as_slice()).map_err(|error| redb::Error::Corrupted(format!("event {position} of the queue: {error}")))?;
+    let event = QueuedEvent::decode(row.as_slice()).map_err(|error| {
+        redb::Error::Corrupted(format!("event {position} of the queue: {error}"))
+    })?;
     Ok((position, event))
 }
 

@@ -1,7 +1,7 @@
 //! Spools received telemetry on disk, and turns it into queued events.
 //!
-//! Invariants: a document stays on disk until everything in it is recorded. Events are written atomically with the markers that say they
-//! were emitted.
+//! Invariants: a document stays on disk until everything in it is recorded. Events are written
+//! atomically with the markers that say they were emitted.
 
 mod content;
 mod reconcile;
@@ -20,8 +20,8 @@ use anyhow::Result;
 use bytes::Bytes;
 use proofline_proto::v1::{self, event::Body};
 use proofline_traces::{
-    EmitMarker, EventContent, ExporterId, FlushOutput, InputPosition, KnownIdentity, Pseudonyms, Span, SpanBuffer, SpanTimeouts,
-    TraceSource, read_json, read_senders,
+    EmitMarker, EventContent, ExporterId, FlushOutput, InputPosition, KnownIdentity, Pseudonyms,
+    Span, SpanBuffer, SpanTimeouts, TraceSource, read_json, read_senders,
 };
 use tokio::sync::mpsc;
 
@@ -114,7 +114,15 @@ pub(crate) struct TelemetryStores {
 
 impl TelemetryStores {
     fn reconcile(&self, caller: &str, taken: &mut FlushOutput, maps: &ActiveMaps) -> Vec<WriteOp> {
-        reconcile::reconcile(&mut taken.events, CallerRecords { store: &self.records, caller }, &self.content, maps.apply_version)
+        reconcile::reconcile(
+            &mut taken.events,
+            CallerRecords {
+                store: &self.records,
+                caller,
+            },
+            &self.content,
+            maps.apply_version,
+        )
     }
 }
 
@@ -126,7 +134,11 @@ struct CallerTelemetry {
 
 impl TelemetryReceiver {
     /// Resumes from the state on disk.
-    pub(crate) fn open(config: &TenantConfig, maps: &Arc<ToolMaps>, stores: TelemetryStores) -> Result<(Self, TelemetryRecorder)> {
+    pub(crate) fn open(
+        config: &TenantConfig,
+        maps: &Arc<ToolMaps>,
+        stores: TelemetryStores,
+    ) -> Result<(Self, TelemetryRecorder)> {
         let (keys, records) = (Arc::clone(&stores.keys), Arc::clone(&stores.records));
         let (sender, arrived) = mpsc::channel(QUEUE_CAPACITY);
         let counts = Arc::new(TelemetryCounters::default());
@@ -141,12 +153,19 @@ impl TelemetryReceiver {
             lost: Vec::new(),
             stores,
         };
-        let store::StoredTelemetry { documents, marks, watches } = records.telemetry()?;
+        let store::StoredTelemetry {
+            documents,
+            marks,
+            watches,
+        } = records.telemetry()?;
         let next = documents.last().map_or(1, |(number, _)| number + 1);
         keys.retain(&documents.iter().map(|(number, _)| *number).collect());
         for (number, document) in documents {
             let Some(heard) = keys.unseal(number, &document)? else {
-                tracing::error!(number, "a document of telemetry is lost: its key is missing from `telemetry-keys`");
+                tracing::error!(
+                    number,
+                    "a document of telemetry is lost: its key is missing from `telemetry-keys`"
+                );
                 recorder.lost.push(number);
                 continue;
             };
@@ -159,23 +178,49 @@ impl TelemetryReceiver {
             });
         }
         for (key, value) in marks {
-            let Some((caller, key)) = split_key(&key) else { continue };
-            let speaker = std::str::from_utf8(caller).ok().and_then(|caller| recorder.callers.get_mut(caller));
+            let Some((caller, key)) = split_key(&key) else {
+                continue;
+            };
+            let speaker = std::str::from_utf8(caller)
+                .ok()
+                .and_then(|caller| recorder.callers.get_mut(caller));
             if let Some((speaker, mark)) = speaker.zip(EmitMarker::from_bytes(key, &value)) {
                 speaker.live.restore(mark);
             }
         }
         for (key, value) in watches {
-            let Some((caller, key)) = split_key(&key) else { continue };
-            recorder.monitors.entry(String::from_utf8_lossy(caller).into_owned()).or_default().restore(key, &value);
+            let Some((caller, key)) = split_key(&key) else {
+                continue;
+            };
+            recorder
+                .monitors
+                .entry(String::from_utf8_lossy(caller).into_owned())
+                .or_default()
+                .restore(key, &value);
         }
-        Ok((Self { next: AtomicU64::new(next), arrived: sender, keys, counts }, recorder))
+        Ok((
+            Self {
+                next: AtomicU64::new(next),
+                arrived: sender,
+                keys,
+                counts,
+            },
+            recorder,
+        ))
     }
 
     /// Takes note of the processes that send metrics. What they measure is dropped.
-    pub(crate) async fn receive_metrics(&self, caller: &Caller, form: OtlpEncoding, body: &[u8]) -> Result<(), ApiError> {
+    pub(crate) async fn receive_metrics(
+        &self,
+        caller: &Caller,
+        form: OtlpEncoding,
+        body: &[u8],
+    ) -> Result<(), ApiError> {
         let from = match form {
-            OtlpEncoding::Json => read_json(&String::from_utf8_lossy(body), InputPosition::default()).map(|it| it.instances),
+            OtlpEncoding::Json => {
+                read_json(&String::from_utf8_lossy(body), InputPosition::default())
+                    .map(|it| it.instances)
+            }
             OtlpEncoding::Protobuf => read_senders(body),
         };
         let from = from.map_err(|error| ApiError::invalid("body", error.to_string()))?;
@@ -185,14 +230,31 @@ impl TelemetryReceiver {
     }
 
     /// Notes an authorization request from a hook or a proxy, which thereby covers the session.
-    pub(crate) async fn note_authorization(&self, caller: &Caller, via: &'static str, event: v1::Event) {
-        self.note(caller, BTreeSet::from([session_monitor::gate_instance(via)]), TelemetryInput::AuthorizationRequest(Box::new(event)))
-            .await;
+    pub(crate) async fn note_authorization(
+        &self,
+        caller: &Caller,
+        via: &'static str,
+        event: v1::Event,
+    ) {
+        self.note(
+            caller,
+            BTreeSet::from([session_monitor::gate_instance(via)]),
+            TelemetryInput::AuthorizationRequest(Box::new(event)),
+        )
+        .await;
     }
 
     async fn note(&self, caller: &Caller, from: BTreeSet<ExporterId>, input: TelemetryInput) {
         // The relay ends: the next start reads what is on the disk.
-        let _ = self.arrived.send(Arrival { caller: caller.name().to_owned(), at_s: now_s(), from, input }).await;
+        let _ = self
+            .arrived
+            .send(Arrival {
+                caller: caller.name().to_owned(),
+                at_s: now_s(),
+                from,
+                input,
+            })
+            .await;
     }
 
     /// Receives a document. On return it is on disk.
@@ -204,7 +266,9 @@ impl TelemetryReceiver {
         records: &RelayStore,
     ) -> Result<RejectedRecords, ApiError> {
         let heard = SpooledDocument::new(caller, form, body);
-        let (spans, from, refused) = heard.read().map_err(|error| ApiError::invalid("body", error.to_string()))?;
+        let (spans, from, refused) = heard
+            .read()
+            .map_err(|error| ApiError::invalid("body", error.to_string()))?;
         if spans.is_empty() {
             self.note(caller, from, TelemetryInput::Heartbeat).await;
             return Ok(refused);
@@ -214,36 +278,71 @@ impl TelemetryReceiver {
         records.check_queue(1)?;
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let spooling = async {
-            let disk_fault = |error: std::io::Error| Fault::from_disk_error(&error, Some(error.kind()));
+            let disk_fault =
+                |error: std::io::Error| Fault::from_disk_error(&error, Some(error.kind()));
             let row = self.keys.seal(number, &heard).map_err(disk_fault)?;
             self.keys.sync_key(number).await.map_err(disk_fault)?;
             records.write(vec![WriteOp::Document(number, row)]).await
         };
         spooling.await.inspect_err(|_| self.keys.destroy(number))?;
-        self.note(caller, from, TelemetryInput::Spans(number, SpooledDocument { body: Bytes::new(), ..heard }, spans)).await;
+        self.note(
+            caller,
+            from,
+            TelemetryInput::Spans(
+                number,
+                SpooledDocument {
+                    body: Bytes::new(),
+                    ..heard
+                },
+                spans,
+            ),
+        )
+        .await;
         Ok(refused)
     }
 }
 
 /// Queues the events of all telemetry on the disk now, without waiting for further spans.
 pub(crate) async fn drain(config: &TenantConfig, stores: TelemetryStores) -> Result<()> {
-    let (_, mut recorder) = TelemetryReceiver::open(config, &ToolMaps::open(config, &stores.records)?, stores)?;
+    let (_, mut recorder) =
+        TelemetryReceiver::open(config, &ToolMaps::open(config, &stores.records)?, stores)?;
     for (caller, speaker) in &mut recorder.callers {
         let mut has_more = true;
         while has_more {
-            let mut taken = speaker.live.take(&speaker.source, now_s(), SpanTimeouts { others_s: 0, agent_s: 0, link_s: 0 }, true);
+            let mut taken = speaker.live.take(
+                &speaker.source,
+                now_s(),
+                SpanTimeouts {
+                    others_s: 0,
+                    agent_s: 0,
+                    link_s: 0,
+                },
+                true,
+            );
             has_more = taken.has_more;
-            let matches = recorder.stores.reconcile(caller, &mut taken, &recorder.active);
-            TelemetryBatch::new(caller, taken, Vec::new(), Vec::new(), matches).write(&recorder.stores, &recorder.active).await?;
+            let matches = recorder
+                .stores
+                .reconcile(caller, &mut taken, &recorder.active);
+            TelemetryBatch::new(caller, taken, Vec::new(), Vec::new(), matches)
+                .write(&recorder.stores, &recorder.active)
+                .await?;
         }
     }
     Ok(())
 }
 
 impl TelemetryRecorder {
-    /// Queues events as they become due, passes them to `queued`, and never returns. The next start records what is left.
-    pub(crate) async fn run(mut self, progress: Arc<DeliveryProgress>, queued: impl Fn(&[v1::Event])) {
-        self.stores.records.write_best_effort(self.lost.drain(..).map(WriteOp::RemoveDocument).collect()).await;
+    /// Queues events as they become due, passes them to `queued`, and never returns. The next start
+    /// records what is left.
+    pub(crate) async fn run(
+        mut self,
+        progress: Arc<DeliveryProgress>,
+        queued: impl Fn(&[v1::Event]),
+    ) {
+        self.stores
+            .records
+            .write_best_effort(self.lost.drain(..).map(WriteOp::RemoveDocument).collect())
+            .await;
         let mut ticks = tokio::time::interval(FLUSH_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -254,30 +353,48 @@ impl TelemetryRecorder {
         }
     }
 
-    fn ingest(&mut self, Arrival { caller, at_s, from, input: told }: Arrival) {
+    fn ingest(
+        &mut self,
+        Arrival {
+            caller,
+            at_s,
+            from,
+            input: told,
+        }: Arrival,
+    ) {
         let watching = self.monitors.entry(caller).or_default();
-        from.iter().for_each(|process| watching.note_message(*process, at_s, matches!(told, TelemetryInput::Heartbeat)));
+        from.iter().for_each(|process| {
+            watching.note_message(*process, at_s, matches!(told, TelemetryInput::Heartbeat))
+        });
         let (number, heard, spans) = match told {
             TelemetryInput::Spans(number, heard, spans) => (number, heard, spans),
             TelemetryInput::AuthorizationRequest(event) => {
-                return from.iter().for_each(|process| watching.note_event(&event, *process, at_s));
+                return from
+                    .iter()
+                    .for_each(|process| watching.note_event(&event, *process, at_s));
             }
             TelemetryInput::Heartbeat => return,
         };
         let config = &self.config;
-        let speaker = self.callers.entry(heard.caller.clone()).or_insert_with(|| CallerTelemetry {
-            source: TraceSource {
-                tenant_id: config.id.clone(),
-                issuer: String::new(),
-                vantage: config.vantage,
-                pseudonyms: Pseudonyms::AsGiven,
-                tools: self.active.tools.clone(),
-                own: KnownIdentity::default(),
-            },
-            live: SpanBuffer::default(),
-        });
+        let speaker = self
+            .callers
+            .entry(heard.caller.clone())
+            .or_insert_with(|| CallerTelemetry {
+                source: TraceSource {
+                    tenant_id: config.id.clone(),
+                    issuer: String::new(),
+                    vantage: config.vantage,
+                    pseudonyms: Pseudonyms::AsGiven,
+                    tools: self.active.tools.clone(),
+                    own: KnownIdentity::default(),
+                },
+                live: SpanBuffer::default(),
+            });
         // As the configuration says now: what is on the disk may have come under another.
-        speaker.source.own = KnownIdentity { person: heard.person, agent: heard.agent };
+        speaker.source.own = KnownIdentity {
+            person: heard.person,
+            agent: heard.agent,
+        };
         speaker.source.issuer = heard.issuer;
         speaker.live.push(number, spans, heard.received_s);
     }
@@ -286,7 +403,9 @@ impl TelemetryRecorder {
     async fn flush(&mut self, progress: &DeliveryProgress, queued: &impl Fn(&[v1::Event])) -> bool {
         let active = self.maps.active();
         if !Arc::ptr_eq(&active, &self.active) {
-            self.callers.values_mut().for_each(|speaker| speaker.source.tools = active.tools.clone());
+            self.callers
+                .values_mut()
+                .for_each(|speaker| speaker.source.tools = active.tools.clone());
             self.active = active;
         }
         let timeouts = SpanTimeouts {
@@ -300,19 +419,33 @@ impl TelemetryRecorder {
         for (caller, watching) in &mut self.monitors {
             let taken = self.callers.get_mut(caller).and_then(|speaker| {
                 // Without a configured map calls would look harmless, so spans wait for it.
-                let take = || tokio::task::block_in_place(|| speaker.live.take(&speaker.source, now, timeouts, is_tight));
+                let take = || {
+                    tokio::task::block_in_place(|| {
+                        speaker.live.take(&speaker.source, now, timeouts, is_tight)
+                    })
+                };
                 let taken = self.active.missing.is_none().then(take);
                 unnamed += speaker.live.waiting();
                 taken
             });
             let mut taken = taken.unwrap_or_default();
-            let matches = tokio::task::block_in_place(|| self.stores.reconcile(caller, &mut taken, &self.active));
+            let matches = tokio::task::block_in_place(|| {
+                self.stores.reconcile(caller, &mut taken, &self.active)
+            });
             has_more |= taken.has_more;
-            taken.events.iter().for_each(|it| watching.note_event(&it.event, it.instance, now));
-            let is_refused = |session: &str| progress.rejected(&watch_id(caller, session)).is_some();
-            let (said, kept) = watching.due_reports(caller, now, self.config.silent_after_s, is_refused);
+            taken
+                .events
+                .iter()
+                .for_each(|it| watching.note_event(&it.event, it.instance, now));
+            let is_refused =
+                |session: &str| progress.rejected(&watch_id(caller, session)).is_some();
+            let (said, kept) =
+                watching.due_reports(caller, now, self.config.silent_after_s, is_refused);
             watched += watching.len();
-            let words = said.into_iter().map(|said| coverage_event(said, caller, &self.config)).collect();
+            let words = said
+                .into_iter()
+                .map(|said| coverage_event(said, caller, &self.config))
+                .collect();
             let mut batch = TelemetryBatch::new(caller, taken, words, kept, matches);
             while let Err(fault) = batch.write(&self.stores, &self.active).await {
                 tracing::warn!(caller, "telemetry waits for the disk: {fault}");
@@ -341,7 +474,11 @@ fn coverage_event(report: CoverageReport, caller: &str, config: &TenantConfig) -
         vantage: config.vantage.into(),
         session: Some(report.session),
         attribution: report.attribution,
-        correlation: Some(v1::Correlation { protocol: PROTOCOL.to_owned(), request_id, ..Default::default() }),
+        correlation: Some(v1::Correlation {
+            protocol: PROTOCOL.to_owned(),
+            request_id,
+            ..Default::default()
+        }),
         body: Some(Body::Annotation(report.watch.to_annotation())),
         ..Default::default()
     }
@@ -360,13 +497,35 @@ struct TelemetryBatch<'a> {
 }
 
 impl<'a> TelemetryBatch<'a> {
-    fn new(caller: &'a str, mut taken: FlushOutput, words: Vec<v1::Event>, kept: Vec<StateUpdate>, matches: Vec<WriteOp>) -> Self {
+    fn new(
+        caller: &'a str,
+        mut taken: FlushOutput,
+        words: Vec<v1::Event>,
+        kept: Vec<StateUpdate>,
+        matches: Vec<WriteOp>,
+    ) -> Self {
         for trouble in &taken.troubles {
-            tracing::warn!(caller, span = trouble.span, "cannot record telemetry: {}", trouble.fault);
+            tracing::warn!(
+                caller,
+                span = trouble.span,
+                "cannot record telemetry: {}",
+                trouble.fault
+            );
         }
-        let mapped = std::mem::take(&mut taken.events).into_iter().map(|it| (it.event, it.content));
-        let mapped = mapped.chain(words.into_iter().map(|event| (event, Vec::new()))).collect();
-        Self { caller, mapped, events: Vec::new(), output: taken, state_updates: kept, matches }
+        let mapped = std::mem::take(&mut taken.events)
+            .into_iter()
+            .map(|it| (it.event, it.content));
+        let mapped = mapped
+            .chain(words.into_iter().map(|event| (event, Vec::new())))
+            .collect();
+        Self {
+            caller,
+            mapped,
+            events: Vec::new(),
+            output: taken,
+            state_updates: kept,
+            matches,
+        }
     }
 
     /// After a failure, a retry continues where this call stopped.
@@ -375,29 +534,64 @@ impl<'a> TelemetryBatch<'a> {
             let mut event = event.clone();
             content::resolve_paths(&mut event, parts, self.caller, &maps.tools, &stores.records)?;
             maps.name_in(&mut event);
-            self.events.extend(content::prepare(event, parts, self.caller, &stores.content, &stores.records)?);
+            self.events.extend(content::prepare(
+                event,
+                parts,
+                self.caller,
+                &stores.content,
+                &stores.records,
+            )?);
             self.mapped.pop_front();
         }
-        let Self { caller, events, output: taken, state_updates: kept, .. } = &*self;
+        let Self {
+            caller,
+            events,
+            output: taken,
+            state_updates: kept,
+            ..
+        } = &*self;
         if events.iter().any(|event| !event.payloads.is_empty()) {
-            stores.content.queue.sync().await.map_err(|error| Fault::from_disk_error(&error, Some(error.kind())))?;
+            stores
+                .content
+                .queue
+                .sync()
+                .await
+                .map_err(|error| Fault::from_disk_error(&error, Some(error.kind())))?;
         }
         let marks = taken.marks.iter().map(|mark| {
             let (key, value) = mark.to_bytes();
             WriteOp::Mark(prefixed_key(caller, &key), value)
         });
         let unmark = |trace: &proofline_traces::TraceId| {
-            let [from, to] = [0, u8::MAX].map(|fill| prefixed_key(caller, &[&trace.0[..], &[fill; 9]].concat()));
+            let [from, to] =
+                [0, u8::MAX].map(|fill| prefixed_key(caller, &[&trace.0[..], &[fill; 9]].concat()));
             WriteOp::Unmark(from, to)
         };
-        let events = events.iter().map(|event| WriteOp::event(&QueuedEvent::new(event)));
-        let done = taken.traces.iter().map(unmark).chain(taken.documents.iter().map(|number| WriteOp::RemoveDocument(*number)));
-        let watches = kept.iter().map(|(key, value)| WriteOp::Watch(prefixed_key(caller, key), value.clone()));
-        let writes: Vec<_> = events.chain(marks).chain(watches).chain(self.matches.iter().cloned()).chain(done).collect();
+        let events = events
+            .iter()
+            .map(|event| WriteOp::event(&QueuedEvent::new(event)));
+        let done = taken.traces.iter().map(unmark).chain(
+            taken
+                .documents
+                .iter()
+                .map(|number| WriteOp::RemoveDocument(*number)),
+        );
+        let watches = kept
+            .iter()
+            .map(|(key, value)| WriteOp::Watch(prefixed_key(caller, key), value.clone()));
+        let writes: Vec<_> = events
+            .chain(marks)
+            .chain(watches)
+            .chain(self.matches.iter().cloned())
+            .chain(done)
+            .collect();
         if !writes.is_empty() {
             stores.records.write(writes).await?;
         }
-        taken.documents.iter().for_each(|number| stores.keys.destroy(*number));
+        taken
+            .documents
+            .iter()
+            .for_each(|number| stores.keys.destroy(*number));
         Ok(())
     }
 }

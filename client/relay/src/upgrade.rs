@@ -1,4 +1,5 @@
-//! Takes over a tenant's directory from release 0.2.0, which kept content in clear text and did not key the digest of arguments.
+//! Takes over a tenant's directory from release 0.2.0, which kept content in clear text and did not
+//! key the digest of arguments.
 
 use std::{
     collections::HashSet,
@@ -27,7 +28,8 @@ const LEGACY: &str = "legacy:";
 /// Longer than any approval request or approval lasts.
 const LEGACY_KEPT_S: u64 = 7 * 24 * 3_600;
 
-/// A queued event as release 0.2.0 wrote it: with its payloads, which were not redacted and are committed to already.
+/// A queued event as release 0.2.0 wrote it: with its payloads, which were not redacted and are
+/// committed to already.
 #[derive(Clone, PartialEq, prost::Message)]
 struct LegacyContents {
     #[prost(message, repeated, tag = "2")]
@@ -42,17 +44,34 @@ struct LegacyPayload {
     content: Vec<u8>,
 }
 
-/// Rewrites a store of release 0.2.0 without its content, and overwrites the old file, whose free pages hold everything that it ever had.
-/// A run that is interrupted can be repeated.
-pub(crate) async fn upgrade_store(path: &Path, content: &TenantContent, documents: &DocumentKeys) -> Result<()> {
+/// Rewrites a store of release 0.2.0 without its content, and overwrites the old file, whose free
+/// pages hold everything that it ever had. A run that is interrupted can be repeated.
+pub(crate) async fn upgrade_store(
+    path: &Path,
+    content: &TenantContent,
+    documents: &DocumentKeys,
+) -> Result<()> {
     let (upgraded, retired) = (path.with_extension("new"), path.with_extension("old"));
-    let context = || format!("cannot upgrade {}, which needs as much free space as its queue takes", path.display());
-    if copy_legacy_store(path, &upgraded, |row| convert(row, content, documents)).with_context(context)? {
+    let context = || {
+        format!(
+            "cannot upgrade {}, which needs as much free space as its queue takes",
+            path.display()
+        )
+    };
+    if copy_legacy_store(path, &upgraded, |row| convert(row, content, documents))
+        .with_context(context)?
+    {
         content.queue.sync().await.with_context(context)?;
         documents.sync().await.with_context(context)?;
         let replace = || {
             // An earlier run may have left a link to the file itself.
-            fs::remove_file(&retired).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+            fs::remove_file(&retired).or_else(|error| {
+                if error.kind() == io::ErrorKind::NotFound {
+                    Ok(())
+                } else {
+                    Err(error)
+                }
+            })?;
             fs::hard_link(path, &retired)?;
             fs::rename(&upgraded, path)?;
             File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
@@ -65,7 +84,11 @@ pub(crate) async fn upgrade_store(path: &Path, content: &TenantContent, document
     Ok(())
 }
 
-fn convert(row: StoreRow, content: &TenantContent, documents: &DocumentKeys) -> Result<Vec<StoreRow>> {
+fn convert(
+    row: StoreRow,
+    content: &TenantContent,
+    documents: &DocumentKeys,
+) -> Result<Vec<StoreRow>> {
     let marker = |key: String, record: Vec<u8>| StoreRow::IdempotencyRecord {
         key: format!("{LEGACY}{key}"),
         record,
@@ -73,15 +96,33 @@ fn convert(row: StoreRow, content: &TenantContent, documents: &DocumentKeys) -> 
     };
     Ok(match row {
         StoreRow::Event(position, row) => {
-            for LegacyPayload { salt, content: bytes } in LegacyContents::decode(row.as_slice())?.contents {
-                let salt = salt.try_into().ok().with_context(|| format!("a payload of event {position} has no salt"))?;
-                content.queue.restore("", Content::verbatim("", "", salt, bytes));
+            for LegacyPayload {
+                salt,
+                content: bytes,
+            } in LegacyContents::decode(row.as_slice())?.contents
+            {
+                let salt = salt
+                    .try_into()
+                    .ok()
+                    .with_context(|| format!("a payload of event {position} has no salt"))?;
+                content
+                    .queue
+                    .restore("", Content::verbatim("", "", salt, bytes));
             }
-            vec![StoreRow::Event(position, QueuedEvent::decode(row.as_slice())?.encode_to_vec())]
+            vec![StoreRow::Event(
+                position,
+                QueuedEvent::decode(row.as_slice())?.encode_to_vec(),
+            )]
         }
-        StoreRow::Document(number, row) => vec![StoreRow::Document(number, documents.seal_legacy(number, &row)?)],
+        StoreRow::Document(number, row) => vec![StoreRow::Document(
+            number,
+            documents.seal_legacy(number, &row)?,
+        )],
         StoreRow::IdempotencyRecord { key, record, at_s } if key.starts_with("action:") => {
-            vec![marker(key.clone(), Vec::new()), StoreRow::IdempotencyRecord { key, record, at_s }]
+            vec![
+                marker(key.clone(), Vec::new()),
+                StoreRow::IdempotencyRecord { key, record, at_s },
+            ]
         }
         StoreRow::IdempotencyRecord { key, record, at_s } => {
             // The records of events are bare fingerprints.
@@ -90,10 +131,15 @@ fn convert(row: StoreRow, content: &TenantContent, documents: &DocumentKeys) -> 
                 return Ok(vec![StoreRow::IdempotencyRecord { key, record, at_s }]);
             };
             waits.remove("arguments");
-            let event: Vec<u8> = serde_json::from_value(waits.get("event").cloned().unwrap_or(Value::Null))?;
+            let event: Vec<u8> =
+                serde_json::from_value(waits.get("event").cloned().unwrap_or(Value::Null))?;
             vec![
                 marker(call_key(&v1::Event::decode(event.as_slice())?), event),
-                StoreRow::IdempotencyRecord { key, record: serde_json::to_vec(&json)?, at_s },
+                StoreRow::IdempotencyRecord {
+                    key,
+                    record: serde_json::to_vec(&json)?,
+                    at_s,
+                },
             ]
         }
     })
@@ -106,8 +152,9 @@ fn overwrite_and_remove(path: &Path) -> io::Result<()> {
     fs::remove_file(path)
 }
 
-/// The calls whose approval was requested before the upgrade. An approval binds the exact intent, so their retries are proposed as they
-/// were then: as the old tool maps read them, unfiltered, and with the plain digest. The log has both already.
+/// The calls whose approval was requested before the upgrade. An approval binds the exact intent,
+/// so their retries are proposed as they were then: as the old tool maps read them, unfiltered, and
+/// with the plain digest. The log has both already.
 #[derive(Debug)]
 pub(crate) struct LegacyApprovals(HashSet<String>);
 
@@ -116,15 +163,31 @@ impl LegacyApprovals {
         Ok(Self(store.idempotency_keys(LEGACY)?.into_iter().collect()))
     }
 
-    /// Returns the body to propose in place of that of `event`, which is as the tool map gives it. `action_key` is the key under which a hook
-    /// or a proxy remembers the call's approval request, which outlasts the request's own record.
-    pub(crate) fn intent(&self, store: &RelayStore, event: &v1::Event, action_key: Option<&str>) -> Result<Option<Body>, Fault> {
-        let Some(Body::ActionIntent(current)) = event.body.as_ref().filter(|_| !self.0.is_empty()) else { return Ok(None) };
-        let Some(record) = store.idempotency_record(&format!("{LEGACY}{}", call_key(event)))? else {
-            return Ok(event.body.clone().filter(|_| action_key.is_some_and(|key| self.0.contains(key))));
+    /// Returns the body to propose in place of that of `event`, which is as the tool map gives it.
+    /// `action_key` is the key under which a hook or a proxy remembers the call's approval request,
+    /// which outlasts the request's own record.
+    pub(crate) fn intent(
+        &self,
+        store: &RelayStore,
+        event: &v1::Event,
+        action_key: Option<&str>,
+    ) -> Result<Option<Body>, Fault> {
+        let Some(Body::ActionIntent(current)) = event.body.as_ref().filter(|_| !self.0.is_empty())
+        else {
+            return Ok(None);
         };
-        let stored = v1::Event::decode(record.as_slice()).map_err(|error| Fault::from_disk_error(&error, None))?;
-        let Some(Body::ActionIntent(mut intent)) = stored.body else { return Ok(None) };
+        let Some(record) = store.idempotency_record(&format!("{LEGACY}{}", call_key(event)))?
+        else {
+            return Ok(event
+                .body
+                .clone()
+                .filter(|_| action_key.is_some_and(|key| self.0.contains(key))));
+        };
+        let stored = v1::Event::decode(record.as_slice())
+            .map_err(|error| Fault::from_disk_error(&error, None))?;
+        let Some(Body::ActionIntent(mut intent)) = stored.body else {
+            return Ok(None);
+        };
         if let Some((tool, current)) = intent.tool.as_mut().zip(current.tool.as_ref()) {
             tool.call_id.clone_from(&current.call_id);
         }
@@ -133,11 +196,19 @@ impl LegacyApprovals {
 }
 
 fn call_key(intent: &v1::Event) -> String {
-    let Some(Body::ActionIntent(action)) = &intent.body else { return String::new() };
-    let (server, tool) = action.tool.as_ref().map_or(("", ""), |tool| (&tool.server_id, &tool.name));
+    let Some(Body::ActionIntent(action)) = &intent.body else {
+        return String::new();
+    };
+    let (server, tool) = action
+        .tool
+        .as_ref()
+        .map_or(("", ""), |tool| (&tool.server_id, &tool.name));
     format!(
         "{}\n{server}\n{tool}\n{}",
         hex::encode(&action.action_digest),
-        intent.session.as_ref().map_or("", |session| &session.session_id)
+        intent
+            .session
+            .as_ref()
+            .map_or("", |session| &session.session_id)
     )
 }

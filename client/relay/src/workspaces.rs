@@ -1,4 +1,5 @@
-//! Remembers the project of each session, and the directory of calls that run elsewhere, as idempotency records.
+//! Remembers the project of each session, and the directory of calls that run elsewhere, as
+//! idempotency records.
 
 use proofline_tools::Workspace;
 
@@ -12,7 +13,8 @@ use crate::{
 /// A session keeps its project for this long after it first names it.
 const PROJECT_KEPT_S: u64 = 90 * 24 * 3_600;
 
-/// Returns a session's project. The first directory that a session names becomes its project, unless its parent has one.
+/// Returns a session's project. The first directory that a session names becomes its project,
+/// unless its parent has one.
 pub(crate) async fn project(
     store: &RelayStore,
     caller: &str,
@@ -25,35 +27,82 @@ pub(crate) async fn project(
         return Ok(Some(project));
     }
 
-    let inherited = if parent_session.is_empty() { None } else { read(store, &project_key(caller, parent_session))? };
-    let Some(project) = inherited.or_else(|| cwd.map(str::to_owned)) else { return Ok(None) };
-    store.put_idempotency_record(key, project.clone().into_bytes(), now_s() + PROJECT_KEPT_S).await?;
+    let inherited = if parent_session.is_empty() {
+        None
+    } else {
+        read(store, &project_key(caller, parent_session))?
+    };
+    let Some(project) = inherited.or_else(|| cwd.map(str::to_owned)) else {
+        return Ok(None);
+    };
+    store
+        .put_idempotency_record(key, project.clone().into_bytes(), now_s() + PROJECT_KEPT_S)
+        .await?;
     Ok(Some(project))
 }
 
 /// Returns the workspace of a call.
-pub(crate) async fn of_request(store: &RelayStore, caller: &str, request: &AuthorizationRequest) -> Result<Workspace, Fault> {
+pub(crate) async fn of_request(
+    store: &RelayStore,
+    caller: &str,
+    request: &AuthorizationRequest,
+) -> Result<Workspace, Fault> {
     let cwd = request.cwd.as_deref();
-    let Some(project) = project(store, caller, &request.session, &request.parent_session, cwd).await? else {
+    let Some(project) = project(
+        store,
+        caller,
+        &request.session,
+        &request.parent_session,
+        cwd,
+    )
+    .await?
+    else {
         return Ok(Workspace::default());
     };
 
     if let Some(cwd) = cwd.filter(|cwd| *cwd != project && !request.call_id.is_empty()) {
         let key = call_key(caller, &request.session, &request.call_id);
-        store.write_best_effort(vec![WriteOp::PutIdempotencyRecord { key, record: cwd.into(), at_s: now_s() }]).await;
+        store
+            .write_best_effort(vec![WriteOp::PutIdempotencyRecord {
+                key,
+                record: cwd.into(),
+                at_s: now_s(),
+            }])
+            .await;
     }
     Ok(Workspace::new(cwd.unwrap_or(""), &project))
 }
 
-/// Returns the workspace in which a call that telemetry reports was judged, if its session has named a directory.
-pub(crate) fn of_reported_call(store: &RelayStore, caller: &str, session: &str, call_id: &str) -> Result<Option<Workspace>, Fault> {
-    let Some(project) = read(store, &project_key(caller, session))? else { return Ok(None) };
-    Ok(Some(Workspace::new(read(store, &call_key(caller, session, call_id))?.as_ref().unwrap_or(&project), &project)))
+/// Returns the workspace in which a call that telemetry reports was judged, if its session has
+/// named a directory.
+pub(crate) fn of_reported_call(
+    store: &RelayStore,
+    caller: &str,
+    session: &str,
+    call_id: &str,
+) -> Result<Option<Workspace>, Fault> {
+    let Some(project) = read(store, &project_key(caller, session))? else {
+        return Ok(None);
+    };
+    Ok(Some(Workspace::new(
+        read(store, &call_key(caller, session, call_id))?
+            .as_ref()
+            .unwrap_or(&project),
+        &project,
+    )))
 }
 
 fn read(store: &RelayStore, key: &str) -> Result<Option<String>, Fault> {
-    let damaged = |error| Fault::new(FaultCause::DiskError, format!("the stored directory {key:?} is damaged: {error}"));
-    store.idempotency_record(key)?.map(|record| String::from_utf8(record).map_err(damaged)).transpose()
+    let damaged = |error| {
+        Fault::new(
+            FaultCause::DiskError,
+            format!("the stored directory {key:?} is damaged: {error}"),
+        )
+    };
+    store
+        .idempotency_record(key)?
+        .map(|record| String::from_utf8(record).map_err(damaged))
+        .transpose()
 }
 
 fn project_key(caller: &str, session: &str) -> String {

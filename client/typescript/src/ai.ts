@@ -11,12 +11,22 @@ export interface ToolCall {
   readonly experimental_context?: unknown;
 }
 
-/** As for `ask`. `session`, `subject` and `prompt` may also be functions of what the SDK tells a tool of the call. */
-export interface GuardToolsOptions extends Omit<AskOptions, "session" | "subject" | "prompt" | "id" | "call_id" | "signal"> {
+/**
+ * As for `ask`. `session`, `subject` and `prompt` may also be functions of what
+ * the SDK tells a tool of the call.
+ */
+export interface GuardToolsOptions extends Omit<
+  AskOptions,
+  "session" | "subject" | "prompt" | "id" | "call_id" | "signal"
+> {
   readonly session?: string | ((call: ToolCall) => string) | undefined;
   readonly subject?: string | ((call: ToolCall) => string) | undefined;
-  readonly prompt?: string | ((call: ToolCall) => string | undefined) | undefined;
-  /** The tools whose `execute` is a plain function that returns a stream. Generator functions need not be named. */
+  readonly prompt?:
+    string | ((call: ToolCall) => string | undefined) | undefined;
+  /**
+   * The tools whose `execute` is a plain function that returns a stream.
+   * Generator functions need not be named.
+   */
   readonly streaming?: readonly string[] | undefined;
   readonly relay?: Relay | undefined;
 }
@@ -32,22 +42,39 @@ interface Executable {
 }
 
 /**
- * Returns the same tools, which ask before they run and report what came of it. A call that is refused does not run: the
- * model reads why, as the tool's error.
+ * Returns the same tools, which ask before they run and report what came of it.
+ * A call that is refused does not run: the model reads why, as the tool's
+ * error.
  *
  * Tools without `execute` run elsewhere, and are not asked about.
  */
-export function guardTools<Tools extends Readonly<Record<string, object>>>(tools: Tools, options: GuardToolsOptions = {}): Tools {
-  const unknown = options.streaming?.find((name) => !Object.hasOwn(tools, name));
-  if (unknown !== undefined) throw new TypeError(`\`streaming\` names "${unknown}", which is none of the tools`);
-  const guarded = Object.entries(tools).map(([name, tool]): [string, object] => [
-    name,
-    isExecutable(tool) ? { ...tool, execute: asking(name, tool, options) } : tool,
-  ]);
+export function guardTools<Tools extends Readonly<Record<string, object>>>(
+  tools: Tools,
+  options: GuardToolsOptions = {},
+): Tools {
+  const unknown = options.streaming?.find(
+    (name) => !Object.hasOwn(tools, name),
+  );
+  if (unknown !== undefined)
+    throw new TypeError(
+      `\`streaming\` names "${unknown}", which is none of the tools`,
+    );
+  const guarded = Object.entries(tools).map(
+    ([name, tool]): [string, object] => [
+      name,
+      isExecutable(tool)
+        ? { ...tool, execute: asking(name, tool, options) }
+        : tool,
+    ],
+  );
   return Object.fromEntries(guarded) as Tools;
 }
 
-function asking(name: string, tool: Executable, { session, subject, prompt, streaming, relay, ...options }: GuardToolsOptions): Executable["execute"] {
+function asking(
+  name: string,
+  tool: Executable,
+  { session, subject, prompt, streaming, relay, ...options }: GuardToolsOptions,
+): Executable["execute"] {
   const server = options.server ?? serverOf(name, tool);
   const ask = async (input: unknown, call: ToolCall): Promise<Permit> =>
     (relay ?? shared()).ask(name, input, {
@@ -59,8 +86,13 @@ function asking(name: string, tool: Executable, { session, subject, prompt, stre
       call_id: call.toolCallId,
       signal: call.abortSignal,
     });
-  // The SDK looks at what it gets at once: a stream of results cannot come out of a promise.
-  if (streaming?.includes(name) || Object.prototype.toString.call(tool.execute) === "[object AsyncGeneratorFunction]") {
+  // The SDK looks at what it gets at once: a stream of results cannot come out
+  // of a promise.
+  if (
+    streaming?.includes(name) ||
+    Object.prototype.toString.call(tool.execute) ===
+      "[object AsyncGeneratorFunction]"
+  ) {
     return async function* (input, call) {
       yield* reported(await ask(input, call), () => tool.execute(input, call));
     };
@@ -71,11 +103,17 @@ function asking(name: string, tool: Executable, { session, subject, prompt, stre
   };
 }
 
-/** The SDK does not tell a tool's MCP server, only the name that the program gave its client. */
+/**
+ * The SDK does not tell a tool's MCP server, only the name that the program
+ * gave its client.
+ */
 function serverOf(name: string, { metadata }: Executable): string | undefined {
   const client = metadata?.clientName;
-  if (client !== UNNAMED_CLIENT) return typeof client === "string" ? client : undefined;
-  warnOnce(`the MCP server of the tool "${name}" has no name, so its rules do not apply: give \`server\`, or its client a \`clientName\``);
+  if (client !== UNNAMED_CLIENT)
+    return typeof client === "string" ? client : undefined;
+  warnOnce(
+    `the MCP server of the tool "${name}" has no name, so its rules do not apply: give \`server\`, or its client a \`clientName\``,
+  );
   return undefined;
 }
 
@@ -98,14 +136,20 @@ async function* reported(permit: Permit, start: () => unknown): AsyncGenerator {
 /** A plain function may return a stream, too. */
 async function last(name: string, result: unknown): Promise<unknown> {
   if (!isStream(result)) return result;
-  warnOnce(`only the last result of the tool "${name}" is passed on: name it in the option \`streaming\``);
+  warnOnce(
+    `only the last result of the tool "${name}" is passed on: name it in the option \`streaming\``,
+  );
   let final: unknown;
   for await (final of result);
   return final;
 }
 
 function isStream(result: unknown): result is AsyncIterable<unknown> {
-  return typeof result === "object" && result !== null && Symbol.asyncIterator in result;
+  return (
+    typeof result === "object" &&
+    result !== null &&
+    Symbol.asyncIterator in result
+  );
 }
 
 function warnOnce(message: string): void {

@@ -22,7 +22,13 @@ export class NotAllowed extends Error {
 
   constructor(readonly answer: Answer) {
     const { explanation, message, verdict } = answer;
-    super(explanation === undefined ? message : verdict === "deny" ? explanation : `${explanation} ${message}`);
+    super(
+      explanation === undefined
+        ? message
+        : verdict === "deny"
+          ? explanation
+          : `${explanation} ${message}`,
+    );
   }
 
   /** The rules that spoke against the call. */
@@ -41,12 +47,17 @@ export class ApprovalNeeded extends NotAllowed {
   override readonly name = "ApprovalNeeded";
 }
 
-/** The person has to sign in again first, at `answer.sign_in`; then ask again. */
+/**
+ * The person has to sign in again first, at `answer.sign_in`; then ask again.
+ */
 export class SignInNeeded extends NotAllowed {
   override readonly name = "SignInNeeded";
 }
 
-/** There is no verdict: the relay or the ledger is away, or the question was wrong. */
+/**
+ * There is no verdict: the relay or the ledger is away, or the question was
+ * wrong.
+ */
 export class NoAnswer extends NotAllowed {
   override readonly name = "NoAnswer";
 }
@@ -68,7 +79,9 @@ export function answerOf(id: string, said: Said): Answer {
     rules: why.map((finding) => text(finding["rule"]) ?? ""),
     index: text(said["index"]),
     sign_in: text(said["sign_in"]),
-    ...(typeof said["explanation"] === "string" ? { explanation: said["explanation"] } : {}),
+    ...(typeof said["explanation"] === "string"
+      ? { explanation: said["explanation"] }
+      : {}),
   };
 }
 

@@ -1,8 +1,13 @@
-/** A session's context: who acts, for whom, why, and below which other session. */
+/**
+ * A session's context: who acts, for whom, why, and below which other session.
+ */
 
 import { randomUUID } from "node:crypto";
 
-/** A credential's id, or its members, such as `{ credential_id: "tok-1", scopes: ["read"] }`. */
+/**
+ * A credential's id, or its members, such as
+ * `{ credential_id: "tok-1", scopes: ["read"] }`.
+ */
 export type Credential = string | Readonly<Record<string, unknown>>;
 
 /** A session's context, without its id. */
@@ -21,12 +26,18 @@ export interface SessionOptions {
 
 /** The opening events of a session and its descendants. */
 interface Openings {
-  /** Equal events have the same id, so that the relay records one if parallel calls each send it. */
+  /**
+   * Equal events have the same id, so that the relay records one if parallel
+   * calls each send it.
+   */
   readonly ids: Map<string, string>;
   readonly accepted: Set<string>;
 }
 
-/** What is sent with each request of a session. `outer` is the parent's context, if this process has it. */
+/**
+ * What is sent with each request of a session. `outer` is the parent's context,
+ * if this process has it.
+ */
 export class Context {
   readonly #values: SessionOptions;
 
@@ -34,7 +45,10 @@ export class Context {
     readonly id: string,
     given: SessionOptions,
     readonly outer?: Context,
-    private readonly openings: Openings = { ids: new Map(), accepted: new Set() },
+    private readonly openings: Openings = {
+      ids: new Map(),
+      accepted: new Set(),
+    },
   ) {
     this.#values = checked(given);
   }
@@ -43,10 +57,20 @@ export class Context {
     return this.#values.prompt;
   }
 
-  /** Returns the members by their names in the relay's API. Those that are not set have no JSON form: older relays refuse unknown ones. */
+  /**
+   * Returns the members by their names in the relay's API. Those that are not
+   * set have no JSON form: older relays refuse unknown ones.
+   */
   members(): object {
     const { parent, subject, agent, purpose, credential } = this.#values;
-    return { session: this.id, ...(parent && { parent_session: parent }), subject, agent, purpose, credential };
+    return {
+      session: this.id,
+      ...(parent && { parent_session: parent }),
+      subject,
+      agent,
+      purpose,
+      credential,
+    };
   }
 
   /** Returns the context of this session or of an ancestor, by its id. */
@@ -54,26 +78,58 @@ export class Context {
     return id === this.id ? this : this.outer?.find(id);
   }
 
-  /** Returns the context of a sub-agent, which inherits all that is not given, except the prompt. */
+  /**
+   * Returns the context of a sub-agent, which inherits all that is not given,
+   * except the prompt.
+   */
   child(id: string, given: SessionOptions): Context {
-    this.#checkSame("subject", given, `For another person's run, open a session with parent: ""`);
-    return new Context(id, { ...this.#values, prompt: undefined, ...checked(given), parent: this.id }, this, this.openings);
+    this.#checkSame(
+      "subject",
+      given,
+      `For another person's run, open a session with parent: ""`,
+    );
+    return new Context(
+      id,
+      {
+        ...this.#values,
+        prompt: undefined,
+        ...checked(given),
+        parent: this.id,
+      },
+      this,
+      this.openings,
+    );
   }
 
   /** Returns the same session with another prompt, purpose or credential. */
   updated(given: SessionOptions): Context {
-    for (const name of ["subject", "agent", "parent"] as const) this.#checkSame(name, given, "Open another session");
-    return new Context(this.id, { ...this.#values, ...checked(given) }, this.outer, this.openings);
+    for (const name of ["subject", "agent", "parent"] as const)
+      this.#checkSame(name, given, "Open another session");
+    return new Context(
+      this.id,
+      { ...this.#values, ...checked(given) },
+      this.outer,
+      this.openings,
+    );
   }
 
   /** Returns the key of the event that declares this session's prompt. */
   promptKey(relay: string): string {
-    return JSON.stringify([relay, "intent_declared", this.id, this.prompt ?? ""]);
+    return JSON.stringify([
+      relay,
+      "intent_declared",
+      this.id,
+      this.prompt ?? "",
+    ]);
   }
 
-  /** Returns the prompts and spawns that a relay needs before a request of this session, from the root down, by their keys. */
+  /**
+   * Returns the prompts and spawns that a relay needs before a request of this
+   * session, from the root down, by their keys.
+   */
   pendingOpenings(relay: string): Map<string, object> {
-    const events = this.outer?.pendingOpenings(relay) ?? new Map<string, object>();
+    const events =
+      this.outer?.pendingOpenings(relay) ?? new Map<string, object>();
     const add = (key: string, event: object): void => {
       if (this.openings.accepted.has(key)) return;
       const text = JSON.stringify(event);
@@ -83,13 +139,25 @@ export class Context {
     };
     const { agent, purpose, prompt } = this.#values;
     if (this.outer) {
-      // Only with its parent's record of the spawn does what a child reads count for the parent.
-      const sub_agent_spawned = { child_session_id: this.id, child_agent_id: agent ?? "" };
-      add(JSON.stringify([relay, "sub_agent_spawned", this.id, this.outer.id]), { ...this.outer.members(), sub_agent_spawned });
+      // Only with its parent's record of the spawn does what a child reads
+      // count for the parent.
+      const sub_agent_spawned = {
+        child_session_id: this.id,
+        child_agent_id: agent ?? "",
+      };
+      add(
+        JSON.stringify([relay, "sub_agent_spawned", this.id, this.outer.id]),
+        { ...this.outer.members(), sub_agent_spawned },
+      );
     }
-    // A call waits for its own session's events. So with this one, it waits for all that are queued before it.
+    // A call waits for its own session's events. So with this one, it waits for
+    // all that are queued before it.
     if (this.outer || prompt) {
-      add(this.promptKey(relay), { ...this.members(), ...(prompt && { prompt }), intent_declared: { declared_purpose: purpose } });
+      add(this.promptKey(relay), {
+        ...this.members(),
+        ...(prompt && { prompt }),
+        intent_declared: { declared_purpose: purpose },
+      });
     }
     return events;
   }
@@ -99,23 +167,52 @@ export class Context {
     for (const key of keys) this.openings.accepted.add(key);
   }
 
-  #checkSame(name: "subject" | "agent" | "parent", given: SessionOptions, advice: string): void {
+  #checkSame(
+    name: "subject" | "agent" | "parent",
+    given: SessionOptions,
+    advice: string,
+  ): void {
     const [own, other] = [this.#values[name], given[name]];
     if (own !== undefined && other !== undefined && own !== other) {
-      throw new TypeError(`the session "${this.id}" has the ${name} "${own}", not "${other}". ${advice}`);
+      throw new TypeError(
+        `the session "${this.id}" has the ${name} "${own}", not "${other}". ${advice}`,
+      );
     }
   }
 }
 
-const MEMBERS = ["subject", "agent", "purpose", "credential", "parent", "prompt"];
+const MEMBERS = [
+  "subject",
+  "agent",
+  "purpose",
+  "credential",
+  "parent",
+  "prompt",
+];
 
-/** Returns the members that are set. Plain JavaScript has no compiler to find a misspelt or mistyped one. */
+/**
+ * Returns the members that are set. Plain JavaScript has no compiler to find a
+ * misspelt or mistyped one.
+ */
 function checked(given: SessionOptions): SessionOptions {
-  const set = Object.entries(given).filter(([, value]) => value !== undefined && value !== null);
+  const set = Object.entries(given).filter(
+    ([, value]) => value !== undefined && value !== null,
+  );
   for (const [name, value] of set) {
-    if (!MEMBERS.includes(name)) throw new TypeError(`a session has no option "${name}", only ${MEMBERS.join(", ")}`);
-    if (typeof value === "string" || (name === "credential" && typeof value === "object" && !Array.isArray(value))) continue;
-    throw new TypeError(`the ${name} must be ${name === "credential" ? "its id or an object" : "a string"}, not ${typeof value}`);
+    if (!MEMBERS.includes(name))
+      throw new TypeError(
+        `a session has no option "${name}", only ${MEMBERS.join(", ")}`,
+      );
+    if (
+      typeof value === "string" ||
+      (name === "credential" &&
+        typeof value === "object" &&
+        !Array.isArray(value))
+    )
+      continue;
+    throw new TypeError(
+      `the ${name} must be ${name === "credential" ? "its id or an object" : "a string"}, not ${typeof value}`,
+    );
   }
   return Object.fromEntries(set);
 }

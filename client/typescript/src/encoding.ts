@@ -1,4 +1,7 @@
-/** Encodes the arguments of a call twice: as JSON for rules and approvers, and as a digest of what JSON loses. */
+/**
+ * Encodes the arguments of a call twice: as JSON for rules and approvers, and
+ * as a digest of what JSON loses.
+ */
 
 import { createHash, randomUUID } from "node:crypto";
 import { types } from "node:util";
@@ -7,15 +10,21 @@ import { builtInClass, digest, isWellFormed, type Limits } from "./digest.js";
 import { label, preview, previewForm } from "./preview.js";
 
 /**
- * What to do with parameters that cannot be encoded, such as a connection. A call that has one never runs on an approval.
+ * What to do with parameters that cannot be encoded, such as a connection. A
+ * call that has one never runs on an approval.
  *
- * A name is that of a member of the first parameter, or a position: `$0`, `$1` and so on.
+ * A name is that of a member of the first parameter, or a position: `$0`, `$1`
+ * and so on.
  */
 export interface EncodingOptions {
-  /** The parameters to leave out: rules do not see them, and an approval does not bind them. */
+  /**
+   * The parameters to leave out: rules do not see them, and an approval does
+   * not bind them.
+   */
   readonly exclude?: readonly string[] | undefined;
   /** The functions whose results stand for parameters. */
-  readonly encode?: Readonly<Record<string, (value: never) => unknown>> | undefined;
+  readonly encode?:
+    Readonly<Record<string, (value: never) => unknown>> | undefined;
 }
 
 /** All parameters of a call to a function. */
@@ -30,14 +39,20 @@ interface EncodedParameter {
   readonly shown: unknown;
   /** Whether `shown` is the whole value. */
   readonly isPlain: boolean;
-  /** The text of plain JSON, or else a digest. Absent if the value cannot be encoded. */
+  /**
+   * The text of plain JSON, or else a digest. Absent if the value cannot be
+   * encoded.
+   */
   readonly identity: string | undefined;
 }
 
 const FIRST = "$0";
 const RENDERED_VALUES_MAX = 1_000_000;
 const RENDERED_BYTES_MAX = 65_536;
-/** `rows.map` passes the whole list to each call, so the work for one further parameter is multiplied by its length. */
+/**
+ * `rows.map` passes the whole list to each call, so the work for one further
+ * parameter is multiplied by its length.
+ */
 const FURTHER_LIMITS: Limits = { values: 5_000, bytes: 16 * 1024 * 1024 };
 
 /** The arguments of a call, as they were at one moment. */
@@ -48,96 +63,191 @@ export class EncodedArguments {
   readonly #parameters: readonly EncodedParameter[];
 
   constructor(given: unknown, options: EncodingOptions) {
-    if (typeof options.exclude === "string") throw new TypeError("`exclude` takes a list of names");
+    if (typeof options.exclude === "string")
+      throw new TypeError("`exclude` takes a list of names");
 
     const values = given instanceof ParameterList ? given.values : [given];
-    const positional = select(values.map((value, position) => [`$${String(position)}`, value]), options);
+    const positional = select(
+      values.map((value, position) => [`$${String(position)}`, value]),
+      options,
+    );
     const first = positional.find(([name]) => name === FIRST);
-    const members = first && hasNames(first[1]) ? select(Object.entries(first[1]), options) : undefined;
+    const members =
+      first && hasNames(first[1])
+        ? select(Object.entries(first[1]), options)
+        : undefined;
     const leading = (members ?? (first ? [first] : [])).map(encodeLeading);
-    const further = positional.filter((parameter) => parameter !== first).map(encodeFurther);
+    const further = positional
+      .filter((parameter) => parameter !== first)
+      .map(encodeFurther);
     this.#parameters = [...leading, ...further];
 
-    // Tool maps read the members of the first parameter, however many follow it.
+    // Tool maps read the members of the first parameter, however many follow
+    // it.
     const shown = members ? byName(leading) : leading[0]?.shown;
-    if (further.length > 0) this.#rendered = { ...(isRecord(shown) ? shown : { [FIRST]: shown }), ...byName(further) };
-    else this.#rendered = given instanceof ParameterList || !first ? (shown ?? {}) : shown;
+    if (further.length > 0)
+      this.#rendered = {
+        ...(isRecord(shown) ? shown : { [FIRST]: shown }),
+        ...byName(further),
+      };
+    else
+      this.#rendered =
+        given instanceof ParameterList || !first ? (shown ?? {}) : shown;
 
-    // `ask` without arguments says that they are unknown. A function that gets nothing is sent `{}`, and so is one that gets these.
-    const isEmpty = given instanceof ParameterList && (values[0] === null || (hasNames(values[0]) && Object.keys(values[0]).length === 0));
-    const isExact = given === undefined || (!isEmpty && this.#parameters.every(({ isPlain }) => isPlain));
-    // The relay binds plain JSON itself, unless `$1` or `$digest` replaces a member of that name.
+    // `ask` without arguments says that they are unknown. A function that gets
+    // nothing is sent `{}`, and so is one that gets these.
+    const isEmpty =
+      given instanceof ParameterList &&
+      (values[0] === null ||
+        (hasNames(values[0]) && Object.keys(values[0]).length === 0));
+    const isExact =
+      given === undefined ||
+      (!isEmpty && this.#parameters.every(({ isPlain }) => isPlain));
+    // The relay binds plain JSON itself, unless `$1` or `$digest` replaces a
+    // member of that name.
     const identities = this.#parameters
-      .map(({ name, isPlain, identity }) => JSON.stringify([name, isPlain && !name.startsWith("$") ? null : identity]))
+      .map(({ name, isPlain, identity }) =>
+        JSON.stringify([
+          name,
+          isPlain && !name.startsWith("$") ? null : identity,
+        ]),
+      )
       .sort();
-    const whole = JSON.stringify([values.length, members?.length, isEmpty, identities]);
-    this.#digest = isExact || this.incomplete.length > 0 ? undefined : createHash("sha256").update(whole).digest("hex");
+    const whole = JSON.stringify([
+      values.length,
+      members?.length,
+      isEmpty,
+      identities,
+    ]);
+    this.#digest =
+      isExact || this.incomplete.length > 0
+        ? undefined
+        : createHash("sha256").update(whole).digest("hex");
   }
 
   /** The parameters that cannot be encoded. */
   get incomplete(): string[] {
-    return this.#parameters.filter(({ identity }) => identity === undefined).map(({ name }) => name);
+    return this.#parameters
+      .filter(({ identity }) => identity === undefined)
+      .map(({ name }) => name);
   }
 
   /** Returns the members of an authorization request. */
   members(): object {
-    return { arguments: this.#rendered, arguments_digest: this.#digest, ...(this.incomplete.length > 0 && { arguments_incomplete: true }) };
+    return {
+      arguments: this.#rendered,
+      arguments_digest: this.#digest,
+      ...(this.incomplete.length > 0 && { arguments_incomplete: true }),
+    };
   }
 
-  /** Returns arguments that hold their own digest. Incomplete ones get one that no other call has. */
+  /**
+   * Returns arguments that hold their own digest. Incomplete ones get one that
+   * no other call has.
+   */
   forOlderRelay(): object {
-    const named = isRecord(this.#rendered) ? this.#rendered : { [FIRST]: this.#rendered };
+    const named = isRecord(this.#rendered)
+      ? this.#rendered
+      : { [FIRST]: this.#rendered };
     return { ...named, $digest: this.#digest ?? randomUUID() };
   }
 
   /** Returns the parameters that have another value in `later`. */
   changedIn(later: EncodedArguments): string[] {
-    const missingIn = (one: EncodedArguments, other: EncodedArguments): string[] => {
-      const known = new Set(other.#parameters.map(({ name, identity }) => JSON.stringify([name, identity])));
-      return one.#parameters.filter(({ name, identity }) => !known.has(JSON.stringify([name, identity]))).map(({ name }) => name);
+    const missingIn = (
+      one: EncodedArguments,
+      other: EncodedArguments,
+    ): string[] => {
+      const known = new Set(
+        other.#parameters.map(({ name, identity }) =>
+          JSON.stringify([name, identity]),
+        ),
+      );
+      return one.#parameters
+        .filter(
+          ({ name, identity }) => !known.has(JSON.stringify([name, identity])),
+        )
+        .map(({ name }) => name);
     };
     return [...new Set([...missingIn(this, later), ...missingIn(later, this)])];
   }
 }
 
-function select(parameters: Parameter[], { exclude = [], encode = {} }: EncodingOptions): Parameter[] {
+function select(
+  parameters: Parameter[],
+  { exclude = [], encode = {} }: EncodingOptions,
+): Parameter[] {
   return parameters
     .filter(([name]) => !exclude.includes(name))
-    .map(([name, value]) => [name, Object.hasOwn(encode, name) ? encode[name]?.(value as never) : value]);
+    .map(([name, value]) => [
+      name,
+      Object.hasOwn(encode, name) ? encode[name]?.(value as never) : value,
+    ]);
 }
 
 /** Encodes the first parameter, or one of its members. */
 function encodeLeading([name, value]: Parameter): EncodedParameter {
   const [shown, isReadable] = render(name, value);
   const isPlain = isReadable && isPlainJson(value);
-  return { name, shown, isPlain, identity: isPlain ? JSON.stringify([value]) : isReadable ? digest(value) : undefined };
+  return {
+    name,
+    shown,
+    isPlain,
+    identity: isPlain
+      ? JSON.stringify([value])
+      : isReadable
+        ? digest(value)
+        : undefined,
+  };
 }
 
 function encodeFurther([name, value]: Parameter): EncodedParameter {
   const identity = digest(value, FURTHER_LIMITS);
   try {
     // An instance that cannot be encoded is often a client or a request.
-    const isOpaque = identity === undefined && builtInClass(Object(value) as object) === undefined;
-    return { name, shown: isOpaque ? label(value) : preview(value), isPlain: false, identity };
+    const isOpaque =
+      identity === undefined &&
+      builtInClass(Object(value) as object) === undefined;
+    return {
+      name,
+      shown: isOpaque ? label(value) : preview(value),
+      isPlain: false,
+      identity,
+    };
   } catch {
     return { name, shown: label(value), isPlain: false, identity: undefined };
   }
 }
 
-function byName(parameters: readonly EncodedParameter[]): Record<string, unknown> {
+function byName(
+  parameters: readonly EncodedParameter[],
+): Record<string, unknown> {
   return Object.fromEntries(parameters.map(({ name, shown }) => [name, shown]));
 }
 
-/** Returns whether a value is an object that `Object.entries` lists completely. */
+/**
+ * Returns whether a value is an object that `Object.entries` lists completely.
+ */
 function hasNames(value: unknown): value is object {
-  if (types.isProxy(value) || !isRecord(value) || builtInClass(value) !== "Object") return false;
-  if (typeof Object.getOwnPropertyDescriptor(value, "toJSON")?.value === "function") return false;
+  if (
+    types.isProxy(value) ||
+    !isRecord(value) ||
+    builtInClass(value) !== "Object"
+  )
+    return false;
+  if (
+    typeof Object.getOwnPropertyDescriptor(value, "toJSON")?.value ===
+    "function"
+  )
+    return false;
   return Reflect.ownKeys(value).every((key) => isPlainProperty(value, key));
 }
 
 function isPlainProperty(value: object, key: string | symbol): boolean {
   const property = Object.getOwnPropertyDescriptor(value, key);
-  return isPlainJson(key) && property?.enumerable === true && "value" in property;
+  return (
+    isPlainJson(key) && property?.enumerable === true && "value" in property
+  );
 }
 
 function isRecord(value: unknown): value is Record<string, unknown> {
@@ -145,11 +255,17 @@ function isRecord(value: unknown): value is Record<string, unknown> {
 }
 
 /** Returns whether the relay gets exactly this value from its JSON. */
-function isPlainJson(value: unknown, ancestors: readonly unknown[] = []): boolean {
+function isPlainJson(
+  value: unknown,
+  ancestors: readonly unknown[] = [],
+): boolean {
   if (typeof value === "string") return isWellFormed(value);
-  if (typeof value === "number") return Number.isFinite(value) && !Object.is(value, -0);
-  if (typeof value !== "object" || value === null) return value === null || typeof value === "boolean";
-  if (ancestors.includes(value) || !(isPlainArray(value) || hasNames(value))) return false;
+  if (typeof value === "number")
+    return Number.isFinite(value) && !Object.is(value, -0);
+  if (typeof value !== "object" || value === null)
+    return value === null || typeof value === "boolean";
+  if (ancestors.includes(value) || !(isPlainArray(value) || hasNames(value)))
+    return false;
 
   const within = [...ancestors, value];
   return Object.values(value).every((item) => isPlainJson(item, within));
@@ -158,13 +274,27 @@ function isPlainJson(value: unknown, ancestors: readonly unknown[] = []): boolea
 function isPlainArray(value: object): boolean {
   if (!Array.isArray(value) || builtInClass(value) !== "Array") return false;
   const keys = Reflect.ownKeys(value);
-  return keys.length === value.length + 1 && keys.slice(0, -1).every((key, index) => key === String(index) && isPlainProperty(value, key));
+  return (
+    keys.length === value.length + 1 &&
+    keys
+      .slice(0, -1)
+      .every(
+        (key, index) => key === String(index) && isPlainProperty(value, key),
+      )
+  );
 }
 
-/** Returns a copy of a value as JSON can hold it, and whether all of it could be read. A part that throws is a label. */
-function render(name: string, value: unknown): [shown: unknown, isReadable: boolean] {
+/**
+ * Returns a copy of a value as JSON can hold it, and whether all of it could be
+ * read. A part that throws is a label.
+ */
+function render(
+  name: string,
+  value: unknown,
+): [shown: unknown, isReadable: boolean] {
   const ancestors = new Set<unknown>();
-  // What holds a cycle is shown once: there are too many paths through objects that all refer to each other.
+  // What holds a cycle is shown once: there are too many paths through objects
+  // that all refer to each other.
   const cyclic = new Set<unknown>();
   let count = 0;
   let isReadable = true;
@@ -191,17 +321,26 @@ function render(name: string, value: unknown): [shown: unknown, isReadable: bool
 
     ancestors.add(part);
     try {
-      if (Array.isArray(plain)) return Array.from({ length: Math.min(plain.length, RENDERED_VALUES_MAX) }, (_, index) => visit(plain, String(index)));
-      return Object.fromEntries(Object.keys(plain).map((member) => [member, visit(plain, member)]));
+      if (Array.isArray(plain))
+        return Array.from(
+          { length: Math.min(plain.length, RENDERED_VALUES_MAX) },
+          (_, index) => visit(plain, String(index)),
+        );
+      return Object.fromEntries(
+        Object.keys(plain).map((member) => [member, visit(plain, member)]),
+      );
     } finally {
       ancestors.delete(part);
     }
   };
 
   const shown = visit({ [name]: value }, name);
-  // A label in its place would hide from the rules what they are meant to judge.
+  // A label in its place would hide from the rules what they are meant to
+  // judge.
   if (count > RENDERED_VALUES_MAX) {
-    throw new RangeError(`\`${name}\` has more than ${String(RENDERED_VALUES_MAX)} values. Name it in the option \`exclude\` or \`encode\``);
+    throw new RangeError(
+      `\`${name}\` has more than ${String(RENDERED_VALUES_MAX)} values. Name it in the option \`exclude\` or \`encode\``,
+    );
   }
   return [shown, isReadable];
 }
@@ -209,19 +348,36 @@ function render(name: string, value: unknown): [shown: unknown, isReadable: bool
 /** Returns what stands for a value in JSON, one level deep. */
 function convert(given: unknown, key: string): unknown {
   // Before `toJSON`, which makes a list of a Buffer's bytes.
-  if (types.isArrayBuffer(given) || (ArrayBuffer.isView(given) && given.byteLength > RENDERED_BYTES_MAX)) return label(given);
+  if (
+    types.isArrayBuffer(given) ||
+    (ArrayBuffer.isView(given) && given.byteLength > RENDERED_BYTES_MAX)
+  )
+    return label(given);
 
   const toJSON = (given as { toJSON?: unknown } | null | undefined)?.toJSON;
-  const form: unknown = typeof toJSON === "function" ? toJSON.call(given, key) : given;
-  const value: unknown = types.isBoxedPrimitive(form) ? (form as object).valueOf() : form;
+  const form: unknown =
+    typeof toJSON === "function" ? toJSON.call(given, key) : given;
+  const value: unknown = types.isBoxedPrimitive(form)
+    ? (form as object).valueOf()
+    : form;
 
-  if (typeof value === "function" || typeof value === "symbol") return undefined;
-  if (typeof value === "bigint" || (typeof value === "number" && !Number.isFinite(value)) || types.isRegExp(value)) return value.toString();
+  if (typeof value === "function" || typeof value === "symbol")
+    return undefined;
+  if (
+    typeof value === "bigint" ||
+    (typeof value === "number" && !Number.isFinite(value)) ||
+    types.isRegExp(value)
+  )
+    return value.toString();
   if (value instanceof URLSearchParams) return previewForm(value);
   if (types.isSet(value)) return [...value];
   if (!types.isMap(value)) return value;
 
   const keys = [...value.keys()];
-  const hasDistinctNames = keys.every((name) => Object(name) !== name) && new Set(keys.map(String)).size === keys.length;
-  return hasDistinctNames ? Object.fromEntries(value as Map<string, unknown>) : [...value];
+  const hasDistinctNames =
+    keys.every((name) => Object(name) !== name) &&
+    new Set(keys.map(String)).size === keys.length;
+  return hasDistinctNames
+    ? Object.fromEntries(value as Map<string, unknown>)
+    : [...value];
 }

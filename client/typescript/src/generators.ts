@@ -1,32 +1,57 @@
-/** Reports the outcome of a generator when it ends, with the items that it yielded as its result. */
+/**
+ * Reports the outcome of a generator when it ends, with the items that it
+ * yielded as its result.
+ */
 
 import { failure, type Permit } from "./permit.js";
 
 const ITEMS_MAX = 10_000;
 
-type AnyGenerator = Generator<unknown, unknown, unknown> | AsyncGenerator<unknown, unknown, unknown>;
+type AnyGenerator =
+  | Generator<unknown, unknown, unknown>
+  | AsyncGenerator<unknown, unknown, unknown>;
 
 export function isGenerator(value: unknown): value is AnyGenerator {
-  return ["[object Generator]", "[object AsyncGenerator]"].includes(Object.prototype.toString.call(value));
+  return ["[object Generator]", "[object AsyncGenerator]"].includes(
+    Object.prototype.toString.call(value),
+  );
 }
 
-/** Returns the generator, which now reports its end. An asynchronous one waits for that report; a synchronous one cannot. */
-export function reporting<Given extends AnyGenerator>(permit: Permit, generator: Given): Given {
+/**
+ * Returns the generator, which now reports its end. An asynchronous one waits
+ * for that report; a synchronous one cannot.
+ */
+export function reporting<Given extends AnyGenerator>(
+  permit: Permit,
+  generator: Given,
+): Given {
   const result: unknown[] = [];
   let count = 0;
-  const outcome = (): object => ({ result, ...(count > ITEMS_MAX && { records: count }) });
+  const outcome = (): object => ({
+    result,
+    ...(count > ITEMS_MAX && { records: count }),
+  });
   const onError = async (error: unknown): Promise<boolean> => {
     const [status, more] = failure(error);
     return permit.report(status, { ...more, ...outcome() });
   };
-  const onStep = async (method: string, { done, value }: IteratorResult<unknown, unknown>): Promise<unknown> => {
-    // A consumer that stops early has read what it got, and a cancelled call would not count as a read.
-    if (done) return method === "return" && count === 0 ? permit.report("cancelled") : permit.report("succeeded", outcome());
+  const onStep = async (
+    method: string,
+    { done, value }: IteratorResult<unknown, unknown>,
+  ): Promise<unknown> => {
+    // A consumer that stops early has read what it got, and a cancelled call
+    // would not count as a read.
+    if (done)
+      return method === "return" && count === 0
+        ? permit.report("cancelled")
+        : permit.report("succeeded", outcome());
     count += 1;
     return count <= ITEMS_MAX && result.push(value);
   };
   for (const method of ["next", "return", "throw"] as const) {
-    const step = (generator[method] as (sent: unknown) => unknown).bind(generator);
+    const step = (generator[method] as (sent: unknown) => unknown).bind(
+      generator,
+    );
     const synchronous = (sent: unknown): unknown => {
       try {
         const next = step(sent) as IteratorResult<unknown>;
@@ -47,7 +72,10 @@ export function reporting<Given extends AnyGenerator>(permit: Permit, generator:
         throw error;
       }
     };
-    Object.defineProperty(generator, method, { value: Symbol.asyncIterator in generator ? asynchronous : synchronous, configurable: true });
+    Object.defineProperty(generator, method, {
+      value: Symbol.asyncIterator in generator ? asynchronous : synchronous,
+      configurable: true,
+    });
   }
   return generator;
 }

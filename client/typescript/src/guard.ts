@@ -5,16 +5,23 @@ import { isGenerator, reporting } from "./generators.js";
 import { failure } from "./permit.js";
 import { shared, type AskOptions, type Relay } from "./relay.js";
 
-/** As for `ask`. `session` and `prompt` may also be functions, which are called for each call. */
-export interface GuardOptions extends Omit<AskOptions, "session" | "prompt" | "id" | "call_id"> {
+/**
+ * As for `ask`. `session` and `prompt` may also be functions, which are called
+ * for each call.
+ */
+export interface GuardOptions extends Omit<
+  AskOptions,
+  "session" | "prompt" | "id" | "call_id"
+> {
   readonly session?: string | (() => string) | undefined;
   readonly prompt?: string | (() => string | undefined) | undefined;
   readonly relay?: Relay | undefined;
 }
 
 /**
- * Asks before each call of a function, and reports what came of it. Its first parameter is usually an object with the
- * tool's arguments. Further ones are previewed as `$1`, `$2` and so on.
+ * Asks before each call of a function, and reports what came of it. Its first
+ * parameter is usually an object with the tool's arguments. Further ones are
+ * previewed as `$1`, `$2` and so on.
  *
  * The tool is named, because bundlers rename functions.
  */
@@ -26,7 +33,11 @@ export function guarded<Given extends unknown[], Result>(
   return async (...given) => {
     const run = typeof session === "function" ? session() : session;
     const asked = typeof prompt === "function" ? prompt() : prompt;
-    const permit = await (relay ?? shared()).ask(tool, new ParameterList(given), { ...options, session: run, prompt: asked });
+    const permit = await (relay ?? shared()).ask(
+      tool,
+      new ParameterList(given),
+      { ...options, session: run, prompt: asked },
+    );
     let result: Result;
     try {
       result = await call(...given);

@@ -1,6 +1,14 @@
-/** A fake relay for tests, which returns scripted responses and records the requests. */
+/**
+ * A fake relay for tests, which returns scripted responses and records the
+ * requests.
+ */
 
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerResponse,
+} from "node:http";
 import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
 
@@ -28,12 +36,17 @@ export interface Question {
 }
 
 /** An event as it came. */
-export type Event = Readonly<Record<string, unknown>> & { readonly id: string; readonly session: string };
+export type Event = Readonly<Record<string, unknown>> & {
+  readonly id: string;
+  readonly session: string;
+};
 
 /**
- * Answers questions about a tool as `verdicts` says; every other tool is allowed.
+ * Answers questions about a tool as `verdicts` says; every other tool is
+ * allowed.
  *
- * `questions`, `outcomes` (by the ids of their questions) and `events` hold what came.
+ * `questions`, `outcomes` (by the ids of their questions) and `events` hold
+ * what came.
  */
 export class Relay {
   readonly questions: Question[] = [];
@@ -43,7 +56,9 @@ export class Relay {
 
   private constructor(readonly verdicts: Record<string, string>) {
     this.#server = createServer((request, response) => {
-      this.#answer(request, response).catch((error: unknown) => response.destroy(error as Error));
+      this.#answer(request, response).catch((error: unknown) =>
+        response.destroy(error as Error),
+      );
     });
   }
 
@@ -69,10 +84,18 @@ export class Relay {
     await new Promise((resolve) => this.#server.close(resolve));
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #answer(
+    request: IncomingMessage,
+    response: ServerResponse,
+  ): Promise<void> {
     const [path = ""] = (request.url ?? "").split("?");
-    const [status, said] = request.method === "GET" ? this.#again(path) : this.#take(path, await json(request));
-    response.writeHead(status, { "Content-Type": "application/json" }).end(JSON.stringify(said));
+    const [status, said] =
+      request.method === "GET"
+        ? this.#again(path)
+        : this.#take(path, await json(request));
+    response
+      .writeHead(status, { "Content-Type": "application/json" })
+      .end(JSON.stringify(said));
   }
 
   #take(path: string, body: unknown): [status: number, said: object] {
@@ -92,13 +115,28 @@ export class Relay {
   }
 
   #again(path: string): [status: number, said: object] {
-    const question = this.questions.find((question) => path.endsWith(`/${question.id}`));
+    const question = this.questions.find((question) =>
+      path.endsWith(`/${question.id}`),
+    );
     if (question) return [200, this.#verdict(question)];
-    return [404, { go: false, error: "unknown_id", message: "nothing was asked", retry: false }];
+    return [
+      404,
+      {
+        go: false,
+        error: "unknown_id",
+        message: "nothing was asked",
+        retry: false,
+      },
+    ];
   }
 
   #verdict({ id, tool }: Question): object {
     const verdict = this.verdicts[tool] ?? "allow";
-    return { id, go: verdict === "allow", verdict, message: `${tool}: ${verdict}` };
+    return {
+      id,
+      go: verdict === "allow",
+      verdict,
+      message: `${tool}: ${verdict}`,
+    };
   }
 }

@@ -1,6 +1,11 @@
 /** One request to the relay, over loopback or a Unix socket. */
 
-import { request as overHttp, type ClientRequest, type IncomingMessage, type RequestOptions } from "node:http";
+import {
+  request as overHttp,
+  type ClientRequest,
+  type IncomingMessage,
+  type RequestOptions,
+} from "node:http";
 import { request as overHttps } from "node:https";
 import { text } from "node:stream/consumers";
 
@@ -42,7 +47,10 @@ export async function send(of: Request): Promise<[status: number, said: Said]> {
   }
 }
 
-/** Like `JSON.stringify`, which refuses a `bigint` and drops what is in a `Map` or a `Set`. */
+/**
+ * Like `JSON.stringify`, which refuses a `bigint` and drops what is in a `Map`
+ * or a `Set`.
+ */
 export function toJson(value: unknown): string | undefined {
   return JSON.stringify(value, (_, item: unknown): unknown => {
     if (typeof item === "bigint") return item.toString();
@@ -51,15 +59,28 @@ export function toJson(value: unknown): string | undefined {
   });
 }
 
-function open({ address, token, method, path, signal }: Request): ClientRequest {
+function open({
+  address,
+  token,
+  method,
+  path,
+  signal,
+}: Request): ClientRequest {
   const options: RequestOptions = {
     method,
     agent: false,
-    headers: { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) },
+    headers: {
+      "Content-Type": "application/json",
+      ...(token && { Authorization: `Bearer ${token}` }),
+    },
     ...(signal && { signal }),
   };
   if (address.startsWith(UNIX)) {
-    return overHttp({ ...options, socketPath: address.slice(UNIX.length), path });
+    return overHttp({
+      ...options,
+      socketPath: address.slice(UNIX.length),
+      path,
+    });
   }
   const url = URL.canParse(path, address) ? new URL(path, address) : undefined;
   if (url?.protocol === "https:") return overHttps(url, options);

@@ -3,7 +3,14 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
 
-import { generateText, jsonSchema, simulateReadableStream, streamText, tool, type ToolSet } from "ai";
+import {
+  generateText,
+  jsonSchema,
+  simulateReadableStream,
+  streamText,
+  tool,
+  type ToolSet,
+} from "ai";
 import { MockLanguageModelV3 } from "ai/test";
 
 import { guardTools, type ToolCall } from "../src/ai.js";
@@ -35,16 +42,26 @@ function script(...turns: Turn[]): MockLanguageModelV3 {
     outputTokens: { total: 1, text: 1, reasoning: 0 },
   };
   const calls = turns.map(([toolName, input, toolCallId]): Generated => ({
-    content: [{ type: "tool-call", toolCallId, toolName, input: JSON.stringify(input) }],
+    content: [
+      { type: "tool-call", toolCallId, toolName, input: JSON.stringify(input) },
+    ],
     finishReason: { unified: "tool-calls", raw: undefined },
     usage,
     warnings: [],
   }));
-  const end: Generated = { content: [{ type: "text", text: "Done." }], finishReason: { unified: "stop", raw: undefined }, usage, warnings: [] };
+  const end: Generated = {
+    content: [{ type: "text", text: "Done." }],
+    finishReason: { unified: "stop", raw: undefined },
+    usage,
+    warnings: [],
+  };
   const doGenerate = [...calls, end];
   const doStream = doGenerate.map(({ content, finishReason }) => ({
     stream: simulateReadableStream({
-      chunks: [...content.filter((part) => part.type === "tool-call"), { type: "finish" as const, finishReason, usage }],
+      chunks: [
+        ...content.filter((part) => part.type === "tool-call"),
+        { type: "finish" as const, finishReason, usage },
+      ],
     }),
   }));
   return new MockLanguageModelV3({ doGenerate, doStream });
@@ -71,12 +88,17 @@ function tools(options: { relay?: Relay } = {}): ToolSet {
     count: tool({
       inputSchema,
       async *execute() {
-        for (const result of ["one", "two"]) yield await Promise.resolve(result);
+        for (const result of ["one", "two"])
+          yield await Promise.resolve(result);
       },
     }),
     elsewhere: tool({ inputSchema, outputSchema: inputSchema }),
   };
-  return guardTools(of, { session: (call) => `of-${call.toolCallId}`, relay: relay.client(), ...options });
+  return guardTools(of, {
+    session: (call) => `of-${call.toolCallId}`,
+    relay: relay.client(),
+    ...options,
+  });
 }
 
 /** Returns what the model read last. */
@@ -85,15 +107,26 @@ function heard(model: MockLanguageModelV3): string {
 }
 
 test("only what is allowed runs, and the model reads why", async () => {
-  const model = script(["search", { text: "old" }, "call-1"], ["drop", { table: "customers" }, "call-2"]);
-  const { text } = await generateText({ model, prompt: PROMPT, tools: tools(), stopWhen: isEnough });
+  const model = script(
+    ["search", { text: "old" }, "call-1"],
+    ["drop", { table: "customers" }, "call-2"],
+  );
+  const { text } = await generateText({
+    model,
+    prompt: PROMPT,
+    tools: tools(),
+    stopWhen: isEnough,
+  });
 
   assert.equal(text, "Done.");
   assert.deepEqual(ran, ["search"]);
   assert.match(heard(model), /drop: deny/);
   const [asked, denied] = relay.questions;
   assert(asked && denied);
-  assert.deepEqual([asked.tool, asked.arguments, asked.session], ["search", { text: "old" }, "of-call-1"]);
+  assert.deepEqual(
+    [asked.tool, asked.arguments, asked.session],
+    ["search", { text: "old" }, "of-call-1"],
+  );
   assert.deepEqual([asked.call_id, denied.call_id], ["call-1", "call-2"]);
   assert.deepEqual([...relay.outcomes.keys()], [asked.id]);
   assert.equal(relay.outcomes.get(asked.id)?.status, "succeeded");
@@ -101,35 +134,65 @@ test("only what is allowed runs, and the model reads why", async () => {
 });
 
 test("tools that are guarded once run in the session of each stream, also after its block has returned", async () => {
-  const shared = guardTools({ search: tool({ inputSchema, execute: () => "found" }) }, { relay: relay.client() });
+  const shared = guardTools(
+    { search: tool({ inputSchema, execute: () => "found" }) },
+    { relay: relay.client() },
+  );
   const streams = ["ada", "bob"].map((subject) =>
-    session(`of-${subject}`, { subject }, () => streamText({ model: script(["search", {}, subject]), prompt: PROMPT, tools: shared })),
+    session(`of-${subject}`, { subject }, () =>
+      streamText({
+        model: script(["search", {}, subject]),
+        prompt: PROMPT,
+        tools: shared,
+      }),
+    ),
   );
   await Promise.all(streams.map(async (stream) => stream.consumeStream()));
-  const asked = relay.questions.map((it) => [it.call_id, it.session, it.subject].join());
+  const asked = relay.questions.map((it) =>
+    [it.call_id, it.session, it.subject].join(),
+  );
   assert.deepEqual(asked.sort(), ["ada,of-ada,ada", "bob,of-bob,bob"]);
 });
 
 test("without a relay nothing runs", async () => {
   const model = script(["search", {}, "call-1"]);
-  await generateText({ model, prompt: PROMPT, tools: tools({ relay: new Relay("http://127.0.0.1:1") }), stopWhen: isEnough });
+  await generateText({
+    model,
+    prompt: PROMPT,
+    tools: tools({ relay: new Relay("http://127.0.0.1:1") }),
+    stopWhen: isEnough,
+  });
   assert.deepEqual(ran, []);
   assert.match(heard(model), /does not answer/);
 });
 
 test("a tool that throws is reported", async () => {
-  await generateText({ model: script(["fail", {}, "call-1"]), prompt: PROMPT, tools: tools(), stopWhen: isEnough });
+  await generateText({
+    model: script(["fail", {}, "call-1"]),
+    prompt: PROMPT,
+    tools: tools(),
+    stopWhen: isEnough,
+  });
   const [outcome] = relay.outcomes.values();
-  assert.deepEqual([outcome?.status, outcome?.error_type], ["failed", "RangeError"]);
+  assert.deepEqual(
+    [outcome?.status, outcome?.error_type],
+    ["failed", "RangeError"],
+  );
 });
 
 test("results come as a stream, and only of a tool that is allowed", async () => {
   const run = async (): Promise<unknown[]> => {
     const model = script(["count", {}, "call-1"]);
-    const parts = streamText({ model, prompt: PROMPT, tools: tools(), stopWhen: isEnough }).fullStream;
+    const parts = streamText({
+      model,
+      prompt: PROMPT,
+      tools: tools(),
+      stopWhen: isEnough,
+    }).fullStream;
     const seen: unknown[] = [];
     for await (const part of parts) {
-      if (part.type === "tool-result") seen.push([part.output, part.preliminary ?? false]);
+      if (part.type === "tool-result")
+        seen.push([part.output, part.preliminary ?? false]);
       if (part.type === "tool-error") seen.push(String(part.error));
     }
     return seen;
@@ -145,16 +208,33 @@ test("results come as a stream, and only of a tool that is allowed", async () =>
 });
 
 test("a stream that nobody wants the rest of is reported, and so is one from a plain function", async () => {
-  async function* each(items: string[], { toolCallId }: ToolCall): AsyncGenerator<string> {
-    for (const item of items) yield await Promise.resolve(`${toolCallId}: ${item}`);
+  async function* each(
+    items: string[],
+    { toolCallId }: ToolCall,
+  ): AsyncGenerator<string> {
+    for (const item of items)
+      yield await Promise.resolve(`${toolCallId}: ${item}`);
   }
   const plain = (items: string[], call: ToolCall) => each(items, call);
-  const guarded = guardTools({ each: { execute: each }, plain: { execute: plain } }, { session: "run-1", relay: relay.client() });
-  const results = guarded.each.execute(["one", "two"], { toolCallId: "call-1" });
+  const guarded = guardTools(
+    { each: { execute: each }, plain: { execute: plain } },
+    { session: "run-1", relay: relay.client() },
+  );
+  const results = guarded.each.execute(["one", "two"], {
+    toolCallId: "call-1",
+  });
   assert.equal((await results.next()).value, "call-1: one");
   await results.return(undefined);
-  assert.equal(await Promise.resolve(guarded.plain.execute(["one", "two"], { toolCallId: "call-2" })), "call-2: two");
-  const outcomes = relay.questions.map(({ id, call_id }) => [call_id, relay.outcomes.get(id)?.status]);
+  assert.equal(
+    await Promise.resolve(
+      guarded.plain.execute(["one", "two"], { toolCallId: "call-2" }),
+    ),
+    "call-2: two",
+  );
+  const outcomes = relay.questions.map(({ id, call_id }) => [
+    call_id,
+    relay.outcomes.get(id)?.status,
+  ]);
   assert.deepEqual(outcomes, [
     ["call-1", "cancelled"],
     ["call-2", "succeeded"],
@@ -169,20 +249,53 @@ test("a plain function that is named as streaming keeps its preliminary results"
   const options = { session: "run-1", relay: relay.client() };
   const tools = guardTools(plain, { ...options, streaming: ["count"] });
   const seen: unknown[] = [];
-  for await (const part of streamText({ model: script(["count", {}, "call-1"]), prompt: PROMPT, tools }).fullStream) {
+  for await (const part of streamText({
+    model: script(["count", {}, "call-1"]),
+    prompt: PROMPT,
+    tools,
+  }).fullStream) {
     if (part.type === "tool-result" && part.preliminary) seen.push(part.output);
   }
   assert.deepEqual(seen, ["one", "two"]);
   assert.equal([...relay.outcomes.values()][0]?.result, "two");
-  assert.throws(() => guardTools(plain, { ...options, streaming: ["cuont"] }), /"cuont"/);
+  assert.throws(
+    () => guardTools(plain, { ...options, streaming: ["cuont"] }),
+    /"cuont"/,
+  );
 });
 
 test("an MCP tool names its server, and its result is passed on whole", async () => {
-  const envelope = { content: [{ type: "text", text: "no such customer" }], isError: true };
-  for (const [clientName, server] of [["crm"], ["crm", "given"], ["ai-sdk-mcp-client"]]) {
-    const look = { metadata: { clientName }, execute: (input: object, call: ToolCall) => ({ ...envelope, input, id: call.toolCallId }) };
-    await Promise.resolve(guardTools({ look }, { session: "run-1", server, relay: relay.client() }).look.execute({}, { toolCallId: "call-1" }));
+  const envelope = {
+    content: [{ type: "text", text: "no such customer" }],
+    isError: true,
+  };
+  for (const [clientName, server] of [
+    ["crm"],
+    ["crm", "given"],
+    ["ai-sdk-mcp-client"],
+  ]) {
+    const look = {
+      metadata: { clientName },
+      execute: (input: object, call: ToolCall) => ({
+        ...envelope,
+        input,
+        id: call.toolCallId,
+      }),
+    };
+    await Promise.resolve(
+      guardTools(
+        { look },
+        { session: "run-1", server, relay: relay.client() },
+      ).look.execute({}, { toolCallId: "call-1" }),
+    );
   }
-  assert.deepEqual(relay.questions.map((it) => it.server), ["crm", "given", undefined]);
-  assert.deepEqual([...relay.outcomes.values()][0]?.result, { ...envelope, input: {}, id: "call-1" });
+  assert.deepEqual(
+    relay.questions.map((it) => it.server),
+    ["crm", "given", undefined],
+  );
+  assert.deepEqual([...relay.outcomes.values()][0]?.result, {
+    ...envelope,
+    input: {},
+    id: "call-1",
+  });
 });

@@ -25,14 +25,43 @@ class Secretive {
   }
 }
 
-/** Each makes a new value that differs from those of all others, although many look the same as JSON. */
+/**
+ * Each makes a new value that differs from those of all others, although many
+ * look the same as JSON.
+ */
 const LEAVES: (() => unknown)[] = [
-  ...[null, undefined, true, 1, 1n, "1", 0, -0, NaN, "NaN", Infinity, "\udc80", "\udc81", "\ufffd", Symbol.for("1")].map((value) => () => value),
-  ...["amount=10", "amount=99000"].flatMap((text) => [() => text, () => new URLSearchParams(text)]),
+  ...[
+    null,
+    undefined,
+    true,
+    1,
+    1n,
+    "1",
+    0,
+    -0,
+    NaN,
+    "NaN",
+    Infinity,
+    "\udc80",
+    "\udc81",
+    "\ufffd",
+    Symbol.for("1"),
+  ].map((value) => () => value),
+  ...["amount=10", "amount=99000"].flatMap((text) => [
+    () => text,
+    () => new URLSearchParams(text),
+  ]),
   ...[0, NaN].map((time) => () => new Date(time)),
   ...["", "i"].map((flags) => () => new RegExp("^test-", flags)),
-  ...[1, 2].flatMap((byte) => [() => Buffer.of(byte), () => Uint8Array.of(byte), () => Int8Array.of(byte), () => Uint8Array.of(byte).buffer]),
-  ...[[1], ["1"], [1, "1"], ["1", 1]].map((keys) => () => new Map(keys.map((key) => [key, 0]))),
+  ...[1, 2].flatMap((byte) => [
+    () => Buffer.of(byte),
+    () => Uint8Array.of(byte),
+    () => Int8Array.of(byte),
+    () => Uint8Array.of(byte).buffer,
+  ]),
+  ...[[1], ["1"], [1, "1"], ["1", 1]].map(
+    (keys) => () => new Map(keys.map((key) => [key, 0])),
+  ),
   () => new Date(0).toISOString(),
   () => new URL("https://crm.example/"),
   () => "https://crm.example/",
@@ -63,7 +92,12 @@ const WRAPPERS: ((value: unknown) => unknown)[] = [
   },
 ];
 
-const CALLS: ((value: unknown) => unknown[])[] = [(value) => [value], (value) => [1, value], (value) => [{ $1: 1 }, value], (value) => [1, 2, value]];
+const CALLS: ((value: unknown) => unknown[])[] = [
+  (value) => [value],
+  (value) => [1, value],
+  (value) => [{ $1: 1 }, value],
+  (value) => [1, 2, value],
+];
 
 /** A linear congruential generator: returns integers below a bound. */
 function seeded(seed: number): (bound: number) => number {
@@ -80,7 +114,10 @@ function encode(...values: unknown[]): EncodedArguments {
 
 /** The relay reads half a surrogate pair as U+FFFD. */
 function onTheWire(encoded: EncodedArguments): string {
-  return JSON.stringify(encoded.members()).replaceAll(/\\ud[89a-f]../g, "\ufffd");
+  return JSON.stringify(encoded.members()).replaceAll(
+    /\\ud[89a-f]../g,
+    "\ufffd",
+  );
 }
 
 let relay: Double;
@@ -99,9 +136,19 @@ test("calls have the same encoding only if they are equal", () => {
 
   for (let round = 0; round < 4000; round += 1) {
     const [call, leaf] = [random(CALLS.length), random(LEAVES.length)];
-    const wrappers = Array.from({ length: random(4) }, () => random(WRAPPERS.length));
+    const wrappers = Array.from({ length: random(4) }, () =>
+      random(WRAPPERS.length),
+    );
     const recipe = JSON.stringify([call, leaf, wrappers]);
-    const build = (): EncodedArguments => encode(...(CALLS[call]?.(wrappers.reduce((value, next) => WRAPPERS[next]?.(value), LEAVES[leaf]?.())) ?? []));
+    const build = (): EncodedArguments =>
+      encode(
+        ...(CALLS[call]?.(
+          wrappers.reduce(
+            (value, next) => WRAPPERS[next]?.(value),
+            LEAVES[leaf]?.(),
+          ),
+        ) ?? []),
+      );
 
     const encoded = build();
     assert.deepEqual(encoded.incomplete, [], recipe);
@@ -114,43 +161,84 @@ test("calls have the same encoding only if they are equal", () => {
 test("plain JSON is sent as it is, also from another realm", () => {
   const random = seeded(2);
   const text = (depth: number): string => {
-    const items = (): string[] => Array.from({ length: random(4) }, () => text(depth - 1));
+    const items = (): string[] =>
+      Array.from({ length: random(4) }, () => text(depth - 1));
     const kind = depth === 0 ? 0 : random(3);
-    if (kind === 0) return ["true", "0.1", "-7", '"é🤔"', '"[cycle]"', "[null]"][random(6)] ?? "";
-    return kind === 1 ? `[${items().join()}]` : `{${items().map((item, index) => `"${["__proto__", "$1", "toJSON"][index] ?? ""}":${item}`).join()}}`;
+    if (kind === 0)
+      return (
+        ["true", "0.1", "-7", '"é🤔"', '"[cycle]"', "[null]"][random(6)] ?? ""
+      );
+    return kind === 1
+      ? `[${items().join()}]`
+      : `{${items()
+          .map(
+            (item, index) =>
+              `"${["__proto__", "$1", "toJSON"][index] ?? ""}":${item}`,
+          )
+          .join()}}`;
   };
 
   for (let round = 0; round < 200; round += 1) {
     const given = text(3);
     // Its digest tells it from a call without parameters.
     if (given === "{}") continue;
-    const value: unknown = round % 10 === 0 ? runInNewContext("JSON.parse(given)", { given }) : JSON.parse(given);
+    const value: unknown =
+      round % 10 === 0
+        ? runInNewContext("JSON.parse(given)", { given })
+        : JSON.parse(given);
     assert.equal(onTheWire(encode(value)), `{"arguments":${given}}`);
   }
 });
 
 test("what cannot be read is incomplete wherever it is", () => {
-  const getter = Object.defineProperty({}, "amount", { get: () => 1, enumerable: true });
-  const opaque = [new Socket(), new Secretive(), new (class extends Map {})(), new WeakMap(), new Proxy({}, {}), getter, () => 1, Symbol("own")];
+  const getter = Object.defineProperty({}, "amount", {
+    get: () => 1,
+    enumerable: true,
+  });
+  const opaque = [
+    new Socket(),
+    new Secretive(),
+    new (class extends Map {})(),
+    new WeakMap(),
+    new Proxy({}, {}),
+    getter,
+    () => 1,
+    Symbol("own"),
+  ];
 
   for (const value of opaque) {
-    for (const wrap of WRAPPERS) assert.deepEqual(encode({ amount: 1, db: wrap(value) }, wrap(value)).incomplete, ["db", "$1"]);
+    for (const wrap of WRAPPERS)
+      assert.deepEqual(
+        encode({ amount: 1, db: wrap(value) }, wrap(value)).incomplete,
+        ["db", "$1"],
+      );
   }
 });
 
 test("rules and approvers see every parameter", async () => {
-  const send = guarded("send", (...given: unknown[]) => given.length, { session: "run-1", relay: relay.client() });
+  const send = guarded("send", (...given: unknown[]) => given.length, {
+    session: "run-1",
+    relay: relay.client(),
+  });
   const row = { id: 7, rows: [] as unknown[] };
   row.rows.push(row);
 
   await send("customer-7", 10);
-  await send({ body: new URLSearchParams("amount=10"), name: /^test-/, row }, new Socket());
+  await send(
+    { body: new URLSearchParams("amount=10"), name: /^test-/, row },
+    new Socket(),
+  );
 
   assert.deepEqual(
     relay.questions.map((question) => question.arguments),
     [
       { $0: "customer-7", $1: 10 },
-      { body: "amount=10", name: "/^test-/", row: { id: 7, rows: ["[cycle]"] }, $1: "[Socket]" },
+      {
+        body: "amount=10",
+        name: "/^test-/",
+        row: { id: 7, rows: ["[cycle]"] },
+        $1: "[Socket]",
+      },
     ],
   );
 });
@@ -160,7 +248,10 @@ test("a call with a connection runs only without an approval", async () => {
   const run = (input: object): object => input;
 
   await guarded("read", run, options)({ db: new Socket() });
-  await assert.rejects(guarded("pay", run, options)({ db: new Socket() }), { name: "ApprovalNeeded", message: /`db` cannot be encoded/ });
+  await assert.rejects(guarded("pay", run, options)({ db: new Socket() }), {
+    name: "ApprovalNeeded",
+    message: /`db` cannot be encoded/,
+  });
 
   assert.deepEqual(
     relay.questions.map((question) => question.arguments_incomplete),
@@ -169,14 +260,27 @@ test("a call with a connection runs only without an approval", async () => {
 });
 
 test("a parameter can be excluded or encoded", async () => {
-  const options = { session: "run-1", relay: relay.client(), exclude: ["db", "$1"], encode: { price: (price: Secretive) => price.toJSON() } };
+  const options = {
+    session: "run-1",
+    relay: relay.client(),
+    exclude: ["db", "$1"],
+    encode: { price: (price: Secretive) => price.toJSON() },
+  };
   const execute = (...given: unknown[]): number => given.length;
   const input = { db: new Socket(), price: new Secretive() };
 
   await guarded("read", execute, options)(input, new Socket());
-  await Promise.resolve(guardTools({ read: { execute } }, options).read.execute(input, { toolCallId: "call-1" }));
+  await Promise.resolve(
+    guardTools({ read: { execute } }, options).read.execute(input, {
+      toolCallId: "call-1",
+    }),
+  );
 
-  const sent = relay.questions.map((question) => [question.arguments, question.arguments_digest, question.arguments_incomplete]);
+  const sent = relay.questions.map((question) => [
+    question.arguments,
+    question.arguments_digest,
+    question.arguments_incomplete,
+  ]);
   assert.deepEqual(sent, Array(2).fill([{ price: 1 }, undefined, undefined]));
 });
 
@@ -189,7 +293,10 @@ test("a value that changes during the wait does not run", async () => {
   };
   Object.defineProperty(relay.verdicts, "pay", { get: approve });
 
-  await assert.rejects(relay.client().ask("pay", { order }, { session: "run-1", wait_s: 600 }), { message: /`order` changed/ });
+  await assert.rejects(
+    relay.client().ask("pay", { order }, { session: "run-1", wait_s: 600 }),
+    { message: /`order` changed/ },
+  );
   assert.deepEqual([...relay.outcomes.values()], [{ status: "cancelled" }]);
 });
 
@@ -197,16 +304,27 @@ test("an older relay gets the digest among the arguments", async (context) => {
   const sent: string[] = [];
   const older = createServer((request, response) => {
     void (json(request) as Promise<Record<string, unknown>>).then((body) => {
-      const unknown = Object.keys(body).find((name) => name.startsWith("arguments_"));
+      const unknown = Object.keys(body).find((name) =>
+        name.startsWith("arguments_"),
+      );
       if (unknown === undefined) sent.push(JSON.stringify(body["arguments"]));
-      response.end(JSON.stringify(unknown === undefined ? { go: true } : { error: "invalid", message: `unknown field \`${unknown}\`` }));
+      response.end(
+        JSON.stringify(
+          unknown === undefined
+            ? { go: true }
+            : { error: "invalid", message: `unknown field \`${unknown}\`` },
+        ),
+      );
     });
   });
   await once(older.listen(0, "127.0.0.1"), "listening");
   context.after(() => older.close());
 
-  const client = new Relay(`http://127.0.0.1:${String((older.address() as AddressInfo).port)}`);
-  for (const order of [1n, 1n, "1", new Secretive(), new Secretive()]) await client.ask("read", { order }, { session: "run-1" });
+  const client = new Relay(
+    `http://127.0.0.1:${String((older.address() as AddressInfo).port)}`,
+  );
+  for (const order of [1n, 1n, "1", new Secretive(), new Secretive()])
+    await client.ask("read", { order }, { session: "run-1" });
 
   assert.deepEqual(
     sent.map((given) => sent.indexOf(given)),
@@ -215,7 +333,10 @@ test("an older relay gets the digest among the arguments", async (context) => {
 });
 
 test("a member with the name of a position is bound", () => {
-  assert.notEqual(onTheWire(encode({ $1: 10 }, 1)), onTheWire(encode({ $1: 99000 }, 1)));
+  assert.notEqual(
+    onTheWire(encode({ $1: 10 }, 1)),
+    onTheWire(encode({ $1: 99000 }, 1)),
+  );
 });
 
 test("a call without parameters differs from one with an empty object", () => {
@@ -226,11 +347,18 @@ test("a large further parameter is sent as a label, and is bound", () => {
   const large: ((last: number) => unknown)[] = [
     (last) => Buffer.alloc(2e6).fill(last, 2e6 - 1),
     (last) => "x".repeat(2e6) + String(last),
-    (last) => Array.from({ length: 400 }, (_, id) => ({ id, text: "x".repeat(1000), last })),
+    (last) =>
+      Array.from({ length: 400 }, (_, id) => ({
+        id,
+        text: "x".repeat(1000),
+        last,
+      })),
   ];
 
   for (const make of large) {
-    const [one, again, other] = [1, 1, 2].map((last) => onTheWire(encode({ name: "a" }, make(last))));
+    const [one, again, other] = [1, 1, 2].map((last) =>
+      onTheWire(encode({ name: "a" }, make(last))),
+    );
     assert.ok(one !== undefined && one.length < 200, one?.slice(0, 200));
     assert.equal(one, again);
     assert.notEqual(one, other);
@@ -238,15 +366,34 @@ test("a large further parameter is sent as a label, and is bound", () => {
 });
 
 test("large binary data in the first parameter is sent as a label", () => {
-  const { arguments: sent } = encode({ file: Buffer.alloc(2e6), head: Buffer.of(1) }).members() as { arguments: unknown };
+  const { arguments: sent } = encode({
+    file: Buffer.alloc(2e6),
+    head: Buffer.of(1),
+  }).members() as { arguments: unknown };
 
-  assert.deepEqual(sent, { file: "[Buffer]", head: { type: "Buffer", data: [1] } });
+  assert.deepEqual(sent, {
+    file: "[Buffer]",
+    head: { type: "Buffer", data: [1] },
+  });
 });
 
 test("credentials and nested members of further parameters are not sent", () => {
-  const client = { amount: 10, auth: ["app", "hunter2"], apiKey: "hunter2", _own: "hunter2", inner: { a: "hunter2" }, url: "db://app:hunter2@db" };
+  const client = {
+    amount: 10,
+    auth: ["app", "hunter2"],
+    apiKey: "hunter2",
+    _own: "hunter2",
+    inner: { a: "hunter2" },
+    url: "db://app:hunter2@db",
+  };
 
-  const sent = onTheWire(encode({ form: new URLSearchParams("amount=5&client_secret=hunter2") }, client, new Order(client)));
+  const sent = onTheWire(
+    encode(
+      { form: new URLSearchParams("amount=5&client_secret=hunter2") },
+      client,
+      new Order(client),
+    ),
+  );
 
   assert.match(sent, /"amount":10/);
   assert.match(sent, /amount=5/);
@@ -260,15 +407,25 @@ test("no error escapes from reading a value", () => {
   const revoked = Proxy.revocable({}, {});
   revoked.revoke();
 
-  for (const value of [revoked.proxy, { toJSON: fail }, Object.defineProperty({}, "amount", { get: fail, enumerable: true })]) {
-    assert.deepEqual(encode({ amount: 1, db: value }, value).incomplete, ["db", "$1"]);
+  for (const value of [
+    revoked.proxy,
+    { toJSON: fail },
+    Object.defineProperty({}, "amount", { get: fail, enumerable: true }),
+  ]) {
+    assert.deepEqual(encode({ amount: 1, db: value }, value).incomplete, [
+      "db",
+      "$1",
+    ]);
     assert.deepEqual(encode(value, 1).incomplete, ["$0"]);
   }
 });
 
 test("objects that all refer to each other are encoded", () => {
   const graph = (last: number): EncodedArguments => {
-    const rows = Array.from({ length: 12 }, (_, id) => ({ id: id === 11 ? last : id, peers: [] as unknown[] }));
+    const rows = Array.from({ length: 12 }, (_, id) => ({
+      id: id === 11 ? last : id,
+      peers: [] as unknown[],
+    }));
     for (const row of rows) row.peers.push(...rows);
     return encode({ row: rows[0] });
   };
@@ -280,9 +437,15 @@ test("objects that all refer to each other are encoded", () => {
 test("only a value that needs a digest can be too large for one", () => {
   const rows = new Array<number>(50_001).fill(0);
 
-  assert.deepEqual(encode({ rows, set: new Set([rows]) }, rows.slice(0, 5_001)).incomplete, ["set", "$1"]);
+  assert.deepEqual(
+    encode({ rows, set: new Set([rows]) }, rows.slice(0, 5_001)).incomplete,
+    ["set", "$1"],
+  );
 });
 
 test("binary data with a property of its own is incomplete", () => {
-  assert.deepEqual(encode({ file: Object.assign(Buffer.of(1), { path: "a" }) }).incomplete, ["file"]);
+  assert.deepEqual(
+    encode({ file: Object.assign(Buffer.of(1), { path: "a" }) }).incomplete,
+    ["file"],
+  );
 });

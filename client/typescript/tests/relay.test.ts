@@ -8,7 +8,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 
-import { ApprovalNeeded, Denied, guarded, NoAnswer, Relay, type Outcome } from "../src/index.js";
+import {
+  ApprovalNeeded,
+  Denied,
+  guarded,
+  NoAnswer,
+  Relay,
+  type Outcome,
+} from "../src/index.js";
 import { Relay as Double } from "../src/testing.js";
 
 let relay: Double;
@@ -24,15 +31,28 @@ afterEach(async () => {
 test("only what is allowed runs, and has its outcome", async () => {
   const ran: number[] = [];
   const options = { session: "run-1", relay: relay.client() };
-  const refund = guarded("refund", ({ customer }: { customer: number }) => ({ refunds: ran.push(customer) }), options);
-  const drop = guarded("drop", () => ran.push(0), { ...options, session: () => "run-2" });
+  const refund = guarded(
+    "refund",
+    ({ customer }: { customer: number }) => ({ refunds: ran.push(customer) }),
+    options,
+  );
+  const drop = guarded("drop", () => ran.push(0), {
+    ...options,
+    session: () => "run-2",
+  });
 
   assert.deepEqual(await refund({ customer: 7 }), { refunds: 1 });
-  await assert.rejects(drop(), (error) => error instanceof Denied && error.message === "drop: deny");
+  await assert.rejects(
+    drop(),
+    (error) => error instanceof Denied && error.message === "drop: deny",
+  );
   assert.deepEqual(ran, [7]);
   const [asked, denied] = relay.questions;
   assert(asked && denied);
-  assert.deepEqual([asked.tool, asked.arguments, asked.session], ["refund", { customer: 7 }, "run-1"]);
+  assert.deepEqual(
+    [asked.tool, asked.arguments, asked.session],
+    ["refund", { customer: 7 }, "run-1"],
+  );
   assert.equal(denied.session, "run-2");
   assert.deepEqual([...relay.outcomes.keys()], [asked.id]);
   assert.equal(relay.outcomes.get(asked.id)?.status, "succeeded");
@@ -48,8 +68,13 @@ test("what throws is reported and thrown", async () => {
     { session: "run-1", relay: relay.client() },
   );
   await assert.rejects(fail({ error: new RangeError("too much") }), RangeError);
-  await assert.rejects(fail({ error: new DOMException("enough", "AbortError") }), /enough/);
-  const outcomes = [...relay.outcomes.values()].map(({ status, error_type }) => [status, error_type]);
+  await assert.rejects(
+    fail({ error: new DOMException("enough", "AbortError") }),
+    /enough/,
+  );
+  const outcomes = [...relay.outcomes.values()].map(
+    ({ status, error_type }) => [status, error_type],
+  );
   assert.deepEqual(outcomes, [
     ["failed", "RangeError"],
     ["cancelled", "AbortError"],
@@ -58,36 +83,66 @@ test("what throws is reported and thrown", async () => {
 
 test("the first report of a call counts, and what has no JSON is not sent", async () => {
   const permit = await relay.client().ask("search", {}, { session: "run-1" });
-  assert(await permit.report("succeeded", { records: 3, result: Symbol("opaque") }));
+  assert(
+    await permit.report("succeeded", { records: 3, result: Symbol("opaque") }),
+  );
   assert(!(await permit.report("failed")));
-  const { duration_ms, ...outcome } = relay.outcomes.get(permit.answer.id) ?? {};
+  const { duration_ms, ...outcome } =
+    relay.outcomes.get(permit.answer.id) ?? {};
   assert.deepEqual(outcome, { status: "succeeded", records: 3 });
   assert(Number.isInteger(duration_ms));
 });
 
 test("an approval is waited for", async () => {
   const client = relay.client();
-  await assert.rejects(client.ask("pay", {}, { session: "run-1" }), ApprovalNeeded);
+  await assert.rejects(
+    client.ask("pay", {}, { session: "run-1" }),
+    ApprovalNeeded,
+  );
   // Somebody approves the call after it was asked about.
   let looks = 0;
-  Object.defineProperty(relay.verdicts, "pay", { get: () => (looks++ === 0 ? "require_approval" : "allow") });
+  Object.defineProperty(relay.verdicts, "pay", {
+    get: () => (looks++ === 0 ? "require_approval" : "allow"),
+  });
   const permit = await client.ask("pay", {}, { session: "run-1", wait_s: 5 });
   assert(permit.answer.go);
 });
 
 test("without a relay nothing runs, and recording does not throw", async () => {
   const client = new Relay("http://127.0.0.1:1");
-  await assert.rejects(client.ask("pay", {}, { session: "run-1" }), (error) => error instanceof NoAnswer && /does not answer/.test(error.message));
+  await assert.rejects(
+    client.ask("pay", {}, { session: "run-1" }),
+    (error) =>
+      error instanceof NoAnswer && /does not answer/.test(error.message),
+  );
   assert(!(await client.record({ model_call: {} }, { session: "run-1" })));
   assert.equal(client.lost, 1);
-  await assert.rejects(new Relay("127.0.0.1:7460").ask("pay", {}, { session: "run-1" }), /neither http/);
+  await assert.rejects(
+    new Relay("127.0.0.1:7460").ask("pay", {}, { session: "run-1" }),
+    /neither http/,
+  );
 });
 
 test("events are recorded", async () => {
-  assert(await relay.client().record({ model_call: { provider: "x" } }, { session: "run-1", agent: "billing" }));
+  assert(
+    await relay
+      .client()
+      .record(
+        { model_call: { provider: "x" } },
+        { session: "run-1", agent: "billing" },
+      ),
+  );
   const [event] = relay.events;
   assert(event?.id);
-  assert.deepEqual({ ...event, id: "" }, { id: "", session: "run-1", agent: "billing", model_call: { provider: "x" } });
+  assert.deepEqual(
+    { ...event, id: "" },
+    {
+      id: "",
+      session: "run-1",
+      agent: "billing",
+      model_call: { provider: "x" },
+    },
+  );
 });
 
 test("a question can be broken off, and has its time", async (context) => {
@@ -104,8 +159,14 @@ test("a question can be broken off, and has its time", async (context) => {
   silent.once("request", () => {
     stop.abort();
   });
-  await assert.rejects(client.ask("pay", {}, { session: "run-1", signal: stop.signal }), { name: "AbortError" });
-  await assert.rejects(client.ask("pay", {}, { session: "run-1", timeout_s: 0.001 }), /nothing came within 2.001 s/);
+  await assert.rejects(
+    client.ask("pay", {}, { session: "run-1", signal: stop.signal }),
+    { name: "AbortError" },
+  );
+  await assert.rejects(
+    client.ask("pay", {}, { session: "run-1", timeout_s: 0.001 }),
+    /nothing came within 2.001 s/,
+  );
 });
 
 test("the environment names relay and token", async (context) => {
@@ -124,16 +185,27 @@ test("the environment names relay and token", async (context) => {
     await rm(directory, { recursive: true });
   });
   await writeFile(join(directory, "token"), "secret\n");
-  Object.assign(process.env, { PROOFLINE_RELAY: `unix:${socket}`, PROOFLINE_TOKEN_FILE: join(directory, "token") });
+  Object.assign(process.env, {
+    PROOFLINE_RELAY: `unix:${socket}`,
+    PROOFLINE_TOKEN_FILE: join(directory, "token"),
+  });
 
   const { ask } = await import("../src/index.js");
-  await assert.rejects(ask("pay", {}, { session: "run-1" }), NoAnswer, "only a plain true lets a call run");
+  await assert.rejects(
+    ask("pay", {}, { session: "run-1" }),
+    NoAnswer,
+    "only a plain true lets a call run",
+  );
   assert.equal(seen[0]?.authorization, "Bearer secret");
   assert.equal(seen[0].host, "localhost");
 });
 
 test("arguments and results without a JSON form are sent", async () => {
-  await guarded("sum", ({ ids }: { ids: Set<bigint> }) => new Map([["count", ids.size]]), { session: "run-1", relay: relay.client() })({
+  await guarded(
+    "sum",
+    ({ ids }: { ids: Set<bigint> }) => new Map([["count", ids.size]]),
+    { session: "run-1", relay: relay.client() },
+  )({
     ids: new Set([7n]),
   });
   assert.deepEqual(relay.questions[0]?.arguments, { ids: ["7"] });
@@ -145,17 +217,30 @@ test("a generator is reported when it ends, with its items", async () => {
     yield await Promise.resolve(new Date(0));
     if (fails) throw new RangeError("disk");
   }
-  const read = guarded("rows", rows, { session: "run-1", relay: relay.client() });
+  const read = guarded("rows", rows, {
+    session: "run-1",
+    relay: relay.client(),
+  });
   const failing = await read({ fails: true });
   await failing.next();
   assert.equal(relay.outcomes.size, 0);
   await assert.rejects(failing.next(), RangeError);
-  for await (const row of await read({ fails: false })) assert.equal(row.getTime(), 0);
-  for await (const row of await read({ fails: true })) if (row.getTime() === 0) break;
+  for await (const row of await read({ fails: false }))
+    assert.equal(row.getTime(), 0);
+  for await (const row of await read({ fails: true }))
+    if (row.getTime() === 0) break;
   await (await read({ fails: true })).return(undefined);
   const items = ["1970-01-01T00:00:00.000Z"];
-  const outcomes = [...relay.outcomes.values()].map(({ status, result }) => [status, result]);
-  assert.deepEqual(outcomes, [["failed", items], ["succeeded", items], ["succeeded", items], ["cancelled", undefined]]);
+  const outcomes = [...relay.outcomes.values()].map(({ status, result }) => [
+    status,
+    result,
+  ]);
+  assert.deepEqual(outcomes, [
+    ["failed", items],
+    ["succeeded", items],
+    ["succeeded", items],
+    ["cancelled", undefined],
+  ]);
 });
 
 test("a synchronous generator that throws has failed", async () => {
@@ -170,7 +255,10 @@ test("a synchronous generator that throws has failed", async () => {
       return Promise.resolve(true);
     };
   });
-  const generator = await guarded("rows", rows, { session: "run-1", relay: client })();
+  const generator = await guarded("rows", rows, {
+    session: "run-1",
+    relay: client,
+  })();
   assert.throws(() => [...generator], RangeError);
   const { status, result } = await reported;
   assert.deepEqual([status, result], ["failed", [1]]);

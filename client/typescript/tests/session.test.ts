@@ -1,13 +1,29 @@
-/** A session's context: what is sent, in which order, and in which asynchronous flow. */
+/**
+ * A session's context: what is sent, in which order, and in which asynchronous
+ * flow.
+ */
 
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
 import { afterEach, beforeEach, test } from "node:test";
 
-import { carry, guarded, NoAnswer, Relay, session, withPrompt, type SessionOptions } from "../src/index.js";
+import {
+  carry,
+  guarded,
+  NoAnswer,
+  Relay,
+  session,
+  withPrompt,
+  type SessionOptions,
+} from "../src/index.js";
 import { Relay as Double } from "../src/testing.js";
 
-const DANA = { subject: "dana", agent: "lead", purpose: "invoices", credential: { credential_id: "tok-1" } };
+const DANA = {
+  subject: "dana",
+  agent: "lead",
+  purpose: "invoices",
+  credential: { credential_id: "tok-1" },
+};
 
 let relay: Double;
 let client: Relay;
@@ -22,32 +38,58 @@ afterEach(async () => {
 });
 
 function brief(requests: readonly object[]): object[] {
-  return requests.map((it) => Object.fromEntries(Object.entries(it).filter(([name]) => !["id", "tool", "arguments", "timeout_ms"].includes(name))));
+  return requests.map((it) =>
+    Object.fromEntries(
+      Object.entries(it).filter(
+        ([name]) => !["id", "tool", "arguments", "timeout_ms"].includes(name),
+      ),
+    ),
+  );
 }
 
 test("calls and events have the context of their session, and only what is set", async () => {
   await session("run", { ...DANA, prompt: "Sum up." }, async () => {
     await guarded("ls", () => 0, { relay: client })();
     await client.record({ model_call: {} });
-    await session("run", { prompt: "Go on." }, async () => client.ask("ls", {}));
+    await session("run", { prompt: "Go on." }, async () =>
+      client.ask("ls", {}),
+    );
   });
   await client.ask("ls", {}, { session: "after" });
-  await client.ask("ls", {}, { session: "direct", parent_session: "run", ...DANA });
+  await client.ask(
+    "ls",
+    {},
+    { session: "direct", parent_session: "run", ...DANA },
+  );
   assert.deepEqual(brief(relay.questions), [
     { session: "run", ...DANA, prompt: "Sum up." },
     { session: "run", ...DANA, prompt: "Go on." },
     { session: "after" },
     { session: "direct", parent_session: "run", ...DANA },
   ]);
-  assert.deepEqual(brief(relay.events), [{ session: "run", ...DANA, model_call: {} }]);
+  assert.deepEqual(brief(relay.events), [
+    { session: "run", ...DANA, model_call: {} },
+  ]);
 });
 
 test("the prompt and the spawn are recorded once, before a sub-agent's first call", async () => {
-  const child = { session: "child", parent_session: "run", ...DANA, agent: "helper" };
+  const child = {
+    session: "child",
+    parent_session: "run",
+    ...DANA,
+    agent: "helper",
+  };
   const intent_declared = { declared_purpose: "invoices" };
   const opening = [
     { session: "run", ...DANA, prompt: "Sum up.", intent_declared },
-    { session: "run", ...DANA, sub_agent_spawned: { child_session_id: "child", child_agent_id: "helper" } },
+    {
+      session: "run",
+      ...DANA,
+      sub_agent_spawned: {
+        child_session_id: "child",
+        child_agent_id: "helper",
+      },
+    },
     { ...child, intent_declared },
   ];
   await session("run", { ...DANA, prompt: "Sum up." }, async () =>
@@ -62,13 +104,26 @@ test("the prompt and the spawn are recorded once, before a sub-agent's first cal
 });
 
 test("parallel first calls send their opening events under the same ids", async () => {
-  await session("run", {}, async () => session("child", {}, async () => Promise.all([client.ask("ls", {}), client.ask("ls", {})])));
+  await session("run", {}, async () =>
+    session("child", {}, async () =>
+      Promise.all([client.ask("ls", {}), client.ask("ls", {})]),
+    ),
+  );
   assert.equal(new Set(relay.events.map((event) => event.id)).size, 2);
 });
 
 test("a sub-agent whose start is not recorded makes no call", async () => {
-  const call = session("run", {}, async () => session("child", {}, async () => new Relay("http://127.0.0.1:1").ask("ls", {})));
-  await assert.rejects(call, (error) => error instanceof NoAnswer && /"child" was not recorded.*does not answer/.test(error.message));
+  const call = session("run", {}, async () =>
+    session("child", {}, async () =>
+      new Relay("http://127.0.0.1:1").ask("ls", {}),
+    ),
+  );
+  await assert.rejects(
+    call,
+    (error) =>
+      error instanceof NoAnswer &&
+      /"child" was not recorded.*does not answer/.test(error.message),
+  );
 });
 
 test("runs that overlap keep their own sessions, also in a shared emitter", async () => {
@@ -86,8 +141,15 @@ test("runs that overlap keep their own sessions, also in a shared emitter", asyn
   const runs = [run("ada"), run("bob")];
   session("other", {}, () => emitter.emit("ready"));
   await Promise.all(runs);
-  const asked = relay.questions.map((it) => [it.tool, it.session, it.subject].join());
-  assert.deepEqual(asked.sort(), ["ada,of-ada,ada", "ada,of-ada,ada", "bob,of-bob,bob", "bob,of-bob,bob"]);
+  const asked = relay.questions.map((it) =>
+    [it.tool, it.session, it.subject].join(),
+  );
+  assert.deepEqual(asked.sort(), [
+    "ada,of-ada,ada",
+    "ada,of-ada,ada",
+    "bob,of-bob,bob",
+    "bob,of-bob,bob",
+  ]);
 });
 
 test("a call without a session, or against its session, is an error", async () => {
@@ -95,14 +157,30 @@ test("a call without a session, or against its session, is an error", async () =
   await assert.rejects(client.record({ model_call: {} }), /no session/);
   assert.throws(() => carry(() => 0), /no session to carry/);
   assert.throws(() => session("", {}, () => 0), /id is empty/);
-  assert.throws(() => session("run", { purpos: "x" } as SessionOptions, () => 0), /no option "purpos"/);
+  assert.throws(
+    () => session("run", { purpos: "x" } as SessionOptions, () => 0),
+    /no option "purpos"/,
+  );
   await session("run", DANA, async () => {
-    await assert.rejects(client.ask("ls", {}, { session: "other" }), /"other" within "run"/);
-    await assert.rejects(client.ask("ls", {}, { agent: "helper" }), /has the agent "lead"/);
-    assert.throws(() => session("child", { subject: "bob" }, () => 0), /has the subject "dana"/);
-    await session("own", { subject: "bob", parent: "" }, async () => client.ask("ls", {}));
+    await assert.rejects(
+      client.ask("ls", {}, { session: "other" }),
+      /"other" within "run"/,
+    );
+    await assert.rejects(
+      client.ask("ls", {}, { agent: "helper" }),
+      /has the agent "lead"/,
+    );
+    assert.throws(
+      () => session("child", { subject: "bob" }, () => 0),
+      /has the subject "dana"/,
+    );
+    await session("own", { subject: "bob", parent: "" }, async () =>
+      client.ask("ls", {}),
+    );
   });
-  assert.deepEqual(brief(relay.questions), [{ session: "own", subject: "bob" }]);
+  assert.deepEqual(brief(relay.questions), [
+    { session: "own", subject: "bob" },
+  ]);
 });
 
 test("withPrompt sets the prompt of calls and of sessions", async () => {
@@ -116,6 +194,15 @@ test("withPrompt sets the prompt of calls and of sessions", async () => {
     });
   });
   await client.ask("ls", {}, { session: "after" });
-  const prompts = relay.questions.map((it) => `${it.session}: ${it.prompt ?? "none"}`);
-  assert.deepEqual(prompts, ["named: outer", "given: own", "lead: next", "lead: outer", "child: none", "after: none"]);
+  const prompts = relay.questions.map(
+    (it) => `${it.session}: ${it.prompt ?? "none"}`,
+  );
+  assert.deepEqual(prompts, [
+    "named: outer",
+    "given: own",
+    "lead: next",
+    "lead: outer",
+    "child: none",
+    "after: none",
+  ]);
 });

@@ -24,7 +24,8 @@ pub struct Holder {
     pub spiffe_id: String,
     /// What the certificate may call.
     pub grants: Vec<Proto<v1::RoleGrant>>,
-    /// The signing key, unless it is revoked. It has only the id if the person signs with passkeys alone.
+    /// The signing key, unless it is revoked. It has only the id if the person signs with passkeys
+    /// alone.
     pub operator: Option<Proto<v1::OperatorKey>>,
     /// The passkeys that are not revoked.
     pub passkeys: Vec<Proto<v1::RegisterPasskey>>,
@@ -60,17 +61,40 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<AccessList>> {
         holder(&mut holders, &grant.spiffe_id).grants.push(grant);
     }
     let collectors = collector::list(None, connection).await?.value.collectors;
-    for registration in collectors.iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.registration.clone()) {
-        let id = if registration.spiffe_id.is_empty() { &registration.collector_id } else { &registration.spiffe_id };
-        holder(&mut holders, id).collectors.push(Proto(registration));
+    for registration in collectors
+        .iter()
+        .filter(|it| it.revoked_at_index == 0)
+        .filter_map(|it| it.registration.clone())
+    {
+        let id = if registration.spiffe_id.is_empty() {
+            &registration.collector_id
+        } else {
+            &registration.spiffe_id
+        };
+        holder(&mut holders, id)
+            .collectors
+            .push(Proto(registration));
     }
     let mut holders: Vec<_> = holders.into_values().collect();
     let operators = registry::operators(connection).await?.value.operators;
     for summary in operators.iter().filter(|it| it.revoked_at_index == 0) {
-        let (Some(key), passkeys) = (summary.operator.clone(), Proto::all(summary.passkeys.clone())) else { continue };
-        match holders.iter_mut().find(|holder| holder.name == key.operator_id && holder.collectors.is_empty()) {
+        let (Some(key), passkeys) = (
+            summary.operator.clone(),
+            Proto::all(summary.passkeys.clone()),
+        ) else {
+            continue;
+        };
+        match holders
+            .iter_mut()
+            .find(|holder| holder.name == key.operator_id && holder.collectors.is_empty())
+        {
             Some(holder) => (holder.operator, holder.passkeys) = (Some(Proto(key)), passkeys),
-            None => holders.push(Holder { name: key.operator_id.clone(), operator: Some(Proto(key)), passkeys, ..Holder::default() }),
+            None => holders.push(Holder {
+                name: key.operator_id.clone(),
+                operator: Some(Proto(key)),
+                passkeys,
+                ..Holder::default()
+            }),
         }
     }
     holders.sort_by(|one, other| (&one.name, &one.spiffe_id).cmp(&(&other.name, &other.spiffe_id)));
@@ -79,6 +103,14 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<AccessList>> {
 
 fn holder<'a>(holders: &'a mut BTreeMap<String, Holder>, id: &str) -> &'a mut Holder {
     let name = id.rsplit('/').next().unwrap_or(id).to_owned();
-    let spiffe_id = if id.starts_with("spiffe://") { id.to_owned() } else { String::new() };
-    holders.entry(id.to_owned()).or_insert_with(|| Holder { name, spiffe_id, ..Holder::default() })
+    let spiffe_id = if id.starts_with("spiffe://") {
+        id.to_owned()
+    } else {
+        String::new()
+    };
+    holders.entry(id.to_owned()).or_insert_with(|| Holder {
+        name,
+        spiffe_id,
+        ..Holder::default()
+    })
 }

@@ -38,7 +38,11 @@ pub enum Reach {
 impl Action<'_> {
     pub fn reach(&self) -> Reach {
         let report = self.outcome.as_ref().map(|it| it.report);
-        match (is_blocked(self.entry) || report.is_some_and(|it| it.status() == v1::OutcomeStatus::Denied), report.is_some_and(has_run)) {
+        match (
+            is_blocked(self.entry)
+                || report.is_some_and(|it| it.status() == v1::OutcomeStatus::Denied),
+            report.is_some_and(has_run),
+        ) {
             (false, _) => Reach::Reached,
             (true, false) => Reach::Blocked,
             (true, true) => Reach::RanDespiteBlock,
@@ -47,7 +51,11 @@ impl Action<'_> {
 
     /// Returns whether the agent reported that the action ran although the ledger did not allow it.
     pub fn ran_despite_block(&self) -> bool {
-        is_blocked(self.entry) && self.outcome.as_ref().is_some_and(|outcome| has_run(outcome.report))
+        is_blocked(self.entry)
+            && self
+                .outcome
+                .as_ref()
+                .is_some_and(|outcome| has_run(outcome.report))
     }
 
     /// Returns whether it is an allowed intent without an outcome.
@@ -59,9 +67,11 @@ impl Action<'_> {
     }
 }
 
-/// Returns whether an outcome shows that its action ran: it succeeded, or its program gave an exit code.
+/// Returns whether an outcome shows that its action ran: it succeeded, or its program gave an exit
+/// code.
 pub(crate) fn has_run(outcome: &v1::ActionOutcome) -> bool {
-    outcome.status() == v1::OutcomeStatus::Succeeded || outcome.error_type.starts_with(proofline_ledger::EXIT_CODE)
+    outcome.status() == v1::OutcomeStatus::Succeeded
+        || outcome.error_type.starts_with(proofline_ledger::EXIT_CODE)
 }
 
 pub fn event_body(entry: &LogEntry) -> Option<&Body> {
@@ -86,10 +96,13 @@ pub fn is_action(entry: &LogEntry) -> bool {
 
 /// Returns whether the ledger judged an entry, and did not allow it.
 pub fn is_blocked(entry: &LogEntry) -> bool {
-    entry.decision.as_ref().is_some_and(|decision| !matches!(decision.verdict(), Verdict::Allow | Verdict::Unspecified))
+    entry.decision.as_ref().is_some_and(|decision| {
+        !matches!(decision.verdict(), Verdict::Allow | Verdict::Unspecified)
+    })
 }
 
-/// Returns whether an entry is an event that was reported as history. It has findings, and no verdict.
+/// Returns whether an entry is an event that was reported as history. It has findings, and no
+/// verdict.
 pub fn is_history(entry: &LogEntry) -> bool {
     entry.event.as_ref().is_some_and(|event| event.history)
 }
@@ -103,7 +116,8 @@ pub struct UnresolvedIntents {
     pub has_more: bool,
 }
 
-/// Lists the unresolved intents of a tenant, or with `*` of all tenants, optionally only those committed before a time.
+/// Lists the unresolved intents of a tenant, or with `*` of all tenants, optionally only those
+/// committed before a time.
 pub async fn unresolved(
     tenant: &str,
     before_unix_ns: Option<u64>,
@@ -128,6 +142,7 @@ pub async fn unresolved(
         if !list.has_more || limit.is_some() {
             return Ok(connection.reported(list));
         }
-        (request.after_index, request.after_tenant_id) = (page.next_after, page.next_after_tenant_id);
+        (request.after_index, request.after_tenant_id) =
+            (page.next_after, page.next_after_tenant_id);
     }
 }

@@ -34,14 +34,27 @@ pub struct FirstEvent {
 }
 
 /// Lists a tenant's agents, optionally only those in one state.
-pub async fn list(tenant: &str, state: Option<v1::AgentState>, connection: &Connection) -> Result<WithBasis<AgentList>> {
+pub async fn list(
+    tenant: &str,
+    state: Option<v1::AgentState>,
+    connection: &Connection,
+) -> Result<WithBasis<AgentList>> {
     let state = state.unwrap_or(v1::AgentState::Unspecified).into();
     let call = |link: Link, after_agent_id| {
-        let request = v1::ListAgentsRequest { tenant_id: tenant.to_owned(), state, after_agent_id, page_size: PAGE_SIZE };
+        let request = v1::ListAgentsRequest {
+            tenant_id: tenant.to_owned(),
+            state,
+            after_agent_id,
+            page_size: PAGE_SIZE,
+        };
         async move { link.control_api().list_agents(request).await }
     };
-    let summaries = connection.all_pages(call, |page| (page.agents, page.next_after)).await?;
-    Ok(connection.reported(AgentList { agents: summaries.into_iter().map(Proto).map(Agent).collect() }))
+    let summaries = connection
+        .all_pages(call, |page| (page.agents, page.next_after))
+        .await?;
+    Ok(connection.reported(AgentList {
+        agents: summaries.into_iter().map(Proto).map(Agent).collect(),
+    }))
 }
 
 impl Agent {
@@ -51,7 +64,10 @@ impl Agent {
 
     /// Returns `None` for a registered agent that has no event yet.
     pub fn first_event(&self) -> Option<FirstEvent> {
-        nonzero(self.first_seen_unix_ns).map(|unix_ns| FirstEvent { index: self.first_seen_index, unix_ns })
+        nonzero(self.first_seen_unix_ns).map(|unix_ns| FirstEvent {
+            index: self.first_seen_index,
+            unix_ns,
+        })
     }
 }
 

@@ -97,24 +97,54 @@ pub enum StaleReason {
     Finished(u64),
 }
 
-/// Lists a tenant's requests, without reading their arguments. The active ones are those without an answer, stale ones included.
-pub async fn list(tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<ApprovalList>> {
+/// Lists a tenant's requests, without reading their arguments. The active ones are those without an
+/// answer, stale ones included.
+pub async fn list(
+    tenant: &str,
+    listing: Listing,
+    connection: &Connection,
+) -> Result<WithBasis<ApprovalList>> {
     list_after(0, tenant, listing, connection).await
 }
 
-async fn list_after(intent_index: u64, tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<ApprovalList>> {
-    let call = |link, after: u64| list_page(link, tenant, listing, after.max(intent_index), PAGE_SIZE);
-    let mut requests = connection.all_pages(call, |page| (page.approvals, page.next_after)).await?;
+async fn list_after(
+    intent_index: u64,
+    tenant: &str,
+    listing: Listing,
+    connection: &Connection,
+) -> Result<WithBasis<ApprovalList>> {
+    let call =
+        |link, after: u64| list_page(link, tenant, listing, after.max(intent_index), PAGE_SIZE);
+    let mut requests = connection
+        .all_pages(call, |page| (page.approvals, page.next_after))
+        .await?;
     for request in &mut requests {
-        crate::entry::fill_inherited(&mut request.resolution, request.resolved_index, connection).await;
+        crate::entry::fill_inherited(&mut request.resolution, request.resolved_index, connection)
+            .await;
     }
-    Ok(connection.reported(ApprovalList { approvals: requests.into_iter().map(Approval::new).collect::<Result<_>>()? }))
+    Ok(connection.reported(ApprovalList {
+        approvals: requests
+            .into_iter()
+            .map(Approval::new)
+            .collect::<Result<_>>()?,
+    }))
 }
 
 /// Looks up the request of one intent, without reading its arguments.
-pub async fn find(intent: u64, tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<Option<Approval>>> {
-    let page = connection.client.call(|link| list_page(link, tenant, listing, intent.saturating_sub(1), 1)).await?;
-    let request = page.approvals.into_iter().find(|request| request.intent_index == intent);
+pub async fn find(
+    intent: u64,
+    tenant: &str,
+    listing: Listing,
+    connection: &Connection,
+) -> Result<WithBasis<Option<Approval>>> {
+    let page = connection
+        .client
+        .call(|link| list_page(link, tenant, listing, intent.saturating_sub(1), 1))
+        .await?;
+    let request = page
+        .approvals
+        .into_iter()
+        .find(|request| request.intent_index == intent);
     Ok(connection.reported(request.map(Approval::new).transpose()?))
 }
 
@@ -125,8 +155,12 @@ async fn list_page(
     after_intent_index: u64,
     page_size: u32,
 ) -> Result<tonic::Response<v1::ListApprovalsResponse>, tonic::Status> {
-    let request =
-        v1::ListApprovalsRequest { tenant_id: tenant.to_owned(), answered: listing == Listing::All, page_size, after_intent_index };
+    let request = v1::ListApprovalsRequest {
+        tenant_id: tenant.to_owned(),
+        answered: listing == Listing::All,
+        page_size,
+        after_intent_index,
+    };
     link.control_api().list_approvals(request).await
 }
 
@@ -154,21 +188,28 @@ impl Approval {
         self.untrusted_targets = PendingTarget::read(&self.request, connection).await;
     }
 
-    /// Works out which later calls an approval also allows, from the active rules and the apply version.
+    /// Works out which later calls an approval also allows, from the active rules and the apply
+    /// version.
     pub async fn read_scope(&mut self, connection: &Connection) -> Result<()> {
         self.scope = ApprovalScope::read(&self.request, &self.call.tool, connection).await?;
         Ok(())
     }
 
-    /// Fetches the prompt that led to the call, if the caller's role allows it. The log records the read.
+    /// Fetches the prompt that led to the call, if the caller's role allows it. The log records the
+    /// read.
     pub async fn read_prompt(&mut self, connection: &Connection) -> Result<()> {
         if self.session_id.is_empty()
-            || !crate::registry::own_roles(connection).await.is_ok_and(|roles| roles.reads_payloads(&self.tenant_id))
+            || !crate::registry::own_roles(connection)
+                .await
+                .is_ok_and(|roles| roles.reads_payloads(&self.tenant_id))
         {
             return Ok(());
         }
         connection.catch_up().await;
-        let name = SessionName { tenant_id: self.tenant_id.clone(), session_id: self.session_id.clone() };
+        let name = SessionName {
+            tenant_id: self.tenant_id.clone(),
+            session_id: self.session_id.clone(),
+        };
         let members = match connection.with_short_timeout().client.session(&name).await {
             Ok(session) => session.members,
             Err(error) => {
@@ -176,11 +217,22 @@ impl Approval {
                 return Ok(());
             }
         };
-        let entries = members.iter().map(|member| LogEntry::parse(&member.entry)).collect::<Result<Vec<_>, _>>()?;
-        let Some(intent) = entries.iter().find(|entry| entry.index.0 == self.intent_index) else { return Ok(()) };
+        let entries = members
+            .iter()
+            .map(|member| LogEntry::parse(&member.entry))
+            .collect::<Result<Vec<_>, _>>()?;
+        let Some(intent) = entries
+            .iter()
+            .find(|entry| entry.index.0 == self.intent_index)
+        else {
+            return Ok(());
+        };
         let prompts = Prompts::load(&entries, std::slice::from_ref(intent), connection).await?;
         let prompt = Vec::from_iter(prompts.of(intent).cloned());
-        self.prompt = content::read_if_possible(&prompt, &prompts, call::PURPOSE, connection).await?.0.pop();
+        self.prompt = content::read_if_possible(&prompt, &prompts, call::PURPOSE, connection)
+            .await?
+            .0
+            .pop();
         Ok(())
     }
 
@@ -191,11 +243,21 @@ impl Approval {
 
     /// Says who answered the request and who withdrew the answer, when, and why.
     pub fn answers(&self) -> Vec<String> {
-        let resolved = if self.verdict() == Verdict::Allow { "approved" } else { "refused" };
-        let answers =
-            [(resolved, self.resolution.as_ref(), self.resolved_index), ("withdrawn", self.withdrawal.as_ref(), self.withdrawn_index)];
+        let resolved = if self.verdict() == Verdict::Allow {
+            "approved"
+        } else {
+            "refused"
+        };
+        let answers = [
+            (resolved, self.resolution.as_ref(), self.resolved_index),
+            ("withdrawn", self.withdrawal.as_ref(), self.withdrawn_index),
+        ];
         let given = answers.into_iter().filter(|(_, _, index)| *index != 0);
-        given.map(|(what, decision, index)| format!("{what} by {}", describe::operator_decision(decision, index))).collect()
+        given
+            .map(|(what, decision, index)| {
+                format!("{what} by {}", describe::operator_decision(decision, index))
+            })
+            .collect()
     }
 
     pub fn is_pending(&self) -> bool {
@@ -206,16 +268,32 @@ impl Approval {
 impl ApprovalState {
     fn at(request: &v1::Approval, now_ns: u64) -> Self {
         // Nodes of earlier releases do not report when the event happened.
-        let is_imported =
-            request.observed_unix_ns != 0 && request.asked_unix_ns.saturating_sub(request.observed_unix_ns) > APPROVAL_WAITS_NS;
+        let is_imported = request.observed_unix_ns != 0
+            && request
+                .asked_unix_ns
+                .saturating_sub(request.observed_unix_ns)
+                > APPROVAL_WAITS_NS;
         match request.verdict() {
             Verdict::Unspecified if is_imported => Self::Stale(StaleReason::Imported),
-            Verdict::Unspecified if request.over_by_index != 0 => Self::Stale(StaleReason::Finished(request.over_by_index)),
-            Verdict::Unspecified if now_ns.saturating_sub(request.asked_unix_ns) > APPROVAL_WAITS_NS => Self::Stale(StaleReason::Expired),
+            Verdict::Unspecified if request.over_by_index != 0 => {
+                Self::Stale(StaleReason::Finished(request.over_by_index))
+            }
+            Verdict::Unspecified
+                if now_ns.saturating_sub(request.asked_unix_ns) > APPROVAL_WAITS_NS =>
+            {
+                Self::Stale(StaleReason::Expired)
+            }
             Verdict::Unspecified => Self::Pending,
-            _ if request.withdrawn_index != 0 => Self::Withdrawn { by_index: request.withdrawn_index },
-            _ if request.used_by_index != 0 => Self::Used { by_index: request.used_by_index },
-            verdict => Self::Resolved { verdict, expires_unix_ns: request.expires_unix_ns },
+            _ if request.withdrawn_index != 0 => Self::Withdrawn {
+                by_index: request.withdrawn_index,
+            },
+            _ if request.used_by_index != 0 => Self::Used {
+                by_index: request.used_by_index,
+            },
+            verdict => Self::Resolved {
+                verdict,
+                expires_unix_ns: request.expires_unix_ns,
+            },
         }
     }
 }
@@ -227,8 +305,16 @@ impl fmt::Display for ApprovalState {
             Self::Stale(StaleReason::Imported) => out.write_str("imported"),
             Self::Stale(StaleReason::Expired) => out.write_str("expired"),
             Self::Stale(StaleReason::Finished(index)) => write!(out, "over by entry {index}"),
-            Self::Resolved { verdict, expires_unix_ns } => {
-                write!(out, "{} until {}", describe::verdict(*verdict), describe::time(*expires_unix_ns))
+            Self::Resolved {
+                verdict,
+                expires_unix_ns,
+            } => {
+                write!(
+                    out,
+                    "{} until {}",
+                    describe::verdict(*verdict),
+                    describe::time(*expires_unix_ns)
+                )
             }
             Self::Withdrawn { by_index } => write!(out, "withdrawn by entry {by_index}"),
             Self::Used { by_index } => write!(out, "used by entry {by_index}"),
@@ -236,35 +322,61 @@ impl fmt::Display for ApprovalState {
     }
 }
 
-/// Pending requests by intent index, kept current from a stream. A request that is resolved meanwhile stays, with its new state.
+/// Pending requests by intent index, kept current from a stream. A request that is resolved
+/// meanwhile stays, with its new state.
 #[derive(Clone, Debug, Default)]
 pub struct PendingApprovals(pub BTreeMap<u64, Approval>);
 
 impl PendingApprovals {
-    /// Skips the requests up to `expired_index`, which the caller knows to be too old. A node lists those for ever.
-    pub async fn load(tenant: &str, expired_index: u64, connection: &Connection) -> Result<WithBasis<Self>> {
-        let pending =
-            |list: ApprovalList| Self(list.approvals.into_iter().filter(Approval::is_pending).map(|it| (it.intent_index, it)).collect());
-        Ok(list_after(expired_index, tenant, Listing::Active, connection).await?.map(pending))
+    /// Skips the requests up to `expired_index`, which the caller knows to be too old. A node lists
+    /// those for ever.
+    pub async fn load(
+        tenant: &str,
+        expired_index: u64,
+        connection: &Connection,
+    ) -> Result<WithBasis<Self>> {
+        let pending = |list: ApprovalList| {
+            Self(
+                list.approvals
+                    .into_iter()
+                    .filter(Approval::is_pending)
+                    .map(|it| (it.intent_index, it))
+                    .collect(),
+            )
+        };
+        Ok(
+            list_after(expired_index, tenant, Listing::Active, connection)
+                .await?
+                .map(pending),
+        )
     }
 
-    /// Returns the intents whose requests these entries open or may resolve. They must be refetched: only the ledger knows whether an
-    /// intent repeats an earlier request.
+    /// Returns the intents whose requests these entries open or may resolve. They must be
+    /// refetched: only the ledger knows whether an intent repeats an earlier request.
     pub fn affected_by(&self, entries: &[LogEntry]) -> BTreeSet<u64> {
         let named = |entry: &LogEntry| match command_of(entry) {
             Some(Action::ResolveApproval(it)) => Some(it.intent_index),
             Some(Action::WithdrawApproval(it)) => Some(it.intent_index),
-            _ => entry.decision.as_ref().filter(|it| it.verdict() == Verdict::RequireApproval).map(|_| entry.index.0),
+            _ => entry
+                .decision
+                .as_ref()
+                .filter(|it| it.verdict() == Verdict::RequireApproval)
+                .map(|_| entry.index.0),
         };
         let sessions: BTreeSet<_> = entries.iter().map(session_of).collect();
-        let open = self.0.values().filter(|it| it.is_pending() && sessions.contains(it.session_id.as_str())).map(|it| it.intent_index);
+        let open = self
+            .0
+            .values()
+            .filter(|it| it.is_pending() && sessions.contains(it.session_id.as_str()))
+            .map(|it| it.intent_index);
         entries.iter().filter_map(named).chain(open).collect()
     }
 
     /// Stores refetched requests.
     pub fn merge(&mut self, mut refetched: Vec<Approval>) {
         refetched.retain(|it| it.is_pending() || self.0.contains_key(&it.intent_index));
-        self.0.extend(refetched.into_iter().map(|it| (it.intent_index, it)));
+        self.0
+            .extend(refetched.into_iter().map(|it| (it.intent_index, it)));
     }
 }
 
@@ -275,7 +387,12 @@ mod tests {
     const NOW: u64 = 2 * APPROVAL_WAITS_NS;
 
     fn request(observed_unix_ns: u64, over_by_index: u64) -> v1::Approval {
-        v1::Approval { asked_unix_ns: NOW, observed_unix_ns, over_by_index, ..Default::default() }
+        v1::Approval {
+            asked_unix_ns: NOW,
+            observed_unix_ns,
+            over_by_index,
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -284,10 +401,26 @@ mod tests {
         for (request, now, expected) in [
             (request(NOW, 0), NOW, ApprovalState::Pending),
             (request(earlier_release, 0), NOW, ApprovalState::Pending),
-            (request(1, 0), NOW, ApprovalState::Stale(StaleReason::Imported)),
-            (request(1, 7), NOW, ApprovalState::Stale(StaleReason::Imported)),
-            (request(NOW, 7), NOW, ApprovalState::Stale(StaleReason::Finished(7))),
-            (request(NOW, 0), NOW + APPROVAL_WAITS_NS + 1, ApprovalState::Stale(StaleReason::Expired)),
+            (
+                request(1, 0),
+                NOW,
+                ApprovalState::Stale(StaleReason::Imported),
+            ),
+            (
+                request(1, 7),
+                NOW,
+                ApprovalState::Stale(StaleReason::Imported),
+            ),
+            (
+                request(NOW, 7),
+                NOW,
+                ApprovalState::Stale(StaleReason::Finished(7)),
+            ),
+            (
+                request(NOW, 0),
+                NOW + APPROVAL_WAITS_NS + 1,
+                ApprovalState::Stale(StaleReason::Expired),
+            ),
         ] {
             assert_eq!(ApprovalState::at(&request, now), expected, "{request:?}");
         }
@@ -295,9 +428,37 @@ mod tests {
 
     #[test]
     fn an_answered_request_is_never_stale() {
-        let granted = v1::Approval { verdict: Verdict::Allow.into(), expires_unix_ns: 5, ..request(1, 0) };
-        assert_eq!(ApprovalState::at(&granted, NOW), ApprovalState::Resolved { verdict: Verdict::Allow, expires_unix_ns: 5 });
-        assert_eq!(ApprovalState::at(&v1::Approval { used_by_index: 8, ..granted.clone() }, NOW), ApprovalState::Used { by_index: 8 });
-        assert_eq!(ApprovalState::at(&v1::Approval { withdrawn_index: 9, ..granted }, NOW), ApprovalState::Withdrawn { by_index: 9 });
+        let granted = v1::Approval {
+            verdict: Verdict::Allow.into(),
+            expires_unix_ns: 5,
+            ..request(1, 0)
+        };
+        assert_eq!(
+            ApprovalState::at(&granted, NOW),
+            ApprovalState::Resolved {
+                verdict: Verdict::Allow,
+                expires_unix_ns: 5
+            }
+        );
+        assert_eq!(
+            ApprovalState::at(
+                &v1::Approval {
+                    used_by_index: 8,
+                    ..granted.clone()
+                },
+                NOW
+            ),
+            ApprovalState::Used { by_index: 8 }
+        );
+        assert_eq!(
+            ApprovalState::at(
+                &v1::Approval {
+                    withdrawn_index: 9,
+                    ..granted
+                },
+                NOW
+            ),
+            ApprovalState::Withdrawn { by_index: 9 }
+        );
     }
 }

@@ -12,7 +12,8 @@ use crate::connection::Connection;
 pub enum Basis {
     /// This process verified it against the trust policy.
     Verified { size: u64 },
-    /// One node reported it, without a proof. Most responses do not state a size: see [`Connection::with_known_size`].
+    /// One node reported it, without a proof. Most responses do not state a size: see
+    /// [`Connection::with_known_size`].
     Reported { node: String, size: Option<u64> },
 }
 
@@ -35,7 +36,8 @@ impl Basis {
         }
     }
 
-    /// Records that a reported value now includes the streamed entry `index`. A stream never extends what a proof covers.
+    /// Records that a reported value now includes the streamed entry `index`. A stream never
+    /// extends what a proof covers.
     pub fn advance(&mut self, index: u64) {
         if let Self::Reported { size, .. } = self {
             *size = (*size).max(Some(index.saturating_add(1)));
@@ -46,7 +48,10 @@ impl Basis {
 impl<T> WithBasis<T> {
     /// Derives another value that rests on the same basis.
     pub fn map<U>(self, derive: impl FnOnce(T) -> U) -> WithBasis<U> {
-        WithBasis { value: derive(self.value), basis: self.basis }
+        WithBasis {
+            value: derive(self.value),
+            basis: self.basis,
+        }
     }
 }
 
@@ -77,7 +82,13 @@ impl Connection {
 
     /// The same for a response that states its size.
     pub fn reported_at<T>(&self, size: Option<u64>, value: T) -> WithBasis<T> {
-        WithBasis { value, basis: Basis::Reported { node: self.node().to_owned(), size } }
+        WithBasis {
+            value,
+            basis: Basis::Reported {
+                node: self.node().to_owned(),
+                size,
+            },
+        }
     }
 
     /// Returns the size of the node's newest checkpoint, unverified.
@@ -86,13 +97,25 @@ impl Connection {
         logs::note_size(&note).context("the node's checkpoint cannot be read")
     }
 
-    /// Runs a read, and gives its basis a size if it has none: a response covers at least the checkpoint that the node had before it.
-    pub async fn with_known_size<T>(&self, read: impl Future<Output = Result<WithBasis<T>>>) -> Result<WithBasis<T>> {
+    /// Runs a read, and gives its basis a size if it has none: a response covers at least the
+    /// checkpoint that the node had before it.
+    pub async fn with_known_size<T>(
+        &self,
+        read: impl Future<Output = Result<WithBasis<T>>>,
+    ) -> Result<WithBasis<T>> {
         let (before, first_node) = (self.published_size().await?, self.node());
         let mut result = read.await?;
-        if let Basis::Reported { node, size: size @ None } = &mut result.basis {
+        if let Basis::Reported {
+            node,
+            size: size @ None,
+        } = &mut result.basis
+        {
             // After a failover, the other node may be behind.
-            *size = Some(if node == first_node { before } else { self.published_size().await?.min(before) });
+            *size = Some(if node == first_node {
+                before
+            } else {
+                self.published_size().await?.min(before)
+            });
         }
         Ok(result)
     }
@@ -104,7 +127,13 @@ mod tests {
 
     #[test]
     fn a_stream_extends_a_report_but_never_a_proof() {
-        let (mut reported, mut verified) = (Basis::Reported { node: "node-1".to_owned(), size: Some(5) }, Basis::Verified { size: 5 });
+        let (mut reported, mut verified) = (
+            Basis::Reported {
+                node: "node-1".to_owned(),
+                size: Some(5),
+            },
+            Basis::Verified { size: 5 },
+        );
         for index in [8, 2] {
             reported.advance(index);
             verified.advance(index);

@@ -52,12 +52,18 @@ pub enum CheckpointComparison {
 pub async fn newest(connection: &Connection) -> Result<WithBasis<NewestCheckpoint>> {
     let checked = connection.checked_checkpoint().await?;
     let checkpoint = &checked.checkpoint;
-    let basis = Basis::Verified { size: checkpoint.size.0 };
+    let basis = Basis::Verified {
+        size: checkpoint.size.0,
+    };
     let value = NewestCheckpoint {
         origin: checkpoint.origin.to_string(),
         size: checkpoint.size.into(),
         root: checkpoint.root.to_string(),
-        cosigners: checkpoint.cosigners.iter().map(|it| it.name.clone()).collect(),
+        cosigners: checkpoint
+            .cosigners
+            .iter()
+            .map(|it| it.name.clone())
+            .collect(),
         comparison: match checked.comparison {
             Comparison::First => CheckpointComparison::First,
             Comparison::Same => CheckpointComparison::Same,
@@ -111,6 +117,8 @@ impl EndedLogs {
                 loss: ended.end().lost_in_words(),
             }
         };
-        Self { ended_logs: all.iter().map(summary).collect() }
+        Self {
+            ended_logs: all.iter().map(summary).collect(),
+        }
     }
 }

@@ -6,23 +6,36 @@ pub use proofline_proto::clock::now_unix_ns as now_ns;
 pub const SECOND_NS: u64 = 1_000_000_000;
 pub const HOUR_NS: u64 = 3_600 * SECOND_NS;
 
-/// Parses a time after the Unix epoch into nanoseconds: RFC 3339, a date or a time without a zone, `now`, `today`, `yesterday`, or how long
-/// ago it was, such as `24h` or `7d`. A day begins at midnight in UTC.
+/// Parses a time after the Unix epoch into nanoseconds: RFC 3339, a date or a time without a zone,
+/// `now`, `today`, `yesterday`, or how long ago it was, such as `24h` or `7d`. A day begins at
+/// midnight in UTC.
 pub fn parse_time(text: &str) -> Option<u64> {
     parse_time_at(text, Timestamp::from_nanosecond(now_ns().into()).ok()?)
 }
 
 fn parse_time_at(text: &str, now: Timestamp) -> Option<u64> {
     let now = now.to_zoned(TimeZone::UTC);
-    let in_utc = || TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
-    let ago = || Some(now.checked_sub(text.parse::<Span>().ok()?.abs()).ok()?.timestamp());
+    let in_utc = || {
+        TimeZone::UTC
+            .to_timestamp(text.parse::<DateTime>().ok()?)
+            .ok()
+    };
+    let ago = || {
+        Some(
+            now.checked_sub(text.parse::<Span>().ok()?.abs())
+                .ok()?
+                .timestamp(),
+        )
+    };
     let time = match text.to_ascii_lowercase().as_str() {
         "now" => now.timestamp(),
         "today" => now.start_of_day().ok()?.timestamp(),
         "yesterday" => now.yesterday().ok()?.start_of_day().ok()?.timestamp(),
         _ => text.parse().ok().or_else(in_utc).or_else(ago)?,
     };
-    u64::try_from(time.as_nanosecond()).ok().filter(|unix_ns| *unix_ns > 0)
+    u64::try_from(time.as_nanosecond())
+        .ok()
+        .filter(|unix_ns| *unix_ns > 0)
 }
 
 #[cfg(test)]
@@ -43,6 +56,9 @@ mod tests {
         for (text, expected) in cases {
             assert_eq!(parse(text).unwrap(), parse(expected).unwrap(), "{text}");
         }
-        assert_eq!(["", "24", "soon", "2026-13-01", "1969-01-01", "01/07/2026"].map(parse), [None; 6]);
+        assert_eq!(
+            ["", "24", "soon", "2026-13-01", "1969-01-01", "01/07/2026"].map(parse),
+            [None; 6]
+        );
     }
 }

@@ -38,7 +38,8 @@ pub struct ClusterStatus {
     pub status: Proto<v1::ClusterStatusResponse>,
     /// Certificates that expire soon, the earliest first.
     pub ending: Vec<CertificateExpiry>,
-    /// A pause of retention, and where one more lost key or disk would be too many. They change neither `state` nor the exit code.
+    /// A pause of retention, and where one more lost key or disk would be too many. They change
+    /// neither `state` nor the exit code.
     pub warnings: Vec<String>,
     /// Present if entries were lost, and every action is denied until the recovery is confirmed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -52,7 +53,11 @@ pub struct ClusterStatus {
 
 /// Fetches the status, a second time if only that can show whether nodes have diverged.
 pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>> {
-    let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
+    let call = |link: Link| async move {
+        link.control_api()
+            .cluster_status(v1::ClusterStatusRequest {})
+            .await
+    };
     let (mut status, mut earlier) = (connection.client.call(call).await?, Vec::new());
     if Divergence::needs_recheck(&status.nodes) {
         tokio::time::sleep(RECHECK_AFTER).await;
@@ -62,14 +67,23 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
     let is_successor = log_numbers::number(&status.origin) > 0;
     let status = ClusterStatus {
         state: health.as_str(),
-        ending: CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS).into_iter().collect(),
+        ending: CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS)
+            .into_iter()
+            .collect(),
         warnings: list_problems(&status.nodes, is_warning)
             .into_iter()
             .chain(status.redundancy.iter().flat_map(redundancy::warnings))
             .collect(),
         // The status is needed most when this second request fails.
-        unconfirmed: is_successor && logs::is_unconfirmed(&connection.with_short_timeout()).await.unwrap_or(false),
-        diverged: if let ClusterHealth::Diverged(divergence) = &health { divergence.pairs() } else { Vec::new() },
+        unconfirmed: is_successor
+            && logs::is_unconfirmed(&connection.with_short_timeout())
+                .await
+                .unwrap_or(false),
+        diverged: if let ClusterHealth::Diverged(divergence) = &health {
+            divergence.pairs()
+        } else {
+            Vec::new()
+        },
         status: Proto(status),
         health,
     };
@@ -100,21 +114,37 @@ pub fn version(status: &v1::ClusterStatusResponse) -> String {
         later => later,
     };
     let newest = answering.clone().map(known).max().unwrap_or_default();
-    let old: Vec<_> = answering.clone().filter(|node| known(node) < in_force).map(|node| node.name.as_str()).collect();
+    let old: Vec<_> = answering
+        .clone()
+        .filter(|node| known(node) < in_force)
+        .map(|node| node.name.as_str())
+        .collect();
     if !old.is_empty() {
-        return format!("{in_force}, WHICH {} DOES NOT KNOW: install a newer release there", old.join(", "));
+        return format!(
+            "{in_force}, WHICH {} DOES NOT KNOW: install a newer release there",
+            old.join(", ")
+        );
     }
-    let behind: Vec<_> = answering.filter(|node| known(node) < newest).map(|node| node.name.as_str()).collect();
+    let behind: Vec<_> = answering
+        .filter(|node| known(node) < newest)
+        .map(|node| node.name.as_str())
+        .collect();
     match (newest > in_force, behind.is_empty()) {
         (false, _) => in_force.to_string(),
         (true, true) => format!("{in_force}; every answering node supports {newest}"),
-        (true, false) => format!("{in_force}; {} supports no later one, the others support {newest}", behind.join(", ")),
+        (true, false) => format!(
+            "{in_force}; {} supports no later one, the others support {newest}",
+            behind.join(", ")
+        ),
     }
 }
 
 /// Lists the problems that the nodes report, without warnings.
 pub fn node_problems(nodes: &[v1::NodeStatus]) -> Vec<String> {
-    list_problems(nodes, |problem| !is_warning(problem)).iter().map(|line| escape(line)).collect()
+    list_problems(nodes, |problem| !is_warning(problem))
+        .iter()
+        .map(|line| escape(line))
+        .collect()
 }
 
 /// An effect that this release does not know is no warning.
@@ -123,24 +153,41 @@ fn is_warning(problem: &v1::HealthProblem) -> bool {
 }
 
 /// Gives each message one line, after the nodes that report it.
-fn list_problems(nodes: &[v1::NodeStatus], is_listed: impl Fn(&v1::HealthProblem) -> bool) -> Vec<String> {
+fn list_problems(
+    nodes: &[v1::NodeStatus],
+    is_listed: impl Fn(&v1::HealthProblem) -> bool,
+) -> Vec<String> {
     let mut names = BTreeMap::<&str, Vec<&str>>::new();
     for node in nodes {
         for problem in node.problems.iter().filter(|problem| is_listed(problem)) {
             names.entry(&problem.message).or_default().push(&node.name);
         }
     }
-    names.into_iter().map(|(message, names)| format!("{}: {message}", names.join(", "))).collect()
+    names
+        .into_iter()
+        .map(|(message, names)| format!("{}: {message}", names.join(", ")))
+        .collect()
 }
 
-/// Lists reachable nodes that cannot call other reachable nodes. They cannot lead, and nothing else shows it.
+/// Lists reachable nodes that cannot call other reachable nodes. They cannot lead, and nothing else
+/// shows it.
 pub fn unreached(nodes: &[v1::NodeStatus]) -> impl Iterator<Item = String> {
-    nodes.iter().filter(|node| node.error.is_empty()).flat_map(|node| {
-        node.unreached.iter().filter_map(|of| {
-            let called = nodes.iter().find(|other| other.node_id == of.node_id && other.error.is_empty())?;
-            Some(format!("{} CANNOT CALL {}, so it cannot lead: {}", node.name, called.name, escape(&of.reason)))
+    nodes
+        .iter()
+        .filter(|node| node.error.is_empty())
+        .flat_map(|node| {
+            node.unreached.iter().filter_map(|of| {
+                let called = nodes
+                    .iter()
+                    .find(|other| other.node_id == of.node_id && other.error.is_empty())?;
+                Some(format!(
+                    "{} CANNOT CALL {}, so it cannot lead: {}",
+                    node.name,
+                    called.name,
+                    escape(&of.reason)
+                ))
+            })
         })
-    })
 }
 
 /// Counts the entries of a log, and names it unless it is the first: a node may be a log behind.
@@ -151,7 +198,8 @@ fn count(size: u64) -> String {
     }
 }
 
-/// Returns a node's name, role, address, entries, checkpoint, Raft index, clock offset, version and error.
+/// Returns a node's name, role, address, entries, checkpoint, Raft index, clock offset, version and
+/// error.
 pub fn row(node: &v1::NodeStatus) -> [String; 9] {
     let answers = node.error.is_empty();
     let known = |value: String| if answers { value } else { "-".to_owned() };
@@ -164,7 +212,11 @@ pub fn row(node: &v1::NodeStatus) -> [String; 9] {
         known(count(node.checkpoint_size)),
         known(node.applied_log_index.to_string()),
         known(format!("{:+} ms", node.clock_offset_ms)),
-        known(if node.commit.is_empty() { node.version.clone() } else { format!("{} ({})", node.version, node.commit) }),
+        known(if node.commit.is_empty() {
+            node.version.clone()
+        } else {
+            format!("{} ({})", node.version, node.commit)
+        }),
         node.error.clone(),
     ]
 }
@@ -176,24 +228,37 @@ pub struct CertificateExpiry {
     seconds_left: u64,
     /// A SPIFFE id, `peers' root` or `clients' root`.
     what: String,
-    /// `peer_tls` or `client_tls` if a node uses it, `kept` if it was uploaded to a node, or `root`.
+    /// `peer_tls` or `client_tls` if a node uses it, `kept` if it was uploaded to a node, or
+    /// `root`.
     kind: String,
     /// Whole days until it expires. 0 if it has expired, or expires within a day.
     days_left: u64,
 }
 
 impl CertificateExpiry {
-    /// Lists each once, the earliest first, even if several nodes report it or one node uses what others store for it.
+    /// Lists each once, the earliest first, even if several nodes report it or one node uses what
+    /// others store for it.
     fn of(nodes: &[v1::NodeStatus], now_s: u64) -> BTreeSet<Self> {
         let all = || nodes.iter().flat_map(|node| &node.ending);
         let is_used = |kept: &v1::EndingCertificate| {
-            all().any(|it| it.kind != kept.kind && (&it.what, it.not_after_unix_s) == (&kept.what, kept.not_after_unix_s))
+            all().any(|it| {
+                it.kind != kept.kind
+                    && (&it.what, it.not_after_unix_s) == (&kept.what, kept.not_after_unix_s)
+            })
         };
         let expiry = |it: &v1::EndingCertificate| {
             let seconds_left = it.not_after_unix_s.saturating_sub(now_s);
-            Self { seconds_left, what: it.what.clone(), kind: it.kind.clone(), days_left: seconds_left / 86_400 }
+            Self {
+                seconds_left,
+                what: it.what.clone(),
+                kind: it.kind.clone(),
+                days_left: seconds_left / 86_400,
+            }
         };
-        all().filter(|it| it.kind != "kept" || !is_used(it)).map(expiry).collect()
+        all()
+            .filter(|it| it.kind != "kept" || !is_used(it))
+            .map(expiry)
+            .collect()
     }
 
     pub fn in_words(&self) -> String {
@@ -226,9 +291,20 @@ impl ClusterHealth {
         if let Some(divergence) = Divergence::find(&status.nodes, earlier) {
             return Self::Diverged(divergence);
         }
-        let missing: Vec<_> = status.nodes.iter().filter(|node| !node.error.is_empty()).map(|node| node.name.clone()).collect();
-        let has_problem = |node: &&v1::NodeStatus| node.problems.iter().any(|problem| !is_warning(problem));
-        let unhealthy: Vec<_> = status.nodes.iter().filter(has_problem).map(|node| node.name.clone()).collect();
+        let missing: Vec<_> = status
+            .nodes
+            .iter()
+            .filter(|node| !node.error.is_empty())
+            .map(|node| node.name.clone())
+            .collect();
+        let has_problem =
+            |node: &&v1::NodeStatus| node.problems.iter().any(|problem| !is_warning(problem));
+        let unhealthy: Vec<_> = status
+            .nodes
+            .iter()
+            .filter(has_problem)
+            .map(|node| node.name.clone())
+            .collect();
 
         match status.leader_id {
             _ if missing.len() * 2 >= status.nodes.len() => Self::NoQuorum(missing),
@@ -253,7 +329,10 @@ impl ClusterHealth {
         match self {
             Self::Healthy => "ok".to_owned(),
             Self::NoLeader => "NO LEADER: writes are refused".to_owned(),
-            Self::NoQuorum(nodes) => format!("NO QUORUM: writes are refused; no answer from {}", nodes.join(", ")),
+            Self::NoQuorum(nodes) => format!(
+                "NO QUORUM: writes are refused; no answer from {}",
+                nodes.join(", ")
+            ),
             Self::Degraded(nodes) => format!("DEGRADED: no answer from {}", nodes.join(", ")),
             Self::Unhealthy(nodes) => format!("DEGRADED: a problem on {}", nodes.join(", ")),
             Self::Diverged(divergence) => format!("DIVERGED: {divergence}"),
@@ -278,44 +357,94 @@ mod tests {
     }
 
     fn health(nodes: Vec<v1::NodeStatus>) -> ClusterHealth {
-        ClusterHealth::of(&v1::ClusterStatusResponse { leader_id: 1, nodes, ..Default::default() }, &[])
+        ClusterHealth::of(
+            &v1::ClusterStatusResponse {
+                leader_id: 1,
+                nodes,
+                ..Default::default()
+            },
+            &[],
+        )
     }
 
     #[test]
     fn nodes_that_lag_behind_are_no_divergence() {
-        assert_eq!(health(vec![node(7, 1, ""), node(6, 2, ""), node(7, 1, "")]), ClusterHealth::Healthy);
+        assert_eq!(
+            health(vec![node(7, 1, ""), node(6, 2, ""), node(7, 1, "")]),
+            ClusterHealth::Healthy
+        );
     }
 
     #[test]
     fn two_roots_of_one_size_are_proof_that_a_node_is_wrong() {
-        let health = health(vec![node(7, 1, ""), node(7, 2, ""), node(7, 1, "unreachable")]);
+        let health = health(vec![
+            node(7, 1, ""),
+            node(7, 2, ""),
+            node(7, 1, "unreachable"),
+        ]);
         assert_eq!(health.as_str(), "diverged");
     }
 
     #[test]
     fn a_node_that_does_not_answer_degrades_the_cluster() {
-        assert_eq!(health(vec![node(7, 1, ""), node(7, 1, ""), node(0, 2, "unreachable")]).as_str(), "degraded");
+        assert_eq!(
+            health(vec![
+                node(7, 1, ""),
+                node(7, 1, ""),
+                node(0, 2, "unreachable")
+            ])
+            .as_str(),
+            "degraded"
+        );
     }
 
     #[test]
     fn any_problem_but_a_warning_degrades_the_cluster() {
         let with = |effect: i32| {
-            let problems = vec![v1::HealthProblem { effect, ..Default::default() }];
-            health(vec![node(7, 1, ""), v1::NodeStatus { problems, ..node(6, 2, "") }]).as_str()
+            let problems = vec![v1::HealthProblem {
+                effect,
+                ..Default::default()
+            }];
+            health(vec![
+                node(7, 1, ""),
+                v1::NodeStatus {
+                    problems,
+                    ..node(6, 2, "")
+                },
+            ])
+            .as_str()
         };
-        assert_eq!([1, 2, 3, 99].map(with), ["ok", "degraded", "degraded", "degraded"]);
+        assert_eq!(
+            [1, 2, 3, 99].map(with),
+            ["ok", "degraded", "degraded", "degraded"]
+        );
     }
 
     #[test]
     fn what_ends_is_told_once_the_earliest_first() {
-        let ending =
-            |what: &str, kind: &str, end| v1::EndingCertificate { what: what.to_owned(), kind: kind.to_owned(), not_after_unix_s: end };
-        let (root, gateway) = (ending("peers' root", "root", 3 * 86_400), ending("spiffe://a/gateway", "kept", 200_000));
+        let ending = |what: &str, kind: &str, end| v1::EndingCertificate {
+            what: what.to_owned(),
+            kind: kind.to_owned(),
+            not_after_unix_s: end,
+        };
+        let (root, gateway) = (
+            ending("peers' root", "root", 3 * 86_400),
+            ending("spiffe://a/gateway", "kept", 200_000),
+        );
         let own = ending("spiffe://a/node/node-1", "peer_tls", 50);
         let kept = ending("spiffe://a/node/node-1", "kept", 50);
-        let nodes = [vec![root.clone(), gateway.clone(), own], vec![root, gateway, kept]];
-        let nodes = nodes.map(|ending| v1::NodeStatus { ending, ..Default::default() });
-        let told: Vec<_> = CertificateExpiry::of(&nodes, 100).iter().map(CertificateExpiry::in_words).collect();
+        let nodes = [
+            vec![root.clone(), gateway.clone(), own],
+            vec![root, gateway, kept],
+        ];
+        let nodes = nodes.map(|ending| v1::NodeStatus {
+            ending,
+            ..Default::default()
+        });
+        let told: Vec<_> = CertificateExpiry::of(&nodes, 100)
+            .iter()
+            .map(CertificateExpiry::in_words)
+            .collect();
         let expected = [
             "the peer_tls certificate of spiffe://a/node/node-1 HAS ENDED",
             "the certificate of spiffe://a/gateway ends in 2 days",
@@ -326,7 +455,11 @@ mod tests {
 
     #[test]
     fn a_leader_without_a_majority_is_no_quorum() {
-        let health = health(vec![node(7, 1, ""), node(0, 2, "unreachable"), node(0, 3, "unreachable")]);
+        let health = health(vec![
+            node(7, 1, ""),
+            node(0, 2, "unreachable"),
+            node(0, 3, "unreachable"),
+        ]);
         assert_eq!(health.as_str(), "no_quorum");
     }
 }

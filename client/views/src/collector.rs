@@ -27,32 +27,57 @@ pub struct CollectorList {
 }
 
 /// Lists the collectors of one tenant, or of all.
-pub async fn list(tenant: Option<&str>, connection: &Connection) -> Result<WithBasis<CollectorList>> {
+pub async fn list(
+    tenant: Option<&str>,
+    connection: &Connection,
+) -> Result<WithBasis<CollectorList>> {
     let tenant = tenant.unwrap_or_default();
     let call = |link: Link, after_collector_id| {
-        let request = v1::ListCollectorsRequest { after_collector_id, page_size: PAGE_SIZE, tenant_id: tenant.to_owned() };
+        let request = v1::ListCollectorsRequest {
+            after_collector_id,
+            page_size: PAGE_SIZE,
+            tenant_id: tenant.to_owned(),
+        };
         async move { link.control_api().list_collectors(request).await }
     };
-    let mut summaries = connection.all_pages(call, |page| (page.collectors, page.next_after)).await?;
+    let mut summaries = connection
+        .all_pages(call, |page| (page.collectors, page.next_after))
+        .await?;
     // A node of an earlier release ignores the tenant.
-    summaries.retain(|it| tenant.is_empty() || it.registration.as_ref().is_some_and(|registration| registration.tenant_id == tenant));
-    Ok(connection.reported(CollectorList { collectors: Proto::all(summaries) }))
+    summaries.retain(|it| {
+        tenant.is_empty()
+            || it
+                .registration
+                .as_ref()
+                .is_some_and(|registration| registration.tenant_id == tenant)
+    });
+    Ok(connection.reported(CollectorList {
+        collectors: Proto::all(summaries),
+    }))
 }
 
 impl CollectorList {
     pub fn registrations(&self) -> impl Iterator<Item = &v1::RegisterCollector> {
-        self.collectors.iter().filter_map(|it| it.registration.as_ref())
+        self.collectors
+            .iter()
+            .filter_map(|it| it.registration.as_ref())
     }
 
     /// Returns the tenants that have a collector. The ledger has no other list of tenants.
     pub fn tenants(&self) -> BTreeSet<String> {
-        self.registrations().map(|it| it.tenant_id.clone()).collect()
+        self.registrations()
+            .map(|it| it.tenant_id.clone())
+            .collect()
     }
 }
 
 /// Returns the lineage key of a collector.
 pub fn key(registration: &v1::RegisterCollector) -> v1::Key {
-    lineage::key(&registration.tenant_id, Dimension::Collector, &registration.collector_id)
+    lineage::key(
+        &registration.tenant_id,
+        Dimension::Collector,
+        &registration.collector_id,
+    )
 }
 
 /// A collector that is not revoked, with its entry count in the current quota hour.
@@ -65,20 +90,53 @@ pub struct CollectorActivity {
 impl CollectorActivity {
     pub async fn load(tenant: &str, connection: &Connection) -> Result<WithBasis<Vec<Self>>> {
         let listed = list(Some(tenant), connection).await?.value.collectors;
-        let active: Vec<_> = listed.into_iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.0.registration).collect();
-        let counts = lineage::count(&active.iter().map(key).collect::<Vec<_>>(), now_ns() / HOUR_NS * HOUR_NS, connection).await?;
-        Ok(counts.map(|counts| active.into_iter().zip(counts).map(|(registration, count)| Self { registration, count }).collect()))
+        let active: Vec<_> = listed
+            .into_iter()
+            .filter(|it| it.revoked_at_index == 0)
+            .filter_map(|it| it.0.registration)
+            .collect();
+        let counts = lineage::count(
+            &active.iter().map(key).collect::<Vec<_>>(),
+            now_ns() / HOUR_NS * HOUR_NS,
+            connection,
+        )
+        .await?;
+        Ok(counts.map(|counts| {
+            active
+                .into_iter()
+                .zip(counts)
+                .map(|(registration, count)| Self {
+                    registration,
+                    count,
+                })
+                .collect()
+        }))
     }
 
-    /// Applies a streamed entry: adds a new collector, or updates the time of a collector's last entry.
+    /// Applies a streamed entry: adds a new collector, or updates the time of a collector's last
+    /// entry.
     pub fn apply(all: &mut Vec<Self>, entry: &LogEntry) {
         if let Some(v1::command::Action::RegisterCollector(registration)) = command_of(entry)
-            && all.iter().all(|it| it.registration.collector_id != registration.collector_id)
+            && all
+                .iter()
+                .all(|it| it.registration.collector_id != registration.collector_id)
         {
-            all.push(Self { registration, count: v1::KeyCount { last_unix_ns: entry.committed_unix_ns, ..Default::default() } });
+            all.push(Self {
+                registration,
+                count: v1::KeyCount {
+                    last_unix_ns: entry.committed_unix_ns,
+                    ..Default::default()
+                },
+            });
         }
-        let v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. }) = &entry.body else { return };
-        for it in all.iter_mut().filter(|it| it.registration.collector_id == at.collector_id) {
+        let v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. }) = &entry.body
+        else {
+            return;
+        };
+        for it in all
+            .iter_mut()
+            .filter(|it| it.registration.collector_id == at.collector_id)
+        {
             it.count.last_unix_ns = it.count.last_unix_ns.max(entry.committed_unix_ns);
         }
     }
@@ -95,7 +153,10 @@ pub struct LaneHead {
 /// Fetches the head of a lane. Only the collector itself may call this.
 pub async fn head(id: &str, lane: u32, connection: &Connection) -> Result<WithBasis<LaneHead>> {
     let call = |link: Link| {
-        let request = v1::GetCollectorHeadRequest { collector_id: id.to_owned(), lane };
+        let request = v1::GetCollectorHeadRequest {
+            collector_id: id.to_owned(),
+            lane,
+        };
         async move { link.ingest_api().get_collector_head(request).await }
     };
     let head = connection.client.call(call).await?;
@@ -104,5 +165,8 @@ pub async fn head(id: &str, lane: u32, connection: &Connection) -> Result<WithBa
         (_, true) => "closed",
         (_, false) => "open",
     };
-    Ok(connection.reported(LaneHead { state, head: Proto(head) }))
+    Ok(connection.reported(LaneHead {
+        state,
+        head: Proto(head),
+    }))
 }

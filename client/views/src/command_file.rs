@@ -1,7 +1,7 @@
 //! A command file, passed from one signer to the next. Only its signed bytes count.
 //!
-//! Invariants: the display is decoded from the signed bytes, every signature verifies, and the file's description matches those bytes. Only
-//! the ledger knows whether a signer is registered.
+//! Invariants: the display is decoded from the signed bytes, every signature verifies, and the
+//! file's description matches those bytes. Only the ledger knows whether a signer is registered.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -35,23 +35,39 @@ impl CommandFile {
     /// Takes a command, and checks its signatures.
     pub fn new(signed: v1::SignedCommand) -> Result<Self> {
         let command: v1::Command = decode_canonical("Command", &signed.command)?;
-        let action = command.action.context("the command has no action that this release knows")?;
-        signed.signatures.iter().try_for_each(|signature| verify_command_signature(&signed, signature))?;
+        let action = command
+            .action
+            .context("the command has no action that this release knows")?;
+        signed
+            .signatures
+            .iter()
+            .try_for_each(|signature| verify_command_signature(&signed, signature))?;
         Ok(Self { signed, action })
     }
 
     /// Reads a file that [`Self::create`] or [`Self::replace`] wrote.
     pub fn read(path: &Path) -> Result<Self> {
-        let length = fs::metadata(path).with_context(|| path.display().to_string())?.len();
-        ensure!(length <= FILE_BYTES_MAX, "{} is too long to be a command", path.display());
-        Self::parse(proofline_client::read_text(path)?.as_bytes()).with_context(|| path.display().to_string())
+        let length = fs::metadata(path)
+            .with_context(|| path.display().to_string())?
+            .len();
+        ensure!(
+            length <= FILE_BYTES_MAX,
+            "{} is too long to be a command",
+            path.display()
+        );
+        Self::parse(proofline_client::read_text(path)?.as_bytes())
+            .with_context(|| path.display().to_string())
     }
 
     pub fn parse(bytes: &[u8]) -> Result<Self> {
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        let document: Value = serde_json::from_slice(bytes).context("this is not a command file")?;
+        let document: Value =
+            serde_json::from_slice(bytes).context("this is not a command file")?;
         let text = |name: &str| document.get(name).and_then(Value::as_str);
-        ensure!(text("schema") == Some(SCHEMA), "this is not a command file of the form {SCHEMA}");
+        ensure!(
+            text("schema") == Some(SCHEMA),
+            "this is not a command file of the form {SCHEMA}"
+        );
         let signed = text("signed_command").context("signed_command is missing")?;
         let signed = hex::decode(signed).context("signed_command is not hex")?;
         let command = Self::new(decode_canonical("SignedCommand", &signed)?)?;
@@ -93,7 +109,10 @@ impl CommandFile {
     /// Refuses a command for another ledger.
     pub fn check_ledger(&self, ours: &str) -> Result<()> {
         let theirs = self.origin();
-        ensure!(proofline_proto::logs::split(theirs).0 == ours, "the command is for the log {theirs:?}, and the profile for {ours:?}");
+        ensure!(
+            proofline_proto::logs::split(theirs).0 == ours,
+            "the command is for the log {theirs:?}, and the profile for {ours:?}"
+        );
         Ok(())
     }
 
@@ -108,7 +127,11 @@ impl CommandFile {
 
     /// Returns the order, if the command ends a log.
     pub fn end_log(&self) -> Option<&v1::EndLog> {
-        if let Action::EndLog(order) = &self.action { Some(order) } else { None }
+        if let Action::EndLog(order) = &self.action {
+            Some(order)
+        } else {
+            None
+        }
     }
 
     pub fn into_signed(self) -> v1::SignedCommand {
@@ -121,14 +144,20 @@ impl CommandFile {
     }
 
     pub fn signers(&self) -> Vec<&str> {
-        self.signed.signatures.iter().map(|it| it.operator_id.as_str()).collect()
+        self.signed
+            .signatures
+            .iter()
+            .map(|it| it.operator_id.as_str())
+            .collect()
     }
 
     pub fn document(&self) -> SignedCommandDocument {
         SignedCommandDocument {
             origin: self.signed.origin.clone(),
             summary: describe::action_detail(&self.action),
-            command: Proto(v1::Command { action: Some(self.action.clone()) }),
+            command: Proto(v1::Command {
+                action: Some(self.action.clone()),
+            }),
             expires: describe::time(self.signed.expires_unix_ns),
             signed_by: self.signers().into_iter().map(str::to_owned).collect(),
             signed_command: hex::encode(self.signed.encode_to_vec()),
@@ -138,7 +167,8 @@ impl CommandFile {
 
     /// The file has `schema` as its last member.
     fn file_json(&self) -> Result<Value> {
-        let mut members: serde_json::Map<_, _> = serde_json::from_value(serde_json::to_value(self.document())?)?;
+        let mut members: serde_json::Map<_, _> =
+            serde_json::from_value(serde_json::to_value(self.document())?)?;
         members.insert("schema".to_owned(), SCHEMA.into());
         Ok(members.into())
     }
@@ -155,13 +185,28 @@ mod tests {
     use super::*;
 
     fn signatory(name: &str) -> Signatory {
-        Signatory { operator_id: name.to_owned(), key: generate_key().unwrap() }
+        Signatory {
+            operator_id: name.to_owned(),
+            key: generate_key().unwrap(),
+        }
     }
 
     fn half_signed() -> CommandFile {
-        let action = Action::RetireNode(v1::RetireNode { node_id: 3, reason: "disk lost".to_owned() });
+        let action = Action::RetireNode(v1::RetireNode {
+            node_id: 3,
+            reason: "disk lost".to_owned(),
+        });
         let expires = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
-        CommandFile::new(sign_command("ledger.example/agents", action, expires, &[signatory("alice")]).unwrap()).unwrap()
+        CommandFile::new(
+            sign_command(
+                "ledger.example/agents",
+                action,
+                expires,
+                &[signatory("alice")],
+            )
+            .unwrap(),
+        )
+        .unwrap()
     }
 
     #[test]
@@ -176,7 +221,10 @@ mod tests {
         let command = CommandFile::read(&path).unwrap();
         assert!(command.is_signed_by_enough());
         assert_eq!(command.signers(), ["alice", "bob"]);
-        assert!(half_signed().create(&path).is_err(), "a file was overwritten");
+        assert!(
+            half_signed().create(&path).is_err(),
+            "a file was overwritten"
+        );
     }
 
     #[test]
@@ -185,13 +233,19 @@ mod tests {
             ("summary", "retire node 4: disk lost".into()),
             ("expires", "2100-01-01T00:00:00.000Z".into()),
             ("signed_by", json!(["alice", "bob"])),
-            ("command", json!({ "retire_node": { "node_id": "4", "reason": "disk lost" } })),
+            (
+                "command",
+                json!({ "retire_node": { "node_id": "4", "reason": "disk lost" } }),
+            ),
         ];
         for (name, value) in changes {
             let mut document = half_signed().file_json().unwrap();
             document[name] = value;
             let found = CommandFile::parse(&serde_json::to_vec(&document).unwrap());
-            assert!(found.unwrap_err().to_string().contains("description"), "{name}");
+            assert!(
+                found.unwrap_err().to_string().contains("description"),
+                "{name}"
+            );
         }
     }
 

@@ -1,4 +1,5 @@
-//! A connection to one ledger: the profile, the client, the trust policy and the stored checkpoints.
+//! A connection to one ledger: the profile, the client, the trust policy and the stored
+//! checkpoints.
 
 mod certificate;
 mod last_node;
@@ -11,7 +12,8 @@ use std::{
 
 use anyhow::Result;
 use proofline_client::{
-    CallError, Client, Comparison, FollowedPolicy, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, SlowCall, TenantKeys,
+    CallError, Client, Comparison, FollowedPolicy, HeldCheckpoints, HeldError, Link, Profile,
+    RetryPolicy, SlowCall, TenantKeys,
 };
 use proofline_proto::{clock, logs, v1};
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escape};
@@ -33,7 +35,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Connection {
     pub profile: Profile,
     pub client: Client,
-    /// The keys that translate typed addresses. They include that of the imports which used this profile.
+    /// The keys that translate typed addresses. They include that of the imports which used this
+    /// profile.
     pub tenant_keys: TenantKeys,
     held: HeldCheckpoints,
     followed: Arc<FollowedPolicy>,
@@ -85,19 +88,30 @@ pub struct HeldSizes(Vec<u64>);
 impl Connection {
     /// Reads the profile. Connections are made on first use.
     pub fn new(options: ConnectionOptions) -> Result<Self> {
-        let ConnectionOptions { profile: path, held, node, timeout, warn } = options;
+        let ConnectionOptions {
+            profile: path,
+            held,
+            node,
+            timeout,
+            warn,
+        } = options;
         let profile = Profile::load(&path)?;
         let profile = match &node {
             Some(node) => profile.with_learned_members().only(node)?,
             None => profile,
         };
-        let retry = RetryPolicy { within: timeout, attempt: RetryPolicy::default().attempt.min(timeout) };
-        let client = Client::connect(&profile, retry)?.telling_slow(move |slow| warn(&slow_call_message(&slow)));
+        let retry = RetryPolicy {
+            within: timeout,
+            attempt: RetryPolicy::default().attempt.min(timeout),
+        };
+        let client = Client::connect(&profile, retry)?
+            .telling_slow(move |slow| warn(&slow_call_message(&slow)));
         let followed = Arc::new(FollowedPolicy::new(&profile, warn));
         let client = client.following_node_changes(Arc::clone(&followed));
         let (client, last_node) = LastNodeCache::begin(client, &path);
         let (warned, policy_warned) = (Arc::new(Once::new()), Arc::new(Once::new()));
-        let tenant_keys = TenantKeys::of_profile(&path).with_own_directory(&path.with_file_name("journals"));
+        let tenant_keys =
+            TenantKeys::of_profile(&path).with_own_directory(&path.with_file_name("journals"));
         Ok(Self {
             profile,
             client,
@@ -115,7 +129,8 @@ impl Connection {
         (self.warn)(&escape(message));
     }
 
-    /// Returns the time from which a command's expiry counts: this machine's, unless the ledger's differs.
+    /// Returns the time from which a command's expiry counts: this machine's, unless the ledger's
+    /// differs.
     pub async fn ledger_time(&self) -> SystemTime {
         self.deviating_time().await.unwrap_or_else(clock::now)
     }
@@ -133,11 +148,18 @@ impl Connection {
     /// Returns the same connection with a short timeout, for optional lookups.
     pub fn with_short_timeout(&self) -> Self {
         let within = SHORT_TIMEOUT.min(self.client.retry().within);
-        let client = self.client.with_retry(RetryPolicy { within, attempt: self.client.retry().attempt.min(within) });
-        Self { client, ..self.clone() }
+        let client = self.client.with_retry(RetryPolicy {
+            within,
+            attempt: self.client.retry().attempt.min(within),
+        });
+        Self {
+            client,
+            ..self.clone()
+        }
     }
 
-    /// Reads the trust policy, with the changes of nodes and the planned changes of logs that were followed before.
+    /// Reads the trust policy, with the changes of nodes and the planned changes of logs that were
+    /// followed before.
     pub fn policy(&self) -> Result<Policy> {
         self.with_planned_ends(self.followed.load()?)
     }
@@ -148,47 +170,75 @@ impl Connection {
     }
 
     fn with_planned_ends(&self, policy: Policy) -> Result<Policy> {
-        self.policy_warned.call_once(|| policy.warnings().for_each(|warning| self.warn(&format!("warning: {warning}"))));
+        self.policy_warned.call_once(|| {
+            policy
+                .warnings()
+                .for_each(|warning| self.warn(&format!("warning: {warning}")))
+        });
         Ok(self.held.remembered(&policy)?)
     }
 
-    /// Returns the trust policy for a checkpoint that was just fetched, which may belong to a new log.
+    /// Returns the trust policy for a checkpoint that was just fetched, which may belong to a new
+    /// log.
     pub async fn policy_for(&self, note: &[u8]) -> Result<Policy> {
         Ok(self.client.policy_for(&self.policy()?, note).await)
     }
 
     /// Returns the ended logs that the trust policy pins, oldest first.
     pub fn ended_logs(&self) -> Result<Vec<EndedLog>> {
-        Ok(self.policy()?.ended_logs(&self.profile.origin).cloned().collect())
+        Ok(self
+            .policy()?
+            .ended_logs(&self.profile.origin)
+            .cloned()
+            .collect())
     }
 
     /// Says for each log which entries are known to be lost.
     pub fn losses(&self) -> Result<Vec<String>> {
-        Ok(self.ended_logs()?.iter().filter_map(|ended| ended.end().lost_in_words()).collect())
+        Ok(self
+            .ended_logs()?
+            .iter()
+            .filter_map(|ended| ended.end().lost_in_words())
+            .collect())
     }
 
     /// Returns the client of one log, which must exist, or that of all logs.
     pub async fn client_for(&self, log: Option<u32>) -> Result<Client> {
-        let Some(log) = log else { return Ok(self.client.clone()) };
+        let Some(log) = log else {
+            return Ok(self.client.clone());
+        };
         let newest = self.client.learn_logs().await?.newest();
-        anyhow::ensure!(log <= newest, "there is no log {log}: the newest is log {newest}");
+        anyhow::ensure!(
+            log <= newest,
+            "there is no log {log}: the newest is log {newest}"
+        );
         Ok(self.client.of_log(log))
     }
 
     /// Returns a path beside the profile.
     pub fn beside_profile(&self, name: &str) -> PathBuf {
-        self.profile.path.parent().unwrap_or(Path::new("")).join(name)
+        self.profile
+            .path
+            .parent()
+            .unwrap_or(Path::new(""))
+            .join(name)
     }
 
-    /// Waits until earlier writes are readable. On failure it only warns: reads must also work without a majority.
+    /// Waits until earlier writes are readable. On failure it only warns: reads must also work
+    /// without a majority.
     pub async fn catch_up(&self) {
         if let Err(error) = self.with_short_timeout().client.all_published().await {
             self.warn(&format!("the newest entries may be missing: {error}"));
         }
     }
 
-    /// Reads all pages of a list. `take` splits a response into its rows and the cursor of the next page.
-    pub(crate) async fn all_pages<P, T, A, F, Fut>(&self, ask: F, take: impl Fn(P) -> (Vec<T>, A)) -> Result<Vec<T>, CallError>
+    /// Reads all pages of a list. `take` splits a response into its rows and the cursor of the next
+    /// page.
+    pub(crate) async fn all_pages<P, T, A, F, Fut>(
+        &self,
+        ask: F,
+        take: impl Fn(P) -> (Vec<T>, A),
+    ) -> Result<Vec<T>, CallError>
     where
         A: Clone + Default + PartialEq,
         F: Fn(Link, A) -> Fut,
@@ -206,59 +256,110 @@ impl Connection {
     }
 
     /// Counts the entries of each key in all logs, and separately those since a time.
-    pub(crate) async fn count_keys(&self, keys: &[v1::Key], since_unix_ns: u64) -> Result<Vec<v1::KeyCount>> {
+    pub(crate) async fn count_keys(
+        &self,
+        keys: &[v1::Key],
+        since_unix_ns: u64,
+    ) -> Result<Vec<v1::KeyCount>> {
         let (client, mut all) = (&self.client, vec![v1::KeyCount::default(); keys.len()]);
         for log in 0..=client.newest_log() {
-            for (keys, sums) in keys.chunks(COUNT_KEYS_MAX).zip(all.chunks_mut(COUNT_KEYS_MAX)) {
+            for (keys, sums) in keys
+                .chunks(COUNT_KEYS_MAX)
+                .zip(all.chunks_mut(COUNT_KEYS_MAX))
+            {
                 let call = |link: Link| {
-                    let request = v1::CountKeysRequest { keys: keys.to_vec(), since_unix_ns };
+                    let request = v1::CountKeysRequest {
+                        keys: keys.to_vec(),
+                        since_unix_ns,
+                    };
                     async move { link.browse_api().count_keys(request).await }
                 };
                 let counts = client.of_log(log).call(call).await?.counts;
-                for (sum, count) in sums.iter_mut().zip(counts).filter(|(_, count)| count.entries > 0) {
-                    *sum = v1::KeyCount { entries: sum.entries + count.entries, recent: sum.recent + count.recent, ..count };
+                for (sum, count) in sums
+                    .iter_mut()
+                    .zip(counts)
+                    .filter(|(_, count)| count.entries > 0)
+                {
+                    *sum = v1::KeyCount {
+                        entries: sum.entries + count.entries,
+                        recent: sum.recent + count.recent,
+                        ..count
+                    };
                 }
             }
         }
         Ok(all)
     }
 
-    /// Compares a checkpoint with the held one. Retries briefly, so that a lagging node can catch up.
+    /// Compares a checkpoint with the held one. Retries briefly, so that a lagging node can catch
+    /// up.
     pub async fn compare(&self, note: &[u8]) -> Result<()> {
         let (policy, until) = (self.policy()?, Instant::now() + CATCH_UP_TIMEOUT);
         loop {
             match self.held.compare(&self.client, &policy, note).await {
-                Err(HeldError::WentBack { .. }) if Instant::now() < until => tokio::time::sleep(RETRY_INTERVAL).await,
+                Err(HeldError::WentBack { .. }) if Instant::now() < until => {
+                    tokio::time::sleep(RETRY_INTERVAL).await
+                }
                 compared => return self.warn_of_unproven(&compared?.0),
             }
         }
     }
 
-    /// Returns the sizes that are held now. Take them before a request whose result goes to [`Self::compare_newest`].
+    /// Returns the sizes that are held now. Take them before a request whose result goes to
+    /// [`Self::compare_newest`].
     pub fn held_sizes(&self) -> Result<HeldSizes> {
-        Ok(HeldSizes(self.held_checkpoints()?.iter().filter_map(|note| logs::note_size(note)).collect()))
+        Ok(HeldSizes(
+            self.held_checkpoints()?
+                .iter()
+                .filter_map(|note| logs::note_size(note))
+                .collect(),
+        ))
     }
 
-    /// Like `compare`, for a result that must be current: a checkpoint older than the one that was held before its request is an error.
-    /// Another page or process may have stored a newer one since.
+    /// Like `compare`, for a result that must be current: a checkpoint older than the one that was
+    /// held before its request is an error. Another page or process may have stored a newer one
+    /// since.
     pub async fn compare_newest(&self, note: &[u8], before: &HeldSizes) -> Result<()> {
-        let is_current = |size: u64| before.0.iter().all(|held| logs::log_of(*held) != logs::log_of(size) || *held <= size);
+        let is_current = |size: u64| {
+            before
+                .0
+                .iter()
+                .all(|held| logs::log_of(*held) != logs::log_of(size) || *held <= size)
+        };
         if logs::note_size(note).is_some_and(is_current) {
             return self.compare(note).await;
         }
-        self.warn_of_unproven(&self.held.compare_newest(&self.client, &self.policy()?, note).await?)
+        self.warn_of_unproven(
+            &self
+                .held
+                .compare_newest(&self.client, &self.policy()?, note)
+                .await?,
+        )
     }
 
     /// Returns the held checkpoints that are not yet proven to lead to the ends of their logs.
     pub fn unproven(&self) -> Result<Vec<Checkpoint>> {
-        Ok(self.held.unproven(&self.followed.load()?, &self.profile.origin)?)
+        Ok(self
+            .held
+            .unproven(&self.followed.load()?, &self.profile.origin)?)
     }
 
     fn warn_of_unproven(&self, compared: &VerifiedCheckpoint) -> Result<()> {
-        let unproven = if compared.log() == 0 { Vec::new() } else { self.unproven()? };
-        if let Some(log) = unproven.iter().map(|held| logs::log_of(held.size.0)).find(|log| *log < compared.log()) {
+        let unproven = if compared.log() == 0 {
+            Vec::new()
+        } else {
+            self.unproven()?
+        };
+        if let Some(log) = unproven
+            .iter()
+            .map(|held| logs::log_of(held.size.0))
+            .find(|log| *log < compared.log())
+        {
             self.warned.call_once(|| {
-                self.warn(&format!("warning: nobody serves log {log}, so the checkpoint held of it is not compared with its end yet"));
+                self.warn(&format!(
+                    "warning: nobody serves log {log}, so the checkpoint held of it is not \
+                     compared with its end yet"
+                ));
             });
         }
         Ok(())
@@ -266,14 +367,24 @@ impl Connection {
 
     /// Returns the checkpoints that are held of the logs of this ledger.
     pub fn held_checkpoints(&self) -> Result<Vec<Vec<u8>>> {
-        Ok(self.held.of_ledger(&self.profile.origin)?.into_iter().map(String::into_bytes).collect())
+        Ok(self
+            .held
+            .of_ledger(&self.profile.origin)?
+            .into_iter()
+            .map(String::into_bytes)
+            .collect())
     }
 
     /// Fetches the newest checkpoint, verifies it and compares it with the one that is held.
     pub async fn checked_checkpoint(&self) -> Result<CheckedCheckpoint> {
-        let (note, checkpoint, comparison) = self.held.newest_of(&self.client, &self.policy()?).await?;
+        let (note, checkpoint, comparison) =
+            self.held.newest_of(&self.client, &self.policy()?).await?;
         self.warn_of_unproven(&checkpoint)?;
-        Ok(CheckedCheckpoint { note, checkpoint, comparison })
+        Ok(CheckedCheckpoint {
+            note,
+            checkpoint,
+            comparison,
+        })
     }
 }
 
@@ -284,9 +395,19 @@ pub fn held_beside(profile: &Path, file: Option<PathBuf>) -> HeldCheckpoints {
 
 /// Formats the notice that a call is still being retried.
 fn slow_call_message(slow: &SlowCall) -> String {
-    let SlowCall { waited, within, last } = slow;
+    let SlowCall {
+        waited,
+        within,
+        last,
+    } = slow;
     let left = within.saturating_sub(*waited).as_secs();
-    let met = last.as_ref().map_or_else(String::new, |(endpoint, fault)| format!("; last, {endpoint}: {fault}"));
-    escape(&format!("no answer for {} s, trying for {left} s more{met} (`proofline cluster status` shows who answers)", waited.as_secs()))
-        .to_string()
+    let met = last.as_ref().map_or_else(String::new, |(endpoint, fault)| {
+        format!("; last, {endpoint}: {fault}")
+    });
+    escape(&format!(
+        "no answer for {} s, trying for {left} s more{met} (`proofline cluster status` shows who \
+         answers)",
+        waited.as_secs()
+    ))
+    .to_string()
 }

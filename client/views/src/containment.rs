@@ -1,4 +1,5 @@
-//! Containments: the list, whether one covers a subject ([`ContainmentState`]), and what happened after one began.
+//! Containments: the list, whether one covers a subject ([`ContainmentState`]), and what happened
+//! after one began.
 
 mod continuing;
 mod effect;
@@ -8,8 +9,12 @@ mod state;
 
 pub use self::{
     continuing::continuing_sessions,
-    effect::{BlockedAction, ContainmentEffect, DeliveryAttempt, EffectEntry, EffectReport, LastEvent},
+    effect::{
+        BlockedAction, ContainmentEffect, DeliveryAttempt, EffectEntry, EffectReport, LastEvent,
+    },
     index::{ContainmentIndex, VerifiedContainment, verified_containment},
-    list::{Containment, ContainmentChange, ContainmentList, accounts, find, find_on_any_node, list},
+    list::{
+        Containment, ContainmentChange, ContainmentList, accounts, find, find_on_any_node, list,
+    },
     state::ContainmentState,
 };

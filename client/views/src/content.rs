@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use proofline_client::{AUTOMATIC_PROMPT, ContentItem, ErrorKind, OperationError as _, PayloadError, PayloadState, SessionName};
+use proofline_client::{
+    AUTOMATIC_PROMPT, ContentItem, ErrorKind, OperationError as _, PayloadError, PayloadState,
+    SessionName,
+};
 use proofline_proto::{
     content::ContentKind,
     v1::{self, event::Body},
@@ -23,7 +26,11 @@ use crate::{
     names,
 };
 
-const KINDS: [ContentKind; 3] = [ContentKind::Prompt, ContentKind::Arguments, ContentKind::Result];
+const KINDS: [ContentKind; 3] = [
+    ContentKind::Prompt,
+    ContentKind::Arguments,
+    ContentKind::Result,
+];
 /// How many ancestors of a sub-agent's session are searched for its prompt.
 const ANCESTORS_MAX: usize = 4;
 
@@ -60,25 +67,53 @@ impl Content {
     fn new(item: ContentItem, event: Option<&v1::Event>, prompt_index: Option<u64>) -> Self {
         let body = event.and_then(|event| event.body.as_ref());
         let automatic = matches!(body, Some(Body::IntentDeclared(declared)) if declared.template == AUTOMATIC_PROMPT);
-        let intent = event.filter(|_| matches!(body, Some(Body::ActionIntent(_)))).and_then(ContentText::intent_of);
+        let intent = event
+            .filter(|_| matches!(body, Some(Body::ActionIntent(_))))
+            .and_then(ContentText::intent_of);
 
-        let text =
-            if let PayloadState::Given { content, .. } = &item.state { Some(String::from_utf8_lossy(content).into_owned()) } else { None };
+        let text = if let PayloadState::Given { content, .. } = &item.state {
+            Some(String::from_utf8_lossy(content).into_owned())
+        } else {
+            None
+        };
         let (state, shown) = match item.state {
-            PayloadState::Given { content, .. } => ("stored", Ok(ContentText::new(item.kind, intent, &content))),
+            PayloadState::Given { content, .. } => {
+                ("stored", Ok(ContentText::new(item.kind, intent, &content)))
+            }
             PayloadState::Erased { by } => ("erased", Err(format!("erased by entry {by}"))),
-            PayloadState::Expired => ("expired", Err("expired: older than the tenant's retention".to_owned())),
+            PayloadState::Expired => (
+                "expired",
+                Err("expired: older than the tenant's retention".to_owned()),
+            ),
             PayloadState::Dropped(dropped) => ("dropped", Err(words::dropped(dropped))),
-            PayloadState::NeverUploaded => ("never_stored", Err("never stored, or still on its way".to_owned())),
-            PayloadState::Unavailable(refusal) => ("unavailable", Err(format!("unavailable now: {refusal}"))),
+            PayloadState::NeverUploaded => (
+                "never_stored",
+                Err("never stored, or still on its way".to_owned()),
+            ),
+            PayloadState::Unavailable(refusal) => {
+                ("unavailable", Err(format!("unavailable now: {refusal}")))
+            }
         };
         let kind = match item.kind {
             ContentKind::Prompt => "prompt",
             ContentKind::Arguments => "arguments",
             ContentKind::Result => "result",
         };
-        let cut_from_bytes = shown.as_ref().ok().and_then(|it| it.cut_from_bytes).map(Decimal);
-        Self { index: item.index.into(), kind, state, text, cut_from_bytes, prompt_index: prompt_index.map(Decimal), automatic, shown }
+        let cut_from_bytes = shown
+            .as_ref()
+            .ok()
+            .and_then(|it| it.cut_from_bytes)
+            .map(Decimal);
+        Self {
+            index: item.index.into(),
+            kind,
+            state,
+            text,
+            cut_from_bytes,
+            prompt_index: prompt_index.map(Decimal),
+            automatic,
+            shown,
+        }
     }
 
     /// Names it for people: `prompt`, `automatic prompt`, `command`, `arguments` or `result`.
@@ -107,7 +142,9 @@ pub struct ContentList(pub Vec<Content>);
 impl ContentList {
     /// Returns the content of an entry.
     pub fn of(&self, index: u64) -> Option<&Content> {
-        self.0.get(self.0.partition_point(|it| it.index.0 < index)).filter(|it| it.index.0 == index)
+        self.0
+            .get(self.0.partition_point(|it| it.index.0 < index))
+            .filter(|it| it.index.0 == index)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -117,7 +154,12 @@ impl ContentList {
 
 /// Returns whether an entry commits to a prompt, arguments or a result.
 pub fn has_content(entry: &LogEntry) -> bool {
-    entry.event.as_ref().is_some_and(|event| event.payloads.iter().any(|it| ContentKind::of(event, it).is_some()))
+    entry.event.as_ref().is_some_and(|event| {
+        event
+            .payloads
+            .iter()
+            .any(|it| ContentKind::of(event, it).is_some())
+    })
 }
 
 /// Links the calls of one session to their prompts.
@@ -128,91 +170,192 @@ pub struct Prompts {
 }
 
 impl Prompts {
-    /// Collects the prompts among a session's entries, and fetches those that `calls` name in an ancestor's session.
-    pub async fn load(session: &[LogEntry], calls: &[LogEntry], connection: &Connection) -> Result<Self> {
+    /// Collects the prompts among a session's entries, and fetches those that `calls` name in an
+    /// ancestor's session.
+    pub async fn load(
+        session: &[LogEntry],
+        calls: &[LogEntry],
+        connection: &Connection,
+    ) -> Result<Self> {
         let mut prompts = Self::default();
-        session.iter().filter(|entry| has_content(entry)).for_each(|entry| prompts.add(entry));
-        let own: BTreeSet<&[u8]> = session.iter().filter_map(|entry| Some(entry.event.as_ref()?.event_id.as_slice())).collect();
-        let mut wanted: BTreeSet<&[u8]> = calls.iter().filter_map(cause).filter(|id| !own.contains(id)).collect();
-        let mut parent = session.iter().filter_map(|entry| entry.event.as_ref()).find_map(|event| {
-            let session_id = Some(event.session.as_ref()?.parent_session_id.clone()).filter(|id| !id.is_empty())?;
-            Some(SessionName { tenant_id: event.tenant_id.clone(), session_id })
-        });
+        session
+            .iter()
+            .filter(|entry| has_content(entry))
+            .for_each(|entry| prompts.add(entry));
+        let own: BTreeSet<&[u8]> = session
+            .iter()
+            .filter_map(|entry| Some(entry.event.as_ref()?.event_id.as_slice()))
+            .collect();
+        let mut wanted: BTreeSet<&[u8]> = calls
+            .iter()
+            .filter_map(cause)
+            .filter(|id| !own.contains(id))
+            .collect();
+        let mut parent = session
+            .iter()
+            .filter_map(|entry| entry.event.as_ref())
+            .find_map(|event| {
+                let session_id = Some(event.session.as_ref()?.parent_session_id.clone())
+                    .filter(|id| !id.is_empty())?;
+                Some(SessionName {
+                    tenant_id: event.tenant_id.clone(),
+                    session_id,
+                })
+            });
         for _ in 0..ANCESTORS_MAX {
-            let Some(name) = parent.take().filter(|name| !name.session_id.is_empty() && !wanted.is_empty()) else { break };
-            let ancestor = match connection.client.session(&name).await.map_err(anyhow::Error::from) {
+            let Some(name) = parent
+                .take()
+                .filter(|name| !name.session_id.is_empty() && !wanted.is_empty())
+            else {
+                break;
+            };
+            let ancestor = match connection
+                .client
+                .session(&name)
+                .await
+                .map_err(anyhow::Error::from)
+            {
                 Err(error) if crate::error::is_unknown_session(&error) => break,
                 found => found?,
             };
             for member in &ancestor.members {
                 let entry = LogEntry::parse(&member.entry)?;
-                if entry.event.as_ref().is_some_and(|event| wanted.remove(event.event_id.as_slice())) {
+                if entry
+                    .event
+                    .as_ref()
+                    .is_some_and(|event| wanted.remove(event.event_id.as_slice()))
+                {
                     prompts.add(&entry);
                 }
             }
-            parent = Some(SessionName { session_id: ancestor.summary.parent_session_id, ..name });
+            parent = Some(SessionName {
+                session_id: ancestor.summary.parent_session_id,
+                ..name
+            });
         }
         Ok(prompts)
     }
 
-    /// Returns the prompt that a call names, or else the last one before it in its session. Telemetry may report a prompt after its calls,
-    /// so the collector's clock decides before the order in the log.
+    /// Returns the prompt that a call names, or else the last one before it in its session.
+    /// Telemetry may report a prompt after its calls, so the collector's clock decides before the
+    /// order in the log.
     pub fn of(&self, call: &LogEntry) -> Option<&LogEntry> {
         let named = cause(call).and_then(|id| self.entries.get(self.by_event_id.get(id)?));
-        let own = || self.entries.values().filter(|it| session_of(it) == session_of(call));
+        let own = || {
+            self.entries
+                .values()
+                .filter(|it| session_of(it) == session_of(call))
+        };
         let time = |entry: &LogEntry| (happened(entry), entry.index);
-        let by_time = || own().filter(|it| time(it) < time(call)).max_by_key(|it| time(it));
-        named.or_else(by_time).or_else(|| own().rfind(|it| it.index < call.index))
+        let by_time = || {
+            own()
+                .filter(|it| time(it) < time(call))
+                .max_by_key(|it| time(it))
+        };
+        named
+            .or_else(by_time)
+            .or_else(|| own().rfind(|it| it.index < call.index))
     }
 
     fn add(&mut self, entry: &LogEntry) {
-        if let Some(event) = entry.event.as_ref().filter(|it| matches!(it.body, Some(Body::IntentDeclared(_)))) {
-            self.by_event_id.insert(event.event_id.clone(), entry.index.0);
+        if let Some(event) = entry
+            .event
+            .as_ref()
+            .filter(|it| matches!(it.body, Some(Body::IntentDeclared(_))))
+        {
+            self.by_event_id
+                .insert(event.event_id.clone(), entry.index.0);
             self.entries.insert(entry.index.0, entry.clone());
         }
     }
 }
 
 fn cause(entry: &LogEntry) -> Option<&[u8]> {
-    let event = entry.event.as_ref().filter(|it| matches!(it.body, Some(Body::ActionIntent(_))))?;
+    let event = entry
+        .event
+        .as_ref()
+        .filter(|it| matches!(it.body, Some(Body::ActionIntent(_))))?;
     Some(event.session.as_ref()?.parent_event_id.as_slice()).filter(|id| !id.is_empty())
 }
 
-/// Reads the content of some entries, and the prompts that led to the calls among them. The log records one access.
-/// Returns `None` if the caller lacks the role for payloads.
-pub async fn read(entries: &[LogEntry], prompts: &Prompts, purpose: &str, connection: &Connection) -> Result<Option<ContentList>> {
+/// Reads the content of some entries, and the prompts that led to the calls among them. The log
+/// records one access. Returns `None` if the caller lacks the role for payloads.
+pub async fn read(
+    entries: &[LogEntry],
+    prompts: &Prompts,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<Option<ContentList>> {
     let is_call = |entry: &&LogEntry| matches!(event_body(entry), Some(Body::ActionIntent(_)));
-    let all = entries.iter().chain(entries.iter().filter(is_call).filter_map(|call| prompts.of(call)));
+    let all = entries.iter().chain(
+        entries
+            .iter()
+            .filter(is_call)
+            .filter_map(|call| prompts.of(call)),
+    );
     let all: BTreeMap<_, _> = all.map(|entry| (entry.index, entry)).collect();
-    let tenant = entries.iter().find_map(|entry| Some(entry.event.as_ref()?.tenant_id.as_str())).unwrap_or_default();
+    let tenant = entries
+        .iter()
+        .find_map(|entry| Some(entry.event.as_ref()?.tenant_id.as_str()))
+        .unwrap_or_default();
     let purpose = names::free_text(tenant, purpose, connection)?;
-    let mut items = match connection.client.read_content(all.values().copied(), &KINDS, &purpose).await {
+    let mut items = match connection
+        .client
+        .read_content(all.values().copied(), &KINDS, &purpose)
+        .await
+    {
         Err(error) if error.kind() == ErrorKind::Denied => return Ok(None),
         read => read?,
     };
     // The retry of an approved call has the same arguments, which may be stored only once.
     let is_given = |item: &&ContentItem| matches!(item.state, PayloadState::Given { .. });
-    let stored: BTreeMap<_, _> =
-        items.iter().enumerate().filter(|(_, it)| is_given(it)).map(|(at, it)| (it.commitment.digest.clone(), at)).collect();
+    let stored: BTreeMap<_, _> = items
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| is_given(it))
+        .map(|(at, it)| (it.commitment.digest.clone(), at))
+        .collect();
     for position in 0..items.len() {
-        let missing = items.get(position).filter(|it| matches!(it.state, PayloadState::NeverUploaded | PayloadState::Dropped(_)));
-        let twin = missing.and_then(|it| items.get(*stored.get(&it.commitment.digest)?)).map(|twin| twin.state.clone());
-        items.get_mut(position).into_iter().zip(twin).for_each(|(item, state)| item.state = state);
+        let missing = items.get(position).filter(|it| {
+            matches!(
+                it.state,
+                PayloadState::NeverUploaded | PayloadState::Dropped(_)
+            )
+        });
+        let twin = missing
+            .and_then(|it| items.get(*stored.get(&it.commitment.digest)?))
+            .map(|twin| twin.state.clone());
+        items
+            .get_mut(position)
+            .into_iter()
+            .zip(twin)
+            .for_each(|(item, state)| item.state = state);
     }
     let content = |item: ContentItem| {
         let entry = all.get(&item.index).copied();
         let prompt = entry.filter(is_call).and_then(|call| prompts.of(call));
-        Content::new(item, entry.and_then(|entry| entry.event.as_ref()), prompt.map(|prompt| prompt.index.0))
+        Content::new(
+            item,
+            entry.and_then(|entry| entry.event.as_ref()),
+            prompt.map(|prompt| prompt.index.0),
+        )
     };
     Ok(Some(ContentList(items.into_iter().map(content).collect())))
 }
 
-/// Like [`read`], for output that is useful without content: if the nodes cannot give it, this warns and returns none. Content that
-/// contradicts its commitment is still an error.
-pub async fn read_if_possible(entries: &[LogEntry], prompts: &Prompts, purpose: &str, connection: &Connection) -> Result<ContentList> {
+/// Like [`read`], for output that is useful without content: if the nodes cannot give it, this
+/// warns and returns none. Content that contradicts its commitment is still an error.
+pub async fn read_if_possible(
+    entries: &[LogEntry],
+    prompts: &Prompts,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<ContentList> {
     match read(entries, prompts, purpose, &connection.with_short_timeout()).await {
         Err(error) if matches!(error.downcast_ref(), Some(PayloadError::Call(_))) => {
-            connection.warn(&format!("prompts, arguments and results are not shown: {error}"));
+            connection.warn(&format!(
+                "prompts, arguments and results are not shown: {error}"
+            ));
             Ok(ContentList::default())
         }
         read => Ok(read?.unwrap_or_default()),

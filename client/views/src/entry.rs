@@ -47,7 +47,13 @@ impl DecodedEntry {
             Some(Body::Event(recorded)) => Some(v1::Event::decode(recorded.event.clone())?),
             _ => None,
         };
-        Ok(Self { core: Proto(core), session_root: hex::encode(entry.session_root), checkpoint_size: None, leaf_hash: None, event })
+        Ok(Self {
+            core: Proto(core),
+            session_root: hex::encode(entry.session_root),
+            checkpoint_size: None,
+            leaf_hash: None,
+            event,
+        })
     }
 
     /// Converts a parsed entry in order to describe it. Its position in a session is left out.
@@ -60,12 +66,22 @@ impl DecodedEntry {
             decision: entry.decision.clone(),
             body: Some(entry.body.clone()),
         };
-        Self { core: Proto(core), session_root: String::new(), checkpoint_size: None, leaf_hash: None, event: entry.event.clone() }
+        Self {
+            core: Proto(core),
+            session_root: String::new(),
+            checkpoint_size: None,
+            leaf_hash: None,
+            event: entry.event.clone(),
+        }
     }
 
     /// Adds the members that say what proves the entry.
     pub fn with_proof(self, proven: &ProvenEntry) -> Self {
-        Self { checkpoint_size: Some(proven.checkpoint.size.into()), leaf_hash: Some(LogHash::leaf(&proven.exact).to_string()), ..self }
+        Self {
+            checkpoint_size: Some(proven.checkpoint.size.into()),
+            leaf_hash: Some(LogHash::leaf(&proven.exact).to_string()),
+            ..self
+        }
     }
 
     pub fn index(&self) -> u64 {
@@ -81,12 +97,18 @@ impl DecodedEntry {
     }
 
     pub fn session_id(&self) -> Option<&str> {
-        self.core.session.as_ref().map(|session| session.session_id.as_str())
+        self.core
+            .session
+            .as_ref()
+            .map(|session| session.session_id.as_str())
     }
 
-    /// Returns when an event happened by its collector's clock, or when any other entry was committed.
+    /// Returns when an event happened by its collector's clock, or when any other entry was
+    /// committed.
     pub fn happened_unix_ns(&self) -> u64 {
-        self.event.as_ref().map_or(self.core.committed_unix_ns, |event| event.observed_unix_ns)
+        self.event
+            .as_ref()
+            .map_or(self.core.committed_unix_ns, |event| event.observed_unix_ns)
     }
 
     pub fn verdict(&self) -> Option<v1::Verdict> {
@@ -94,16 +116,25 @@ impl DecodedEntry {
     }
 
     pub fn findings(&self) -> &[v1::Finding] {
-        self.core.decision.as_ref().map_or(&[][..], |decision| decision.findings.as_slice())
+        self.core
+            .decision
+            .as_ref()
+            .map_or(&[][..], |decision| decision.findings.as_slice())
     }
 
     pub fn most_severe_finding(&self) -> Option<&v1::Finding> {
-        self.findings().iter().min_by_key(|finding| Reverse(finding.severity))
+        self.findings()
+            .iter()
+            .min_by_key(|finding| Reverse(finding.severity))
     }
 
     /// Returns the first report of the same call, which has the findings.
     pub fn same_call_as(&self) -> Option<u64> {
-        self.core.decision.as_ref().map(|decision| decision.same_call_as).filter(|index| *index != 0)
+        self.core
+            .decision
+            .as_ref()
+            .map(|decision| decision.same_call_as)
+            .filter(|index| *index != 0)
     }
 
     /// Formats the commit time.
@@ -122,13 +153,22 @@ impl DecodedEntry {
 
     /// Formats the session and the position in it.
     pub fn session_position(&self) -> String {
-        self.core.session.as_ref().map_or_else(String::new, |at| format!("{}#{}", at.session_id, at.position))
+        self.core.session.as_ref().map_or_else(String::new, |at| {
+            format!("{}#{}", at.session_id, at.position)
+        })
     }
 
     /// Formats the verdict and all findings.
     pub fn decision(&self) -> String {
         let verdict = self.verdict().map(describe::decision).into_iter();
-        let text = verdict.chain(self.findings().iter().map(|finding| finding.rule_id.as_str())).collect::<Vec<_>>().join(" ");
+        let text = verdict
+            .chain(
+                self.findings()
+                    .iter()
+                    .map(|finding| finding.rule_id.as_str()),
+            )
+            .collect::<Vec<_>>()
+            .join(" ");
         match self.same_call_as() {
             Some(first) => format!("{text} (the call of entry {first})"),
             None => text,
@@ -138,11 +178,24 @@ impl DecodedEntry {
     /// Formats the agent and for whom it acted, or the operators who signed a command.
     pub fn actor(&self) -> String {
         if let Some(Body::Command(signed)) = self.body() {
-            return signed.signatures.iter().map(|it| it.operator_id.as_str()).collect::<Vec<_>>().join(", ");
+            return signed
+                .signatures
+                .iter()
+                .map(|it| it.operator_id.as_str())
+                .collect::<Vec<_>>()
+                .join(", ");
         }
-        let Some(by) = self.attribution() else { return String::new() };
-        let agent = by.agent.as_ref().map_or("?", |agent| agent.agent_id.as_str());
-        let initiator = by.initiator.as_ref().map_or("?", |initiator| initiator.subject.as_str());
+        let Some(by) = self.attribution() else {
+            return String::new();
+        };
+        let agent = by
+            .agent
+            .as_ref()
+            .map_or("?", |agent| agent.agent_id.as_str());
+        let initiator = by
+            .initiator
+            .as_ref()
+            .map_or("?", |initiator| initiator.subject.as_str());
         format!("{agent} for {initiator}")
     }
 
@@ -157,12 +210,26 @@ impl DecodedEntry {
 
     /// Says in one short phrase what was done, to which resource, and how much money it moves.
     pub fn action(&self) -> String {
-        self.event_body().map_or_else(|| format!("{} {}", self.kind(), self.what()).trim_end().to_owned(), words::event_summary)
+        self.event_body().map_or_else(
+            || {
+                format!("{} {}", self.kind(), self.what())
+                    .trim_end()
+                    .to_owned()
+            },
+            words::event_summary,
+        )
     }
 
     /// Returns index, commit time, kind, detail, actor and decision.
     pub fn row(&self) -> [String; 6] {
-        [self.index().to_string(), self.time(), self.kind().to_owned(), self.what(), self.actor(), self.decision()]
+        [
+            self.index().to_string(),
+            self.time(),
+            self.kind().to_owned(),
+            self.what(),
+            self.actor(),
+            self.decision(),
+        ]
     }
 
     fn event_body(&self) -> Option<&v1::event::Body> {
@@ -172,15 +239,27 @@ impl DecodedEntry {
 
 /// Fetches an entry with its proof, under a checkpoint that is consistent with the stored one.
 pub async fn verified(index: u64, connection: &Connection) -> Result<WithBasis<ProvenEntry>> {
-    let proven = connection.client.proven_entry(&connection.policy()?, EntryIndex(index)).await?;
+    let proven = connection
+        .client
+        .proven_entry(&connection.policy()?, EntryIndex(index))
+        .await?;
     connection.compare(&proven.note).await?;
-    Ok(WithBasis { basis: Basis::Verified { size: proven.checkpoint.size.0 }, value: proven })
+    Ok(WithBasis {
+        basis: Basis::Verified {
+            size: proven.checkpoint.size.0,
+        },
+        value: proven,
+    })
 }
 
 /// Decodes the command in an entry.
 pub fn command_of(entry: &LogEntry) -> Option<v1::command::Action> {
-    let v1::entry_core::Body::Command(signed) = &entry.body else { return None };
-    <v1::Command as prost::Message>::decode(signed.command.as_slice()).ok()?.action
+    let v1::entry_core::Body::Command(signed) = &entry.body else {
+        return None;
+    };
+    <v1::Command as prost::Message>::decode(signed.command.as_slice())
+        .ok()?
+        .action
 }
 
 /// Returns who signed the command in an entry.
@@ -188,9 +267,13 @@ pub fn operator_decision(entry: &LogEntry) -> Option<v1::OperatorDecision> {
     v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body)
 }
 
-/// Reads who signed a command of an ended log, which the lists of its successor name only by its entry. If no node serves that log, the
-/// decision stays absent, and views name the entry.
-pub(crate) async fn fill_inherited(decision: &mut Option<v1::OperatorDecision>, index: u64, connection: &Connection) {
+/// Reads who signed a command of an ended log, which the lists of its successor name only by its
+/// entry. If no node serves that log, the decision stays absent, and views name the entry.
+pub(crate) async fn fill_inherited(
+    decision: &mut Option<v1::OperatorDecision>,
+    index: u64,
+    connection: &Connection,
+) {
     if decision.is_none() && index != 0 && logs::log_of(index) < connection.client.newest_log() {
         let exact = connection.client.entry(EntryIndex(index)).await.ok();
         *decision = exact.and_then(|exact| operator_decision(&LogEntry::parse(&exact).ok()?));
@@ -204,10 +287,14 @@ pub fn session_of(entry: &LogEntry) -> &str {
 
 /// Returns when an event happened by its collector's clock, or when any other entry was committed.
 pub fn happened(entry: &LogEntry) -> u64 {
-    entry.event.as_ref().map_or(entry.committed_unix_ns, |event| event.observed_unix_ns)
+    entry
+        .event
+        .as_ref()
+        .map_or(entry.committed_unix_ns, |event| event.observed_unix_ns)
 }
 
-/// The entries of a tenant within one log, unverified, as a node publishes them. Read-audit entries are never among them.
+/// The entries of a tenant within one log, unverified, as a node publishes them. Read-audit entries
+/// are never among them.
 #[derive(Debug)]
 pub struct TenantStream {
     pub node: String,
@@ -220,23 +307,46 @@ pub struct TenantStream {
 impl TenantStream {
     pub async fn open(tenant: &str, from_index: u64, connection: &Connection) -> Result<Self> {
         let call = |link: Link| {
-            let request = v1::FollowTenantRequest { tenant_id: tenant.to_owned(), from_index };
+            let request = v1::FollowTenantRequest {
+                tenant_id: tenant.to_owned(),
+                from_index,
+            };
             async move { link.browse_api().follow_tenant(request).await }
         };
         let log = logs::log_of(from_index);
         let client = connection.client.of_log(log);
         let responses = client.call(call).await?;
-        Ok(Self { node: client.link().endpoint().to_owned(), next_index: from_index, log, responses })
+        Ok(Self {
+            node: client.link().endpoint().to_owned(),
+            next_index: from_index,
+            log,
+            responses,
+        })
     }
 
     /// Returns the next batch, which may be empty, or `None` at the end of the log.
     pub async fn next(&mut self, connection: &Connection) -> Result<Option<Vec<LogEntry>>> {
-        if let Some(response) = self.responses.message().await.map_err(|status| anyhow!("{}", status.message()))? {
-            let entries = response.entries.iter().map(|exact| LogEntry::parse(exact)).collect::<Result<_, _>>()?;
+        if let Some(response) = self
+            .responses
+            .message()
+            .await
+            .map_err(|status| anyhow!("{}", status.message()))?
+        {
+            let entries = response
+                .entries
+                .iter()
+                .map(|exact| LogEntry::parse(exact))
+                .collect::<Result<_, _>>()?;
             self.next_index = response.next_index;
             return Ok(Some(entries));
         }
-        if connection.client.learn_logs().await?.end(self.log).is_none_or(|end| self.next_index < end.size) {
+        if connection
+            .client
+            .learn_logs()
+            .await?
+            .end(self.log)
+            .is_none_or(|end| self.next_index < end.size)
+        {
             bail!("the node ended the stream");
         }
         self.next_index = logs::first(self.log + 1);

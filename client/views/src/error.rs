@@ -1,20 +1,27 @@
 //! Classifies the error of a read or a command, for exit codes and for the console's error notes.
 
 use proofline_client::{
-    AppendError, BackupError, BackupUpdateError, CallError, CommandError, ErrorKind, EvidenceExportError, ExportError, HeldError,
-    LineageError, MembershipError, OperationError, PayloadError, PolicyDerivationError, PrivacyError, ProfileError, ProofError,
-    ProposeError, TileArchiveError,
+    AppendError, BackupError, BackupUpdateError, CallError, CommandError, ErrorKind,
+    EvidenceExportError, ExportError, HeldError, LineageError, MembershipError, OperationError,
+    PayloadError, PolicyDerivationError, PrivacyError, ProfileError, ProofError, ProposeError,
+    TileArchiveError,
 };
 use proofline_ledger::Divergence;
 use proofline_proto::Reason;
-use proofline_verifier::{KeyError, Outcome, PolicyError, PolicyLineError, Refusal as _, TrustError};
+use proofline_verifier::{
+    KeyError, Outcome, PolicyError, PolicyLineError, Refusal as _, TrustError,
+};
 
 /// Returns the kind of an error, through any context that was added to it.
 pub fn kind(error: &anyhow::Error) -> ErrorKind {
     if let Some(error) = operation_error(error) {
         return error.kind();
     }
-    if let Some(PolicyError::Line { source: PolicyLineError::Key(KeyError::UnsupportedType(_)), .. }) = policy_error(error) {
+    if let Some(PolicyError::Line {
+        source: PolicyLineError::Key(KeyError::UnsupportedType(_)),
+        ..
+    }) = policy_error(error)
+    {
         return ErrorKind::Undecided;
     }
     match error.downcast_ref::<TrustError>().map(TrustError::outcome) {
@@ -39,7 +46,10 @@ pub fn is_unknown_session(error: &anyhow::Error) -> bool {
 /// Formats an error with its causes, each once: many errors already include their source.
 pub fn in_one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
-    for cause in error.chain().map(|cause| cause.to_string().lines().collect::<Vec<_>>().join(" ")) {
+    for cause in error
+        .chain()
+        .map(|cause| cause.to_string().lines().collect::<Vec<_>>().join(" "))
+    {
         if line.is_empty() {
             line = cause;
         } else if !line.contains(&cause) {
@@ -79,8 +89,12 @@ const OPERATION_ERRORS: [ErrorDowncast; 16] = [
     find::<BackupUpdateError>,
 ];
 
-fn find<T: OperationError + Send + Sync + 'static>(error: &anyhow::Error) -> Option<&dyn OperationError> {
-    error.downcast_ref::<T>().map(|found| found as &dyn OperationError)
+fn find<T: OperationError + Send + Sync + 'static>(
+    error: &anyhow::Error,
+) -> Option<&dyn OperationError> {
+    error
+        .downcast_ref::<T>()
+        .map(|found| found as &dyn OperationError)
 }
 
 fn operation_error(error: &anyhow::Error) -> Option<&dyn OperationError> {

@@ -54,44 +54,86 @@ pub struct IncidentScope {
 }
 
 /// Lists a tenant's incidents. The active ones are those that are not closed.
-pub async fn list(tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<IncidentList>> {
+pub async fn list(
+    tenant: &str,
+    listing: Listing,
+    connection: &Connection,
+) -> Result<WithBasis<IncidentList>> {
     let closed = listing == Listing::All;
     let call = |link: Link, after_incident_id| {
-        let request = v1::ListIncidentsRequest { tenant_id: tenant.to_owned(), closed, after_incident_id, page_size: PAGE_SIZE };
+        let request = v1::ListIncidentsRequest {
+            tenant_id: tenant.to_owned(),
+            closed,
+            after_incident_id,
+            page_size: PAGE_SIZE,
+        };
         async move { link.control_api().list_incidents(request).await }
     };
-    let summaries = connection.all_pages(call, |page| (page.incidents, page.next_after)).await?;
-    Ok(connection.reported(IncidentList { incidents: summaries.into_iter().map(Proto).map(Incident).collect() }))
+    let summaries = connection
+        .all_pages(call, |page| (page.incidents, page.next_after))
+        .await?;
+    Ok(connection.reported(IncidentList {
+        incidents: summaries.into_iter().map(Proto).map(Incident).collect(),
+    }))
 }
 
-/// Computes the blast radius of an incident's containments. The lineage is verified, but one node says where it starts.
-pub async fn scope(id: &str, tenant: &str, window: &Window, connection: &Connection) -> Result<WithBasis<IncidentScope>> {
+/// Computes the blast radius of an incident's containments. The lineage is verified, but one node
+/// says where it starts.
+pub async fn scope(
+    id: &str,
+    tenant: &str,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<IncidentScope>> {
     let incidents = list(tenant, Listing::All, connection).await?;
     let all = containment::list(tenant, Listing::All, connection).await?;
     let starts = start_keys(incidents.containments_of(id, &all.containments));
     ensure!(
         !starts.is_empty(),
-        "incident {id:?} of this tenant has no containment of a session, agent, credential or server (`proofline contain list`)"
+        "incident {id:?} of this tenant has no containment of a session, agent, credential or \
+         server (`proofline contain list`)"
     );
     // A server has no descendants: the sessions that used it are found upwards.
-    let has_server = starts.iter().any(|(dimension, _)| *dimension == Dimension::Server);
-    let direction = if has_server { LineageDirection::Both } else { LineageDirection::Down };
-    let starts = starts.into_iter().map(|(dimension, value)| lineage::key(tenant, dimension, value)).collect();
-    let radius = lineage::blast_radius(starts, direction, window, connection).await?.value;
-    let not_proven =
-        vec!["which containments the incident has, which comes from the node. What is below them is proven as far as the summary says"];
+    let has_server = starts
+        .iter()
+        .any(|(dimension, _)| *dimension == Dimension::Server);
+    let direction = if has_server {
+        LineageDirection::Both
+    } else {
+        LineageDirection::Down
+    };
+    let starts = starts
+        .into_iter()
+        .map(|(dimension, value)| lineage::key(tenant, dimension, value))
+        .collect();
+    let radius = lineage::blast_radius(starts, direction, window, connection)
+        .await?
+        .value;
+    let not_proven = vec![
+        "which containments the incident has, which comes from the node. What is below them is \
+         proven as far as the summary says",
+    ];
     Ok(all.map(|_| IncidentScope { radius, not_proven }))
 }
 
-/// Returns the lineage keys of the containments' subjects. Their other targets were only seen with the subject, and lead to unrelated
-/// sessions.
-fn start_keys<'a>(containments: impl Iterator<Item = &'a Containment>) -> BTreeSet<(Dimension, &'a str)> {
-    containments.filter_map(Containment::subject).filter_map(lineage::target_key).collect()
+/// Returns the lineage keys of the containments' subjects. Their other targets were only seen with
+/// the subject, and lead to unrelated sessions.
+fn start_keys<'a>(
+    containments: impl Iterator<Item = &'a Containment>,
+) -> BTreeSet<(Dimension, &'a str)> {
+    containments
+        .filter_map(Containment::subject)
+        .filter_map(lineage::target_key)
+        .collect()
 }
 
-/// Returns whether an entry requires the incident list to be refetched: only the node computes deadlines and links.
+/// Returns whether an entry requires the incident list to be refetched: only the node computes
+/// deadlines and links.
 pub fn is_changed_by(entry: &LogEntry) -> bool {
-    matches!(command_of(entry), Some(Action::OpenIncident(_) | Action::AdvanceIncident(_) | Action::Contain(_)))
+    matches!(
+        command_of(entry),
+        Some(Action::OpenIncident(_) | Action::AdvanceIncident(_) | Action::Contain(_))
+    )
 }
 
 impl Incident {
@@ -121,18 +163,30 @@ impl Incident {
 
 impl IncidentList {
     pub fn get(&self, id: &str) -> Option<&Incident> {
-        self.incidents.iter().find(|incident| incident.incident_id == id)
+        self.incidents
+            .iter()
+            .find(|incident| incident.incident_id == id)
     }
 
     /// Returns the incidents that a command has opened.
     pub fn opened(&self) -> impl Iterator<Item = &Incident> {
-        self.incidents.iter().filter(|incident| incident.opened().is_some())
+        self.incidents
+            .iter()
+            .filter(|incident| incident.opened().is_some())
     }
 
     /// Selects the containments that name an incident, or that were linked to it later.
-    pub fn containments_of<'a>(&self, id: &str, all: &'a [Containment]) -> impl Iterator<Item = &'a Containment> {
-        let linked = self.get(id).map_or(&[][..], |incident| &incident.containments);
-        all.iter().filter(move |containment| containment.incident_id == id || linked.contains(&containment.containment_id))
+    pub fn containments_of<'a>(
+        &self,
+        id: &str,
+        all: &'a [Containment],
+    ) -> impl Iterator<Item = &'a Containment> {
+        let linked = self
+            .get(id)
+            .map_or(&[][..], |incident| &incident.containments);
+        all.iter().filter(move |containment| {
+            containment.incident_id == id || linked.contains(&containment.containment_id)
+        })
     }
 }
 
@@ -142,11 +196,33 @@ mod tests {
 
     #[test]
     fn the_scope_starts_from_subjects_and_not_from_shared_identities() {
-        let target = |kind: v1::TargetKind, id: &str| v1::Target { kind: kind.into(), tenant_id: "acme".to_owned(), id: id.to_owned() };
-        let over = |targets: &[v1::Target]| Containment::from(v1::ContainmentSummary { targets: targets.to_vec(), ..Default::default() });
-        let (session, instance) = (target(v1::TargetKind::Session, "run-42"), target(v1::TargetKind::AgentInstance, "billing/pod-7"));
-        let with_identities = over(&[session.clone(), instance.clone(), target(v1::TargetKind::Credential, "token")]);
-        assert_eq!(start_keys([with_identities, over(&[session])].iter()), [(Dimension::Session, "run-42")].into());
-        assert_eq!(start_keys([over(&[instance])].iter()), [(Dimension::Agent, "billing")].into());
+        let target = |kind: v1::TargetKind, id: &str| v1::Target {
+            kind: kind.into(),
+            tenant_id: "acme".to_owned(),
+            id: id.to_owned(),
+        };
+        let over = |targets: &[v1::Target]| {
+            Containment::from(v1::ContainmentSummary {
+                targets: targets.to_vec(),
+                ..Default::default()
+            })
+        };
+        let (session, instance) = (
+            target(v1::TargetKind::Session, "run-42"),
+            target(v1::TargetKind::AgentInstance, "billing/pod-7"),
+        );
+        let with_identities = over(&[
+            session.clone(),
+            instance.clone(),
+            target(v1::TargetKind::Credential, "token"),
+        ]);
+        assert_eq!(
+            start_keys([with_identities, over(&[session])].iter()),
+            [(Dimension::Session, "run-42")].into()
+        );
+        assert_eq!(
+            start_keys([over(&[instance])].iter()),
+            [(Dimension::Agent, "billing")].into()
+        );
     }
 }

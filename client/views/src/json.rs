@@ -11,7 +11,8 @@ use proofline_verifier::{EntryIndex, TreeSize};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer, ser::Error as _};
 
-/// A JSON object that a command prints, under a versioned name in its member `schema`. The list in `schema.rs` implements this.
+/// A JSON object that a command prints, under a versioned name in its member `schema`. The list in
+/// `schema.rs` implements this.
 pub trait Document: Serialize + JsonSchema {
     const SCHEMA: &'static str;
 
@@ -23,7 +24,10 @@ pub trait Document: Serialize + JsonSchema {
             #[serde(flatten)]
             document: &'a D,
         }
-        serde_json::to_value(Envelope { schema: Self::SCHEMA, document: self })
+        serde_json::to_value(Envelope {
+            schema: Self::SCHEMA,
+            document: self,
+        })
     }
 }
 
@@ -152,7 +156,9 @@ impl<M> DerefMut for Proto<M> {
 
 impl<M: NamedMessage> Serialize for Proto<M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        proofline_forms::to_json(M::NAME, &self.0).map_err(S::Error::custom)?.serialize(serializer)
+        proofline_forms::to_json(M::NAME, &self.0)
+            .map_err(S::Error::custom)?
+            .serialize(serializer)
     }
 }
 
@@ -163,7 +169,9 @@ impl<M: NamedMessage> JsonSchema for Proto<M> {
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         // A message that the descriptors lack cannot be serialized either, so no JSON is valid.
-        let Ok(message) = proofline_forms::json_schema(M::NAME) else { return false.into() };
+        let Ok(message) = proofline_forms::json_schema(M::NAME) else {
+            return false.into();
+        };
         generator.definitions_mut().extend(message.definitions);
         message.root.into()
     }

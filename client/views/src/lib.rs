@@ -1,14 +1,21 @@
-//! The read layer: turns the ledger's responses into typed values, which the CLI and the console render.
+//! The read layer: turns the ledger's responses into typed values, which the CLI and the console
+//! render.
 //!
-//! A read takes a [`Connection`] and returns a [`WithBasis`]: the value, and whether it was verified against the trust policy or only
-//! reported by one node. Nothing here prints, or knows of terminals or HTML.
+//! A read takes a [`Connection`] and returns a [`WithBasis`]: the value, and whether it was
+//! verified against the trust policy or only reported by one node. Nothing here prints, or knows of
+//! terminals or HTML.
 //!
-//! A type that implements [`Document`] is what `--output json` prints. Its JSON and its schema are both derived from the type, and
-//! [`schemas`] lists them all. A field may be added to a document; renaming, removing or retyping one takes a new version.
+//! A type that implements [`Document`] is what `--output json` prints. Its JSON and its schema are
+//! both derived from the type, and [`schemas`] lists them all. A field may be added to a document;
+//! renaming, removing or retyping one takes a new version.
 //!
-//! Errors are [`anyhow::Error`]s around the client library's typed errors, which [`error`] classifies.
+//! Errors are [`anyhow::Error`]s around the client library's typed errors, which [`error`]
+//! classifies.
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+#![cfg_attr(
+    test,
+    allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
+)]
 
 pub mod access;
 pub mod action;

@@ -1,4 +1,5 @@
-//! Lineage queries: the entries that keys lead to, verified page by page, with a proof that none is left out.
+//! Lineage queries: the entries that keys lead to, verified page by page, with a proof that none is
+//! left out.
 
 mod blocked;
 mod live;
@@ -31,19 +32,33 @@ use crate::{basis::WithBasis, connection::Connection, entry::session_of, json::D
 
 const PAGE_ENTRIES: u32 = 500;
 
-/// Runs a query. Each page goes to `each`, with the origin of its log, once it is verified and its checkpoint is consistent with the
-/// stored one. The log records the query and its purpose.
+/// Runs a query. Each page goes to `each`, with the origin of its log, once it is verified and its
+/// checkpoint is consistent with the stored one. The log records the query and its purpose.
 pub async fn trace(
     query: v1::LineageQuestion,
     purpose: String,
     connection: &Connection,
     mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
 ) -> Result<QueryResult> {
-    let (purpose, query) = (names::query_purpose(&query, &purpose, connection)?, names::query(query, connection).await?);
+    let (purpose, query) = (
+        names::query_purpose(&query, &purpose, connection)?,
+        names::query(query, connection).await?,
+    );
     let starts = cut_keys(&query, connection).await?;
-    let of_cut = v1::LineageQuestion { starts, direction: LineageDirection::Unspecified.into(), depth: 0, ..query.clone() };
+    let of_cut = v1::LineageQuestion {
+        starts,
+        direction: LineageDirection::Unspecified.into(),
+        depth: 0,
+        ..query.clone()
+    };
     let mut cut = CutResources::default();
-    let mut count = |traced: &TracedPage| traced.verified.found.iter().for_each(|one| cut.add(&one.entry));
+    let mut count = |traced: &TracedPage| {
+        traced
+            .verified
+            .found
+            .iter()
+            .for_each(|one| cut.add(&one.entry))
+    };
     let result = read_pages(query, purpose.clone(), connection, |traced, origin| {
         count(traced);
         each(traced, origin)
@@ -56,18 +71,36 @@ pub async fn trace(
         })
         .await?;
     }
-    Ok(QueryResult { resource_gap: cut.gap(&result.summary.question), ..result })
+    Ok(QueryResult {
+        resource_gap: cut.gap(&result.summary.question),
+        ..result
+    })
 }
 
-/// For a query that starts at resources or systems, returns the keys of the entries whose resources were cut: any of them may belong to the
-/// result. A key is left out if the node reports no such entry.
-pub async fn cut_keys(query: &v1::LineageQuestion, connection: &Connection) -> Result<Vec<v1::Key>> {
-    let affected = query.starts.iter().filter(|start| matches!(start.dimension(), Dimension::Resource | Dimension::System));
+/// For a query that starts at resources or systems, returns the keys of the entries whose resources
+/// were cut: any of them may belong to the result. A key is left out if the node reports no such
+/// entry.
+pub async fn cut_keys(
+    query: &v1::LineageQuestion,
+    connection: &Connection,
+) -> Result<Vec<v1::Key>> {
+    let affected = query
+        .starts
+        .iter()
+        .filter(|start| matches!(start.dimension(), Dimension::Resource | Dimension::System));
     let tenants: BTreeSet<_> = affected.map(|start| start.tenant_id.as_str()).collect();
-    let mut keys: Vec<_> = tenants.into_iter().map(|tenant| key(tenant, Dimension::System, cut::SYSTEM)).collect();
+    let mut keys: Vec<_> = tenants
+        .into_iter()
+        .map(|tenant| key(tenant, Dimension::System, cut::SYSTEM))
+        .collect();
     keys.retain(|key| !query.starts.contains(key));
     match connection.count_keys(&keys, 0).await {
-        Ok(counts) => Ok(keys.into_iter().zip(counts).filter(|(_, count)| count.entries > 0).map(|(key, _)| key).collect()),
+        Ok(counts) => Ok(keys
+            .into_iter()
+            .zip(counts)
+            .filter(|(_, count)| count.entries > 0)
+            .map(|(key, _)| key)
+            .collect()),
         // The query has to show it.
         Err(error) if error.downcast_ref::<CallError>().is_some_and(cannot_count) => Ok(keys),
         Err(error) => Err(error),
@@ -76,7 +109,10 @@ pub async fn cut_keys(query: &v1::LineageQuestion, connection: &Connection) -> R
 
 /// Nodes of the first release cannot count, and nobody counts an ended log that is not served.
 fn cannot_count(error: &CallError) -> bool {
-    matches!(error, CallError::Refused(_)) || error.refusal().is_some_and(|it| it.reason == proofline_proto::Reason::LogNotHere)
+    matches!(error, CallError::Refused(_))
+        || error
+            .refusal()
+            .is_some_and(|it| it.reason == proofline_proto::Reason::LogNotHere)
 }
 
 async fn read_pages(
@@ -85,35 +121,76 @@ async fn read_pages(
     connection: &Connection,
     mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
 ) -> Result<QueryResult> {
-    let request =
-        v1::TraceLineageRequest { question: Some(query), kind: v1::AccessKind::Lineage.into(), purpose, page_entries: PAGE_ENTRIES };
+    let request = v1::TraceLineageRequest {
+        question: Some(query),
+        kind: v1::AccessKind::Lineage.into(),
+        purpose,
+        page_entries: PAGE_ENTRIES,
+    };
     let held_before = connection.held_sizes()?;
-    let mut pages = connection.client.trace(connection.policy()?, request).await?;
+    let mut pages = connection
+        .client
+        .trace(connection.policy()?, request)
+        .await?;
     let (mut seen_logs, mut origin) = (BTreeSet::new(), connection.profile.origin.clone());
     while let Some(traced) = pages.next().await? {
         let log = logs::note_size(&traced.page.checkpoint).map_or(0, logs::log_of);
-        // The first part of each log fixes its window: only that one must be under the newest checkpoint.
+        // The first part of each log fixes its window: only that one must be under the newest
+        // checkpoint.
         if seen_logs.insert(log) {
-            connection.compare_newest(&traced.page.checkpoint, &held_before).await?;
+            connection
+                .compare_newest(&traced.page.checkpoint, &held_before)
+                .await?;
         } else if traced.page.number == 0 {
             connection.compare(&traced.page.checkpoint).await?;
         }
         if traced.page.number == 0 {
-            origin = Checkpoint::parse_note(&traced.page.checkpoint)?.origin.to_string();
+            origin = Checkpoint::parse_note(&traced.page.checkpoint)?
+                .origin
+                .to_string();
         }
         each(&traced, &origin)?;
     }
-    let segments: Vec<_> = pages.stretches().iter().filter(|it| it.is_one_of_several()).cloned().collect();
+    let segments: Vec<_> = pages
+        .stretches()
+        .iter()
+        .filter(|it| it.is_one_of_several())
+        .cloned()
+        .collect();
     let summary = pages.finish().context("the ledger's answer has no page")?;
-    let ends = segments.iter().filter_map(LogSegment::passed_end).filter(LogEnd::is_loss);
+    let ends = segments
+        .iter()
+        .filter_map(LogSegment::passed_end)
+        .filter(LogEnd::is_loss);
     let lost: Vec<_> = ends.map(|end| logs::log_of(end.size().0)).collect();
-    let reports = if lost.is_empty() { Vec::new() } else { connection.client.loss_reports_for(&summary.question.to_message()).await? };
-    let reported_losses = reports.iter().filter(|report| lost.contains(&report.log)).map(reported_loss).collect();
-    Ok(QueryResult { summary, segments, resource_gap: None, reported_losses })
+    let reports = if lost.is_empty() {
+        Vec::new()
+    } else {
+        connection
+            .client
+            .loss_reports_for(&summary.question.to_message())
+            .await?
+    };
+    let reported_losses = reports
+        .iter()
+        .filter(|report| lost.contains(&report.log))
+        .map(reported_loss)
+        .collect();
+    Ok(QueryResult {
+        summary,
+        segments,
+        resource_gap: None,
+        reported_losses,
+    })
 }
 
-/// Returns the verified entries that carry one of the keys, in log order. Without keys, every entry of the window.
-pub async fn entries(keys: Vec<v1::Key>, window: &Window, connection: &Connection) -> Result<(Vec<LogEntry>, QueryResult)> {
+/// Returns the verified entries that carry one of the keys, in log order. Without keys, every entry
+/// of the window.
+pub async fn entries(
+    keys: Vec<v1::Key>,
+    window: &Window,
+    connection: &Connection,
+) -> Result<(Vec<LogEntry>, QueryResult)> {
     entries_of_query(window.entries_of(keys), window, connection).await
 }
 
@@ -141,19 +218,28 @@ pub struct BlastRadius {
     #[serde(serialize_with = "by_dimension_name")]
     #[schemars(with = "BTreeMap<String, BTreeSet<String>>")]
     pub reached: BTreeMap<Dimension, BTreeSet<String>>,
-    /// The resources, systems, servers and tools that only denied or waiting calls name. They are not among the reached ones.
+    /// The resources, systems, servers and tools that only denied or waiting calls name. They are
+    /// not among the reached ones.
     #[serde(serialize_with = "by_dimension_name")]
     #[schemars(with = "BTreeMap<String, BTreeSet<String>>")]
     pub blocked: BTreeMap<Dimension, BTreeSet<String>>,
-    /// The records that outcomes and data accesses report. Where several reporters saw a session, the one that saw most counts.
+    /// The records that outcomes and data accesses report. Where several reporters saw a session,
+    /// the one that saw most counts.
     pub records: Decimal,
     /// The money that outcomes report as paid, in minor units.
     pub amount_minor: Decimal,
     pub summary: QueryResult,
 }
 
-fn by_dimension_name<S: Serializer>(reached: &BTreeMap<Dimension, BTreeSet<String>>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(reached.iter().map(|(dimension, values)| (dimension_name(*dimension), values)))
+fn by_dimension_name<S: Serializer>(
+    reached: &BTreeMap<Dimension, BTreeSet<String>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(
+        reached
+            .iter()
+            .map(|(dimension, values)| (dimension_name(*dimension), values)),
+    )
 }
 
 /// Follows keys as deep as a query may go.
@@ -164,49 +250,106 @@ pub async fn blast_radius(
     connection: &Connection,
 ) -> Result<WithBasis<BlastRadius>> {
     let mut reached = BTreeMap::<Dimension, BTreeSet<String>>::new();
-    let (mut tally, mut counted, mut attempts) = (QuantityTally::default(), BTreeSet::new(), Attempts::default());
-    // A credential also leads to the runs that used it earlier, which a session cannot have reached. A start key's entries come first.
+    let (mut tally, mut counted, mut attempts) = (
+        QuantityTally::default(),
+        BTreeSet::new(),
+        Attempts::default(),
+    );
+    // A credential also leads to the runs that used it earlier, which a session cannot have
+    // reached. A start key's entries come first.
     let session = match (starts.as_slice(), direction) {
-        ([start], LineageDirection::Down) if start.dimension() == Dimension::Session => Some(start.value.clone()),
+        ([start], LineageDirection::Down) if start.dimension() == Dimension::Session => {
+            Some(start.value.clone())
+        }
         _ => None,
     };
     let (mut began, mut early, mut late) = (None, BTreeSet::new(), BTreeSet::new());
-    let summary = trace(window.query(starts, direction, DEPTH_MAX), window.purpose.clone(), connection, |traced, _| {
-        let entries: Vec<_> = traced.verified.found.iter().map(|one| &one.entry).filter(|entry| counted.insert(entry.index)).collect();
-        let own = entries.iter().filter(|entry| Some(session_of(entry)) == session.as_deref());
-        began = own.map(|entry| entry.index).chain(began).min();
-        for entry in entries {
-            let keys = EntryKeys::of(entry);
-            let named = keys.carried.iter().chain(&keys.down).map(|key| (key.dimension, key.value.clone()));
-            if began.is_some_and(|began| entry.index < began) {
-                early.extend(named);
-                continue;
+    let summary = trace(
+        window.query(starts, direction, DEPTH_MAX),
+        window.purpose.clone(),
+        connection,
+        |traced, _| {
+            let entries: Vec<_> = traced
+                .verified
+                .found
+                .iter()
+                .map(|one| &one.entry)
+                .filter(|entry| counted.insert(entry.index))
+                .collect();
+            let own = entries
+                .iter()
+                .filter(|entry| Some(session_of(entry)) == session.as_deref());
+            began = own.map(|entry| entry.index).chain(began).min();
+            for entry in entries {
+                let keys = EntryKeys::of(entry);
+                let named = keys
+                    .carried
+                    .iter()
+                    .chain(&keys.down)
+                    .map(|key| (key.dimension, key.value.clone()));
+                if began.is_some_and(|began| entry.index < began) {
+                    early.extend(named);
+                    continue;
+                }
+                late.extend(named);
+                tally.add(entry);
+                attempts.add(entry, &keys);
+                // A downward query does not visit agents, so take those that acted from the
+                // entries.
+                let agent = entry
+                    .event
+                    .as_ref()
+                    .and_then(|event| event.attribution.as_ref()?.agent.as_ref())
+                    .map(|agent| agent.agent_id.clone());
+                reached
+                    .entry(Dimension::Agent)
+                    .or_default()
+                    .extend(agent.filter(|id| !id.is_empty()));
             }
-            late.extend(named);
-            tally.add(entry);
-            attempts.add(entry, &keys);
-            // A downward query does not visit agents, so take those that acted from the entries.
-            let agent =
-                entry.event.as_ref().and_then(|event| event.attribution.as_ref()?.agent.as_ref()).map(|agent| agent.agent_id.clone());
-            reached.entry(Dimension::Agent).or_default().extend(agent.filter(|id| !id.is_empty()));
-        }
-        for node in &traced.verified.nodes {
-            reached.entry(node.key.dimension).or_default().insert(node.key.value.clone());
-        }
-        Ok(())
-    })
+            for node in &traced.verified.nodes {
+                reached
+                    .entry(node.key.dimension)
+                    .or_default()
+                    .insert(node.key.value.clone());
+            }
+            Ok(())
+        },
+    )
     .await?;
     let blocked = attempts.blocked();
-    let stopped = blocked.iter().flat_map(|(dimension, values)| values.iter().map(move |value| (dimension, value)));
-    for (dimension, value) in early.difference(&late).map(|(dimension, value)| (dimension, value)).chain(stopped) {
+    let stopped = blocked
+        .iter()
+        .flat_map(|(dimension, values)| values.iter().map(move |value| (dimension, value)));
+    for (dimension, value) in early
+        .difference(&late)
+        .map(|(dimension, value)| (dimension, value))
+        .chain(stopped)
+    {
         reached.entry(*dimension).or_default().remove(value);
     }
     reached.retain(|_, values| !values.is_empty());
-    let (records, amount_minor) = (tally.total().records.into(), tally.total().amount_minor.into());
-    Ok(WithBasis { basis: summary.basis(), value: BlastRadius { reached, blocked, records, amount_minor, summary } })
+    let (records, amount_minor) = (
+        tally.total().records.into(),
+        tally.total().amount_minor.into(),
+    );
+    Ok(WithBasis {
+        basis: summary.basis(),
+        value: BlastRadius {
+            reached,
+            blocked,
+            records,
+            amount_minor,
+            summary,
+        },
+    })
 }
 
-/// Counts the entries of each key in all logs, and separately those since a time. The log does not record this.
-pub async fn count(keys: &[v1::Key], since_unix_ns: u64, connection: &Connection) -> Result<WithBasis<Vec<v1::KeyCount>>> {
+/// Counts the entries of each key in all logs, and separately those since a time. The log does not
+/// record this.
+pub async fn count(
+    keys: &[v1::Key],
+    since_unix_ns: u64,
+    connection: &Connection,
+) -> Result<WithBasis<Vec<v1::KeyCount>>> {
     Ok(connection.reported(connection.count_keys(keys, since_unix_ns).await?))
 }

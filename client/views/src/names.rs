@@ -1,65 +1,137 @@
 //! Translates what an operator types into the names that the log has.
 //!
-//! The privacy filter writes an e-mail address, or a user name in a home path, as a pseudonym. Older entries may have it under an older
-//! key, or in clear. Always true: a name that the filter would hide is returned in clear only if the log already has it that way.
+//! The privacy filter writes an e-mail address, or a user name in a home path, as a pseudonym.
+//! Older entries may have it under an older key, or in clear. Always true: a name that the filter
+//! would hide is returned in clear only if the log already has it that way.
 
 mod command;
 
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use proofline_client::{EventFilter, PrivacyError, PseudonymKey, Redactor, SessionName, Spellings, addresses};
+use proofline_client::{
+    EventFilter, PrivacyError, PseudonymKey, Redactor, SessionName, Spellings, addresses,
+};
 use proofline_proto::v1::{self, Dimension};
 
 pub use self::command::{operator_subject, passkey_subjects, private_action, targets};
 use crate::connection::Connection;
 
-/// Returns the ways in which the log may have a name: the current one first, and the clear one only if an entry has it.
+/// Returns the ways in which the log may have a name: the current one first, and the clear one only
+/// if an entry has it.
 ///
 /// # Errors
-/// [`PrivacyError::NoKey`] if the name needs a pseudonym, there is no key, and the log does not have the name in clear.
-pub async fn spellings(tenant: &str, dimension: Dimension, typed: &str, connection: &Connection) -> Result<Vec<String>> {
-    let Some(candidates) = candidates(tenant, dimension, typed, connection)? else { return Ok(vec![typed.to_owned()]) };
-    let is_in_log = !in_log(tenant, dimension, vec![typed.to_owned()], connection).await.is_empty();
+/// [`PrivacyError::NoKey`] if the name needs a pseudonym, there is no key, and the log does not
+/// have the name in clear.
+pub async fn spellings(
+    tenant: &str,
+    dimension: Dimension,
+    typed: &str,
+    connection: &Connection,
+) -> Result<Vec<String>> {
+    let Some(candidates) = candidates(tenant, dimension, typed, connection)? else {
+        return Ok(vec![typed.to_owned()]);
+    };
+    let is_in_log = !in_log(tenant, dimension, vec![typed.to_owned()], connection)
+        .await
+        .is_empty();
     if candidates.is_empty() {
         let missing = no_key(tenant, connection)?;
         if !is_in_log {
             return Err(missing.into());
         }
-        connection.warn(&format!("warning: this covers only the entries that have the name in clear; {missing}"));
+        connection.warn(&format!(
+            "warning: this covers only the entries that have the name in clear; {missing}"
+        ));
     }
-    Ok(candidates.into_iter().chain(is_in_log.then(|| typed.to_owned())).collect())
+    Ok(candidates
+        .into_iter()
+        .chain(is_in_log.then(|| typed.to_owned()))
+        .collect())
 }
 
 /// Returns the spellings of a name that entries have, or else the current one.
-pub async fn recorded(tenant: &str, dimension: Dimension, typed: &str, connection: &Connection) -> Result<Vec<String>> {
+pub async fn recorded(
+    tenant: &str,
+    dimension: Dimension,
+    typed: &str,
+    connection: &Connection,
+) -> Result<Vec<String>> {
     let mut all = spellings(tenant, dimension, typed, connection).await?;
-    let found = if all.len() > 1 { in_log(tenant, dimension, all.clone(), connection).await } else { Vec::new() };
+    let found = if all.len() > 1 {
+        in_log(tenant, dimension, all.clone(), connection).await
+    } else {
+        Vec::new()
+    };
     all.truncate(1);
     Ok(if found.is_empty() { all } else { found })
 }
 
-/// Returns the [`spellings`] of a person of an issuer, and those among them that entries have as a principal. An owner of payloads need not
-/// be one.
-pub async fn subjects(tenant: &str, issuer: &str, typed: &str, connection: &Connection) -> Result<(Vec<String>, Vec<String>)> {
-    let prefix = if issuer.is_empty() { String::new() } else { format!("{issuer} ") };
-    let all = spellings(tenant, Dimension::Principal, &format!("{prefix}{typed}"), connection).await?;
-    let found = if all.len() > 1 { in_log(tenant, Dimension::Principal, all.clone(), connection).await } else { Vec::new() };
-    let subjects = |principals: Vec<String>| principals.iter().map(|it| it.strip_prefix(&prefix).unwrap_or(it).to_owned()).collect();
+/// Returns the [`spellings`] of a person of an issuer, and those among them that entries have as a
+/// principal. An owner of payloads need not be one.
+pub async fn subjects(
+    tenant: &str,
+    issuer: &str,
+    typed: &str,
+    connection: &Connection,
+) -> Result<(Vec<String>, Vec<String>)> {
+    let prefix = if issuer.is_empty() {
+        String::new()
+    } else {
+        format!("{issuer} ")
+    };
+    let all = spellings(
+        tenant,
+        Dimension::Principal,
+        &format!("{prefix}{typed}"),
+        connection,
+    )
+    .await?;
+    let found = if all.len() > 1 {
+        in_log(tenant, Dimension::Principal, all.clone(), connection).await
+    } else {
+        Vec::new()
+    };
+    let subjects = |principals: Vec<String>| {
+        principals
+            .iter()
+            .map(|it| it.strip_prefix(&prefix).unwrap_or(it).to_owned())
+            .collect()
+    };
     Ok((subjects(all), subjects(found)))
 }
 
 /// Returns the name of a session as the log has it.
 pub async fn session(tenant: &str, typed: &str, connection: &Connection) -> Result<SessionName> {
-    let session_id = recorded(tenant, Dimension::Session, typed, connection).await?.into_iter().next().unwrap_or_default();
-    Ok(SessionName { tenant_id: tenant.to_owned(), session_id })
+    let session_id = recorded(tenant, Dimension::Session, typed, connection)
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
+    Ok(SessionName {
+        tenant_id: tenant.to_owned(),
+        session_id,
+    })
 }
 
 /// Replaces each start key of a query with its spellings.
-pub async fn query(mut query: v1::LineageQuestion, connection: &Connection) -> Result<v1::LineageQuestion> {
+pub async fn query(
+    mut query: v1::LineageQuestion,
+    connection: &Connection,
+) -> Result<v1::LineageQuestion> {
     for start in std::mem::take(&mut query.starts) {
-        for value in spellings(&start.tenant_id, start.dimension(), &start.value, connection).await? {
-            let key = v1::Key { value, ..start.clone() };
+        for value in spellings(
+            &start.tenant_id,
+            start.dimension(),
+            &start.value,
+            connection,
+        )
+        .await?
+        {
+            let key = v1::Key {
+                value,
+                ..start.clone()
+            };
             if !query.starts.contains(&key) {
                 query.starts.push(key);
             }
@@ -69,60 +141,109 @@ pub async fn query(mut query: v1::LineageQuestion, connection: &Connection) -> R
 }
 
 /// Returns the purpose of a query as the log may record it.
-pub fn query_purpose(query: &v1::LineageQuestion, purpose: &str, connection: &Connection) -> Result<String> {
-    free_text(query.starts.iter().map(|key| key.tenant_id.as_str()).max().unwrap_or_default(), purpose, connection)
+pub fn query_purpose(
+    query: &v1::LineageQuestion,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<String> {
+    free_text(
+        query
+            .starts
+            .iter()
+            .map(|key| key.tenant_id.as_str())
+            .max()
+            .unwrap_or_default(),
+        purpose,
+        connection,
+    )
 }
 
-/// Translates the filter of a session list, which the log does not record. A resource can have only one spelling in it.
+/// Translates the filter of a session list, which the log does not record. A resource can have only
+/// one spelling in it.
 pub async fn session_filter(
     tenant: &str,
     mut filter: v1::SessionFilter,
     issuers: &BTreeSet<String>,
     connection: &Connection,
 ) -> Result<v1::SessionFilter> {
-    for typed in filter.subjects.clone().iter().filter(|typed| is_private(Dimension::Principal, typed)) {
+    for typed in filter
+        .subjects
+        .clone()
+        .iter()
+        .filter(|typed| is_private(Dimension::Principal, typed))
+    {
         let keys = connection.tenant_keys.pseudonym_keys(tenant)?;
         if keys.is_empty() {
-            connection.warn(&format!("warning: this lists only sessions that have the name in clear; {}", no_key(tenant, connection)?));
+            connection.warn(&format!(
+                "warning: this lists only sessions that have the name in clear; {}",
+                no_key(tenant, connection)?
+            ));
         }
         let spellings = Spellings::of_id(&Redactor::default(), &keys, typed);
-        let spellings = issuers.iter().fold(spellings, |spellings, issuer| spellings.with_imported(&keys, issuer));
-        filter.subjects.extend(spellings.pseudonymous().iter().cloned());
+        let spellings = issuers.iter().fold(spellings, |spellings, issuer| {
+            spellings.with_imported(&keys, issuer)
+        });
+        filter
+            .subjects
+            .extend(spellings.pseudonymous().iter().cloned());
     }
     filter.subjects.sort();
     filter.subjects.dedup();
-    let mut resources = recorded(tenant, Dimension::Resource, &filter.resource, connection).await?.into_iter();
+    let mut resources = recorded(tenant, Dimension::Resource, &filter.resource, connection)
+        .await?
+        .into_iter();
     filter.resource = resources.next().unwrap_or_default();
     if resources.next().is_some() {
-        connection
-            .warn("warning: older entries spell this resource differently, and are not listed; `proofline lineage --resource` has all");
+        connection.warn(
+            "warning: older entries spell this resource differently, and are not listed; \
+             `proofline lineage --resource` has all",
+        );
     }
     Ok(filter)
 }
 
-/// Replaces the addresses in a reason or a purpose with their pseudonyms. Without a key it removes them: a reason must not hold up a
-/// containment.
+/// Replaces the addresses in a reason or a purpose with their pseudonyms. Without a key it removes
+/// them: a reason must not hold up a containment.
 pub fn free_text(tenant: &str, text: &str, connection: &Connection) -> Result<String> {
     if !proofline_client::has_address(text) {
         return Ok(text.to_owned());
     }
-    let keys = if matches!(tenant, "" | "*") { Vec::new() } else { connection.tenant_keys.pseudonym_keys(tenant)? };
+    let keys = if matches!(tenant, "" | "*") {
+        Vec::new()
+    } else {
+        connection.tenant_keys.pseudonym_keys(tenant)?
+    };
     if let Some(current) = keys.into_iter().next() {
-        return Ok(EventFilter::new(&Redactor::default(), current).text(text).into_owned());
+        return Ok(EventFilter::new(&Redactor::default(), current)
+            .text(text)
+            .into_owned());
     }
-    connection.warn("note: e-mail addresses must not enter the log, and no pseudonym key applies here, so they are recorded as [address]");
-    Ok(addresses(text).fold(text.to_owned(), |text, address| text.replacen(address, "[address]", 1)))
+    connection.warn(
+        "note: e-mail addresses must not enter the log, and no pseudonym key applies here, so \
+         they are recorded as [address]",
+    );
+    Ok(addresses(text).fold(text.to_owned(), |text, address| {
+        text.replacen(address, "[address]", 1)
+    }))
 }
 
-/// Returns the spellings that hide a name: `None` if it needs no hiding, and none if the key is missing.
-pub fn candidates(tenant: &str, dimension: Dimension, typed: &str, connection: &Connection) -> Result<Option<Vec<String>>> {
+/// Returns the spellings that hide a name: `None` if it needs no hiding, and none if the key is
+/// missing.
+pub fn candidates(
+    tenant: &str,
+    dimension: Dimension,
+    typed: &str,
+    connection: &Connection,
+) -> Result<Option<Vec<String>>> {
     if !is_private(dimension, typed) {
         return Ok(None);
     }
     let mut keys = connection.tenant_keys.pseudonym_keys(tenant)?;
     let [one, other] = [0, 1].map(|byte| PseudonymKey::new([byte; 32]));
     // The mark of a secret does not depend on the key.
-    if keys.is_empty() && spell(dimension, typed, std::slice::from_ref(&one)) == spell(dimension, typed, &[other]) {
+    if keys.is_empty()
+        && spell(dimension, typed, std::slice::from_ref(&one)) == spell(dimension, typed, &[other])
+    {
         keys.push(one);
     }
     Ok(Some(spell(dimension, typed, &keys)))
@@ -138,28 +259,61 @@ fn spell(dimension: Dimension, typed: &str, keys: &[PseudonymKey]) -> Vec<String
         Dimension::Principal => {
             let (issuer, subject) = typed.split_once(' ').unwrap_or(("", typed));
             let spellings = Spellings::of_id(&redactor, keys, subject);
-            let spellings = if spellings.pseudonymous().is_empty() { spellings } else { spellings.with_imported(keys, issuer) };
-            spellings.pseudonymous().iter().map(|subject| format!("{issuer} {subject}").trim_start().to_owned()).collect()
+            let spellings = if spellings.pseudonymous().is_empty() {
+                spellings
+            } else {
+                spellings.with_imported(keys, issuer)
+            };
+            spellings
+                .pseudonymous()
+                .iter()
+                .map(|subject| format!("{issuer} {subject}").trim_start().to_owned())
+                .collect()
         }
-        Dimension::Session | Dimension::ParentSession | Dimension::Credential | Dimension::Server => {
-            Spellings::of_id(&redactor, keys, typed).pseudonymous().to_vec()
+        Dimension::Session
+        | Dimension::ParentSession
+        | Dimension::Credential
+        | Dimension::Server => Spellings::of_id(&redactor, keys, typed)
+            .pseudonymous()
+            .to_vec(),
+        Dimension::Resource | Dimension::System | Dimension::Tool => {
+            Spellings::of_text(&redactor, keys, typed)
+                .pseudonymous()
+                .to_vec()
         }
-        Dimension::Resource | Dimension::System | Dimension::Tool => Spellings::of_text(&redactor, keys, typed).pseudonymous().to_vec(),
         _ => Vec::new(),
     }
 }
 
 /// Returns those of the names that an entry has. The log does not record this lookup.
-async fn in_log(tenant: &str, dimension: Dimension, names: Vec<String>, connection: &Connection) -> Vec<String> {
-    let keys: Vec<_> =
-        names.iter().map(|name| v1::Key { dimension: dimension.into(), tenant_id: tenant.to_owned(), value: name.clone() }).collect();
+async fn in_log(
+    tenant: &str,
+    dimension: Dimension,
+    names: Vec<String>,
+    connection: &Connection,
+) -> Vec<String> {
+    let keys: Vec<_> = names
+        .iter()
+        .map(|name| v1::Key {
+            dimension: dimension.into(),
+            tenant_id: tenant.to_owned(),
+            value: name.clone(),
+        })
+        .collect();
     let connection = &connection.with_short_timeout();
     connection.catch_up().await;
     match connection.count_keys(&keys, 0).await {
-        Ok(counts) => names.into_iter().zip(counts).filter(|(_, count)| count.entries > 0).map(|(name, _)| name).collect(),
+        Ok(counts) => names
+            .into_iter()
+            .zip(counts)
+            .filter(|(_, count)| count.entries > 0)
+            .map(|(name, _)| name)
+            .collect(),
         // Signing also works offline, and without a role that reads.
         Err(error) => {
-            connection.warn(&format!("warning: cannot check whether older entries spell the name differently: {error}"));
+            connection.warn(&format!(
+                "warning: cannot check whether older entries spell the name differently: {error}"
+            ));
             Vec::new()
         }
     }
@@ -167,5 +321,7 @@ async fn in_log(tenant: &str, dimension: Dimension, names: Vec<String>, connecti
 
 /// Returns the error that says where a tenant's pseudonym key belongs.
 pub fn no_key(tenant: &str, connection: &Connection) -> Result<PrivacyError> {
-    Ok(PrivacyError::NoKey { path: connection.tenant_keys.report(tenant)?.pseudonym.path })
+    Ok(PrivacyError::NoKey {
+        path: connection.tenant_keys.report(tenant)?.pseudonym.path,
+    })
 }

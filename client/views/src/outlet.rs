@@ -19,10 +19,18 @@ pub struct OutletList {
 /// Lists the outlets of a tenant, or with `*` of all tenants.
 pub async fn list(tenant: &str, connection: &Connection) -> Result<WithBasis<OutletList>> {
     let call = |link: Link, after_outlet_id| {
-        let request = v1::ListOutletsRequest { tenant_id: tenant.to_owned(), after_outlet_id, page_size: PAGE_SIZE };
+        let request = v1::ListOutletsRequest {
+            tenant_id: tenant.to_owned(),
+            after_outlet_id,
+            page_size: PAGE_SIZE,
+        };
         async move { link.control_api().list_outlets(request).await }
     };
-    let outlets = Proto::all(connection.all_pages(call, |page| (page.outlets, page.next_after)).await?);
+    let outlets = Proto::all(
+        connection
+            .all_pages(call, |page| (page.outlets, page.next_after))
+            .await?,
+    );
     Ok(connection.reported(OutletList { outlets }))
 }
 
@@ -31,7 +39,9 @@ pub fn row(status: &v1::OutletStatus) -> [String; 7] {
     let outlet = status.outlet.clone().unwrap_or_default();
     let (kind, endpoint) = match &outlet.kind {
         Some(Kind::SharedSignals(it)) => ("stream", it.endpoint.clone()),
-        Some(Kind::Webhook(it)) if it.format() == v1::WebhookFormat::Slack => ("slack", it.endpoint.clone()),
+        Some(Kind::Webhook(it)) if it.format() == v1::WebhookFormat::Slack => {
+            ("slack", it.endpoint.clone())
+        }
         Some(Kind::Webhook(it)) => ("webhook", it.endpoint.clone()),
         None => ("-", String::new()),
     };
@@ -42,10 +52,16 @@ pub fn row(status: &v1::OutletStatus) -> [String; 7] {
         endpoint,
         status.state().label().to_ascii_lowercase(),
         status.pending.to_string(),
-        status
-            .last
-            .as_ref()
-            .map_or_else(|| "-".to_owned(), |last| format!("{} (entry {})", describe::delivery_result(last.result()), status.last_index)),
+        status.last.as_ref().map_or_else(
+            || "-".to_owned(),
+            |last| {
+                format!(
+                    "{} (entry {})",
+                    describe::delivery_result(last.result()),
+                    status.last_index
+                )
+            },
+        ),
     ]
 }
 

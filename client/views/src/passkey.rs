@@ -1,6 +1,8 @@
-//! The exchange with the signing page: the link that asks it to sign a command, and the signed command that it sends back.
+//! The exchange with the signing page: the link that asks it to sign a command, and the signed
+//! command that it sends back.
 //!
-//! The page trusts nothing in the link. It decodes the command, recomputes the digests, and chooses the nonce and the expiry itself.
+//! The page trusts nothing in the link. It decodes the command, recomputes the digests, and chooses
+//! the nonce and the expiry itself.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
@@ -25,7 +27,8 @@ pub struct SigningRequest<'a> {
     pub origin: &'a str,
     /// The complete command, with its reason.
     pub action: &'a Action,
-    /// The request that the command answers. To approve it, call [`Approval::read_arguments`] first.
+    /// The request that the command answers. To approve it, call [`Approval::read_arguments`]
+    /// first.
     pub approval: Option<&'a Approval>,
     /// Where the page sends the person afterwards. Its origin must be in the page's configuration.
     pub return_to: &'a str,
@@ -52,15 +55,20 @@ struct Call<'a> {
     salt: Option<String>,
 }
 
-/// Returns whether the ledger accepts a passkey's signature of such a command, from a person who is enrolled for its tenant.
+/// Returns whether the ledger accepts a passkey's signature of such a command, from a person who is
+/// enrolled for its tenant.
 pub fn may_sign(action: &Action) -> bool {
     proofline_ledger::passkey_tenant(action).is_some()
 }
 
 impl SigningRequest<'_> {
-    /// Returns the link to the page. Fails, with a message for the person, if the page would refuse the command.
+    /// Returns the link to the page. Fails, with a message for the person, if the page would refuse
+    /// the command.
     pub fn link(&self) -> Result<String> {
-        ensure!(may_sign(self.action), "a passkey cannot sign this command: it takes an operator's signing key");
+        ensure!(
+            may_sign(self.action),
+            "a passkey cannot sign this command: it takes an operator's signing key"
+        );
         let call = match (self.action, self.approval) {
             (Action::ResolveApproval(it), Some(approval)) if it.verdict() == v1::Verdict::Allow => {
                 check_approvable(approval)?;
@@ -71,37 +79,75 @@ impl SigningRequest<'_> {
             }
             _ => None,
         };
-        let command = encoded(&v1::Command { action: Some(self.action.clone()) }.encode_to_vec());
-        let fragment = serde_json::to_vec(&Fragment { origin: self.origin, command, return_to: self.return_to, call })?;
+        let command = encoded(
+            &v1::Command {
+                action: Some(self.action.clone()),
+            }
+            .encode_to_vec(),
+        );
+        let fragment = serde_json::to_vec(&Fragment {
+            origin: self.origin,
+            command,
+            return_to: self.return_to,
+            call,
+        })?;
         Ok(format!("{}#{}", self.page_url, encoded(&fragment)))
     }
 }
 
-/// Fails, with a message for the person, unless the page can show all of a call. It can always deny one.
+/// Fails, with a message for the person, unless the page can show all of a call. It can always deny
+/// one.
 pub fn check_approvable(approval: &Approval) -> Result<()> {
     let refusal = "a passkey approves only a call whose arguments are shown in full";
-    match (&approval.call.arguments, &approval.call.preimage, approval.call.warning()) {
+    match (
+        &approval.call.arguments,
+        &approval.call.preimage,
+        approval.call.warning(),
+    ) {
         (CallArguments::Unavailable(why), ..) => bail!("{refusal}, and {why}"),
         (_, _, Some(warning)) => bail!("{refusal}, and {warning}"),
-        (_, Some(it), None) if it.content.len() <= ARGUMENTS_BYTES_MAX && std::str::from_utf8(&it.content).is_ok() => Ok(()),
+        (_, Some(it), None)
+            if it.content.len() <= ARGUMENTS_BYTES_MAX
+                && std::str::from_utf8(&it.content).is_ok() =>
+        {
+            Ok(())
+        }
         (..) => bail!("{refusal}, and these are no text of at most {ARGUMENTS_BYTES_MAX} bytes"),
     }
 }
 
-/// Parses the value of [`SIGNED_PARAMETER`], and returns the command with its action. Only the ledger can verify the signature.
+/// Parses the value of [`SIGNED_PARAMETER`], and returns the command with its action. Only the
+/// ledger can verify the signature.
 pub fn parse_signed(text: &str) -> Result<(v1::SignedCommand, Action)> {
-    let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).context("the signed command is not base64url")?;
+    let bytes = BASE64_URL_SAFE_NO_PAD
+        .decode(text)
+        .context("the signed command is not base64url")?;
     let signed: v1::SignedCommand = decode_canonical("SignedCommand", &bytes)?;
-    ensure!(signed.is_signed_by_passkeys_only(), "the command is not signed with a passkey");
-    let action = decode_canonical::<v1::Command>("Command", &signed.command)?.action.filter(may_sign);
-    Ok((signed, action.context("a passkey cannot sign this command")?))
+    ensure!(
+        signed.is_signed_by_passkeys_only(),
+        "the command is not signed with a passkey"
+    );
+    let action = decode_canonical::<v1::Command>("Command", &signed.command)?
+        .action
+        .filter(may_sign);
+    Ok((
+        signed,
+        action.context("a passkey cannot sign this command")?,
+    ))
 }
 
 fn call(approval: &Approval) -> Result<Call<'_>> {
-    let mut intent = approval.intent.clone().context("the node runs an older release, which does not show the call")?;
+    let mut intent = approval
+        .intent
+        .clone()
+        .context("the node runs an older release, which does not show the call")?;
     // An approval's digest leaves it out.
     intent.tool.iter_mut().for_each(|tool| tool.call_id.clear());
-    let preimage = approval.call.preimage.as_ref().filter(|_| check_approvable(approval).is_ok());
+    let preimage = approval
+        .call
+        .preimage
+        .as_ref()
+        .filter(|_| check_approvable(approval).is_ok());
     Ok(Call {
         agent_id: &approval.agent_id,
         intent: encoded(&intent.encode_to_vec()),
@@ -125,15 +171,29 @@ mod tests {
     /// Returns the link that approves a call, without the page's address.
     fn approval_link(arguments: &str, salt: Option<[u8; 32]>) -> Result<String> {
         let content = arguments.as_bytes().to_vec();
-        let digest = salt.map_or_else(|| Sha256::digest(&content).to_vec(), |salt| blake3::keyed_hash(&salt, &content).as_bytes().to_vec());
+        let digest = salt.map_or_else(
+            || Sha256::digest(&content).to_vec(),
+            |salt| blake3::keyed_hash(&salt, &content).as_bytes().to_vec(),
+        );
         let intent = v1::ActionIntent {
-            tool: Some(v1::Tool { name: "Bash".to_owned(), call_id: "call-1".to_owned(), ..Default::default() }),
-            resources: vec![v1::Resource { uri: "file:///srv".to_owned(), tags: vec!["ask-first".to_owned()], ..Default::default() }],
+            tool: Some(v1::Tool {
+                name: "Bash".to_owned(),
+                call_id: "call-1".to_owned(),
+                ..Default::default()
+            }),
+            resources: vec![v1::Resource {
+                uri: "file:///srv".to_owned(),
+                tags: vec!["ask-first".to_owned()],
+                ..Default::default()
+            }],
             action_digest: digest,
             ..Default::default()
         };
         let [tenant_id, session_id, agent_id] = ["acme", "run-42", "coder"].map(str::to_owned);
-        let action_digest = proofline_ledger::approval_digest(&tenant_id, &session_id, &agent_id, &intent).0.to_vec();
+        let action_digest =
+            proofline_ledger::approval_digest(&tenant_id, &session_id, &agent_id, &intent)
+                .0
+                .to_vec();
         let action = Action::ResolveApproval(v1::ResolveApproval {
             tenant_id: tenant_id.clone(),
             session_id: session_id.clone(),
@@ -143,42 +203,98 @@ mod tests {
             expires_unix_ns: 1_800_000_000_000_000_000,
             reason: "<b>fine</b>".to_owned(),
         });
-        let mut approval =
-            Approval::new(v1::Approval { tenant_id, session_id, agent_id, action_digest, intent: Some(intent), ..Default::default() })?;
+        let mut approval = Approval::new(v1::Approval {
+            tenant_id,
+            session_id,
+            agent_id,
+            action_digest,
+            intent: Some(intent),
+            ..Default::default()
+        })?;
         approval.call.arguments = CallArguments::Verified(arguments.to_owned());
-        approval.call.preimage = Some(ArgumentsPreimage { content, salt: salt.map(Vec::from) });
-        let (origin, return_to) = ("ledger.example/agents", "https://console.example.com/signed");
-        SigningRequest { page_url: "", origin, action: &action, approval: Some(&approval), return_to }.link()
+        approval.call.preimage = Some(ArgumentsPreimage {
+            content,
+            salt: salt.map(Vec::from),
+        });
+        let (origin, return_to) = (
+            "ledger.example/agents",
+            "https://console.example.com/signed",
+        );
+        SigningRequest {
+            page_url: "",
+            origin,
+            action: &action,
+            approval: Some(&approval),
+            return_to,
+        }
+        .link()
     }
 
     /// A browser test opens the same links in the signing page.
     #[test]
     fn the_links_are_those_that_the_page_is_tested_with() {
-        let hostile = json!({ "command": "echo \"<img src=x onerror=alert(1)>\"\n\u{202e}rm -rf /srv" }).to_string();
+        let hostile =
+            json!({ "command": "echo \"<img src=x onerror=alert(1)>\"\n\u{202e}rm -rf /srv" })
+                .to_string();
         let links = json!({ "sha256": approval_link("ls", None).unwrap(), "keyed": approval_link(&hostile, Some([7; 32])).unwrap() });
-        let file = std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../../cluster/e2e/browser/signing-links.json";
-        assert_eq!(serde_json::from_slice::<Value>(&std::fs::read(file).unwrap()).unwrap(), links, "{links}");
+        let file = std::env::var("CARGO_MANIFEST_DIR").unwrap()
+            + "/../../cluster/e2e/browser/signing-links.json";
+        assert_eq!(
+            serde_json::from_slice::<Value>(&std::fs::read(file).unwrap()).unwrap(),
+            links,
+            "{links}"
+        );
     }
 
     #[test]
     fn arguments_that_no_link_can_hold_are_not_approved() {
         assert!(approval_link(&"x".repeat(ARGUMENTS_BYTES_MAX), None).is_ok());
-        assert!(approval_link(&"x".repeat(ARGUMENTS_BYTES_MAX + 1), None).unwrap_err().to_string().contains("shown in full"));
+        assert!(
+            approval_link(&"x".repeat(ARGUMENTS_BYTES_MAX + 1), None)
+                .unwrap_err()
+                .to_string()
+                .contains("shown in full")
+        );
     }
 
     fn halt(tenant: &str) -> Action {
-        let target = v1::Target { kind: v1::TargetKind::Tenant.into(), tenant_id: tenant.to_owned(), id: String::new() };
-        Action::Contain(v1::Contain { target: Some(target), ..Default::default() })
+        let target = v1::Target {
+            kind: v1::TargetKind::Tenant.into(),
+            tenant_id: tenant.to_owned(),
+            id: String::new(),
+        };
+        Action::Contain(v1::Contain {
+            target: Some(target),
+            ..Default::default()
+        })
     }
 
     #[test]
     fn there_is_no_link_for_what_the_page_would_refuse() {
         let link = |action| {
-            SigningRequest { page_url: "https://sign.test/", origin: "log", action: &action, approval: None, return_to: "" }.link()
+            SigningRequest {
+                page_url: "https://sign.test/",
+                origin: "log",
+                action: &action,
+                approval: None,
+                return_to: "",
+            }
+            .link()
         };
-        assert!(link(halt("acme")).unwrap().starts_with("https://sign.test/#ey"));
-        let answer = v1::ResolveApproval { tenant_id: "acme".to_owned(), ..Default::default() };
-        for action in [halt("*"), Action::Release(v1::Release::default()), Action::ResolveApproval(answer)] {
+        assert!(
+            link(halt("acme"))
+                .unwrap()
+                .starts_with("https://sign.test/#ey")
+        );
+        let answer = v1::ResolveApproval {
+            tenant_id: "acme".to_owned(),
+            ..Default::default()
+        };
+        for action in [
+            halt("*"),
+            Action::Release(v1::Release::default()),
+            Action::ResolveApproval(answer),
+        ] {
             assert!(link(action).is_err());
         }
     }
@@ -186,9 +302,23 @@ mod tests {
     #[test]
     fn only_a_command_of_a_passkey_is_taken_back() {
         let returned = |action, public_key| {
-            let signature = v1::CommandSignature { public_key, passkey: Some(v1::PasskeyAssertion::default()), ..Default::default() };
-            let command = v1::Command { action: Some(action) }.encode_to_vec();
-            parse_signed(&encoded(&v1::SignedCommand { command, signatures: vec![signature], ..Default::default() }.encode_to_vec()))
+            let signature = v1::CommandSignature {
+                public_key,
+                passkey: Some(v1::PasskeyAssertion::default()),
+                ..Default::default()
+            };
+            let command = v1::Command {
+                action: Some(action),
+            }
+            .encode_to_vec();
+            parse_signed(&encoded(
+                &v1::SignedCommand {
+                    command,
+                    signatures: vec![signature],
+                    ..Default::default()
+                }
+                .encode_to_vec(),
+            ))
         };
         assert_eq!(returned(halt("acme"), Vec::new()).unwrap().1, halt("acme"));
         assert!(returned(halt("acme"), vec![1; 32]).is_err());

@@ -1,4 +1,5 @@
-//! What registrars have registered, apart from agents and collectors: operators, roles, purposes, MCP servers and tools.
+//! What registrars have registered, apart from agents and collectors: operators, roles, purposes,
+//! MCP servers and tools.
 
 use std::collections::BTreeSet;
 
@@ -20,9 +21,18 @@ pub struct OperatorList {
 
 pub async fn operators(connection: &Connection) -> Result<WithBasis<OperatorList>> {
     let call = |link: Link, after_operator_id| async move {
-        link.control_api().list_operators(v1::ListOperatorsRequest { after_operator_id, page_size: PAGE_SIZE }).await
+        link.control_api()
+            .list_operators(v1::ListOperatorsRequest {
+                after_operator_id,
+                page_size: PAGE_SIZE,
+            })
+            .await
     };
-    let operators = Proto::all(connection.all_pages(call, |page| (page.operators, page.next_after)).await?);
+    let operators = Proto::all(
+        connection
+            .all_pages(call, |page| (page.operators, page.next_after))
+            .await?,
+    );
     Ok(connection.reported(OperatorList { operators }))
 }
 
@@ -33,9 +43,19 @@ pub struct RoleList {
 }
 
 pub async fn roles(connection: &Connection) -> Result<WithBasis<RoleList>> {
-    let call =
-        |link: Link, after| async move { link.control_api().list_grants(v1::ListGrantsRequest { after, page_size: PAGE_SIZE }).await };
-    let grants = Proto::all(connection.all_pages(call, |page| (page.grants, page.next_after)).await?);
+    let call = |link: Link, after| async move {
+        link.control_api()
+            .list_grants(v1::ListGrantsRequest {
+                after,
+                page_size: PAGE_SIZE,
+            })
+            .await
+    };
+    let grants = Proto::all(
+        connection
+            .all_pages(call, |page| (page.grants, page.next_after))
+            .await?,
+    );
     Ok(connection.reported(RoleList { grants }))
 }
 
@@ -57,18 +77,39 @@ impl ProfileRoles {
 
 /// Fetches the caller's id and its grants.
 pub async fn own_grants(connection: &Connection) -> Result<v1::GetOwnRolesResponse> {
-    Ok(connection.client.call(|link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await }).await?)
+    Ok(connection
+        .client
+        .call(|link: Link| async move {
+            link.browse_api()
+                .get_own_roles(v1::GetOwnRolesRequest {})
+                .await
+        })
+        .await?)
 }
 
 /// Fetches the caller's roles, and expands a role for all tenants.
 pub async fn own_roles(connection: &Connection) -> Result<WithBasis<ProfileRoles>> {
     let own = own_grants(connection).await?;
-    let audited = own.grants.iter().filter(|it| it.role() == v1::Role::Auditor).map(|it| it.tenant_id.clone()).collect();
-    let mut tenants: BTreeSet<_> = own.grants.into_iter().filter(|it| it.role() != v1::Role::Collector).map(|it| it.tenant_id).collect();
+    let audited = own
+        .grants
+        .iter()
+        .filter(|it| it.role() == v1::Role::Auditor)
+        .map(|it| it.tenant_id.clone())
+        .collect();
+    let mut tenants: BTreeSet<_> = own
+        .grants
+        .into_iter()
+        .filter(|it| it.role() != v1::Role::Collector)
+        .map(|it| it.tenant_id)
+        .collect();
     if tenants.remove("*") {
         tenants.extend(collector::list(None, connection).await?.tenants());
     }
-    Ok(connection.reported(ProfileRoles { tenants, apply_version: own.apply_version, audited }))
+    Ok(connection.reported(ProfileRoles {
+        tenants,
+        apply_version: own.apply_version,
+        audited,
+    }))
 }
 
 /// The declared purposes of a tenant.
@@ -85,10 +126,18 @@ impl PurposeList {
 
 pub async fn purposes(tenant: &str, connection: &Connection) -> Result<WithBasis<PurposeList>> {
     let call = |link: Link, after_purpose_id| {
-        let request = v1::ListPurposesRequest { tenant_id: tenant.to_owned(), after_purpose_id, page_size: PAGE_SIZE };
+        let request = v1::ListPurposesRequest {
+            tenant_id: tenant.to_owned(),
+            after_purpose_id,
+            page_size: PAGE_SIZE,
+        };
         async move { link.control_api().list_purposes(request).await }
     };
-    let purposes = Proto::all(connection.all_pages(call, |page| (page.purposes, page.next_after)).await?);
+    let purposes = Proto::all(
+        connection
+            .all_pages(call, |page| (page.purposes, page.next_after))
+            .await?,
+    );
     Ok(connection.reported(PurposeList { purposes }))
 }
 
@@ -100,10 +149,18 @@ pub struct ServerList {
 
 pub async fn servers(tenant: &str, connection: &Connection) -> Result<WithBasis<ServerList>> {
     let call = |link: Link, after_server_id| {
-        let request = v1::ListServersRequest { tenant_id: tenant.to_owned(), after_server_id, page_size: PAGE_SIZE };
+        let request = v1::ListServersRequest {
+            tenant_id: tenant.to_owned(),
+            after_server_id,
+            page_size: PAGE_SIZE,
+        };
         async move { link.control_api().list_servers(request).await }
     };
-    let servers = Proto::all(connection.all_pages(call, |page| (page.servers, page.next_after)).await?);
+    let servers = Proto::all(
+        connection
+            .all_pages(call, |page| (page.servers, page.next_after))
+            .await?,
+    );
     Ok(connection.reported(ServerList { servers }))
 }
 
@@ -115,11 +172,21 @@ pub struct ToolList {
 
 pub async fn tools(tenant: &str, connection: &Connection) -> Result<WithBasis<ToolList>> {
     let call = |link: Link, after| {
-        let request = v1::ListToolsRequest { tenant_id: tenant.to_owned(), after, page_size: PAGE_SIZE };
+        let request = v1::ListToolsRequest {
+            tenant_id: tenant.to_owned(),
+            after,
+            page_size: PAGE_SIZE,
+        };
         async move { link.control_api().list_tools(request).await }
     };
-    let mut tools = Proto::all(connection.all_pages(call, |page| (page.tools, page.next_after)).await?);
+    let mut tools = Proto::all(
+        connection
+            .all_pages(call, |page| (page.tools, page.next_after))
+            .await?,
+    );
     // The node lists them in hash order.
-    tools.sort_by(|one, other| (&one.server_id, &one.tool_name).cmp(&(&other.server_id, &other.tool_name)));
+    tools.sort_by(|one, other| {
+        (&one.server_id, &one.tool_name).cmp(&(&other.server_id, &other.tool_name))
+    });
     Ok(connection.reported(ToolList { tools }))
 }

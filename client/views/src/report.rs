@@ -1,5 +1,5 @@
-//! The documents of commands that change the ledger or work on local files. The CLI fills them in; they are here so that one list has
-//! every schema.
+//! The documents of commands that change the ledger or work on local files. The CLI fills them in;
+//! they are here so that one list has every schema.
 
 pub mod admin;
 pub mod agents;

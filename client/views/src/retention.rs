@@ -26,13 +26,25 @@ pub struct HoldList {
 }
 
 /// Lists a tenant's holds. The active ones are those in force.
-pub async fn holds(tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<HoldList>> {
+pub async fn holds(
+    tenant: &str,
+    listing: Listing,
+    connection: &Connection,
+) -> Result<WithBasis<HoldList>> {
     let call = |link: Link, after_id| {
-        let request =
-            v1::ListHoldsRequest { tenant_id: tenant.to_owned(), released: listing == Listing::All, after_id, page_size: PAGE_SIZE };
+        let request = v1::ListHoldsRequest {
+            tenant_id: tenant.to_owned(),
+            released: listing == Listing::All,
+            after_id,
+            page_size: PAGE_SIZE,
+        };
         async move { link.control_api().list_holds(request).await }
     };
-    let holds = Proto::all(connection.all_pages(call, |page| (page.holds, page.next_after)).await?);
+    let holds = Proto::all(
+        connection
+            .all_pages(call, |page| (page.holds, page.next_after))
+            .await?,
+    );
     Ok(connection.reported(HoldList { holds }))
 }
 
@@ -63,7 +75,8 @@ pub struct Erasure {
     pub relay_telemetry_copies: Option<RelayDeadline>,
 }
 
-/// The time by which a running relay has destroyed what it delivered before an erasure. Relays are not asked.
+/// The time by which a running relay has destroyed what it delivered before an erasure. Relays are
+/// not asked.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct RelayDeadline {
     pub destroyed_by: String,
@@ -74,7 +87,10 @@ pub struct RelayDeadline {
 impl RelayDeadline {
     fn after(erased_unix_ns: u64, seconds: u64, now_unix_ns: u64) -> Self {
         let deadline = erased_unix_ns.saturating_add(seconds * SECOND_NS);
-        Self { destroyed_by: describe::time(deadline), passed: now_unix_ns >= deadline }
+        Self {
+            destroyed_by: describe::time(deadline),
+            passed: now_unix_ns >= deadline,
+        }
     }
 }
 
@@ -86,32 +102,67 @@ impl Erasure {
     }
 }
 
-pub async fn erasure(request: v1::GetErasureRequest, connection: &Connection) -> Result<WithBasis<Erasure>> {
+pub async fn erasure(
+    request: v1::GetErasureRequest,
+    connection: &Connection,
+) -> Result<WithBasis<Erasure>> {
     let response = Proto(get_erasure(request, connection).await?);
-    let deadline = |seconds| (response.erased_by != 0).then(|| RelayDeadline::after(response.erased_unix_ns, seconds, now_ns()));
-    let (relay_copies, relay_telemetry_copies) = (deadline(RELAY_COPY_S), deadline(RELAY_TELEMETRY_COPY_S));
-    Ok(connection.reported(Erasure { response, relay_copies, relay_telemetry_copies }))
+    let deadline = |seconds| {
+        (response.erased_by != 0)
+            .then(|| RelayDeadline::after(response.erased_unix_ns, seconds, now_ns()))
+    };
+    let (relay_copies, relay_telemetry_copies) =
+        (deadline(RELAY_COPY_S), deadline(RELAY_TELEMETRY_COPY_S));
+    Ok(connection.reported(Erasure {
+        response,
+        relay_copies,
+        relay_telemetry_copies,
+    }))
 }
 
-/// Asks a node for the command that erases an entry, or a session with those of its sub-agents. It has no ground yet.
-pub async fn erasure_command(request: v1::GetErasureRequest, connection: &Connection) -> Result<WithBasis<v1::ErasePayloads>> {
-    let response = get_erasure(v1::GetErasureRequest { with_command: true, ..request.clone() }, connection).await?;
+/// Asks a node for the command that erases an entry, or a session with those of its sub-agents. It
+/// has no ground yet.
+pub async fn erasure_command(
+    request: v1::GetErasureRequest,
+    connection: &Connection,
+) -> Result<WithBasis<v1::ErasePayloads>> {
+    let response = get_erasure(
+        v1::GetErasureRequest {
+            with_command: true,
+            ..request.clone()
+        },
+        connection,
+    )
+    .await?;
     let command = response.command.context("the node returned no command")?;
-    let has_session = request.session_id.is_empty() || command.session_ids.contains(&request.session_id);
-    if command.tenant_id != request.tenant_id || command.entry_index != request.entry_index || !has_session {
+    let has_session =
+        request.session_id.is_empty() || command.session_ids.contains(&request.session_id);
+    if command.tenant_id != request.tenant_id
+        || command.entry_index != request.entry_index
+        || !has_session
+    {
         bail!("the node returned a command that erases something else");
     }
     Ok(connection.reported(command))
 }
 
-async fn get_erasure(request: v1::GetErasureRequest, connection: &Connection) -> Result<v1::GetErasureResponse> {
+async fn get_erasure(
+    request: v1::GetErasureRequest,
+    connection: &Connection,
+) -> Result<v1::GetErasureResponse> {
     let names_payloads = request.entry_index != 0 || !request.session_id.is_empty();
     match connection.client.erasure(request).await {
         // Earlier releases see a request without a subject.
         Err(CallError::Refused(refusal))
-            if names_payloads && refusal.reason == Reason::Malformed && refusal.message.ends_with("no subject") =>
+            if names_payloads
+                && refusal.reason == Reason::Malformed
+                && refusal.message.ends_with("no subject") =>
         {
-            bail!("erasing a session or an entry needs nodes of release 0.3.0 or later, and {} runs an earlier one", connection.node())
+            bail!(
+                "erasing a session or an entry needs nodes of release 0.3.0 or later, and {} runs \
+                 an earlier one",
+                connection.node()
+            )
         }
         other => Ok(other?),
     }
@@ -123,7 +174,8 @@ mod tests {
 
     #[test]
     fn the_deadline_of_relays_passes_at_its_time_and_not_before() {
-        let passed = |now_s: u64| RelayDeadline::after(100 * SECOND_NS, 600, now_s * SECOND_NS).passed;
+        let passed =
+            |now_s: u64| RelayDeadline::after(100 * SECOND_NS, 600, now_s * SECOND_NS).passed;
         assert_eq!([passed(699), passed(700)], [false, true]);
     }
 }

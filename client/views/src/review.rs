@@ -19,7 +19,9 @@ pub use self::{
     access::{AccessReport, AuthorityReport, CredentialReport, UsageReport, access, authority},
     coverage::{CollectorReport, CoverageReport, collector_gaps, coverage},
     purpose::{PurposeProposal, StoppedCall, propose as propose_purpose},
-    unexplained::{ActorKind, INTENT_WINDOW_S, TenantCollectors, UnexplainedAccess, UnexplainedAccesses},
+    unexplained::{
+        ActorKind, INTENT_WINDOW_S, TenantCollectors, UnexplainedAccess, UnexplainedAccesses,
+    },
 };
 use crate::{
     basis::WithBasis,
@@ -61,22 +63,42 @@ pub struct ApprovalAnswer {
 }
 
 impl ApprovalAnswer {
-    /// Finds the answers to an intent's own request, and to earlier requests for the same action, among a session's entries.
-    pub fn all<'a>(intent: &LogEntry, entries: impl IntoIterator<Item = &'a LogEntry>) -> Vec<Self> {
+    /// Finds the answers to an intent's own request, and to earlier requests for the same action,
+    /// among a session's entries.
+    pub fn all<'a>(
+        intent: &LogEntry,
+        entries: impl IntoIterator<Item = &'a LogEntry>,
+    ) -> Vec<Self> {
         let digest = intent.event.as_ref().and_then(|event| {
-            let Some(v1::event::Body::ActionIntent(call)) = &event.body else { return None };
-            let agent = event.attribution.as_ref().and_then(|by| by.agent.as_ref()).map_or("", |agent| &agent.agent_id);
-            Some(approval_digest(&event.tenant_id, session_of(intent), agent, call).0.to_vec())
+            let Some(v1::event::Body::ActionIntent(call)) = &event.body else {
+                return None;
+            };
+            let agent = event
+                .attribution
+                .as_ref()
+                .and_then(|by| by.agent.as_ref())
+                .map_or("", |agent| &agent.agent_id);
+            Some(
+                approval_digest(&event.tenant_id, session_of(intent), agent, call)
+                    .0
+                    .to_vec(),
+            )
         });
         let read = |entry: &LogEntry| {
             let (answer, asked, of) = match command_of(entry)? {
-                Action::ResolveApproval(it) if it.verdict() == v1::Verdict::Allow => ("approved", it.intent_index, it.action_digest),
+                Action::ResolveApproval(it) if it.verdict() == v1::Verdict::Allow => {
+                    ("approved", it.intent_index, it.action_digest)
+                }
                 Action::ResolveApproval(it) => ("refused", it.intent_index, it.action_digest),
                 Action::WithdrawApproval(it) => ("withdrawn", it.intent_index, it.action_digest),
                 _ => return None,
             };
-            let concerns = asked == intent.index.0 || (entry.index < intent.index && Some(of) == digest);
-            concerns.then_some(Self { answer, decision: Proto(operator_decision(entry)?) })
+            let concerns =
+                asked == intent.index.0 || (entry.index < intent.index && Some(of) == digest);
+            concerns.then_some(Self {
+                answer,
+                decision: Proto(operator_decision(entry)?),
+            })
         };
         entries.into_iter().filter_map(read).collect()
     }
@@ -84,7 +106,12 @@ impl ApprovalAnswer {
 
 impl fmt::Display for ApprovalAnswer {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} by {}", self.answer, describe::operator_decision(Some(&self.decision), self.decision.index))
+        write!(
+            out,
+            "{} by {}",
+            self.answer,
+            describe::operator_decision(Some(&self.decision), self.decision.index)
+        )
     }
 }
 
@@ -101,25 +128,49 @@ pub struct ExplanationLink {
 }
 
 /// Explains the action that an entry belongs to, from the entries of its session.
-pub async fn action(index: u64, window: &Window, connection: &Connection) -> Result<WithBasis<ActionExplanation>> {
+pub async fn action(
+    index: u64,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<ActionExplanation>> {
     let entry = LogEntry::parse(&connection.client.entry(EntryIndex(index)).await?)?;
-    let session = entry.session.context("the entry belongs to no session, so it has no action")?;
+    let session = entry
+        .session
+        .context("the entry belongs to no session, so it has no action")?;
     let key = lineage::key(&session.tenant_id, Dimension::Session, &session.session_id);
     let (mut entries, summary) = lineage::entries(vec![key], window, connection).await?;
-    let commands: Vec<_> = entries.iter().filter(|it| it.event.is_none()).cloned().collect();
+    let commands: Vec<_> = entries
+        .iter()
+        .filter(|it| it.event.is_none())
+        .cloned()
+        .collect();
     entries.retain(|it| it.session.is_some());
     let mut chain = explain(&entries, EntryIndex(index))?;
     let linked = chain_entries(&chain, &entries);
     let prompts = Prompts::load(&entries, &linked, connection).await?;
-    let inherited = linked.iter().find_map(|call| prompts.of(call)).filter(|prompt| entries.iter().all(|it| it.index != prompt.index));
+    let inherited = linked
+        .iter()
+        .find_map(|call| prompts.of(call))
+        .filter(|prompt| entries.iter().all(|it| it.index != prompt.index));
     if let Some(prompt) = inherited {
         ensure!(
-            crate::entry::verified(prompt.index.0, connection).await?.entry.event == prompt.event,
+            crate::entry::verified(prompt.index.0, connection)
+                .await?
+                .entry
+                .event
+                == prompt.event,
             "entry {} is not the prompt that the node listed",
             prompt.index
         );
-        let link = ChainLink { index: prompt.index, detail: format!("the prompt of session {}", crate::entry::session_of(prompt)) };
-        chain.links.iter_mut().filter(|(name, _)| *name == LinkName::Intent).for_each(|(_, found)| *found = Some(link.clone()));
+        let link = ChainLink {
+            index: prompt.index,
+            detail: format!("the prompt of session {}", crate::entry::session_of(prompt)),
+        };
+        chain
+            .links
+            .iter_mut()
+            .filter(|(name, _)| *name == LinkName::Intent)
+            .for_each(|(_, found)| *found = Some(link.clone()));
     }
     let content = content::read_if_possible(&linked, &prompts, &window.purpose, connection).await?;
     let absent = chain.absent().map(|name| name.as_str()).collect();
@@ -128,29 +179,68 @@ pub async fn action(index: u64, window: &Window, connection: &Connection) -> Res
         .into_iter()
         .map(|(name, found)| {
             let (index, detail) = found.map(|it| (it.index.into(), it.detail)).unzip();
-            ExplanationLink { link: name.as_str(), index, detail, name }
+            ExplanationLink {
+                link: name.as_str(),
+                index,
+                detail,
+                name,
+            }
         })
         .collect();
-    let decided = links.iter().find(|link| link.name == LinkName::PolicyDecision).and_then(|link| link.index);
-    let decided = entries.into_iter().find(|it| Some(it.index.into()) == decided);
-    let approvals = decided.iter().flat_map(|intent| ApprovalAnswer::all(intent, &commands)).collect();
+    let decided = links
+        .iter()
+        .find(|link| link.name == LinkName::PolicyDecision)
+        .and_then(|link| link.index);
+    let decided = entries
+        .into_iter()
+        .find(|it| Some(it.index.into()) == decided);
+    let approvals = decided
+        .iter()
+        .flat_map(|intent| ApprovalAnswer::all(intent, &commands))
+        .collect();
     let decision = decided.and_then(|it| it.decision);
-    let ids: Vec<_> = decision.iter().flat_map(|it| &it.findings).map(|finding| finding.containment_id).collect();
+    let ids: Vec<_> = decision
+        .iter()
+        .flat_map(|it| &it.findings)
+        .map(|finding| finding.containment_id)
+        .collect();
     let containments = crate::containment::accounts(ids, &session.tenant_id, connection).await;
     Ok(WithBasis {
         basis: summary.basis(),
-        value: ActionExplanation { links, absent, content, approvals, containments, summary, decision },
+        value: ActionExplanation {
+            links,
+            absent,
+            content,
+            approvals,
+            containments,
+            summary,
+            decision,
+        },
     })
 }
 
 /// Returns the entries of a chain's action and outcome.
 pub fn chain_entries(chain: &Explanation, entries: &[LogEntry]) -> Vec<LogEntry> {
-    let links = chain.links.iter().filter(|(name, _)| matches!(name, LinkName::Action | LinkName::Outcome));
-    let indexes: Vec<_> = links.filter_map(|(_, found)| Some(found.as_ref()?.index)).collect();
-    entries.iter().filter(|entry| indexes.contains(&entry.index)).cloned().collect()
+    let links = chain
+        .links
+        .iter()
+        .filter(|(name, _)| matches!(name, LinkName::Action | LinkName::Outcome));
+    let indexes: Vec<_> = links
+        .filter_map(|(_, found)| Some(found.as_ref()?.index))
+        .collect();
+    entries
+        .iter()
+        .filter(|entry| indexes.contains(&entry.index))
+        .cloned()
+        .collect()
 }
 
-/// Names a link for people. The chain's "intent" is the declared purpose, while people call the action itself an intent.
+/// Names a link for people. The chain's "intent" is the declared purpose, while people call the
+/// action itself an intent.
 pub fn link_label(name: LinkName) -> &'static str {
-    if name == LinkName::Intent { "purpose" } else { name.as_str() }
+    if name == LinkName::Intent {
+        "purpose"
+    } else {
+        name.as_str()
+    }
 }

@@ -67,17 +67,37 @@ pub struct Activation {
 
 /// Returns the apply version in force, as one node reports it. Any role may ask.
 pub async fn apply_version(connection: &Connection) -> Result<u32> {
-    match connection.client.call(|link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await }).await {
+    match connection
+        .client
+        .call(|link: Link| async move {
+            link.browse_api()
+                .get_own_roles(v1::GetOwnRolesRequest {})
+                .await
+        })
+        .await
+    {
         Ok(own) => Ok(own.apply_version),
         // Nodes of the first release.
-        Err(error) if error.refusal().is_some_and(|refusal| refusal.code == tonic::Code::Unimplemented) => Ok(1),
+        Err(error)
+            if error
+                .refusal()
+                .is_some_and(|refusal| refusal.code == tonic::Code::Unimplemented) =>
+        {
+            Ok(1)
+        }
         Err(error) => Err(error.into()),
     }
 }
 
 /// Fetches the set that an entry activated, or the one in force.
-pub async fn activated(by_index: Option<u64>, connection: &Connection) -> Result<WithBasis<ActivatedRules>> {
-    let request = v1::GetRulesRequest { activated_index: by_index.unwrap_or(0), ..Default::default() };
+pub async fn activated(
+    by_index: Option<u64>,
+    connection: &Connection,
+) -> Result<WithBasis<ActivatedRules>> {
+    let request = v1::GetRulesRequest {
+        activated_index: by_index.unwrap_or(0),
+        ..Default::default()
+    };
     let call = |link: Link| {
         let request = request.clone();
         async move { link.control_api().get_rules(request).await }
@@ -92,15 +112,28 @@ pub async fn activated(by_index: Option<u64>, connection: &Connection) -> Result
     };
     let mut tool_map_files = Vec::new();
     if let Some(bundle) = &response.bundle {
-        let files =
-            unpack_bundle(&bundle.files, &bundle.deflated).context("the node sent damaged tool maps: ask another one with --node")?;
-        let shown = |(BundleFile { name, tool_maps, text }, listed): (_, &v1::BundledFile)| ToolMapFile {
+        let files = unpack_bundle(&bundle.files, &bundle.deflated)
+            .context("the node sent damaged tool maps: ask another one with --node")?;
+        let shown = |(
+            BundleFile {
+                name,
+                tool_maps,
+                text,
+            },
+            listed,
+        ): (_, &v1::BundledFile)| ToolMapFile {
             name,
             tool_maps,
             sha256: hex::encode(&listed.sha256),
             text,
         };
-        tool_map_files.extend(files.into_iter().zip(&bundle.files).map(shown).filter(|file| !file.tool_maps.is_empty()));
+        tool_map_files.extend(
+            files
+                .into_iter()
+                .zip(&bundle.files)
+                .map(shown)
+                .filter(|file| !file.tool_maps.is_empty()),
+        );
     }
     Ok(connection.reported(ActivatedRules {
         tool_map_files,
@@ -116,7 +149,9 @@ impl ActivatedRules {
     /// Parses the text, and checks it against the digest that every decision names.
     pub fn parse(&self) -> Result<Option<RuleSet>> {
         let parse = |activation: &Activation| {
-            let parsed = RuleSet::parse_activated(&self.rules).ok().filter(|set| set.digest().0.as_slice() == activation.summary.digest);
+            let parsed = RuleSet::parse_activated(&self.rules)
+                .ok()
+                .filter(|set| set.digest().0.as_slice() == activation.summary.digest);
             parsed.context("the node sent rules with a wrong digest: ask another one with --node")
         };
         self.rule_set.as_ref().map(parse).transpose()
@@ -153,7 +188,11 @@ impl From<&Rule> for RuleSummary {
             containment: rule.consequence.name(),
             on_error: rule.on_error.name(),
             severity: rule.severity.label().to_ascii_lowercase(),
-            mode: if rule.mode == Mode::Observe { RuleMode::Observe } else { RuleMode::Enforce },
+            mode: if rule.mode == Mode::Observe {
+                RuleMode::Observe
+            } else {
+                RuleMode::Enforce
+            },
             asi: rule.asi.clone(),
             description: rule.description.clone(),
         }
@@ -187,13 +226,23 @@ impl RuleDetail {
                 source: set.source(id).unwrap_or_default().to_owned(),
             })
         };
-        set.and_then(in_set).or_else(|| Some(Self::Finding { id: id.to_owned(), description: rule_description(id)?, source: () }))
+        set.and_then(in_set).or_else(|| {
+            Some(Self::Finding {
+                id: id.to_owned(),
+                description: rule_description(id)?,
+                source: (),
+            })
+        })
     }
 }
 
 /// Formats the problems of a rule file, one on each line.
 pub fn format_problems(file: &str, problems: &[RuleProblem]) -> String {
-    problems.iter().map(|problem| format!("{file}:{}", escape(&problem.to_string()))).collect::<Vec<_>>().join("\n")
+    problems
+        .iter()
+        .map(|problem| format!("{file}:{}", escape(&problem.to_string())))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// The descriptions of the active rules, by id.
@@ -201,20 +250,33 @@ pub fn format_problems(file: &str, problems: &[RuleProblem]) -> String {
 pub struct RuleDescriptions(BTreeMap<String, String>);
 
 impl RuleDescriptions {
-    /// Fetches the active rules. If the caller may not read them, or the request times out, only the shipped rules have descriptions.
+    /// Fetches the active rules. If the caller may not read them, or the request times out, only
+    /// the shipped rules have descriptions.
     pub async fn in_force(connection: &Connection) -> Self {
-        let set = activated(None, &connection.with_short_timeout()).await.and_then(|rules| rules.parse());
-        set.ok().flatten().map_or_else(Self::default, |set| Self::of_set(&set))
+        let set = activated(None, &connection.with_short_timeout())
+            .await
+            .and_then(|rules| rules.parse());
+        set.ok()
+            .flatten()
+            .map_or_else(Self::default, |set| Self::of_set(&set))
     }
 
     pub fn of_set(set: &RuleSet) -> Self {
-        Self(set.rules().map(|rule| (rule.id.clone(), rule.description.clone())).collect())
+        Self(
+            set.rules()
+                .map(|rule| (rule.id.clone(), rule.description.clone()))
+                .collect(),
+        )
     }
 
     /// Returns what a finding means, or the empty string.
     pub fn of(&self, rule_id: &str) -> &str {
         // A rule without a description may have the id of a shipped rule, and mean something else.
-        self.0.get(rule_id).map(String::as_str).or_else(|| rule_description(rule_id)).unwrap_or_default()
+        self.0
+            .get(rule_id)
+            .map(String::as_str)
+            .or_else(|| rule_description(rule_id))
+            .unwrap_or_default()
     }
 }
 
@@ -235,37 +297,70 @@ pub struct ActiveRules {
 impl ActiveRules {
     pub async fn load(tenant: &str, connection: &Connection) -> Result<WithBasis<Self>> {
         let active = activated(None, connection).await?.value;
-        let mut rules: Vec<_> = active.parse()?.iter().flat_map(RuleSet::rules).cloned().collect();
+        let mut rules: Vec<_> = active
+            .parse()?
+            .iter()
+            .flat_map(RuleSet::rules)
+            .cloned()
+            .collect();
         rules.sort_by_key(|rule| Reverse(rule.severity));
-        let keys: Vec<_> = rules.iter().map(|rule| lineage::key(tenant, Dimension::Rule, &rule.id)).collect();
+        let keys: Vec<_> = rules
+            .iter()
+            .map(|rule| lineage::key(tenant, Dimension::Rule, &rule.id))
+            .collect();
         let since_unix_ns = now_ns().saturating_sub(24 * HOUR_NS);
-        Ok(lineage::count(&keys, since_unix_ns, connection).await?.map(|counts| Self {
-            set: active.rule_set.map(|it| it.summary),
-            text: active.rules,
-            tool_map_files: active.tool_map_files,
-            recent: counts.iter().enumerate().filter(|(_, count)| count.recent > 0).map(|(position, _)| position).collect(),
-            rules: rules.into_iter().zip(counts).collect(),
-            since_unix_ns,
-        }))
+        Ok(lineage::count(&keys, since_unix_ns, connection)
+            .await?
+            .map(|counts| Self {
+                set: active.rule_set.map(|it| it.summary),
+                text: active.rules,
+                tool_map_files: active.tool_map_files,
+                recent: counts
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, count)| count.recent > 0)
+                    .map(|(position, _)| position)
+                    .collect(),
+                rules: rules.into_iter().zip(counts).collect(),
+                since_unix_ns,
+            }))
     }
 
     /// Returns the rules with recent findings.
     pub fn recent(&self) -> impl Iterator<Item = &(Rule, v1::KeyCount)> {
-        self.recent.iter().filter_map(|position| self.rules.get(*position))
+        self.recent
+            .iter()
+            .filter_map(|position| self.rules.get(*position))
     }
 
-    /// Returns whether an entry was judged by a newer set. An activation belongs to no tenant, so a tenant's stream shows it only this way.
+    /// Returns whether an entry was judged by a newer set. An activation belongs to no tenant, so a
+    /// tenant's stream shows it only this way.
     pub fn is_outdated_by(&self, entry: &LogEntry) -> bool {
-        let digest = entry.decision.as_ref().map(|it| &it.rule_set_digest).filter(|digest| !digest.is_empty());
-        digest.is_some_and(|digest| self.set.as_ref().is_none_or(|set| entry.index.0 > set.activated_index && *digest != set.digest))
+        let digest = entry
+            .decision
+            .as_ref()
+            .map(|it| &it.rule_set_digest)
+            .filter(|digest| !digest.is_empty());
+        digest.is_some_and(|digest| {
+            self.set
+                .as_ref()
+                .is_none_or(|set| entry.index.0 > set.activated_index && *digest != set.digest)
+        })
     }
 
     /// Counts the findings of a streamed entry, unless they are counted already.
     pub fn apply(&mut self, entry: &LogEntry) {
         for finding in entry.decision.iter().flat_map(|it| &it.findings) {
-            let found =
-                self.rules.iter_mut().enumerate().find(|(_, (rule, count))| rule.id == finding.rule_id && count.last_index < entry.index.0);
-            let Some((position, (_, count))) = found else { continue };
+            let found = self
+                .rules
+                .iter_mut()
+                .enumerate()
+                .find(|(_, (rule, count))| {
+                    rule.id == finding.rule_id && count.last_index < entry.index.0
+                });
+            let Some((position, (_, count))) = found else {
+                continue;
+            };
             self.recent.extend((count.recent == 0).then_some(position));
             *count = v1::KeyCount {
                 entries: count.entries + 1,

@@ -19,7 +19,8 @@ macro_rules! documents {
             const SCHEMA: &'static str = $name;
         })*
 
-        /// Returns the JSON Schema (draft 2020-12) of every document that `proofline --output json` prints, by its versioned name.
+        /// Returns the JSON Schema (draft 2020-12) of every document that `proofline --output json`
+        /// prints, by its versioned name.
         pub fn schemas() -> BTreeMap<&'static str, Schema> {
             BTreeMap::from([$(($name, schema_of::<$document>())),*])
         }
@@ -116,7 +117,10 @@ documents! {
 
 /// Derives a document's schema, and adds the member `schema` that [`Document::to_json`] adds.
 fn schema_of<D: Document>() -> Schema {
-    let mut schema = SchemaSettings::draft2020_12().for_serialize().into_generator().into_root_schema_for::<D>();
+    let mut schema = SchemaSettings::draft2020_12()
+        .for_serialize()
+        .into_generator()
+        .into_root_schema_for::<D>();
     let root = schema.ensure_object();
     root.insert("title".to_owned(), D::SCHEMA.into());
     root.insert("type".to_owned(), "object".into());
@@ -143,37 +147,76 @@ mod tests {
             shapes.join(" | ")
         };
         let mut parts = Vec::new();
-        parts.extend(schema["$ref"].as_str().map(|path| path.trim_start_matches("#/$defs/").to_owned()));
+        parts.extend(
+            schema["$ref"]
+                .as_str()
+                .map(|path| path.trim_start_matches("#/$defs/").to_owned()),
+        );
         if let Some(properties) = schema["properties"].as_object() {
-            let mark = |name: &str| if list("required").any(|it| it == name) { "" } else { "?" };
-            let members: Vec<_> = properties.iter().map(|(name, it)| format!("{name}{}: {}", mark(name), shape(it))).collect();
+            let mark = |name: &str| {
+                if list("required").any(|it| it == name) {
+                    ""
+                } else {
+                    "?"
+                }
+            };
+            let members: Vec<_> = properties
+                .iter()
+                .map(|(name, it)| format!("{name}{}: {}", mark(name), shape(it)))
+                .collect();
             parts.push(format!("{{{}}}", members.join(", ")));
         }
-        parts.extend(schema.get("items").map(|items| format!("[{}]", shape(items))));
-        parts.extend(schema.get("additionalProperties").filter(|it| it.is_object()).map(|values| format!("{{*: {}}}", shape(values))));
+        parts.extend(
+            schema
+                .get("items")
+                .map(|items| format!("[{}]", shape(items))),
+        );
+        parts.extend(
+            schema
+                .get("additionalProperties")
+                .filter(|it| it.is_object())
+                .map(|values| format!("{{*: {}}}", shape(values))),
+        );
         parts.extend(schema.get("const").map(Value::to_string));
         parts.push(either(list("enum").map(Value::to_string).collect()));
-        parts.push(either(list("anyOf").chain(list("oneOf")).map(shape).collect()));
+        parts.push(either(
+            list("anyOf").chain(list("oneOf")).map(shape).collect(),
+        ));
         parts.extend(list("allOf").map(shape));
         parts.retain(|part| !part.is_empty());
         match &schema["type"] {
             _ if !parts.is_empty() => parts.join(" & "),
             Value::String(name) => name.clone(),
-            Value::Array(names) => either(names.iter().map(|name| name.as_str().unwrap().to_owned()).collect()),
+            Value::Array(names) => either(
+                names
+                    .iter()
+                    .map(|name| name.as_str().unwrap().to_owned())
+                    .collect(),
+            ),
             _ => "any".to_owned(),
         }
     }
 
-    /// Scripts rely on these shapes. Accept a change of the snapshot only if it adds a member or a document. Protobuf messages appear by
-    /// name, since the tests of the released contract cover their fields.
+    /// Scripts rely on these shapes. Accept a change of the snapshot only if it adds a member or a
+    /// document. Protobuf messages appear by name, since the tests of the released contract cover
+    /// their fields.
     #[test]
     fn the_shapes_of_all_documents_are_these() {
         let (mut documents, mut definitions) = (Vec::new(), BTreeSet::new());
         for schema in schemas().into_values().map(Schema::to_value) {
             documents.push(shape(&schema));
-            let own = schema["$defs"].as_object().into_iter().flatten().filter(|(name, _)| !name.starts_with("v1."));
-            definitions.extend(own.map(|(name, definition)| format!("{name} = {}", shape(definition))));
+            let own = schema["$defs"]
+                .as_object()
+                .into_iter()
+                .flatten()
+                .filter(|(name, _)| !name.starts_with("v1."));
+            definitions
+                .extend(own.map(|(name, definition)| format!("{name} = {}", shape(definition))));
         }
-        insta::assert_snapshot!(format!("{}\n\n{}", documents.join("\n"), Vec::from_iter(definitions).join("\n")));
+        insta::assert_snapshot!(format!(
+            "{}\n\n{}",
+            documents.join("\n"),
+            Vec::from_iter(definitions).join("\n")
+        ));
     }
 }

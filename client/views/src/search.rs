@@ -81,7 +81,8 @@ pub enum SearchedKind {
     Result,
 }
 
-/// What the part of the period that was reached has beyond the searched content. Each number counts payloads.
+/// What the part of the period that was reached has beyond the searched content. Each number counts
+/// payloads.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct NotSearched {
     /// Only their beginning was stored and searched.
@@ -105,11 +106,29 @@ pub enum SearchOutcome {
     TimedOut,
 }
 
-/// Runs a search, which the log records without its text. `progress` gets the entries searched so far, and their total.
-pub async fn search(query: SearchQuery, connection: &Connection, mut progress: impl FnMut(u64, u64)) -> Result<WithBasis<SearchResult>> {
-    let SearchQuery { text, case_sensitive, tenant, kinds, from_unix_ns, to_unix_ns, before_index, limit, purpose } = query;
+/// Runs a search, which the log records without its text. `progress` gets the entries searched so
+/// far, and their total.
+pub async fn search(
+    query: SearchQuery,
+    connection: &Connection,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<WithBasis<SearchResult>> {
+    let SearchQuery {
+        text,
+        case_sensitive,
+        tenant,
+        kinds,
+        from_unix_ns,
+        to_unix_ns,
+        before_index,
+        limit,
+        purpose,
+    } = query;
     let names: Vec<_> = kinds.iter().map(|kind| kind.name().to_owned()).collect();
-    let kinds = names.iter().map(|name| SearchedKind::named(name)).collect::<Result<_>>()?;
+    let kinds = names
+        .iter()
+        .map(|name| SearchedKind::named(name))
+        .collect::<Result<_>>()?;
     let scope = v1::SearchScope {
         tenant_id: tenant,
         names,
@@ -117,20 +136,37 @@ pub async fn search(query: SearchQuery, connection: &Connection, mut progress: i
         to_unix_ns: to_unix_ns.unwrap_or(0),
         before_index: before_index.unwrap_or(0),
     };
-    let request = &v1::SearchPayloadsRequest { scope: Some(scope), text, case_sensitive, limit, purpose };
-    let call = |link: Link| async move { link.payloads_api().search_payloads(request.clone()).await };
+    let request = &v1::SearchPayloadsRequest {
+        scope: Some(scope),
+        text,
+        case_sensitive,
+        limit,
+        purpose,
+    };
+    let call =
+        |link: Link| async move { link.payloads_api().search_payloads(request.clone()).await };
     let mut stream = match connection.client.call(call).await {
         Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => {
-            bail!("searching needs nodes of release 0.3.0 or later, and {} runs an earlier one", connection.node())
+            bail!(
+                "searching needs nodes of release 0.3.0 or later, and {} runs an earlier one",
+                connection.node()
+            )
         }
         other => other?,
     };
     let (node, mut matches) = (connection.node().to_owned(), Vec::new());
     let broken = |why: &str| anyhow!("the search on {node} broke off ({why}): run it again");
     let (last, end) = loop {
-        let response = tokio::time::timeout(connection.client.retry().attempt, stream.message()).await.map_err(|_| broken("no answer"))?;
-        let mut response = response.map_err(|status| broken(status.message()))?.ok_or_else(|| broken("the stream ended early"))?;
-        progress(response.end_index.saturating_sub(response.reached_index), response.end_index.saturating_sub(response.first_index));
+        let response = tokio::time::timeout(connection.client.retry().attempt, stream.message())
+            .await
+            .map_err(|_| broken("no answer"))?;
+        let mut response = response
+            .map_err(|status| broken(status.message()))?
+            .ok_or_else(|| broken("the stream ended early"))?;
+        progress(
+            response.end_index.saturating_sub(response.reached_index),
+            response.end_index.saturating_sub(response.first_index),
+        );
         matches.append(&mut response.matches);
         match response.end() {
             SearchEnd::Unspecified => (),
@@ -139,17 +175,35 @@ pub async fn search(query: SearchQuery, connection: &Connection, mut progress: i
             SearchEnd::TimedOut => break (response, SearchOutcome::TimedOut),
         }
     };
-    let v1::SearchCounts { searched, cut, dropped, erased, expired, missing } = last.counts.ok_or_else(|| broken("it has no counts"))?;
-    let [searched, cut, dropped, erased, expired, missing] = [searched, cut, dropped, erased, expired, missing].map(Decimal::from);
+    let v1::SearchCounts {
+        searched,
+        cut,
+        dropped,
+        erased,
+        expired,
+        missing,
+    } = last.counts.ok_or_else(|| broken("it has no counts"))?;
+    let [searched, cut, dropped, erased, expired, missing] =
+        [searched, cut, dropped, erased, expired, missing].map(Decimal::from);
     let result = SearchResult {
         proven: false,
         node,
         from: describe::time(from_unix_ns),
         to: to_unix_ns.map(describe::time),
         kinds,
-        matches: matches.into_iter().map(SearchMatch::of).collect::<Result<_>>()?,
+        matches: matches
+            .into_iter()
+            .map(SearchMatch::of)
+            .collect::<Result<_>>()?,
         searched,
-        not_searched: NotSearched { cut, dropped, erased, expired, missing, ended_logs: last.ended_logs_skipped },
+        not_searched: NotSearched {
+            cut,
+            dropped,
+            erased,
+            expired,
+            missing,
+            ended_logs: last.ended_logs_skipped,
+        },
         end,
         continue_before: (end != SearchOutcome::PeriodSearched).then(|| last.reached_index.into()),
     };
@@ -159,15 +213,47 @@ pub async fn search(query: SearchQuery, connection: &Connection, mut progress: i
 impl SearchResult {
     /// Describes what the search left out, one phrase for each cause.
     pub fn gaps(&self) -> Vec<String> {
-        let NotSearched { cut, dropped, erased, expired, missing, ended_logs } = &self.not_searched;
-        let counts = [(dropped, "dropped"), (erased, "erased"), (expired, "expired"), (missing, "missing on this node")];
-        let mut gaps: Vec<_> = counts.into_iter().filter(|(count, _)| count.0 > 0).map(|(count, why)| format!("{count} {why}")).collect();
+        let NotSearched {
+            cut,
+            dropped,
+            erased,
+            expired,
+            missing,
+            ended_logs,
+        } = &self.not_searched;
+        let counts = [
+            (dropped, "dropped"),
+            (erased, "erased"),
+            (expired, "expired"),
+            (missing, "missing on this node"),
+        ];
+        let mut gaps: Vec<_> = counts
+            .into_iter()
+            .filter(|(count, _)| count.0 > 0)
+            .map(|(count, why)| format!("{count} {why}"))
+            .collect();
         gaps.extend((cut.0 > 0).then(|| format!("the end of {cut} that were cut")));
-        let kinds = [(SearchedKind::Prompt, "prompts"), (SearchedKind::Arguments, "arguments"), (SearchedKind::Result, "results")];
-        gaps.extend(kinds.into_iter().filter(|(kind, _)| !self.kinds.contains(kind)).map(|(_, name)| name.to_owned()));
+        let kinds = [
+            (SearchedKind::Prompt, "prompts"),
+            (SearchedKind::Arguments, "arguments"),
+            (SearchedKind::Result, "results"),
+        ];
+        gaps.extend(
+            kinds
+                .into_iter()
+                .filter(|(kind, _)| !self.kinds.contains(kind))
+                .map(|(_, name)| name.to_owned()),
+        );
         gaps.extend(ended_logs.then(|| "ended logs".to_owned()));
-        let why = if self.end == SearchOutcome::TimedOut { "time limit reached" } else { "limit of matches reached" };
-        gaps.extend(self.continue_before.map(|index| format!("entries before {index} ({why})")));
+        let why = if self.end == SearchOutcome::TimedOut {
+            "time limit reached"
+        } else {
+            "limit of matches reached"
+        };
+        gaps.extend(
+            self.continue_before
+                .map(|index| format!("entries before {index} ({why})")),
+        );
         gaps
     }
 }
@@ -193,7 +279,9 @@ impl SearchedKind {
             content::PROMPT => Ok(Self::Prompt),
             content::ARGUMENTS => Ok(Self::Arguments),
             content::RESULT => Ok(Self::Result),
-            other => bail!("the node reports a match in the payload {other:?}, which was not searched for"),
+            other => bail!(
+                "the node reports a match in the payload {other:?}, which was not searched for"
+            ),
         }
     }
 }

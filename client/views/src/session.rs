@@ -1,4 +1,5 @@
-//! Sessions: their lists, and one session with its entries. One node reports all of this; a session's lineage is its proof.
+//! Sessions: their lists, and one session with its entries. One node reports all of this; a
+//! session's lineage is its proof.
 
 mod seal;
 mod search;
@@ -30,7 +31,8 @@ use crate::{
     json::{Decimal, Proto, deref_to_message, nonzero},
 };
 
-/// The ledger has no list of issuers. They are sampled from this many sessions by id, and from the newest ones.
+/// The ledger has no list of issuers. They are sampled from this many sessions by id, and from the
+/// newest ones.
 const SESSIONS_SAMPLED: usize = 1_000;
 const NEWEST_SAMPLED: usize = 20;
 const ISSUERS_MAX: usize = 8;
@@ -94,7 +96,8 @@ pub struct SessionDetail {
     pub rejections: Rejections,
 }
 
-/// Lists at most `limit` sessions of all logs, or of one: with a filter the newest first, else by id.
+/// Lists at most `limit` sessions of all logs, or of one: with a filter the newest first, else by
+/// id.
 pub async fn list(
     tenant: &str,
     filter: Option<&v1::SessionFilter>,
@@ -104,32 +107,70 @@ pub async fn list(
 ) -> Result<WithBasis<SessionList>> {
     let client = connection.client_for(log).await?;
     let (mut summaries, size) = match filter {
-        Some(filter) => newest(tenant, &translate(tenant, filter.clone(), connection).await?, limit.saturating_add(1), &client).await?,
+        Some(filter) => {
+            newest(
+                tenant,
+                &translate(tenant, filter.clone(), connection).await?,
+                limit.saturating_add(1),
+                &client,
+            )
+            .await?
+        }
         None => client.sessions(tenant, limit.saturating_add(1)).await?,
     };
     let (is_whole, size) = (summaries.len() <= limit, nonzero(size.0));
     summaries.truncate(limit);
     let states = containment_states(&summaries, tenant, connection).await?;
-    let sessions = summaries.into_iter().zip(states).map(|(summary, state)| Session::new(summary, state)).collect();
-    Ok(connection.reported_at(size, SessionList { sessions, is_whole, checkpoint_size: size.map(Decimal) }))
+    let sessions = summaries
+        .into_iter()
+        .zip(states)
+        .map(|(summary, state)| Session::new(summary, state))
+        .collect();
+    Ok(connection.reported_at(
+        size,
+        SessionList {
+            sessions,
+            is_whole,
+            checkpoint_size: size.map(Decimal),
+        },
+    ))
 }
 
-/// Fetches a session with all its entries, including those that were committed just before the call.
-pub async fn detail(name: &SessionName, connection: &Connection) -> Result<WithBasis<SessionDetail>> {
+/// Fetches a session with all its entries, including those that were committed just before the
+/// call.
+pub async fn detail(
+    name: &SessionName,
+    connection: &Connection,
+) -> Result<WithBasis<SessionDetail>> {
     connection.catch_up().await;
-    let SessionView { summary, members, size, rejected, rejected_unknown } = connection.client.session(name).await?;
+    let SessionView {
+        summary,
+        members,
+        size,
+        rejected,
+        rejected_unknown,
+    } = connection.client.session(name).await?;
     // Later logs are not searched for rejections.
     let has_later_log = summary.sealed && logs::log_of(size.0) < connection.client.newest_log();
     let detail = SessionDetail {
         watched: WatchReport::of(&summary, &members)?,
         session: Session::load(summary, connection).await?,
-        entries: members.iter().map(|member| DecodedEntry::new(&member.entry)).collect::<Result<_, _>>()?,
+        entries: members
+            .iter()
+            .map(|member| DecodedEntry::new(&member.entry))
+            .collect::<Result<_, _>>()?,
         content: ContentList::default(),
-        log_entries: members.iter().map(|member| LogEntry::parse(&member.entry)).collect::<Result<_, _>>()?,
+        log_entries: members
+            .iter()
+            .map(|member| LogEntry::parse(&member.entry))
+            .collect::<Result<_, _>>()?,
         rejected: rejected.iter().copied().map(Decimal).collect(),
         rejected_unknown: rejected_unknown || has_later_log,
         checkpoint_size: size.into(),
-        rejections: Rejections { entries: rejected, is_unknown: rejected_unknown },
+        rejections: Rejections {
+            entries: rejected,
+            is_unknown: rejected_unknown,
+        },
     };
     Ok(connection.reported_at(Some(size.0), detail))
 }
@@ -138,47 +179,104 @@ impl SessionDetail {
     /// Reads the session's content, if the caller's role allows it. The log records one access.
     pub async fn read_content(&mut self, purpose: &str, connection: &Connection) -> Result<()> {
         let prompts = Prompts::load(&self.log_entries, &self.log_entries, connection).await?;
-        self.content = content::read_if_possible(&self.log_entries, &prompts, purpose, connection).await?;
+        self.content =
+            content::read_if_possible(&self.log_entries, &prompts, purpose, connection).await?;
         Ok(())
     }
 }
 
 /// Returns a filter with the names as the log has them.
-pub async fn translate(tenant: &str, filter: v1::SessionFilter, connection: &Connection) -> Result<v1::SessionFilter> {
-    let names_address = filter.subjects.iter().any(|subject| proofline_client::has_address(subject));
-    let issuers = if names_address { issuers(tenant, connection).await? } else { BTreeSet::new() };
+pub async fn translate(
+    tenant: &str,
+    filter: v1::SessionFilter,
+    connection: &Connection,
+) -> Result<v1::SessionFilter> {
+    let names_address = filter
+        .subjects
+        .iter()
+        .any(|subject| proofline_client::has_address(subject));
+    let issuers = if names_address {
+        issuers(tenant, connection).await?
+    } else {
+        BTreeSet::new()
+    };
     crate::names::session_filter(tenant, filter, &issuers, connection).await
 }
 
 /// Returns some of the issuers of a tenant's initiators.
 pub async fn issuers(tenant: &str, connection: &Connection) -> Result<BTreeSet<String>> {
-    let listed = connection.client.sessions(tenant, SESSIONS_SAMPLED).await?.0;
-    let newest = newest(tenant, &v1::SessionFilter::default(), NEWEST_SAMPLED, &connection.client).await?.0;
-    let all: BTreeSet<_> = listed.into_iter().chain(newest).filter_map(|it| Some(it.initiator?.issuer)).collect();
+    let listed = connection
+        .client
+        .sessions(tenant, SESSIONS_SAMPLED)
+        .await?
+        .0;
+    let newest = newest(
+        tenant,
+        &v1::SessionFilter::default(),
+        NEWEST_SAMPLED,
+        &connection.client,
+    )
+    .await?
+    .0;
+    let all: BTreeSet<_> = listed
+        .into_iter()
+        .chain(newest)
+        .filter_map(|it| Some(it.initiator?.issuer))
+        .collect();
     Ok(all.into_iter().take(ISSUERS_MAX).collect())
 }
 
-/// Describes the entries that a range of logs lost, as the nodes and the tenant's collectors report it.
-pub async fn losses(tenant: &str, of_logs: Range<u32>, connection: &Connection) -> Result<Vec<String>> {
+/// Describes the entries that a range of logs lost, as the nodes and the tenant's collectors report
+/// it.
+pub async fn losses(
+    tenant: &str,
+    of_logs: Range<u32>,
+    connection: &Connection,
+) -> Result<Vec<String>> {
     let reports = connection.client.loss_reports(tenant).await?;
-    let reported =
-        reports.iter().filter(|it| of_logs.contains(&it.log)).map(|it| format!("{}, and some may belong here", reported_loss(it)));
+    let reported = reports
+        .iter()
+        .filter(|it| of_logs.contains(&it.log))
+        .map(|it| format!("{}, and some may belong here", reported_loss(it)));
     let known = connection.client.known_logs();
     let describe = |log| {
         let lost = known.end(log)?.loss()?.lost();
-        (!lost.is_empty()).then(|| format!("entries {} to {} of log {log} are lost, and some may belong here", lost.start, lost.end - 1))
+        (!lost.is_empty()).then(|| {
+            format!(
+                "entries {} to {} of log {log} are lost, and some may belong here",
+                lost.start,
+                lost.end - 1
+            )
+        })
     };
-    Ok((of_logs.start..of_logs.end.min(known.newest())).filter_map(describe).chain(reported).collect())
+    Ok((of_logs.start..of_logs.end.min(known.newest()))
+        .filter_map(describe)
+        .chain(reported)
+        .collect())
 }
 
-async fn containment_states(sessions: &[v1::SessionSummary], tenant: &str, connection: &Connection) -> Result<Vec<ContainmentState>> {
+async fn containment_states(
+    sessions: &[v1::SessionSummary],
+    tenant: &str,
+    connection: &Connection,
+) -> Result<Vec<ContainmentState>> {
     let subject = |it: &v1::SessionSummary| v1::Target {
         kind: v1::TargetKind::Session.into(),
         tenant_id: tenant.to_owned(),
         id: it.session_id.clone(),
     };
-    let min_size = sessions.iter().map(|it| it.last_index + 1).max().unwrap_or(0);
-    ContainmentState::of(&sessions.iter().map(subject).collect::<Vec<_>>(), tenant, min_size, connection).await
+    let min_size = sessions
+        .iter()
+        .map(|it| it.last_index + 1)
+        .max()
+        .unwrap_or(0);
+    ContainmentState::of(
+        &sessions.iter().map(subject).collect::<Vec<_>>(),
+        tenant,
+        min_size,
+        connection,
+    )
+    .await
 }
 
 impl Session {
@@ -188,12 +286,26 @@ impl Session {
             Some(false) => IsContained::No,
             None => IsContained::Unknown,
         };
-        Self { summary: Proto(summary), contained, containment_id: containment.main().map(|it| it.containment_id.into()), containment }
+        Self {
+            summary: Proto(summary),
+            contained,
+            containment_id: containment.main().map(|it| it.containment_id.into()),
+            containment,
+        }
     }
 
     async fn load(summary: v1::SessionSummary, connection: &Connection) -> Result<Self> {
-        let state = containment_states(std::slice::from_ref(&summary), &summary.tenant_id, connection).await?.pop();
-        Ok(Self::new(summary, state.unwrap_or(ContainmentState::Unknown)))
+        let state = containment_states(
+            std::slice::from_ref(&summary),
+            &summary.tenant_id,
+            connection,
+        )
+        .await?
+        .pop();
+        Ok(Self::new(
+            summary,
+            state.unwrap_or(ContainmentState::Unknown),
+        ))
     }
 
     pub fn containment(&self) -> &ContainmentState {
@@ -202,7 +314,11 @@ impl Session {
 
     /// Returns the logs during which the session was open, and whose lost entries may belong to it.
     pub fn open_during(&self) -> Range<u32> {
-        logs::log_of(self.first_index)..if self.sealed { logs::log_of(self.last_index) } else { u32::MAX }
+        logs::log_of(self.first_index)..if self.sealed {
+            logs::log_of(self.last_index)
+        } else {
+            u32::MAX
+        }
     }
 
     /// Says whether the session is open, sealed or contained.
@@ -219,11 +335,19 @@ impl Session {
                 };
                 format!("{action} (containment {})", containment.containment_id)
             }
-            (ContainmentState::NotContained, None) => return if self.sealed { "sealed" } else { "open" }.to_owned(),
+            (ContainmentState::NotContained, None) => {
+                return if self.sealed { "sealed" } else { "open" }.to_owned();
+            }
             (ContainmentState::TooWide, None) => "blocked (too many ancestors)".to_owned(),
-            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => "unknown (upgrade the nodes)".to_owned(),
+            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => {
+                "unknown (upgrade the nodes)".to_owned()
+            }
         };
-        if self.sealed { format!("sealed, {state}") } else { state }
+        if self.sealed {
+            format!("sealed, {state}")
+        } else {
+            state
+        }
     }
 }
 
@@ -232,21 +356,42 @@ mod tests {
     use super::*;
 
     fn session(sealed: bool, state: &ContainmentState) -> Session {
-        Session::new(v1::SessionSummary { sealed, ..Default::default() }, state.clone())
+        Session::new(
+            v1::SessionSummary {
+                sealed,
+                ..Default::default()
+            },
+            state.clone(),
+        )
     }
 
     #[test]
     fn the_state_names_the_revocation_and_the_seal() {
-        let by = |containment_id, action: ContainmentAction| v1::CoveringContainment { containment_id, action: action.into() };
-        let both = ContainmentState::Contained(vec![by(1, ContainmentAction::QuarantineAgent), by(2, ContainmentAction::RevokeSession)]);
+        let by = |containment_id, action: ContainmentAction| v1::CoveringContainment {
+            containment_id,
+            action: action.into(),
+        };
+        let both = ContainmentState::Contained(vec![
+            by(1, ContainmentAction::QuarantineAgent),
+            by(2, ContainmentAction::RevokeSession),
+        ]);
         let labels = |state| [false, true].map(|sealed| session(sealed, state).state_label());
-        assert_eq!(labels(&both), ["revoked (containment 2)", "sealed, revoked (containment 2)"]);
+        assert_eq!(
+            labels(&both),
+            ["revoked (containment 2)", "sealed, revoked (containment 2)"]
+        );
         assert_eq!(labels(&ContainmentState::NotContained), ["open", "sealed"]);
-        assert_eq!(serde_json::to_string(&session(false, &both)).unwrap(), r#"{"contained":"yes","containment_id":"2"}"#);
+        assert_eq!(
+            serde_json::to_string(&session(false, &both)).unwrap(),
+            r#"{"contained":"yes","containment_id":"2"}"#
+        );
     }
 
     #[test]
     fn an_unknown_state_is_not_open() {
-        assert_eq!(serde_json::to_string(&session(false, &ContainmentState::Unknown)).unwrap(), r#"{"contained":"unknown"}"#);
+        assert_eq!(
+            serde_json::to_string(&session(false, &ContainmentState::Unknown)).unwrap(),
+            r#"{"contained":"unknown"}"#
+        );
     }
 }

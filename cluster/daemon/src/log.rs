@@ -1,4 +1,5 @@
-//! The log on standard error. One thread writes it, and a line that finds the queue full or cannot be written is dropped and counted.
+//! The log on standard error. One thread writes it, and a line that finds the queue full or cannot
+//! be written is dropped and counted.
 
 use std::{
     env,
@@ -24,7 +25,8 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 static QUEUE: OnceLock<LineQueue> = OnceLock::new();
 
-/// Sends the events of `tracing` to standard error. `PROOFLINE_LOG` overrides the filter. Call [`flush`] before the process ends.
+/// Sends the events of `tracing` to standard error. `PROOFLINE_LOG` overrides the filter. Call
+/// [`flush`] before the process ends.
 ///
 /// # Errors
 /// When the process has no room for another file descriptor or thread.
@@ -35,12 +37,21 @@ pub fn init(default_filter: &str) -> io::Result<()> {
 
     let (filter, filter_error) = match EnvFilter::try_from_env(FILTER_VARIABLE) {
         Ok(filter) => (filter, None),
-        Err(error) => (EnvFilter::new(default_filter), env::var_os(FILTER_VARIABLE).map(|value| (value, error))),
+        Err(error) => (
+            EnvFilter::new(default_filter),
+            env::var_os(FILTER_VARIABLE).map(|value| (value, error)),
+        ),
     };
 
     // Log files are searched with grep.
-    let has_colours = io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(move || queue).with_ansi(has_colours).log_internal_errors(false).init();
+    let has_colours =
+        io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(move || queue)
+        .with_ansi(has_colours)
+        .log_internal_errors(false)
+        .init();
 
     if let Some((value, error)) = filter_error {
         tracing::warn!(?value, %error, "PROOFLINE_LOG is not a valid log filter: using the default");
@@ -48,7 +59,8 @@ pub fn init(default_filter: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a line to standard error, whatever the filter says. Unlike `eprintln!`, it does not panic if that fails.
+/// Writes a line to standard error, whatever the filter says. Unlike `eprintln!`, it does not panic
+/// if that fails.
 pub fn write_line(text: &str) {
     match QUEUE.get() {
         Some(queue) => queue.push(format!("{text}\n").into_bytes()),
@@ -67,7 +79,9 @@ pub fn flush() {
 /// Returns how many lines were dropped since the process started.
 #[must_use]
 pub fn dropped_lines() -> u64 {
-    QUEUE.get().map_or(0, |queue| queue.counts.dropped.load(Ordering::Relaxed))
+    QUEUE
+        .get()
+        .map_or(0, |queue| queue.counts.dropped.load(Ordering::Relaxed))
 }
 
 struct LineQueue {
@@ -87,7 +101,9 @@ impl LineQueue {
         let counts = Arc::<LineCounts>::default();
 
         let shared = Arc::clone(&counts);
-        thread::Builder::new().name("log".to_owned()).spawn(move || write_lines(&received, sink, &shared))?;
+        thread::Builder::new()
+            .name("log".to_owned())
+            .spawn(move || write_lines(&received, sink, &shared))?;
         Ok(Self { lines, counts })
     }
 
@@ -123,7 +139,11 @@ fn write_lines(lines: &Receiver<Vec<u8>>, mut sink: impl Write, counts: &LineCou
     let mut reported = 0;
     for line in lines {
         let dropped = counts.dropped.load(Ordering::Relaxed);
-        if dropped > reported && sink.write_all(format!("{} log lines were dropped\n", dropped - reported).as_bytes()).is_ok() {
+        if dropped > reported
+            && sink
+                .write_all(format!("{} log lines were dropped\n", dropped - reported).as_bytes())
+                .is_ok()
+        {
             reported = dropped;
         }
 
@@ -142,7 +162,8 @@ mod tests {
 
     #[test]
     fn lines_for_a_closed_pipe_are_counted() {
-        let queue = LineQueue::start(File::options().write(true).open("/dev/full").unwrap()).unwrap();
+        let queue =
+            LineQueue::start(File::options().write(true).open("/dev/full").unwrap()).unwrap();
         let (reader, writer) = io::pipe().unwrap();
         drop(reader);
 
@@ -167,8 +188,10 @@ mod tests {
 
         let mut text = String::new();
         reader.read_to_string(&mut text).unwrap();
-        let reported =
-            text.lines().filter_map(|line| line.strip_suffix(" log lines were dropped")).map(|count| count.parse::<u64>().unwrap());
+        let reported = text
+            .lines()
+            .filter_map(|line| line.strip_suffix(" log lines were dropped"))
+            .map(|count| count.parse::<u64>().unwrap());
         let written = text.lines().filter(|line| line.starts_with("line")).count() as u64;
         assert!(dropped > 0);
         assert_eq!((reported.sum::<u64>(), written), (dropped, LINES - dropped));

@@ -13,7 +13,8 @@ thread_local! {
     static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// From now on a panic is logged, and aborts the process. An exit would run the destructors of a database that other threads still use.
+/// From now on a panic is logged, and aborts the process. An exit would run the destructors of a
+/// database that other threads still use.
 pub fn abort_on_panic() {
     panic::set_hook(Box::new(|info| {
         if IS_CONTAINED.get() {
@@ -21,7 +22,10 @@ pub fn abort_on_panic() {
         }
 
         let thread = thread::current();
-        log::write_line(&format!("FATAL: this process ends, because its thread {} {info}", thread.name().unwrap_or("without a name")));
+        log::write_line(&format!(
+            "FATAL: this process ends, because its thread {} {info}",
+            thread.name().unwrap_or("without a name")
+        ));
         let backtrace = Backtrace::capture();
         if backtrace.status() == BacktraceStatus::Captured {
             log::write_line(&backtrace.to_string());
@@ -32,7 +36,8 @@ pub fn abort_on_panic() {
     }));
 }
 
-/// Returns `None` if `read` panics. Only for a library that panics on a damaged file, and whose state the caller then discards.
+/// Returns `None` if `read` panics. Only for a library that panics on a damaged file, and whose
+/// state the caller then discards.
 pub fn contain<T>(read: impl FnOnce() -> T) -> Option<T> {
     let was_contained = IS_CONTAINED.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(read));
@@ -56,12 +61,20 @@ mod tests {
         }
 
         let mut child = Command::new("sh");
-        child.args(["-c", "ulimit -c 0 && exec \"$0\" a_panic_in_a_task"]).arg(env::current_exe().unwrap()).env(CHILD, "1");
+        child
+            .args(["-c", "ulimit -c 0 && exec \"$0\" a_panic_in_a_task"])
+            .arg(env::current_exe().unwrap())
+            .env(CHILD, "1");
         let output = child.output().unwrap();
 
         let log = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.signal(), Some(SIGABRT), "{log}");
-        assert!(log.contains("FATAL") && log.contains("a broken invariant") && !log.contains("a damaged file"), "{log}");
+        assert!(
+            log.contains("FATAL")
+                && log.contains("a broken invariant")
+                && !log.contains("a damaged file"),
+            "{log}"
+        );
     }
 
     fn panic_in_a_task() {

@@ -19,29 +19,52 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// `on_end` gets the name of a task that has ended before `shutdown`, and must end the process.
-    pub fn new(shutdown: CancellationToken, on_end: impl Fn(&'static str) + Send + Sync + 'static) -> Self {
-        Self { tasks: TaskTracker::new(), shutdown, on_end: Arc::new(on_end) }
+    pub fn new(
+        shutdown: CancellationToken,
+        on_end: impl Fn(&'static str) + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            tasks: TaskTracker::new(),
+            shutdown,
+            on_end: Arc::new(on_end),
+        }
     }
 
     /// Returns a supervisor for tasks that stop at another time.
     #[must_use]
     pub fn until(&self, shutdown: CancellationToken) -> Self {
-        Self { shutdown, ..self.clone() }
+        Self {
+            shutdown,
+            ..self.clone()
+        }
     }
 
     /// Starts a task that runs for ever, and is dropped at the shutdown.
     pub fn spawn(&self, name: &'static str, task: impl Future + Send + 'static) {
-        self.spawn_graceful(name, self.shutdown.clone().run_until_cancelled_owned(task.map(drop)));
+        self.spawn_graceful(
+            name,
+            self.shutdown
+                .clone()
+                .run_until_cancelled_owned(task.map(drop)),
+        );
     }
 
     /// Starts a task that watches for the shutdown itself.
-    pub fn spawn_graceful(&self, name: &'static str, task: impl Future + Send + 'static) -> JoinHandle<()> {
+    pub fn spawn_graceful(
+        &self,
+        name: &'static str,
+        task: impl Future + Send + 'static,
+    ) -> JoinHandle<()> {
         let (shutdown, on_end) = (self.shutdown.clone(), Arc::clone(&self.on_end));
         self.tasks.spawn(async move {
             // A program aborts on a panic. In a test it counts as the end of the task.
             drop(AssertUnwindSafe(task).catch_unwind().await);
 
-            if shutdown.run_until_cancelled(tokio::time::sleep(REPORT_DELAY)).await.is_some() {
+            if shutdown
+                .run_until_cancelled(tokio::time::sleep(REPORT_DELAY))
+                .await
+                .is_some()
+            {
                 on_end(name);
             }
         })
@@ -49,7 +72,11 @@ impl Supervisor {
 
     /// Starts a task that ends when its work is done.
     pub fn spawn_finite(&self, task: impl Future + Send + 'static) {
-        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(task.map(drop)));
+        self.tasks.spawn(
+            self.shutdown
+                .clone()
+                .run_until_cancelled_owned(task.map(drop)),
+        );
     }
 
     /// Waits until all tasks have ended.
@@ -61,7 +88,9 @@ impl Supervisor {
 
 impl fmt::Debug for Supervisor {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("Supervisor").field("tasks", &self.tasks.len()).finish_non_exhaustive()
+        out.debug_struct("Supervisor")
+            .field("tasks", &self.tasks.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -75,7 +104,9 @@ mod tests {
     async fn only_a_task_that_ends_before_the_shutdown_is_reported() {
         let (shutdown, ended) = (CancellationToken::new(), Arc::new(Mutex::new(Vec::new())));
         let report = Arc::clone(&ended);
-        let supervisor = Supervisor::new(shutdown.clone(), move |name| report.lock().unwrap().push(name));
+        let supervisor = Supervisor::new(shutdown.clone(), move |name| {
+            report.lock().unwrap().push(name)
+        });
 
         supervisor.spawn("endless", future::pending::<()>());
         supervisor.spawn_graceful("graceful", shutdown.clone().cancelled_owned());

@@ -1,4 +1,5 @@
-// Prompts, commands and results: shown on a recorded click, and never otherwise.
+// Prompts, commands and results: shown on a recorded click, and never
+// otherwise.
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -15,18 +16,33 @@ let page, call, request;
 /** Appends an event with its content, and returns its index. */
 async function record(event, name, content) {
   writeFileSync(`${world.root}/content`, content);
-  event.payloads = [JSON.parse(await world.sh(`rm -f kept; proofline payload commit content --name ${name} --keep kept`))];
-  if (event.action_intent) event.action_intent.action_digest = event.payloads[0].digest;
+  event.payloads = [
+    JSON.parse(
+      await world.sh(
+        `rm -f kept; proofline payload commit content --name ${name} --keep kept`,
+      ),
+    ),
+  ];
+  if (event.action_intent)
+    event.action_intent.action_digest = event.payloads[0].digest;
   const index = await world.append([event]);
-  await world.sh(`proofline payload put kept --index ${index} --collector acme-gateway`);
+  await world.sh(
+    `proofline payload put kept --index ${index} --collector acme-gateway`,
+  );
   return index;
 }
 
-const reads = async () => (await world.entries()).filter((it) => it.access_recorded?.kind === "payload_batch_read").length;
+const reads = async () =>
+  (await world.entries()).filter(
+    (it) => it.access_recorded?.kind === "payload_batch_read",
+  ).length;
 const main = () => page.locator("main").innerText();
 
 async function click(name) {
-  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name }).click()]);
+  await Promise.all([
+    page.waitForEvent("load"),
+    page.getByRole("button", { name }).click(),
+  ]);
   await loaded(page);
 }
 
@@ -36,9 +52,21 @@ before(async () => {
   const [intent, outcome] = run.does("Bash");
   outcome.action_outcome.records = 48112;
   await record(run.event({ intent_declared: {} }), "prompt", PROMPT);
-  call = await record(intent, "gen_ai.tool.call.arguments", JSON.stringify({ command: COMMAND }));
-  await record(outcome, "gen_ai.tool.call.result", "id,name\n1,Ada[cut from 900000 bytes]");
-  request = await record(run.asks("transfer"), "gen_ai.tool.call.arguments", '{"pin":"[REDACTED:password]","to":"DE8[cut from 2000000 bytes]');
+  call = await record(
+    intent,
+    "gen_ai.tool.call.arguments",
+    JSON.stringify({ command: COMMAND }),
+  );
+  await record(
+    outcome,
+    "gen_ai.tool.call.result",
+    "id,name\n1,Ada[cut from 900000 bytes]",
+  );
+  request = await record(
+    run.asks("transfer"),
+    "gen_ai.tool.call.arguments",
+    '{"pin":"[REDACTED:password]","to":"DE8[cut from 2000000 bytes]',
+  );
   page = await (await world.console("rita")).open();
 });
 after(() => world.stop());
@@ -48,10 +76,17 @@ test("a session's content is read once for each click, and stays text", async ()
   assert.match(await main(), /succeeded 48,112 records \(entry \d+\)/);
   assert.equal(await reads(), 0);
   await click("Show prompts, commands and results");
-  assert.deepEqual((await page.locator(".content pre").allInnerTexts()).slice(0, 3), [PROMPT.replace("\u202e", "\\u202e"), COMMAND, "id,name\n1,Ada"]);
+  assert.deepEqual(
+    (await page.locator(".content pre").allInnerTexts()).slice(0, 3),
+    [PROMPT.replace("\u202e", "\\u202e"), COMMAND, "id,name\n1,Ada"],
+  );
   assert.match(await main(), /incomplete: cut from 900,000 bytes/);
   await inspect(page, "content-session");
-  await record(run.asks("later"), "gen_ai.tool.call.arguments", '{"unread":true}');
+  await record(
+    run.asks("later"),
+    "gen_ai.tool.call.arguments",
+    '{"unread":true}',
+  );
   await shows(page, "later crm:");
   await page.reload();
   await loaded(page);
@@ -71,7 +106,10 @@ test("an entry shows its chain, and an incident its records", async () => {
 
 test("an approver sees that the arguments are incomplete, and the prompt on a click", async () => {
   await page.show(`/approvals?entry=${request}`);
-  assert.match(await main(), /1 secret redacted.*an approval covers all 2,000,000 bytes/s);
+  assert.match(
+    await main(),
+    /1 secret redacted.*an approval covers all 2,000,000 bytes/s,
+  );
   assert.doesNotMatch(await main(), /Export the customers/);
   await click("Show prompt and earlier commands");
   assert.match(await main(), /Export the customers.*psql -c/s);

@@ -5,5 +5,8 @@ export default [
   eslint.configs.recommended,
   { files: ["shipped/**/*.js"], languageOptions: { globals: globals.browser } },
   // Tests also hand functions to the browser.
-  { files: ["*.js"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
+  {
+    files: ["*.js"],
+    languageOptions: { globals: { ...globals.node, ...globals.browser } },
+  },
 ];

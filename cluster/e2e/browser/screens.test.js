@@ -7,21 +7,38 @@ import { after, before, test } from "node:test";
 import { download, inspect, loaded, newPage, panel, shows } from "./browser.js";
 import { ISSUER, REGISTRARS, World, agent } from "./world.js";
 
-const HOSTILE = "-x'; touch pwned; echo \"$(touch pwned)`id`<img src=x onerror=alert(1)>\u202e!";
+const HOSTILE =
+  "-x'; touch pwned; echo \"$(touch pwned)`id`<img src=x onerror=alert(1)>\u202e!";
 const RITA = "--tenant acme --signer rita=keys/rita.key.pem";
 const world = new World();
 let page, admin;
 
 before(async () => {
   await world.start(1);
-  await world.sh("mkdir -p clients/journals; openssl rand -hex 32 > clients/journals/pseudonym.key");
+  await world.sh(
+    "mkdir -p clients/journals; openssl rand -hex 32 > clients/journals/pseudonym.key",
+  );
   // As a spreadsheet in a German locale saves it.
-  writeFileSync(`${world.root}/people.csv`, "\ufeffUser ID;Display Name;Issuer\r\nOmar;Haddad, O. <b>;\r\nmia_li_3668;Mia Li;https://idp.acme.example\r\nnobody;Zed Unseen;\r\n");
-  page = await (await world.console("rita", "--people", "people.csv", "--index-dir", "index")).open();
+  writeFileSync(
+    `${world.root}/people.csv`,
+    "\ufeffUser ID;Display Name;Issuer\r\nOmar;Haddad, O. <b>;\r\nmia_li_3668;Mia Li;https://idp.acme.example\r\nnobody;Zed Unseen;\r\n",
+  );
+  page = await (
+    await world.console(
+      "rita",
+      "--people",
+      "people.csv",
+      "--index-dir",
+      "index",
+    )
+  ).open();
 });
 after(() => world.stop());
 
-/** Each screen says what it should, passes the inspection, and says what each answer rests on. */
+/**
+ * Each screen says what it should, passes the inspection, and says what each
+ * answer rests on.
+ */
 async function walk(parent, kind, screens, on = page) {
   for (const [name, address, ...texts] of screens) {
     await parent.test(name, async () => {
@@ -30,10 +47,18 @@ async function walk(parent, kind, screens, on = page) {
       const shown = await on.locator("main").innerText();
       texts.forEach((text) => assert.match(shown, text));
       assert.doesNotMatch(shown, /Could not load\.|nothing found/i);
-      for (const heading of await on.locator(".panel > header").allInnerTexts()) {
-        assert.match(heading, /Unverified \((127.*|index), entry \d+\)|Verified through entry \d+|Verified against|^(Your \w+|Simulation|Open a file|Nodes|Effect|Audit pack|Commands and prompts)$/);
+      for (const heading of await on
+        .locator(".panel > header")
+        .allInnerTexts()) {
+        assert.match(
+          heading,
+          /Unverified \((127.*|index), entry \d+\)|Verified through entry \d+|Verified against|^(Your \w+|Simulation|Open a file|Nodes|Effect|Audit pack|Commands and prompts)$/,
+        );
       }
-      assert.match(await on.locator(".command").first().innerText(), /^proofline /);
+      assert.match(
+        await on.locator(".command").first().innerText(),
+        /^proofline /,
+      );
     });
   }
 }
@@ -42,7 +67,8 @@ const listed = async (filter, on = page) => {
   await on.show(`/sessions?${new URLSearchParams(filter)}`);
   return on.locator("tbody .title").allInnerTexts();
 };
-const boxes = (kind) => page.locator(`.graph .node.${kind} title`).allTextContents();
+const boxes = (kind) =>
+  page.locator(`.graph .node.${kind} title`).allTextContents();
 
 test("an empty ledger", async (parent) => {
   await walk(parent, "empty", [
@@ -65,45 +91,156 @@ test("an empty ledger", async (parent) => {
   ]);
   for (const address of ["/", "/sessions", "/approvals", "/search?q=x"]) {
     await page.show(address);
-    assert.equal(await page.locator("main .proven").count(), 0, `${address} has no proof, so nothing is green`);
+    assert.equal(
+      await page.locator("main .proven").count(),
+      0,
+      `${address} has no proof, so nothing is green`,
+    );
   }
 });
 
 test("a ledger with an incident", async (parent) => {
   await Promise.all([world.govern(), world.collector("globex")]);
-  const [calm, main, below] = [agent("booking-903", { person: "Omar" }), agent("booking-905"), agent("booking-905-pay", { parent: "booking-905", name: "payments" })];
-  const watch = (state) => main.event({ annotation: { key: "proofline.watch", value: JSON.stringify({ connector: "hook", since_unix_ns: `${Date.now()}000000`, state, next_within_s: 60 }) } });
-  const past = [...calm.does("get_booking", "crm://bookings/3"), calm.event({ run_ended: { status: "succeeded" } })];
-  await world.append(past.map((event) => ({ ...event, observed_unix_ns: "2026-03-02T10:00:00Z" })));
-  await world.append([watch("watching"), main.event({ intent_declared: { template: "change a flight" } }), main.does("get_customer", "crm://customers/dana", "confidential"), watch("lost")]);
-  const refund = await world.append([main.does("refund"), below.asks("get_booking"), main.asks("read_other_booking", "crm://bookings/88", "restricted")]);
+  const [calm, main, below] = [
+    agent("booking-903", { person: "Omar" }),
+    agent("booking-905"),
+    agent("booking-905-pay", { parent: "booking-905", name: "payments" }),
+  ];
+  const watch = (state) =>
+    main.event({
+      annotation: {
+        key: "proofline.watch",
+        value: JSON.stringify({
+          connector: "hook",
+          since_unix_ns: `${Date.now()}000000`,
+          state,
+          next_within_s: 60,
+        }),
+      },
+    });
+  const past = [
+    ...calm.does("get_booking", "crm://bookings/3"),
+    calm.event({ run_ended: { status: "succeeded" } }),
+  ];
+  await world.append(
+    past.map((event) => ({
+      ...event,
+      observed_unix_ns: "2026-03-02T10:00:00Z",
+    })),
+  );
+  await world.append([
+    watch("watching"),
+    main.event({ intent_declared: { template: "change a flight" } }),
+    main.does("get_customer", "crm://customers/dana", "confidential"),
+    watch("lost"),
+  ]);
+  const refund = await world.append([
+    main.does("refund"),
+    below.asks("get_booking"),
+    main.asks("read_other_booking", "crm://bookings/88", "restricted"),
+  ]);
   await world.append([below.does("refund", "crm://bookings/88", "restricted")]);
   await world.append([agent("of-globex").does("refund")], "globex");
   const transfer = await world.transfer("booking-911", { isKept: true });
   await world.sh(`proofline incident open inc-7 --title 'Booking of another customer' --severity critical --containment 1 ${RITA}
     proofline session seal booking-903 --reason done ${RITA}`);
   await walk(parent, "full", [
-    ["overview", "/", /Actions\s+6\s+by 2 agents\s+Denied\s+2\s.*approval\s+1\s+1 pending now\s+Incidents opened\s+1\s/s, /Incident: Booking of.*Approval: transfer of airline.*Contained: session booking-905/s,
-      /support\s+4\s+1\s+payments\s+2\s+1\s/, /refunds high\s+2\s/],
-    ["incidents", "/incidents", /Booking of another customer\s+inc-7\s+critical\s+opened\s+contained/, /Containment 1\s+session booking-905/],
-    ["incident", "/incident?id=inc-7", /support, acting for Dana, matched the rule foreign-read/, /Stopped\. /, /1 denied action ran anyway/, /1 restricted/, /23 h \d+ min left/],
-    ["sessions", "/sessions", /booking-903\s+bookings\s+support\s+for Haddad, O\. <b>.*succeeded\s+4, sealed\s+gateway/s, /1 outcome missing/],
-    ["session", "/session?id=booking-905", /Gap\. Not monitored/, /Prompt change a flight.*refund crm:\/\/bookings\/7 allowed refunds\s+A refund without.*?Result: succeeded.*Sub-agent payments.*ran despite the block.*read_other_booking/s],
-    ["below", "/session?id=booking-905-pay", /Stopped \(unverified\)/, /ran despite the block/],
-    ["entry", `/entry?index=${refund}`, /purpose\s+\d+\s+change a flight/, /Leaf hash/],
-    ["lineage", "/lineage?resource=crm://bookings/88", /booking-905-pay/, /How the keys are linked/],
+    [
+      "overview",
+      "/",
+      /Actions\s+6\s+by 2 agents\s+Denied\s+2\s.*approval\s+1\s+1 pending now\s+Incidents opened\s+1\s/s,
+      /Incident: Booking of.*Approval: transfer of airline.*Contained: session booking-905/s,
+      /support\s+4\s+1\s+payments\s+2\s+1\s/,
+      /refunds high\s+2\s/,
+    ],
+    [
+      "incidents",
+      "/incidents",
+      /Booking of another customer\s+inc-7\s+critical\s+opened\s+contained/,
+      /Containment 1\s+session booking-905/,
+    ],
+    [
+      "incident",
+      "/incident?id=inc-7",
+      /support, acting for Dana, matched the rule foreign-read/,
+      /Stopped\. /,
+      /1 denied action ran anyway/,
+      /1 restricted/,
+      /23 h \d+ min left/,
+    ],
+    [
+      "sessions",
+      "/sessions",
+      /booking-903\s+bookings\s+support\s+for Haddad, O\. <b>.*succeeded\s+4, sealed\s+gateway/s,
+      /1 outcome missing/,
+    ],
+    [
+      "session",
+      "/session?id=booking-905",
+      /Gap\. Not monitored/,
+      /Prompt change a flight.*refund crm:\/\/bookings\/7 allowed refunds\s+A refund without.*?Result: succeeded.*Sub-agent payments.*ran despite the block.*read_other_booking/s,
+    ],
+    [
+      "below",
+      "/session?id=booking-905-pay",
+      /Stopped \(unverified\)/,
+      /ran despite the block/,
+    ],
+    [
+      "entry",
+      `/entry?index=${refund}`,
+      /purpose\s+\d+\s+change a flight/,
+      /Leaf hash/,
+    ],
+    [
+      "lineage",
+      "/lineage?resource=crm://bookings/88",
+      /booking-905-pay/,
+      /How the keys are linked/,
+    ],
     ["agents", "/agent", /payments\s+unregistered/],
-    ["agent", "/agent?id=support", /Customer care/, /refund\s+used, not granted/, /cancel_booking\s+granted, not used/],
+    [
+      "agent",
+      "/agent?id=support",
+      /Customer care/,
+      /refund\s+used, not granted/,
+      /cancel_booking\s+granted, not used/,
+    ],
     ["approvals", "/approvals", /transfer of airline/],
     ["approval", `/approvals?entry=${transfer}`, /"amount": 1250/],
     ["rules", "/rules", /alice and bob/, /high\s+alert\s+2\s/],
-    ["search", "/search?q=Dana", /person\s+Dana\s+https:\/\/idp.acme.example Dana/],
+    [
+      "search",
+      "/search?q=Dana",
+      /person\s+Dana\s+https:\/\/idp.acme.example Dana/,
+    ],
     ["decide", "/decide?do=revoke&id=booking-911", /end all sessions of Dana/],
-    ["decide-agent", "/decide?do=agent&id=support", /4 sessions/, /not notified about support/],
+    [
+      "decide-agent",
+      "/decide?do=agent&id=support",
+      /4 sessions/,
+      /not notified about support/,
+    ],
   ]);
   admin = await (await world.console("admin")).open();
-  await walk(parent, "full", [["cluster", "/cluster", /node-1\s+leader/, /disabled: messages queued/, /3,600,000/]], admin);
-  for (const [on, file, says] of [[page, "simulation.json", "names this report"], [admin, "rules.cedar", "foreign-read"]]) {
+  await walk(
+    parent,
+    "full",
+    [
+      [
+        "cluster",
+        "/cluster",
+        /node-1\s+leader/,
+        /disabled: messages queued/,
+        /3,600,000/,
+      ],
+    ],
+    admin,
+  );
+  for (const [on, file, says] of [
+    [page, "simulation.json", "names this report"],
+    [admin, "rules.cedar", "foreign-read"],
+  ]) {
     await on.show("/rules");
     await on.locator("[type=file]").setInputFiles(`${world.root}/${file}`);
     await on.getByRole("button", { name: "Show result" }).click();
@@ -113,10 +250,25 @@ test("a ledger with an incident", async (parent) => {
 
 test("a session nests its sub-agents, and its graph tells reached from blocked", async () => {
   await page.show("/session?id=booking-905");
-  assert.deepEqual(await page.locator(".nested .step strong:first-child").allInnerTexts(), ["get_booking", "refund"]);
-  assert.deepEqual([...(await boxes("person")), ...(await boxes("agent"))], ["Person Dana: 1 session", "Agent support: booking-905", "Sub-agent payments: booking-905-pay"]);
-  assert.deepEqual(await boxes("blocked"), ["Tool airline/read_other_booking: 1 blocked"]);
-  assert.deepEqual(await boxes("violation"), ["Tool airline/refund: 1 ran anyway · 1 reached", "Data crm://bookings/88: 1 ran anyway · 1 blocked · restricted"]);
+  assert.deepEqual(
+    await page.locator(".nested .step strong:first-child").allInnerTexts(),
+    ["get_booking", "refund"],
+  );
+  assert.deepEqual(
+    [...(await boxes("person")), ...(await boxes("agent"))],
+    [
+      "Person Dana: 1 session",
+      "Agent support: booking-905",
+      "Sub-agent payments: booking-905-pay",
+    ],
+  );
+  assert.deepEqual(await boxes("blocked"), [
+    "Tool airline/read_other_booking: 1 blocked",
+  ]);
+  assert.deepEqual(await boxes("violation"), [
+    "Tool airline/refund: 1 ran anyway · 1 reached",
+    "Data crm://bookings/88: 1 ran anyway · 1 blocked · restricted",
+  ]);
 });
 
 test("a bar of the chart leads to its sessions, a filter offers its choices, and the link to a view opens it elsewhere", async () => {
@@ -125,16 +277,34 @@ test("a bar of the chart leads to its sessions, a filter offers its choices, and
   await shows(page, "booking-911");
   assert.match(page.url(), /\/sessions\?from=.*T00%3A00&to=.*T00%3A00/);
   await page.show("/sessions");
-  const offered = (label) => page.getByLabel(label, { exact: true }).evaluate((input) => [...input.list.options].map((it) => it.label || it.value));
-  assert.deepEqual([await offered("Agent"), await offered("Person")], [["support", "payments"], ["Dana", "Haddad, O. <b>"]]);
+  const offered = (label) =>
+    page
+      .getByLabel(label, { exact: true })
+      .evaluate((input) =>
+        [...input.list.options].map((it) => it.label || it.value),
+      );
+  assert.deepEqual(
+    [await offered("Agent"), await offered("Person")],
+    [
+      ["support", "payments"],
+      ["Dana", "Haddad, O. <b>"],
+    ],
+  );
   await page.getByLabel("Rule", { exact: true }).fill("foreign-read");
-  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: "Filter" }).click()]);
+  await Promise.all([
+    page.waitForEvent("load"),
+    page.getByRole("button", { name: "Filter" }).click(),
+  ]);
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
   await page.getByRole("link", { name: "Link to this view" }).click();
-  const { pathname, search } = new URL(await page.evaluate(() => navigator.clipboard.readText()));
+  const { pathname, search } = new URL(
+    await page.evaluate(() => navigator.clipboard.readText()),
+  );
   // The administrator's index follows the whole log.
   await admin.show(pathname + search);
-  assert.deepEqual(await admin.locator("tbody .title").allInnerTexts(), ["booking-905"]);
+  assert.deepEqual(await admin.locator("tbody .title").allInnerTexts(), [
+    "booking-905",
+  ]);
   assert.deepEqual(await listed({ tenant: "globex" }, admin), ["of-globex"]);
   await admin.close();
   await page.goto("/sessions?tenant=globex");
@@ -157,11 +327,25 @@ test("each filter lists the same sessions as the command that the page shows, th
   ]) {
     const ids = expected.map((id) => `booking-${id}`);
     assert.deepEqual(await listed(filter), ids, JSON.stringify(filter));
-    const { sessions } = JSON.parse(await world.sh(`${await page.locator(".command").innerText()} --output json`));
-    assert.deepEqual(sessions.map((it) => it.session_id), ids);
+    const { sessions } = JSON.parse(
+      await world.sh(
+        `${await page.locator(".command").innerText()} --output json`,
+      ),
+    );
+    assert.deepEqual(
+      sessions.map((it) => it.session_id),
+      ids,
+    );
   }
-  const file = await download(page, () => page.getByRole("button", { name: "Export this selection: 1 session" }).click());
-  assert.match(await world.sh(`proofline-verify ${file} --policy policy.txt`), /booking-903/);
+  const file = await download(page, () =>
+    page
+      .getByRole("button", { name: "Export this selection: 1 session" })
+      .click(),
+  );
+  assert.match(
+    await world.sh(`proofline-verify ${file} --policy policy.txt`),
+    /booking-903/,
+  );
 });
 
 test("an audit pack from the form verifies in the browser, and holds nothing of another tenant", async () => {
@@ -169,10 +353,17 @@ test("an audit pack from the form verifies in the browser, and holds nothing of 
   await page.getByLabel("Sample size").fill("3");
   await page.getByLabel("Seed").fill("tulip");
   await page.getByLabel("SOC 2").check();
-  const file = await download(page, () => page.getByRole("button", { name: "Download audit pack" }).click());
-  assert.match(await world.sh(`proofline-verify ${file} --policy policy.txt`), /3 of \d+ actions, by the seed "tulip"/);
+  const file = await download(page, () =>
+    page.getByRole("button", { name: "Download audit pack" }).click(),
+  );
+  assert.match(
+    await world.sh(`proofline-verify ${file} --policy policy.txt`),
+    /3 of \d+ actions, by the seed "tulip"/,
+  );
   const reader = await newPage(page.context().browser());
-  await reader.goto(`file://${process.env.PROOFLINE_PROGRAMS}/proofline-verify.html`);
+  await reader.goto(
+    `file://${process.env.PROOFLINE_PROGRAMS}/proofline-verify.html`,
+  );
   await reader.getByLabel("Evidence file").setInputFiles(file);
   await reader.getByLabel("Policy").setInputFiles(`${world.root}/policy.txt`);
   await shows(reader.getByRole("status"), /^Verified/);
@@ -185,43 +376,106 @@ test("an audit pack from the form verifies in the browser, and holds nothing of 
 });
 
 test("the search takes a part of every kind of id, a display name, and the id behind a pseudonym", async () => {
-  const attributes = Object.entries({ "gen_ai.operation.name": "invoke_agent", "gen_ai.agent.id": "support", "gen_ai.conversation.id": "imported", "user.id": "mia_li_3668" });
-  const span = { traceId: "ab".repeat(16), spanId: "cd".repeat(8), name: "run", startTimeUnixNano: `${Date.now()}000000`, endTimeUnixNano: `${Date.now()}000001` };
-  const spans = [{ ...span, attributes: attributes.map(([key, stringValue]) => ({ key, value: { stringValue } })) }];
-  await world.sh(`cat > trace.json; proofline event import otlp trace.json --lane 1 --collector acme-gateway --key acme.key.pem --tenant acme --vantage gateway-observed --issuer ${ISSUER}
-    proofline lineage --session imported --tenant acme`, JSON.stringify({ resourceSpans: [{ scopeSpans: [{ spans }] }] }));
+  const attributes = Object.entries({
+    "gen_ai.operation.name": "invoke_agent",
+    "gen_ai.agent.id": "support",
+    "gen_ai.conversation.id": "imported",
+    "user.id": "mia_li_3668",
+  });
+  const span = {
+    traceId: "ab".repeat(16),
+    spanId: "cd".repeat(8),
+    name: "run",
+    startTimeUnixNano: `${Date.now()}000000`,
+    endTimeUnixNano: `${Date.now()}000001`,
+  };
+  const spans = [
+    {
+      ...span,
+      attributes: attributes.map(([key, stringValue]) => ({
+        key,
+        value: { stringValue },
+      })),
+    },
+  ];
+  await world.sh(
+    `cat > trace.json; proofline event import otlp trace.json --lane 1 --collector acme-gateway --key acme.key.pem --tenant acme --vantage gateway-observed --issuer ${ISSUER}
+    proofline lineage --session imported --tenant acme`,
+    JSON.stringify({ resourceSpans: [{ scopeSpans: [{ spans }] }] }),
+  );
   for (const [typed, kind] of [
-    [" booking-903 ", "session,credential"], ["PAYM", "agent"], [`${ISSUER} Omar`, "person"], ["haddad", "person"], ["mia_li_3668", "person"], ["mia l", "person"],
-    ["ings/88", "resource"], ["refund", "tool,rule"], ["cr", "resource,resource,resource,resource,system"], ["acme-gate", "collector"],
-    ["another cust", "incident"], ["1", "entry,containment"], ["of-globex", ""], ["Zed Unseen", ""],
+    [" booking-903 ", "session,credential"],
+    ["PAYM", "agent"],
+    [`${ISSUER} Omar`, "person"],
+    ["haddad", "person"],
+    ["mia_li_3668", "person"],
+    ["mia l", "person"],
+    ["ings/88", "resource"],
+    ["refund", "tool,rule"],
+    ["cr", "resource,resource,resource,resource,system"],
+    ["acme-gate", "collector"],
+    ["another cust", "incident"],
+    ["1", "entry,containment"],
+    ["of-globex", ""],
+    ["Zed Unseen", ""],
   ]) {
     await page.show(`/search?q=${encodeURIComponent(typed)}`);
-    assert.equal(String(await page.locator("td.kind").allInnerTexts()), kind, typed);
+    assert.equal(
+      String(await page.locator("td.kind").allInnerTexts()),
+      kind,
+      typed,
+    );
     if (!kind) await shows(page, "No matching id or name");
   }
-  assert.equal(await page.getByRole("link", { name: "Run a verified query" }).count(), 0, "that would record a display name");
+  assert.equal(
+    await page.getByRole("link", { name: "Run a verified query" }).count(),
+    0,
+    "that would record a display name",
+  );
   assert.deepEqual(await listed({ person: "mia_li_3668" }), ["imported"]);
   await shows(page, "for Mia Li");
 });
 
 test("the commands of the screens run, and hostile text in them is one argument", async () => {
-  const index = await world.append([agent(HOSTILE, { name: HOSTILE, person: HOSTILE }).does(HOSTILE, HOSTILE)]);
-  for (const address of ["/", "/incident?id=inc-7", `/entry?index=${index}`, ...["agent?id", "search?q", "session?id"].map((it) => `/${it}=${encodeURIComponent(HOSTILE)}`)]) {
+  const index = await world.append([
+    agent(HOSTILE, { name: HOSTILE, person: HOSTILE }).does(HOSTILE, HOSTILE),
+  ]);
+  for (const address of [
+    "/",
+    "/incident?id=inc-7",
+    `/entry?index=${index}`,
+    ...["agent?id", "search?q", "session?id"].map(
+      (it) => `/${it}=${encodeURIComponent(HOSTILE)}`,
+    ),
+  ]) {
     await page.show(address);
     assert.equal(await page.locator("main img").count(), 0);
     assert.doesNotMatch(await page.locator("body").innerText(), /\u202e/);
-    await world.sh(`rm -f answer.evidence.zip\n${(await page.locator(".command").allInnerTexts()).join("\n")}`);
+    await world.sh(
+      `rm -f answer.evidence.zip\n${(await page.locator(".command").allInnerTexts()).join("\n")}`,
+    );
   }
   for (const shell of ["bash", "zsh"]) {
-    const shown = await world.sh(`PROOFLINE_OUTPUT=json ${await page.locator(".command").first().innerText()}; test ! -e pwned`, undefined, shell);
+    const shown = await world.sh(
+      `PROOFLINE_OUTPUT=json ${await page.locator(".command").first().innerText()}; test ! -e pwned`,
+      undefined,
+      shell,
+    );
     assert.equal(JSON.parse(shown).session.session_id, HOSTILE);
   }
 });
 
 test("new events appear, the row under the pointer stays, and the page has asked once", async () => {
   const live = agent("live");
-  await world.append([1, 2, 3].map((number) => live.asks("get_booking", `crm://live/${number}`)));
-  const questions = async () => (await world.entries()).filter((it) => it.access_recorded?.kind === "lineage" && it.access_recorded.reader.endsWith("/rita")).length;
+  await world.append(
+    [1, 2, 3].map((number) => live.asks("get_booking", `crm://live/${number}`)),
+  );
+  const questions = async () =>
+    (await world.entries()).filter(
+      (it) =>
+        it.access_recorded?.kind === "lineage" &&
+        it.access_recorded.reader.endsWith("/rita"),
+    ).length;
   const asked = await questions();
   await page.show("/incident?session=live");
   const actions = panel(page, "Last 20 actions");
@@ -231,44 +485,77 @@ test("new events appear, the row under the pointer stays, and the page has asked
   await world.sh("proofline lineage --session live --tenant acme");
   await world.append([agent("live").asks("of-another-tenant")], "globex");
   const below = agent("a-long-name-for-a-session-below", { parent: "live" });
-  await world.append([Array.from({ length: 25 }, () => below.asks("get_booking")), live.asks("read_other_booking")]);
-  await shows(actions.getByRole("row", { name: /unverified.*read_other_booking/ }), "denied");
+  await world.append([
+    Array.from({ length: 25 }, () => below.asks("get_booking")),
+    live.asks("read_other_booking"),
+  ]);
+  await shows(
+    actions.getByRole("row", { name: /unverified.*read_other_booking/ }),
+    "denied",
+  );
   await shows(page, "Stopped (unverified)");
   await shows(page, "acknowledged");
   const now = await read.boundingBox();
-  assert.ok(Math.abs(now.y - place.y) <= 2 && Math.abs(now.x - place.x) <= 2, `moved from ${JSON.stringify(place)} to ${JSON.stringify(now)}`);
+  assert.ok(
+    Math.abs(now.y - place.y) <= 2 && Math.abs(now.x - place.x) <= 2,
+    `moved from ${JSON.stringify(place)} to ${JSON.stringify(now)}`,
+  );
   assert.doesNotMatch(await page.content(), /of-another-tenant/);
   assert.equal(await questions(), asked + 1);
 
   await page.getByRole("link", { name: "Refresh and verify" }).click();
   await shows(page.locator(".note.proven"), "Stopped.");
-  await world.sh(`proofline contain release 2 --reason harmless ${RITA} --signer sam=keys/sam.key.pem`);
+  await world.sh(
+    `proofline contain release 2 --reason harmless ${RITA} --signer sam=keys/sam.key.pem`,
+  );
   await shows(page, "Not stopped.");
 });
 
 test("an approval appears by itself and moves nothing else, as does the finding of a new rule", async () => {
   await page.show("/");
-  const places = () => page.locator(".panel, .tile").evaluateAll((all) => all.slice(0, 8).map((it) => it.getBoundingClientRect().top));
+  const places = () =>
+    page
+      .locator(".panel, .tile")
+      .evaluateAll((all) =>
+        all.slice(0, 8).map((it) => it.getBoundingClientRect().top),
+      );
   const before = await places();
   await page.getByRole("searchbox").fill("half a word");
   const index = await world.transfer("booking-912", { isKept: false });
-  const row = panel(page, "Needs attention").locator(`li:first-child[data-key="${index}"]`);
+  const row = panel(page, "Needs attention").locator(
+    `li:first-child[data-key="${index}"]`,
+  );
   await row.waitFor();
   assert.deepEqual(await places(), before);
   assert.equal(await page.getByRole("searchbox").inputValue(), "half a word");
   await world.sh(`proofline approval deny ${index} --reason no ${RITA}`);
   await shows(row, "no longer pending");
-  await world.sh(`sed -i 's/"refunds"/"newer-rule"/' rules.cedar; proofline rules activate rules.cedar --reason renamed ${REGISTRARS}`);
+  await world.sh(
+    `sed -i 's/"refunds"/"newer-rule"/' rules.cedar; proofline rules activate rules.cedar --reason renamed ${REGISTRARS}`,
+  );
   await world.append([agent("booking-912").does("refund")]);
   await shows(panel(page, "Needs attention"), "Finding: newer-rule");
 });
 
 test("a long answer has pages and a folded graph, and a long list goes on", async () => {
-  await world.append(Array.from({ length: 1_100 }, (_, number) => agent(`many-${number}`, { name: "crawler" }).asks("get_booking", `crm://many/${number}`)));
+  await world.append(
+    Array.from({ length: 1_100 }, (_, number) =>
+      agent(`many-${number}`, { name: "crawler" }).asks(
+        "get_booking",
+        `crm://many/${number}`,
+      ),
+    ),
+  );
   await page.show("/lineage?agent=crawler&direction=down");
-  assert.equal((await boxes("folded")).join(), "Data 1,092 more: 1,092 reached");
+  assert.equal(
+    (await boxes("folded")).join(),
+    "Data 1,092 more: 1,092 reached",
+  );
   await inspect(page, "full-folded");
-  await panel(page, "Entries").getByRole("link", { name: "Last" }).first().click();
+  await panel(page, "Entries")
+    .getByRole("link", { name: "Last" })
+    .first()
+    .click();
   await shows(page, "Rows 1,001 to 1,100 of 1,100");
   assert.equal((await listed({})).at(-1), "many-1050");
   await page.getByRole("link", { name: "Older sessions" }).click();
@@ -280,42 +567,81 @@ test("a long answer has pages and a folded graph, and a long list goes on", asyn
 test("a result stays verified while the log grows and other pages store newer checkpoints", async () => {
   let isBusy = true;
   const busy = async () => {
-    while (isBusy) await world.sh("proofline log query --session booking-903 --tenant acme --profile clients/rita.toml");
+    while (isBusy)
+      await world.sh(
+        "proofline log query --session booking-903 --tenant acme --profile clients/rita.toml",
+      );
   };
   const others = [busy(), busy()];
   await page.show("/lineage?agent=crawler&direction=down");
-  const [file] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name: "Export evidence" }).click()]).finally(() => (isBusy = false));
+  const [file] = await Promise.all([
+    page.waitForEvent("download"),
+    page.getByRole("button", { name: "Export evidence" }).click(),
+  ]).finally(() => (isBusy = false));
   await Promise.all(others);
   await shows(panel(page, "Entries"), "Verified through");
   assert.equal(file.suggestedFilename(), "crawler.evidence.zip");
 });
 
 test("the first page counts accesses that nobody asked for", async (parent) => {
-  const access = (app_uid, uid) => JSON.stringify({ class_uid: 6003, time: Date.now(), actor: { app_uid, session: { uid: "seen" } }, resources: [{ uid }] });
-  const report = (...records) => world.json(`import ocsf - --collector crm --key crm.key.pem --tenant acme --issuer ${ISSUER}`, records.join("\n"));
+  const access = (app_uid, uid) =>
+    JSON.stringify({
+      class_uid: 6003,
+      time: Date.now(),
+      actor: { app_uid, session: { uid: "seen" } },
+      resources: [{ uid }],
+    });
+  const report = (...records) =>
+    world.json(
+      `import ocsf - --collector crm --key crm.key.pem --tenant acme --issuer ${ISSUER}`,
+      records.join("\n"),
+    );
   await world.sh(`proofline access keys generate crm.key.pem
     proofline access collector register crm --key crm.key.pem --spiffe-id spiffe://proofline.local/admin --tenant acme --vantage target-observed ${REGISTRARS}`);
   await world.append([agent("seen").asks("get_booking")]);
-  await report(access("support", "crm://bookings/7"), access("support", "crm://bookings/8"), access("shadow", HOSTILE));
-  await walk(parent, "full", [["unasked", "/", /2 without authorization of 3 .* 1 by unregistered agents/]]);
+  await report(
+    access("support", "crm://bookings/7"),
+    access("support", "crm://bookings/8"),
+    access("shadow", HOSTILE),
+  );
+  await walk(parent, "full", [
+    [
+      "unasked",
+      "/",
+      /2 without authorization of 3 .* 1 by unregistered agents/,
+    ],
+  ]);
   await report(access("shadow", "crm://bookings/9"));
   await page.getByRole("link", { name: "Recount" }).click();
-  await shows(panel(page, "Accesses without authorization"), "3 without authorization");
+  await shows(
+    panel(page, "Accesses without authorization"),
+    "3 without authorization",
+  );
 });
 
 test("neither the log nor the index has a display name, and a bad directory file stops the console", async () => {
-  const index = readdirSync(`${world.root}/index`).map((file) => readFileSync(`${world.root}/index/${file}`, "latin1")).join();
+  const index = readdirSync(`${world.root}/index`)
+    .map((file) => readFileSync(`${world.root}/index/${file}`, "latin1"))
+    .join();
   for (const text of [index, JSON.stringify(await world.entries())]) {
     assert.match(text, /booking-905/);
     assert.doesNotMatch(text, /haddad|mia li|unseen/i);
   }
-  await assert.rejects(world.sh("printf 'id,name\\n7,Reyes, Dana\\n' > bad.csv; proofline console --no-browser --port 0 --people bad.csv"), /bad.csv: line 2 has more cells/);
+  await assert.rejects(
+    world.sh(
+      "printf 'id,name\\n7,Reyes, Dana\\n' > bad.csv; proofline console --no-browser --port 0 --people bad.csv",
+    ),
+    /bad.csv: line 2 has more cells/,
+  );
 });
 
 test("an index that is deleted, damaged or of another log is rebuilt, and names a log that nobody serves", async (rebuilt) => {
   const rebuilds = async (on, expected) => {
     await on.show("/sessions?agent=payments");
-    assert.deepEqual(await on.locator("tbody .title").allInnerTexts(), expected);
+    assert.deepEqual(
+      await on.locator("tbody .title").allInnerTexts(),
+      expected,
+    );
   };
   rmSync(`${world.root}/index`, { recursive: true });
   await rebuilds(page, ["booking-905-pay"]);
@@ -324,25 +650,38 @@ test("an index that is deleted, damaged or of another log is rebuilt, and names 
   const other = new World();
   rebuilt.after(() => other.stop());
   await other.start(1);
-  await other.append([agent("elsewhere", { name: "payments" }).asks("get_booking")]);
+  await other.append([
+    agent("elsewhere", { name: "payments" }).asks("get_booking"),
+  ]);
   const directory = `${world.root}/moved`;
   const run = async (of, expected, notes = []) => {
     const { child, open } = await of.console("rita", "--index-dir", directory);
     const visitor = await open();
     await rebuilds(visitor, expected);
-    assert.deepEqual(await visitor.locator(".note strong").allInnerTexts(), notes);
+    assert.deepEqual(
+      await visitor.locator(".note strong").allInnerTexts(),
+      notes,
+    );
     child.kill();
     await Promise.all([once(child, "exit"), visitor.close()]);
   };
   await run(other, ["elsewhere"]);
   await run(world, ["booking-905-pay"]);
   const file = readFileSync(`${directory}/index-1.sqlite`);
-  writeFileSync(`${directory}/index-1.sqlite`, file.fill(0xff, file.length >> 1));
+  writeFileSync(
+    `${directory}/index-1.sqlite`,
+    file.fill(0xff, file.length >> 1),
+  );
   await run(world, ["booking-905-pay"]);
 
-  const move = (from, to) => other.sh(`proofline-cluster down --dir "$PWD"; mv ${from} ${to}; proofline-cluster up --dir "$PWD"`);
+  const move = (from, to) =>
+    other.sh(
+      `proofline-cluster down --dir "$PWD"; mv ${from} ${to}; proofline-cluster up --dir "$PWD"`,
+    );
   await other.sh(`proofline cluster logs end --reason drill ${REGISTRARS}`);
-  await other.append([agent("later", { name: "payments" }).asks("get_booking")]);
+  await other.append([
+    agent("later", { name: "payments" }).asks("get_booking"),
+  ]);
   await move("node-1/logs/0", "cold");
   await run(other, ["later"], ["Log 0 is not indexed in full. "]);
   await move("cold", "node-1/logs/0");

@@ -1,11 +1,18 @@
-// From a message in Slack to evidence: a lead signs in on a phone and approves with a passkey, while a real agent waits at the relay.
+// From a message in Slack to evidence: a lead signs in on a phone and approves
+// with a passkey, while a real agent waits at the relay.
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 import { download, inspect, loaded, shows } from "./browser.js";
 import { enrol, serveSigningPage, signWithPasskey } from "./passkeys.js";
-import { PHONE, freePort, identityProvider, join, sharedConsole } from "./service.js";
+import {
+  PHONE,
+  freePort,
+  identityProvider,
+  join,
+  sharedConsole,
+} from "./service.js";
 import { REGISTRARS, World } from "./world.js";
 
 const PROMPT = "Pay the invoice of the new supplier";
@@ -13,16 +20,42 @@ const world = new World();
 let provider, signingPage, shared, phone;
 
 async function relay(path, body) {
-  const headers = { authorization: `Bearer ${world.read("relay/token")}`, "content-type": "application/json" };
+  const headers = {
+    authorization: `Bearer ${world.read("relay/token")}`,
+    "content-type": "application/json",
+  };
   const url = `http://${world.read("relay/address").trim()}/v1/${path}`;
-  return (await fetch(url, body ? { method: "POST", headers, body: JSON.stringify(body) } : { headers })).json();
+  return (
+    await fetch(
+      url,
+      body
+        ? { method: "POST", headers, body: JSON.stringify(body) }
+        : { headers },
+    )
+  ).json();
 }
 
 /** Asks for a transfer, and returns the link in the message that Slack gets. */
 async function ask(session, subject) {
-  const question = { id: session, session, agent: "support", subject, prompt: PROMPT, tool: "transfer", arguments: { amount: 1250, to: "DE89 3704 0044" } };
-  assert.equal((await relay("ask", { ...question, timeout_ms: 30_000 })).verdict, "require_approval");
-  const message = await world.message((it) => it.to === "/services/secret" && it.text.includes(subject) && it.text.includes("/approvals"));
+  const question = {
+    id: session,
+    session,
+    agent: "support",
+    subject,
+    prompt: PROMPT,
+    tool: "transfer",
+    arguments: { amount: 1250, to: "DE89 3704 0044" },
+  };
+  assert.equal(
+    (await relay("ask", { ...question, timeout_ms: 30_000 })).verdict,
+    "require_approval",
+  );
+  const message = await world.message(
+    (it) =>
+      it.to === "/services/secret" &&
+      it.text.includes(subject) &&
+      it.text.includes("/approvals"),
+  );
   return /<(https:[^|>]+)/.exec(message.text)[1].replaceAll("&amp;", "&");
 }
 
@@ -41,13 +74,29 @@ before(async () => {
   await world.start(1);
   const port = await freePort();
   const origin = `https://127.0.0.1:${port}`;
-  [provider, signingPage] = await Promise.all([identityProvider([port], () => ["leads"]), serveSigningPage([origin]), join(world), world.govern()]);
+  [provider, signingPage] = await Promise.all([
+    identityProvider([port], () => ["leads"]),
+    serveSigningPage([origin]),
+    join(world),
+    world.govern(),
+  ]);
   const host = `https://127.0.0.1:${world.receiver.address().port}`;
-  writeFileSync(`${world.root}/outlets/chat.url`, `${host}/services/secret\n`, { mode: 0o600 });
-  await world.sh(`proofline cluster outlet register slack chat --tenant acme --endpoint ${host} --key-id chat --approvals --console ${origin} ${REGISTRARS}`);
-  shared = await sharedConsole(world, { port, issuer: provider.issuer, signingPage: signingPage.url });
+  writeFileSync(`${world.root}/outlets/chat.url`, `${host}/services/secret\n`, {
+    mode: 0o600,
+  });
+  await world.sh(
+    `proofline cluster outlet register slack chat --tenant acme --endpoint ${host} --key-id chat --approvals --console ${origin} ${REGISTRARS}`,
+  );
+  shared = await sharedConsole(world, {
+    port,
+    issuer: provider.issuer,
+    signingPage: signingPage.url,
+  });
   phone = await shared.visitor(PHONE);
-  await enrol(world, phone, signingPage, { operator: "omar", subject: "00u-omar" });
+  await enrol(world, phone, signingPage, {
+    operator: "omar",
+    subject: "00u-omar",
+  });
 });
 
 after(async () => {
@@ -70,10 +119,23 @@ test("a lead follows the link, reads prompt and command, and approves; the agent
   assert.equal((await waiting).verdict, "allow");
 
   await phone.show("/lineage?tenant=acme&session=pay-1");
-  const evidence = await download(phone, () => phone.getByRole("button", { name: /Export/ }).first().click());
-  await world.sh(`cp ${evidence} pay-1.evidence.zip; proofline-verify pay-1.evidence.zip --policy policy.txt --report pay-1.html`);
-  assert.match(world.read("pay-1.html"), /granted in pay-1 signed by omar with a passkey/);
-  assert.doesNotMatch(JSON.stringify(await world.entries()), /services\/secret/);
+  const evidence = await download(phone, () =>
+    phone
+      .getByRole("button", { name: /Export/ })
+      .first()
+      .click(),
+  );
+  await world.sh(
+    `cp ${evidence} pay-1.evidence.zip; proofline-verify pay-1.evidence.zip --policy policy.txt --report pay-1.html`,
+  );
+  assert.match(
+    world.read("pay-1.html"),
+    /granted in pay-1 signed by omar with a passkey/,
+  );
+  assert.doesNotMatch(
+    JSON.stringify(await world.entries()),
+    /services\/secret/,
+  );
 });
 
 test("a lead cannot approve their own agent's call", async () => {
@@ -84,12 +146,28 @@ test("a lead cannot approve their own agent's call", async () => {
 
 test("a passkey contains a session, and is not offered the release", async () => {
   await phone.show("/incident?tenant=acme&session=pay-2");
-  await phone.getByRole("link", { name: /Contain.*session/ }).first().click();
+  await phone
+    .getByRole("link", { name: /Contain.*session/ })
+    .first()
+    .click();
   await phone.getByLabel("Reason").fill("odd transfer");
   await phone.locator("form.sign button").click();
   await signWithPasskey(phone);
   await loaded(phone);
-  assert.equal((await relay("ask", { session: "pay-2", agent: "support", tool: "get_booking", timeout_ms: 30_000 })).verdict, "deny");
-  await phone.getByRole("link", { name: /Release/ }).first().click();
+  assert.equal(
+    (
+      await relay("ask", {
+        session: "pay-2",
+        agent: "support",
+        tool: "get_booking",
+        timeout_ms: 30_000,
+      })
+    ).verdict,
+    "deny",
+  );
+  await phone
+    .getByRole("link", { name: /Release/ })
+    .first()
+    .click();
   await shows(phone, "This console cannot sign");
 });

@@ -1,9 +1,16 @@
-// A cluster with mutual TLS, receivers for its outlets, and people who have roles for one tenant only.
+// A cluster with mutual TLS, receivers for its outlets, and people who have
+// roles for one tenant only.
 
 import { execFile, spawn } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { EventEmitter, once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { createServer } from "node:https";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
@@ -25,7 +32,10 @@ forbid(principal, action in Action::"intent", resource) when { context.tool == "
 `;
 
 /** Makes the events of one session. */
-export function agent(session, { parent = "", name = "support", person = "Dana", issuer = ISSUER } = {}) {
+export function agent(
+  session,
+  { parent = "", name = "support", person = "Dana", issuer = ISSUER } = {},
+) {
   const event = (body) => ({
     event_id: randomBytes(16).toString("hex"),
     session: { session_id: session, parent_session_id: parent },
@@ -38,11 +48,25 @@ export function agent(session, { parent = "", name = "support", person = "Dana",
     ...body,
   });
   const asks = (tool, uri = "crm://bookings/7", classification = "internal") =>
-    event({ action_intent: { verb: "tool_call", tool: { name: tool, server_id: "airline" }, resources: [{ uri, system: "crm", classification }] } });
+    event({
+      action_intent: {
+        verb: "tool_call",
+        tool: { name: tool, server_id: "airline" },
+        resources: [{ uri, system: "crm", classification }],
+      },
+    });
   // Whatever the verdict is.
   const does = (...call) => {
     const intent = asks(...call);
-    return [intent, event({ action_outcome: { intent_event_id: intent.event_id, status: "succeeded" } })];
+    return [
+      intent,
+      event({
+        action_outcome: {
+          intent_event_id: intent.event_id,
+          status: "succeeded",
+        },
+      }),
+    ];
   };
   return { event, asks, does };
 }
@@ -63,10 +87,18 @@ export class World {
 
   async start(nodes = 3) {
     mkdirSync(this.root);
-    writeFileSync(`${this.top}/xdg-open`, '#!/bin/sh\necho "browser got: $*" >&2\n', { mode: 0o755 });
+    writeFileSync(
+      `${this.top}/xdg-open`,
+      '#!/bin/sh\necho "browser got: $*" >&2\n',
+      { mode: 0o755 },
+    );
     await this.sh(`proofline-cluster up --dir "$PWD" --nodes ${nodes}`);
     this.browser = await launch();
-    await Promise.all([this.#person("rita"), this.#person("sam"), this.collector("acme")]);
+    await Promise.all([
+      this.#person("rita"),
+      this.#person("sam"),
+      this.collector("acme"),
+    ]);
   }
 
   async stop() {
@@ -78,18 +110,26 @@ export class World {
   }
 
   async sh(script, input, shell = "bash") {
-    const running = promisify(execFile)(shell, ["-ec", script], { cwd: this.root, env: this.env, maxBuffer: 2 ** 28 });
+    const running = promisify(execFile)(shell, ["-ec", script], {
+      cwd: this.root,
+      env: this.env,
+      maxBuffer: 2 ** 28,
+    });
     running.child.stdin.end(input);
     return (await running).stdout;
   }
 
-  json = async (command, input) => JSON.parse(await this.sh(`proofline --output json ${command}`, input));
+  json = async (command, input) =>
+    JSON.parse(await this.sh(`proofline --output json ${command}`, input));
   read = (file) => readFileSync(`${this.root}/${file}`, "utf8");
 
   #person(name) {
     const id = `spiffe://proofline.local/${name}`;
     const own = `\n[operator]\nid = "${name}"\nkey = "../keys/${name}.locked.pem"\n`;
-    writeFileSync(`${this.root}/clients/${name}.toml`, this.read("clients/admin.toml").replaceAll('"admin.', `"${name}.`) + own);
+    writeFileSync(
+      `${this.root}/clients/${name}.toml`,
+      this.read("clients/admin.toml").replaceAll('"admin.', `"${name}.`) + own,
+    );
     return this.sh(`
       openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=${name} -days 90 \
         -CA tls/clients-root.pem -CAkey tls/clients-root.key.pem -keyout clients/${name}.key.pem -out clients/${name}.pem \
@@ -105,17 +145,34 @@ export class World {
         --tenant ${tenant} --vantage gateway-observed ${ALICE}`);
   }
 
-  /** Puts rules in force, and registers an agent, an identity provider, a pager, and a gateway that refuses every message. */
+  /**
+   * Puts rules in force, and registers an agent, an identity provider, a pager,
+   * and a gateway that refuses every message.
+   */
   async govern() {
-    this.receiver = createServer({ cert: this.read("tls/node-1-client.pem"), key: this.read("tls/node-1-client.key.pem") }, async (request, response) => {
-      const body = await text(request);
-      this.messages.push({ to: request.url, ...JSON.parse(request.url === "/idp" ? Buffer.from(body.split(".")[1], "base64url") : body) });
-      response.writeHead(request.url === "/gateway" ? 410 : 202).end();
-      this.#arrivals.emit("message");
-    });
+    this.receiver = createServer(
+      {
+        cert: this.read("tls/node-1-client.pem"),
+        key: this.read("tls/node-1-client.key.pem"),
+      },
+      async (request, response) => {
+        const body = await text(request);
+        this.messages.push({
+          to: request.url,
+          ...JSON.parse(
+            request.url === "/idp"
+              ? Buffer.from(body.split(".")[1], "base64url")
+              : body,
+          ),
+        });
+        response.writeHead(request.url === "/gateway" ? 410 : 202).end();
+        this.#arrivals.emit("message");
+      },
+    );
     await once(this.receiver.listen(0, "127.0.0.1"), "listening");
     writeFileSync(`${this.root}/rules.cedar`, RULES);
-    const outlet = (kind, id) => `outlet register ${kind} ${id} --tenant acme --endpoint https://127.0.0.1:${this.receiver.address().port}/${id}`;
+    const outlet = (kind, id) =>
+      `outlet register ${kind} ${id} --tenant acme --endpoint https://127.0.0.1:${this.receiver.address().port}/${id}`;
     const commands = [
       "rules simulate rules.cedar --out simulation.json; proofline rules activate rules.cedar --simulation simulation.json --reason drill",
       `${outlet("stream", "idp")} --key-id ssf --audience ${ISSUER} --issuer ${/issuer = (.*)/.exec(this.read("node-1.toml"))[1]}`,
@@ -124,53 +181,102 @@ export class World {
       "agent register support --tenant acme --business-owner 'Customer care' --technical-owner Platform --revocation-path https://idp.acme.example/apps/support",
       "purpose declare bookings --tenant acme --tool get_booking --tool get_customer --tool cancel_booking --resource 'crm://*'",
     ];
-    await Promise.all(commands.map((command) => this.sh(`proofline ${command} ${REGISTRARS}`)));
+    await Promise.all(
+      commands.map((command) => this.sh(`proofline ${command} ${REGISTRARS}`)),
+    );
   }
 
   async message(isIt) {
-    while (!this.messages.some(isIt)) await once(this.#arrivals, "message", { signal: AbortSignal.timeout(PATIENCE_MS) });
+    while (!this.messages.some(isIt))
+      await once(this.#arrivals, "message", {
+        signal: AbortSignal.timeout(PATIENCE_MS),
+      });
     return this.messages.find(isIt);
   }
 
   /** Returns the index of the first event. */
   async append(events, tenant = "acme") {
-    const lines = events.flat().map((event) => JSON.stringify(event)).join("\n");
-    return (await this.json(`append - --collector ${tenant}-gateway --key ${tenant}.key.pem --tenant ${tenant} --vantage gateway-observed`, lines)).summary.first_index;
+    const lines = events
+      .flat()
+      .map((event) => JSON.stringify(event))
+      .join("\n");
+    return (
+      await this.json(
+        `append - --collector ${tenant}-gateway --key ${tenant}.key.pem --tenant ${tenant} --vantage gateway-observed`,
+        lines,
+      )
+    ).summary.first_index;
   }
 
   /** Asks for a transfer, which needs an approval. */
   async transfer(session, { isKept }) {
-    const [intent, content] = [agent(session).asks("transfer", "bank://accounts/DE89"), '{"amount":1250,"currency":"EUR","to":"DE89 3704 0044"}'];
-    intent.action_intent.action_digest = createHash("sha256").update(content).digest("hex");
+    const [intent, content] = [
+      agent(session).asks("transfer", "bank://accounts/DE89"),
+      '{"amount":1250,"currency":"EUR","to":"DE89 3704 0044"}',
+    ];
+    intent.action_intent.action_digest = createHash("sha256")
+      .update(content)
+      .digest("hex");
     if (!isKept) return this.append([intent]);
     writeFileSync(`${this.root}/arguments.json`, content);
-    intent.payloads = [JSON.parse(await this.sh(`proofline payload commit arguments.json --name gen_ai.tool.call.arguments --keep ${session}.jsonl`))];
+    intent.payloads = [
+      JSON.parse(
+        await this.sh(
+          `proofline payload commit arguments.json --name gen_ai.tool.call.arguments --keep ${session}.jsonl`,
+        ),
+      ),
+    ];
     const index = await this.append([intent]);
-    await this.sh(`proofline payload put ${session}.jsonl --index ${index} --collector acme-gateway`);
+    await this.sh(
+      `proofline payload put ${session}.jsonl --index ${index} --collector acme-gateway`,
+    );
     return index;
   }
 
   /** Every entry of the log, once all are published. */
   async entries() {
-    return (await this.sh("proofline log tail --once --from 0 --output json")).trim().split("\n").map((line) => JSON.parse(line).core);
+    return (await this.sh("proofline log tail --once --from 0 --output json"))
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line).core);
   }
 
   /** Starts a person's console as the user service does. */
   async console(name, ...more) {
     const profile = `${this.root}/clients/${name}.toml`;
     // The console must not use a passphrase from its environment.
-    const options = { cwd: this.root, env: { ...this.env, PROOFLINE_PASSPHRASE: PASSPHRASE }, stdio: ["ignore", "inherit", "pipe"] };
-    const child = spawn("proofline", ["console", "--no-browser", "--port", "0", "--profile", profile, ...more], options);
+    const options = {
+      cwd: this.root,
+      env: { ...this.env, PROOFLINE_PASSPHRASE: PASSPHRASE },
+      stdio: ["ignore", "inherit", "pipe"],
+    };
+    const child = spawn(
+      "proofline",
+      ["console", "--no-browser", "--port", "0", "--profile", profile, ...more],
+      options,
+    );
     this.#consoles.push(child);
     const [said] = await once(createInterface(child.stderr), "line");
     child.stderr.pipe(process.stderr);
     const url = new URL(said.split("listens on ").at(-1));
     // What the menu entry runs. Returns what it hands to the browser.
-    const menu = async () => /browser got: (.*)/.exec(await this.sh(`proofline console --port ${url.port} --profile ${profile} 2>&1`))[1];
+    const menu = async () =>
+      /browser got: (.*)/.exec(
+        await this.sh(
+          `proofline console --port ${url.port} --profile ${profile} 2>&1`,
+        ),
+      )[1];
     const visitor = async (settings) => {
-      const page = await newPage(this.browser, { baseURL: url.origin, ...settings });
+      const page = await newPage(this.browser, {
+        baseURL: url.origin,
+        ...settings,
+      });
       // Tests run side by side, so they do not take the fixed port.
-      const show = (address) => page.goto(address.replace("http://127.0.0.1:7470", "")).then(() => loaded(page)).then(() => indexed(page));
+      const show = (address) =>
+        page
+          .goto(address.replace("http://127.0.0.1:7470", ""))
+          .then(() => loaded(page))
+          .then(() => indexed(page));
       return Object.assign(page, { show });
     };
     const open = async () => {

@@ -39,14 +39,31 @@ impl Caller {
     }
 
     /// Like [`Self::call`], with header lines that may replace `Authorization` and `Host`.
-    pub async fn call_as(&self, method: &str, path: &str, body: &Value, headers: &str) -> (u16, Value) {
+    pub async fn call_as(
+        &self,
+        method: &str,
+        path: &str,
+        body: &Value,
+        headers: &str,
+    ) -> (u16, Value) {
         let token = fs::read_to_string(&self.token).unwrap();
-        let authorization = if headers.contains("Authorization") { String::new() } else { format!("Authorization: Bearer {token}\r\n") };
-        let host = if headers.contains("Host") { "" } else { "Host: localhost\r\n" };
+        let authorization = if headers.contains("Authorization") {
+            String::new()
+        } else {
+            format!("Authorization: Bearer {token}\r\n")
+        };
+        let host = if headers.contains("Host") {
+            ""
+        } else {
+            "Host: localhost\r\n"
+        };
 
         let request = format!("{method} {path} HTTP/1.1\r\n{host}{authorization}{headers}");
         let (head, body) = http(self.address, &request, &body.to_string()).await;
-        (head.split(' ').nth(1).unwrap().parse().unwrap(), serde_json::from_str(&body).unwrap_or(Value::Null))
+        (
+            head.split(' ').nth(1).unwrap().parse().unwrap(),
+            serde_json::from_str(&body).unwrap_or(Value::Null),
+        )
     }
 
     /// Requests a verdict for a tool in the session `run-1`.
@@ -67,14 +84,25 @@ impl Caller {
 
         if answer["go"] == true {
             let path = format!("/v1/ask/{}/outcome", answer["id"].as_str().unwrap());
-            assert_eq!(self.call("POST", &path, &json!({ "status": "succeeded", "result": result })).await.0, 202);
+            assert_eq!(
+                self.call(
+                    "POST",
+                    &path,
+                    &json!({ "status": "succeeded", "result": result })
+                )
+                .await
+                .0,
+                202
+            );
         }
         answer
     }
 
     /// Queues an event.
     pub async fn record(&self, event: Value) {
-        let (status, answer) = self.call("POST", "/v1/events", &json!({ "events": [event] })).await;
+        let (status, answer) = self
+            .call("POST", "/v1/events", &json!({ "events": [event] }))
+            .await;
         assert_eq!(status, 202, "{answer}");
     }
 
@@ -84,7 +112,13 @@ impl Caller {
         let document = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": spans }] }] });
 
         let headers = "Content-Type: application/json\r\nAuthorization: none\r\n";
-        self.call_as("POST", &format!("/otlp/{}/v1/traces", token.trim()), &document, headers).await
+        self.call_as(
+            "POST",
+            &format!("/otlp/{}/v1/traces", token.trim()),
+            &document,
+            headers,
+        )
+        .await
     }
 
     /// Waits until the status and the body of `/v1/health` are as wanted, and returns the body.
@@ -103,22 +137,35 @@ impl Caller {
 
     /// Waits until the ledger has every queued event, and returns the relay's health.
     pub async fn delivered(&self) -> Value {
-        self.health_until(|_, health| health["waiting"] == 0 && health["problems"] == json!([])).await
+        self.health_until(|_, health| health["waiting"] == 0 && health["problems"] == json!([]))
+            .await
     }
 
     /// Returns the value of the tenant's metric. `labels` are those after the tenant.
     pub async fn metric(&self, name: &str, labels: &str) -> u64 {
-        let (_, text) = http(self.address, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n", "").await;
+        let (_, text) = http(
+            self.address,
+            "GET /metrics HTTP/1.1\r\nHost: localhost\r\n",
+            "",
+        )
+        .await;
 
         let series = format!("proofline_relay_{name}{{tenant=\"{TENANT}\"{labels}}} ");
-        text.lines().find_map(|line| line.strip_prefix(&series)).unwrap_or_else(|| panic!("no {series} in {text}")).parse().unwrap()
+        text.lines()
+            .find_map(|line| line.strip_prefix(&series))
+            .unwrap_or_else(|| panic!("no {series} in {text}"))
+            .parse()
+            .unwrap()
     }
 }
 
 /// Sends a request line with its headers, and returns the head and the body of the response.
 pub async fn http(address: SocketAddr, head: &str, body: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = format!("{head}Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
+    let request = format!(
+        "{head}Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        body.len()
+    );
     stream.write_all(request.as_bytes()).await.unwrap();
 
     let mut response = String::new();

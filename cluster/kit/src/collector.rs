@@ -3,7 +3,9 @@
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_cluster::ORIGIN;
 use proofline_proto::v1::{self, ingest_client::IngestClient};
-use proofline_verifier::{BatchDigest, TreeHash as _, batch_signed_bytes, events_root, open_lane_signed_bytes};
+use proofline_verifier::{
+    BatchDigest, TreeHash as _, batch_signed_bytes, events_root, open_lane_signed_bytes,
+};
 use tonic::transport::Channel;
 
 use crate::{inputs::random_id, status::definite};
@@ -29,11 +31,23 @@ impl Collector {
             nonce: random_id(),
             signature: Vec::new(),
         };
-        open.signature = key.sign(&open_lane_signed_bytes(ORIGIN, &open).unwrap()).to_bytes().to_vec();
+        open.signature = key
+            .sign(&open_lane_signed_bytes(ORIGIN, &open).unwrap())
+            .to_bytes()
+            .to_vec();
 
         let request = v1::OpenLaneRequest { open: Some(open) };
-        let epoch = definite(async || ingest.open_lane(request.clone()).await).await.unwrap().epoch;
-        Self { id: id.to_owned(), key, epoch, sequence: 0, previous: BatchDigest::NONE }
+        let epoch = definite(async || ingest.open_lane(request.clone()).await)
+            .await
+            .unwrap()
+            .epoch;
+        Self {
+            id: id.to_owned(),
+            key,
+            epoch,
+            sequence: 0,
+            previous: BatchDigest::NONE,
+        }
     }
 
     /// Signs the next batch.

@@ -13,9 +13,14 @@ pub const REGISTRARS: &str = "--signer alice=keys/alice.key.pem --signer bob=key
 
 /// The command line of a [`Fixture`]. On a kit, each command sees all entries before it.
 pub trait CommandLine: Fixture {
-    /// Runs a command of the administrator that must succeed, and returns what it prints for people.
+    /// Runs a command of the administrator that must succeed, and returns what it prints for
+    /// people.
     fn text(&self, arguments: &[&str]) -> String {
-        let CapturedOutput { exit_code, stdout, stderr } = self.proofline(arguments);
+        let CapturedOutput {
+            exit_code,
+            stdout,
+            stderr,
+        } = self.proofline(arguments);
         assert_eq!(exit_code, 0, "{arguments:?}: {stderr}");
         stdout
     }
@@ -32,7 +37,10 @@ pub trait CommandLine: Fixture {
 
     /// Returns the value of `--signer` for an operator.
     fn signer(&self, operator: &str) -> String {
-        format!("{operator}={}", self.plan().operator_key(operator).display())
+        format!(
+            "{operator}={}",
+            self.plan().operator_key(operator).display()
+        )
     }
 
     /// Runs a command of the tenant that an operator signs.
@@ -42,18 +50,40 @@ pub trait CommandLine: Fixture {
 
     /// Runs a command that two registrars sign.
     fn sign_as_registrars(&self, arguments: &[&str]) -> Value {
-        self.json(&[arguments, &["--signer", &self.signer("alice"), "--signer", &self.signer("bob")]].concat())
+        self.json(
+            &[
+                arguments,
+                &[
+                    "--signer",
+                    &self.signer("alice"),
+                    "--signer",
+                    &self.signer("bob"),
+                ],
+            ]
+            .concat(),
+        )
     }
 
-    /// Activates packs or files of rules, which `--tools` may follow, and returns the index of the entry.
+    /// Activates packs or files of rules, which `--tools` may follow, and returns the index of the
+    /// entry.
     fn activate(&self, rules: &[&str]) -> String {
-        let activated = self.sign_as_registrars(&[&["rules", "activate", "--reason", "a test"], rules].concat());
+        let activated = self
+            .sign_as_registrars(&[&["rules", "activate", "--reason", "a test"], rules].concat());
         activated["index"].as_str().unwrap().to_owned()
     }
 
     /// Approves the call that a relay's answer holds.
     fn approve(&self, answer: &Value) {
-        self.sign("rita", &["approval", "grant", answer["index"].as_str().unwrap(), "--reason", "a test"]);
+        self.sign(
+            "rita",
+            &[
+                "approval",
+                "grant",
+                answer["index"].as_str().unwrap(),
+                "--reason",
+                "a test",
+            ],
+        );
     }
 
     /// Ends the newest log, and returns the origin of its successor.
@@ -64,7 +94,9 @@ pub trait CommandLine: Fixture {
 
     /// Returns a session, or `null` if the log has none of that name.
     fn session(&self, session: &str) -> Value {
-        let shown = self.proofline(&["--output", "json", "session", "show", session, "--tenant", TENANT]);
+        let shown = self.proofline(&[
+            "--output", "json", "session", "show", session, "--tenant", TENANT,
+        ]);
         if shown.exit_code == 0 {
             return serde_json::from_str(&shown.stdout).unwrap();
         }
@@ -75,10 +107,14 @@ pub trait CommandLine: Fixture {
 
     /// Counts the allowed calls that have no outcome.
     fn unresolved(&self) -> usize {
-        self.of_tenant(&["unresolved"])["intents"].as_array().unwrap().len()
+        self.of_tenant(&["unresolved"])["intents"]
+            .as_array()
+            .unwrap()
+            .len()
     }
 
-    /// Runs a process in the ledger's directory. It has the system's clock, whatever a kit's clock says.
+    /// Runs a process in the ledger's directory. It has the system's clock, whatever a kit's clock
+    /// says.
     fn output(&self, command: &mut Command) -> Output {
         let _publishing = self.keep_publishing();
         command.current_dir(&self.plan().root).output().unwrap()
@@ -86,7 +122,12 @@ pub trait CommandLine: Fixture {
 
     /// Runs `proofline` as such a process, with the profile of an identity.
     fn run(&self, identity: &str, arguments: &[&str]) -> Output {
-        self.output(program("proofline").arg("--profile").arg(self.plan().profile(identity)).args(arguments))
+        self.output(
+            program("proofline")
+                .arg("--profile")
+                .arg(self.plan().profile(identity))
+                .args(arguments),
+        )
     }
 
     /// Like [`Self::run`], for words that hold no spaces.
@@ -96,7 +137,11 @@ pub trait CommandLine: Fixture {
 
     /// Runs `proofline-node recover` as such a process.
     fn recover(&self, line: &str) -> Output {
-        self.output(program("proofline-node").arg("recover").args(line.split(' ')))
+        self.output(
+            program("proofline-node")
+                .arg("recover")
+                .args(line.split(' ')),
+        )
     }
 }
 
@@ -118,5 +163,9 @@ pub fn told(output: &Output) -> String {
 #[track_caller]
 pub fn expect(output: &Output, exit_code: i32, said: &str) {
     assert_eq!(output.status.code(), Some(exit_code), "{}", told(output));
-    assert!(told(output).contains(said), "{said:?} is not in: {}", told(output));
+    assert!(
+        told(output).contains(said),
+        "{said:?} is not in: {}",
+        told(output)
+    );
 }

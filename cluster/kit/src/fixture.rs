@@ -1,4 +1,5 @@
-//! What a test can do with a ledger, whether its node runs in the test's process or its nodes run in their own.
+//! What a test can do with a ledger, whether its node runs in the test's process or its nodes run
+//! in their own.
 
 use std::{
     fs,
@@ -10,12 +11,14 @@ use proofline_cluster::{Plan, PlannedNode};
 
 use crate::publisher::PublishGuard;
 
-/// A [`Kit`](crate::Kit) or a [`World`](crate::World). `place` is the position of a node in the plan.
+/// A [`Kit`](crate::Kit) or a [`World`](crate::World). `place` is the position of a node in the
+/// plan.
 pub trait Fixture {
     /// Returns its files: keys, profiles and the trust policy.
     fn plan(&self) -> &Plan;
 
-    /// Has checkpoints published until the result is dropped, for a call that waits for one over its own entries.
+    /// Has checkpoints published until the result is dropped, for a call that waits for one over
+    /// its own entries.
     fn keep_publishing(&self) -> PublishGuard;
 
     /// Runs `proofline` as the administrator, who holds every operator's key, however it ends.
@@ -37,7 +40,8 @@ pub trait Fixture {
     }
 }
 
-/// Returns a path in the checkout. It is found at run time, because checkouts that share a target directory share the tests' programs.
+/// Returns a path in the checkout. It is found at run time, because checkouts that share a target
+/// directory share the tests' programs.
 #[must_use]
 pub fn in_checkout(path: &str) -> PathBuf {
     let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo runs the test");
@@ -47,7 +51,11 @@ pub fn in_checkout(path: &str) -> PathBuf {
 /// Returns all files under a directory.
 #[must_use]
 pub fn files(under: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(under).unwrap().map(|entry| entry.unwrap().path());
+    let paths = fs::read_dir(under)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     let (own, directories): (Vec<_>, Vec<_>) = paths.partition(|path| !path.is_dir());
-    own.into_iter().chain(directories.iter().flat_map(|directory| files(directory))).collect()
+    own.into_iter()
+        .chain(directories.iter().flat_map(|directory| files(directory)))
+        .collect()
 }

@@ -45,7 +45,8 @@ pub fn recording(name: &str) -> PathBuf {
 /// Returns one list of the recording `outside.json`, whose expected results are model-labelled.
 #[must_use]
 pub fn outside_cases(list: &str) -> Vec<Value> {
-    let lists: Value = serde_json::from_str(&fs::read_to_string(recording("outside.json")).unwrap()).unwrap();
+    let lists: Value =
+        serde_json::from_str(&fs::read_to_string(recording("outside.json")).unwrap()).unwrap();
     lists[list].as_array().unwrap().clone()
 }
 
@@ -61,7 +62,9 @@ pub fn random_id() -> Vec<u8> {
 #[must_use]
 pub fn noise(seed: u8, bytes: usize) -> Vec<u8> {
     let mut noise = vec![0; bytes];
-    blake3::Hasher::new_keyed(&[seed; 32]).finalize_xof().fill(&mut noise);
+    blake3::Hasher::new_keyed(&[seed; 32])
+        .finalize_xof()
+        .fill(&mut noise);
     noise
 }
 
@@ -73,10 +76,20 @@ pub fn run_started(session: &str) -> v1::Event {
         tenant_id: TENANT.to_owned(),
         observed_unix_ns: 1,
         vantage: v1::Vantage::GatewayObserved.into(),
-        session: Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: session.to_owned(),
+            ..Default::default()
+        }),
         attribution: Some(v1::Attribution {
-            initiator: Some(v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: "u-1".to_owned(), ..Default::default() }),
-            agent: Some(v1::Agent { agent_id: "agent-1".to_owned(), ..Default::default() }),
+            initiator: Some(v1::Principal {
+                kind: v1::PrincipalKind::Human.into(),
+                subject: "u-1".to_owned(),
+                ..Default::default()
+            }),
+            agent: Some(v1::Agent {
+                agent_id: "agent-1".to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         }),
         body: Some(Body::RunStarted(v1::RunStarted::default())),
@@ -93,8 +106,17 @@ pub fn event(session: &str) -> Vec<u8> {
 /// Returns a new intent of that agent, for the tool `books`.
 #[must_use]
 pub fn intent(session: &str, verb: v1::ActionVerb, amount_minor: u64) -> v1::Event {
-    let tool = Some(v1::Tool { name: "books".to_owned(), ..Default::default() });
-    let intent = v1::ActionIntent { verb: verb.into(), tool, action_digest: vec![4; 32], amount_minor, ..Default::default() };
+    let tool = Some(v1::Tool {
+        name: "books".to_owned(),
+        ..Default::default()
+    });
+    let intent = v1::ActionIntent {
+        verb: verb.into(),
+        tool,
+        action_digest: vec![4; 32],
+        amount_minor,
+        ..Default::default()
+    };
     v1::Event {
         event_id: random_id(),
         observed_unix_ns: clock::now_unix_ns(),
@@ -106,8 +128,17 @@ pub fn intent(session: &str, verb: v1::ActionVerb, amount_minor: u64) -> v1::Eve
 /// Returns the command that contains something of the tenant.
 #[must_use]
 pub fn contain(action: v1::ContainmentAction, kind: v1::TargetKind, id: &str) -> Action {
-    let target = v1::Target { kind: kind.into(), tenant_id: TENANT.to_owned(), id: id.to_owned() };
-    Action::Contain(v1::Contain { target: Some(target), action: action.into(), reason: "a test".to_owned(), ..Default::default() })
+    let target = v1::Target {
+        kind: kind.into(),
+        tenant_id: TENANT.to_owned(),
+        id: id.to_owned(),
+    };
+    Action::Contain(v1::Contain {
+        target: Some(target),
+        action: action.into(),
+        reason: "a test".to_owned(),
+        ..Default::default()
+    })
 }
 
 /// Returns an event that can be found in the log by its name.

@@ -64,13 +64,21 @@ impl Kit {
         })
     }
 
-    /// Continues a development cluster of one node. The archive has its keys, genesis, policy and data, and it gets new certificates.
+    /// Continues a development cluster of one node. The archive has its keys, genesis, policy and
+    /// data, and it gets new certificates.
     #[must_use]
     pub fn open(archive: &Path) -> Self {
         Self::with_files(Tls::Mutual, |plan| {
             let mut tar = Command::new("tar");
-            tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).arg("--directory").arg(&plan.root);
-            assert!(tar.status().unwrap().success(), "cannot unpack {}", archive.display());
+            tar.args(["--extract", "--no-same-owner", "--file"])
+                .arg(archive)
+                .arg("--directory")
+                .arg(&plan.root);
+            assert!(
+                tar.status().unwrap().success(),
+                "cannot unpack {}",
+                archive.display()
+            );
         })
     }
 
@@ -82,14 +90,20 @@ impl Kit {
         let plan = Plan::create(directory.path(), 1, tls).unwrap();
         write(&plan);
 
-        let mut kit = Self { node: None, plan, clock, _directory: directory };
+        let mut kit = Self {
+            node: None,
+            plan,
+            clock,
+            _directory: directory,
+        };
         kit.start_node();
         kit
     }
 
     /// Moves the clock of the node, its relays and the command line ahead.
     ///
-    /// Timeouts of requests, the periods of background tasks, and the TLS handshake stay on the system's clock.
+    /// Timeouts of requests, the periods of background tasks, and the TLS handshake stay on the
+    /// system's clock.
     pub fn advance(&self, by: Duration) {
         self.clock.advance(by);
     }
@@ -108,7 +122,8 @@ impl Kit {
         self.start_node();
     }
 
-    /// Publishes a checkpoint and a state commitment over every entry so far. Until then no reader sees those entries.
+    /// Publishes a checkpoint and a state commitment over every entry so far. Until then no reader
+    /// sees those entries.
     pub fn publish(&self) {
         let node = self.node.as_ref().expect("the node is stopped");
         assert!(publish(&node.publisher), "the node has ended");
@@ -126,9 +141,15 @@ impl Kit {
         outside_runtime(run)
     }
 
-    /// Drops the node's tasks wherever they are. Unlike after `kill -9`, destructors close its databases.
+    /// Drops the node's tasks wherever they are. Unlike after `kill -9`, destructors close its
+    /// databases.
     pub fn stop_node(&mut self) {
-        self.node.take().expect("the node is stopped").service.stop().unwrap();
+        self.node
+            .take()
+            .expect("the node is stopped")
+            .service
+            .stop()
+            .unwrap();
     }
 
     /// Starts the node from its directory, and publishes.
@@ -136,7 +157,9 @@ impl Kit {
         assert!(self.node.is_none(), "the node is running");
         let config = node_config(&self.plan);
         let (schedule, publisher) = Schedule::on_request();
-        let service = Service::start(|runtime, stop| Ok(server::run_in_test(config, runtime, schedule, &stop)?));
+        let service = Service::start(|runtime, stop| {
+            Ok(server::run_in_test(config, runtime, schedule, &stop)?)
+        });
 
         let mut node = Node { service, publisher };
         if !publish(&node.publisher) {
@@ -145,10 +168,13 @@ impl Kit {
         self.node = Some(node);
     }
 
-    /// Registers a relay and writes its configuration, which a test may edit before it starts the relay.
+    /// Registers a relay and writes its configuration, which a test may edit before it starts the
+    /// relay.
     #[must_use]
     pub fn plan_relay(&self, settings: RelaySettings<'_>) -> PlannedRelay {
-        self.while_publishing(|| block_on(async || PlannedRelay::add(&self.plan, settings).await.unwrap()))
+        self.while_publishing(|| {
+            block_on(async || PlannedRelay::add(&self.plan, settings).await.unwrap())
+        })
     }
 
     /// Registers a relay and starts it.
@@ -176,7 +202,9 @@ impl Fixture for Kit {
     }
 
     fn keep_publishing(&self) -> PublishGuard {
-        let Some(node) = &self.node else { return PublishGuard::default() };
+        let Some(node) = &self.node else {
+            return PublishGuard::default();
+        };
         self.publish();
         PublishGuard::start(node.publisher.clone())
     }
@@ -188,5 +216,11 @@ impl Fixture for Kit {
 
 fn node_config(plan: &Plan) -> Config {
     let config = plan.config(&plan.nodes[0]);
-    Config::load(&ConfigSource { config, data_dir: None, outlet_keys: None, insecure_loopback: plan.tls == Tls::Off }).unwrap()
+    Config::load(&ConfigSource {
+        config,
+        data_dir: None,
+        outlet_keys: None,
+        insecure_loopback: plan.tls == Tls::Off,
+    })
+    .unwrap()
 }

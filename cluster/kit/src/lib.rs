@@ -1,13 +1,20 @@
 //! Fixtures for tests of the whole product.
 //!
-//! A [`Kit`] runs it in one process: a real node, real relays, the client and the command line, over loopback with mutual TLS. Two things
-//! differ from a deployment. The test decides when the node [publishes](Kit::publish), and it can [move the clock ahead](Kit::advance).
+//! A [`Kit`] runs it in one process: a real node, real relays, the client and the command line,
+//! over loopback with mutual TLS. Two things differ from a deployment. The test decides when the
+//! node [publishes](Kit::publish), and it can [move the clock ahead](Kit::advance).
 //!
-//! A [`World`] is a cluster of processes, for elections, signals, `kill -9` and full disks. Both have the methods of the [`prelude`].
+//! A [`World`] is a cluster of processes, for elections, signals, `kill -9` and full disks. Both
+//! have the methods of the [`prelude`].
 //!
 //! Every function panics where a test should fail.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
 
 mod api;
 pub mod batches;

@@ -10,10 +10,16 @@ pub async fn entries(client: Client) -> Vec<v1::EntryCore> {
     let mut reader = EntryReader::new(client, EntryIndex(0), ReadMode::Published);
     let mut entries = Vec::new();
     while let Some(run) = reader.next().await.unwrap() {
-        entries.extend(run.entries.iter().map(|entry| proofline_ledger::entry::parse(entry).unwrap().1));
+        entries.extend(
+            run.entries
+                .iter()
+                .map(|entry| proofline_ledger::entry::parse(entry).unwrap().1),
+        );
     }
 
-    let rejection = entries.iter().find(|entry| matches!(entry.body, Some(entry_core::Body::Rejection(_))));
+    let rejection = entries
+        .iter()
+        .find(|entry| matches!(entry.body, Some(entry_core::Body::Rejection(_))));
     assert!(rejection.is_none(), "{rejection:?}");
     entries
 }
@@ -22,7 +28,9 @@ pub async fn entries(client: Client) -> Vec<v1::EntryCore> {
 #[must_use]
 pub fn events(entries: &[v1::EntryCore]) -> Vec<v1::Event> {
     let event = |entry: &v1::EntryCore| match &entry.body {
-        Some(entry_core::Body::Event(recorded)) => Some(v1::Event::decode(recorded.event.clone()).unwrap()),
+        Some(entry_core::Body::Event(recorded)) => {
+            Some(v1::Event::decode(recorded.event.clone()).unwrap())
+        }
         _ => None,
     };
     entries.iter().filter_map(event).collect()
@@ -31,13 +39,25 @@ pub fn events(entries: &[v1::EntryCore]) -> Vec<v1::Event> {
 /// Returns the names of the [model calls](crate::inputs::model_call) among events.
 #[must_use]
 pub fn model_names(events: Vec<v1::Event>) -> Vec<String> {
-    let name = |event: v1::Event| if let Some(Body::ModelCall(call)) = event.body { Some(call.request_model) } else { None };
+    let name = |event: v1::Event| {
+        if let Some(Body::ModelCall(call)) = event.body {
+            Some(call.request_model)
+        } else {
+            None
+        }
+    };
     events.into_iter().filter_map(name).collect()
 }
 
 /// Returns the outcomes among events.
 #[must_use]
 pub fn outcomes(events: Vec<v1::Event>) -> Vec<v1::ActionOutcome> {
-    let outcome = |event: v1::Event| if let Some(Body::ActionOutcome(outcome)) = event.body { Some(outcome) } else { None };
+    let outcome = |event: v1::Event| {
+        if let Some(Body::ActionOutcome(outcome)) = event.body {
+            Some(outcome)
+        } else {
+            None
+        }
+    };
     events.into_iter().filter_map(outcome).collect()
 }

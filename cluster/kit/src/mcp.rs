@@ -9,11 +9,23 @@ pub fn call(id: u64, tool: &str) -> Value {
 
 /// Returns whether a response is the denial by the rule `no-drop`.
 pub fn denied(answer: &Value) -> bool {
-    answer["result"]["isError"] == true && answer["result"]["content"][0]["text"].as_str().unwrap().contains("no-drop")
+    answer["result"]["isError"] == true
+        && answer["result"]["content"][0]["text"]
+            .as_str()
+            .unwrap()
+            .contains("no-drop")
 }
 
 /// Returns the events of one kind in a session.
 pub fn events(session: &Value, kind: &str) -> Vec<Value> {
-    let entries = session["entries"].as_array().map(Vec::as_slice).unwrap_or_default();
-    entries.iter().filter_map(|entry| entry["core"]["event"]["event"].get(kind)).filter(|it| !it.is_null()).cloned().collect()
+    let entries = session["entries"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    entries
+        .iter()
+        .filter_map(|entry| entry["core"]["event"]["event"].get(kind))
+        .filter(|it| !it.is_null())
+        .cloned()
+        .collect()
 }

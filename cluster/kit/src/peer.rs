@@ -28,10 +28,14 @@ pub fn member(node_id: u64, peer_address: &str, client_address: &str) -> v1::Mem
 }
 
 pub fn adding(member: v1::Member) -> v1::ChangeMembershipRequest {
-    v1::ChangeMembershipRequest { add: vec![member], ..Default::default() }
+    v1::ChangeMembershipRequest {
+        add: vec![member],
+        ..Default::default()
+    }
 }
 
-/// A fake node that reports its identity, sends a checkpoint to the node with this id, and does nothing else.
+/// A fake node that reports its identity, sends a checkpoint to the node with this id, and does
+/// nothing else.
 #[derive(Debug, Default)]
 pub struct OnlyStatus {
     pub shows: Option<(u64, Vec<u8>)>,
@@ -45,19 +49,31 @@ impl Peer for OnlyStatus {
     type AppendStreamStream = futures::stream::Empty<Result<peer::AppendEntriesResponse, Status>>;
     type ProposeStreamStream = futures::stream::Empty<Result<peer::ProposeResponse, Status>>;
 
-    async fn append_entries(&self, _: Request<peer::AppendEntriesRequest>) -> Result<Response<peer::AppendEntriesResponse>, Status> {
+    async fn append_entries(
+        &self,
+        _: Request<peer::AppendEntriesRequest>,
+    ) -> Result<Response<peer::AppendEntriesResponse>, Status> {
         nothing()
     }
 
-    async fn append_stream(&self, _: Request<Streaming<peer::AppendEntriesRequest>>) -> Result<Response<Self::AppendStreamStream>, Status> {
+    async fn append_stream(
+        &self,
+        _: Request<Streaming<peer::AppendEntriesRequest>>,
+    ) -> Result<Response<Self::AppendStreamStream>, Status> {
         nothing()
     }
 
-    async fn fetch_ended_log(&self, _: Request<peer::FetchEndedLogRequest>) -> Result<Response<Self::FetchEndedLogStream>, Status> {
+    async fn fetch_ended_log(
+        &self,
+        _: Request<peer::FetchEndedLogRequest>,
+    ) -> Result<Response<Self::FetchEndedLogStream>, Status> {
         nothing()
     }
 
-    async fn request_vote(&self, _: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
+    async fn request_vote(
+        &self,
+        _: Request<peer::VoteRequest>,
+    ) -> Result<Response<peer::VoteResponse>, Status> {
         nothing()
     }
 
@@ -68,32 +84,61 @@ impl Peer for OnlyStatus {
         nothing()
     }
 
-    async fn take_over(&self, _: Request<peer::TakeOverRequest>) -> Result<Response<peer::TakeOverResponse>, Status> {
+    async fn take_over(
+        &self,
+        _: Request<peer::TakeOverRequest>,
+    ) -> Result<Response<peer::TakeOverResponse>, Status> {
         nothing()
     }
 
-    async fn propose(&self, _: Request<peer::ProposeRequest>) -> Result<Response<peer::ProposeResponse>, Status> {
+    async fn propose(
+        &self,
+        _: Request<peer::ProposeRequest>,
+    ) -> Result<Response<peer::ProposeResponse>, Status> {
         nothing()
     }
 
-    async fn propose_stream(&self, _: Request<Streaming<peer::ProposeRequest>>) -> Result<Response<Self::ProposeStreamStream>, Status> {
+    async fn propose_stream(
+        &self,
+        _: Request<Streaming<peer::ProposeRequest>>,
+    ) -> Result<Response<Self::ProposeStreamStream>, Status> {
         nothing()
     }
 
-    async fn cosign(&self, _: Request<peer::CosignRequest>) -> Result<Response<peer::CosignResponse>, Status> {
+    async fn cosign(
+        &self,
+        _: Request<peer::CosignRequest>,
+    ) -> Result<Response<peer::CosignResponse>, Status> {
         nothing()
     }
 
-    async fn check_commitment(&self, _: Request<peer::CheckCommitmentRequest>) -> Result<Response<peer::CheckCommitmentResponse>, Status> {
+    async fn check_commitment(
+        &self,
+        _: Request<peer::CheckCommitmentRequest>,
+    ) -> Result<Response<peer::CheckCommitmentResponse>, Status> {
         nothing()
     }
 
-    async fn get_status(&self, _: Request<peer::GetStatusRequest>) -> Result<Response<peer::GetStatusResponse>, Status> {
-        let status = v1::NodeStatus { node_id: 9, apply_version_known: proofline_ledger::limits::APPLY_VERSION, ..Default::default() };
-        Ok(Response::new(peer::GetStatusResponse { status: Some(status), clock_unix_ns: 0, ..Default::default() }))
+    async fn get_status(
+        &self,
+        _: Request<peer::GetStatusRequest>,
+    ) -> Result<Response<peer::GetStatusResponse>, Status> {
+        let status = v1::NodeStatus {
+            node_id: 9,
+            apply_version_known: proofline_ledger::limits::APPLY_VERSION,
+            ..Default::default()
+        };
+        Ok(Response::new(peer::GetStatusResponse {
+            status: Some(status),
+            clock_unix_ns: 0,
+            ..Default::default()
+        }))
     }
 
-    async fn accept_clock(&self, _: Request<v1::AcceptClockRequest>) -> Result<Response<v1::NodeClock>, Status> {
+    async fn accept_clock(
+        &self,
+        _: Request<v1::AcceptClockRequest>,
+    ) -> Result<Response<v1::NodeClock>, Status> {
         nothing()
     }
 
@@ -104,37 +149,61 @@ impl Peer for OnlyStatus {
         match &self.shows {
             Some((to, checkpoint)) if *to == request.get_ref().node_id => {
                 self.shown.fetch_add(1, Ordering::SeqCst);
-                Ok(Response::new(peer::PublishedCheckpoint { checkpoint: checkpoint.clone(), node_id: 0 }))
+                Ok(Response::new(peer::PublishedCheckpoint {
+                    checkpoint: checkpoint.clone(),
+                    node_id: 0,
+                }))
             }
             Some(_) | None => nothing(),
         }
     }
 
-    async fn store_payload(&self, _: Request<peer::HeldPayload>) -> Result<Response<peer::StorePayloadResponse>, Status> {
+    async fn store_payload(
+        &self,
+        _: Request<peer::HeldPayload>,
+    ) -> Result<Response<peer::StorePayloadResponse>, Status> {
         nothing()
     }
 
-    async fn fetch_payload(&self, _: Request<peer::PayloadPlace>) -> Result<Response<peer::HeldPayload>, Status> {
+    async fn fetch_payload(
+        &self,
+        _: Request<peer::PayloadPlace>,
+    ) -> Result<Response<peer::HeldPayload>, Status> {
         nothing()
     }
 
-    async fn store_payloads(&self, _: Request<peer::StorePayloadsRequest>) -> Result<Response<v1::PutPayloadsResponse>, Status> {
+    async fn store_payloads(
+        &self,
+        _: Request<peer::StorePayloadsRequest>,
+    ) -> Result<Response<v1::PutPayloadsResponse>, Status> {
         nothing()
     }
 
-    async fn fetch_payloads(&self, _: Request<peer::FetchPayloadsRequest>) -> Result<Response<v1::ReadPayloadsResponse>, Status> {
+    async fn fetch_payloads(
+        &self,
+        _: Request<peer::FetchPayloadsRequest>,
+    ) -> Result<Response<v1::ReadPayloadsResponse>, Status> {
         nothing()
     }
 
-    async fn list_payloads(&self, _: Request<peer::ListPayloadsRequest>) -> Result<Response<peer::ListPayloadsResponse>, Status> {
+    async fn list_payloads(
+        &self,
+        _: Request<peer::ListPayloadsRequest>,
+    ) -> Result<Response<peer::ListPayloadsResponse>, Status> {
         nothing()
     }
 
-    async fn get_node_erasure(&self, _: Request<v1::GetErasureRequest>) -> Result<Response<v1::NodeErasure>, Status> {
+    async fn get_node_erasure(
+        &self,
+        _: Request<v1::GetErasureRequest>,
+    ) -> Result<Response<v1::NodeErasure>, Status> {
         nothing()
     }
 
-    async fn prepare_log(&self, _: Request<proofline_proto::peer::PrepareLogRequest>) -> Result<Response<v1::Readiness>, Status> {
+    async fn prepare_log(
+        &self,
+        _: Request<proofline_proto::peer::PrepareLogRequest>,
+    ) -> Result<Response<v1::Readiness>, Status> {
         Err(Status::unimplemented("no such node"))
     }
 
@@ -145,7 +214,10 @@ impl Peer for OnlyStatus {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn get_shared_keys(&self, _: Request<peer::GetSharedKeysRequest>) -> Result<Response<peer::GetSharedKeysResponse>, Status> {
+    async fn get_shared_keys(
+        &self,
+        _: Request<peer::GetSharedKeysRequest>,
+    ) -> Result<Response<peer::GetSharedKeysResponse>, Status> {
         nothing()
     }
 }
@@ -158,11 +230,23 @@ fn nothing<T>() -> Result<Response<T>, Status> {
 pub fn peer_at(fixture: &impl Fixture, place: usize, name: &str) -> PeerClient<Channel> {
     let tls = fixture.plan().root.join("tls");
     let peers = fixture.plan().peer_authority().unwrap();
-    peers.issue(&spiffe(&format!("node/{name}")), Validity::development()).unwrap().write(&tls, &format!("{name}-test")).unwrap();
+    peers
+        .issue(&spiffe(&format!("node/{name}")), Validity::development())
+        .unwrap()
+        .write(&tls, &format!("{name}-test"))
+        .unwrap();
     let file = |ending: &str| tls.join(format!("{name}-test{ending}"));
-    let files = TlsFiles { certificate: file(".pem"), key: file(".key.pem"), roots: tls.join("peers-root.pem") };
+    let files = TlsFiles {
+        certificate: file(".pem"),
+        key: file(".key.pem"),
+        roots: tls.join("peers-root.pem"),
+    };
     let transport = Transport::mutual(Arc::new(Credentials::open(files).unwrap())).unwrap();
     let node = fixture.node(place);
-    let callee = Member { name: node.name.clone(), peer_address: node.peer.to_string(), client_address: String::new() };
+    let callee = Member {
+        name: node.name.clone(),
+        peer_address: node.peer.to_string(),
+        client_address: String::new(),
+    };
     PeerClient::new(transport.channel(&callee).unwrap())
 }

@@ -19,10 +19,13 @@ pub(crate) fn publish(trigger: &Trigger) -> bool {
 }
 
 async fn round(trigger: &Trigger) -> bool {
-    tokio::time::timeout(TIMEOUT, trigger.run()).await.expect("the node publishes")
+    tokio::time::timeout(TIMEOUT, trigger.run())
+        .await
+        .expect("the node publishes")
 }
 
-/// Checkpoints are published until this is dropped. The default is for nodes that publish by themselves.
+/// Checkpoints are published until this is dropped. The default is for nodes that publish by
+/// themselves.
 #[derive(Debug, Default)]
 #[must_use = "publishing ends when this is dropped"]
 pub struct PublishGuard(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
@@ -33,7 +36,9 @@ impl PublishGuard {
         let (stop, stopped) = mpsc::channel();
         let thread = thread::spawn(move || {
             let runtime = Builder::new_current_thread().enable_time().build().unwrap();
-            while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) && runtime.block_on(round(&trigger)) {}
+            while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout)
+                && runtime.block_on(round(&trigger))
+            {}
         });
         Self(Some((stop, thread)))
     }
@@ -41,10 +46,15 @@ impl PublishGuard {
 
 impl Drop for PublishGuard {
     fn drop(&mut self) {
-        let Some((stop, thread)) = self.0.take() else { return };
+        let Some((stop, thread)) = self.0.take() else {
+            return;
+        };
         drop(stop);
 
         // A second panic would abort the process, and hide the first.
-        assert!(thread.join().is_ok() || thread::panicking(), "publishing failed");
+        assert!(
+            thread.join().is_ok() || thread::panicking(),
+            "publishing failed"
+        );
     }
 }

@@ -23,10 +23,14 @@ impl Relay {
     /// Starts a relay, and waits until it listens.
     #[must_use]
     pub fn start(planned: PlannedRelay) -> Self {
-        Self { service: serve(&planned), caller: Caller::new(planned) }
+        Self {
+            service: serve(&planned),
+            caller: Caller::new(planned),
+        }
     }
 
-    /// Drops the relay's tasks wherever they are, without its orderly shutdown. Unlike after `kill -9`, destructors close its files.
+    /// Drops the relay's tasks wherever they are, without its orderly shutdown. Unlike after
+    /// `kill -9`, destructors close its files.
     pub fn stop(&mut self) {
         self.service.stop().unwrap();
     }
@@ -50,12 +54,18 @@ fn serve(planned: &PlannedRelay) -> Service {
     let config = Config::load_with_faulty_callers(&planned.config).unwrap();
     let mut service = Service::start(|runtime, stop| {
         let serving = proofline_relay::run(config, CancellationToken::new());
-        runtime.block_on(stop.run_until_cancelled(serving)).unwrap_or(Ok(()))
+        runtime
+            .block_on(stop.run_until_cancelled(serving))
+            .unwrap_or(Ok(()))
     });
 
     let deadline = Instant::now() + TIMEOUT;
     while TcpStream::connect(planned.address).is_err() {
-        assert!(!service.has_ended(), "the relay has ended: {:?}", service.stop());
+        assert!(
+            !service.has_ended(),
+            "the relay has ended: {:?}",
+            service.stop()
+        );
         assert!(Instant::now() < deadline, "the relay does not listen");
         thread::sleep(POLL_INTERVAL);
     }

@@ -20,7 +20,9 @@ pub(crate) struct Service {
 
 impl Service {
     /// Starts a program with the clock of the calling thread.
-    pub(crate) fn start(main: impl FnOnce(Runtime, CancellationToken) -> Result<()> + Send + 'static) -> Self {
+    pub(crate) fn start(
+        main: impl FnOnce(Runtime, CancellationToken) -> Result<()> + Send + 'static,
+    ) -> Self {
         let stop = CancellationToken::new();
         let token = stop.clone();
         let inherit_clock = clock::inheritance();
@@ -29,7 +31,15 @@ impl Service {
             inherit_clock();
             main(runtime(), token)
         };
-        Self { stop, thread: Some(thread::Builder::new().stack_size(STACK_BYTES).spawn(run).unwrap()) }
+        Self {
+            stop,
+            thread: Some(
+                thread::Builder::new()
+                    .stack_size(STACK_BYTES)
+                    .spawn(run)
+                    .unwrap(),
+            ),
+        }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -39,8 +49,12 @@ impl Service {
     /// Stops the program, and returns its error if it had one.
     pub(crate) fn stop(&mut self) -> Result<()> {
         self.stop.cancel();
-        let Some(thread) = self.thread.take() else { return Ok(()) };
-        thread.join().unwrap_or_else(|_| Err(anyhow::anyhow!("the program panicked")))
+        let Some(thread) = self.thread.take() else {
+            return Ok(());
+        };
+        thread
+            .join()
+            .unwrap_or_else(|_| Err(anyhow::anyhow!("the program panicked")))
     }
 }
 
@@ -55,10 +69,16 @@ impl Drop for Service {
 }
 
 fn runtime() -> Runtime {
-    Builder::new_multi_thread().worker_threads(WORKER_THREADS).enable_all().on_thread_start(clock::inheritance()).build().unwrap()
+    Builder::new_multi_thread()
+        .worker_threads(WORKER_THREADS)
+        .enable_all()
+        .on_thread_start(clock::inheritance())
+        .build()
+        .unwrap()
 }
 
-/// Runs a function on a new thread with the clock of this one, because a thread of an async test cannot start a runtime.
+/// Runs a function on a new thread with the clock of this one, because a thread of an async test
+/// cannot start a runtime.
 pub(crate) fn outside_runtime<T: Send>(run: impl FnOnce() -> T + Send) -> T {
     let inherit_clock = clock::inheritance();
     let run = move || {
@@ -66,11 +86,23 @@ pub(crate) fn outside_runtime<T: Send>(run: impl FnOnce() -> T + Send) -> T {
         run()
     };
 
-    let ended = thread::scope(|scope| thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, run).unwrap().join());
+    let ended = thread::scope(|scope| {
+        thread::Builder::new()
+            .stack_size(STACK_BYTES)
+            .spawn_scoped(scope, run)
+            .unwrap()
+            .join()
+    });
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// Runs a future to its end, whether or not this thread has a runtime.
 pub(crate) fn block_on<T: Send>(run: impl AsyncFnOnce() -> T + Send) -> T {
-    outside_runtime(|| Builder::new_current_thread().enable_all().build().unwrap().block_on(run()))
+    outside_runtime(|| {
+        Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+            .block_on(run())
+    })
 }

@@ -16,25 +16,48 @@ use crate::{
 /// Registers a collector in the first log.
 pub async fn signer(fixture: &impl Fixture, name: &str) -> LaneSigner {
     let key = Arc::new(fixture.collector(name).await.key);
-    LaneSigner::new(LaneName { origin: ORIGIN.to_owned(), collector_id: name.to_owned(), lane: 0 }, key)
+    LaneSigner::new(
+        LaneName {
+            origin: ORIGIN.to_owned(),
+            collector_id: name.to_owned(),
+            lane: 0,
+        },
+        key,
+    )
 }
 
 /// Opens the library's collector, which follows from log to log.
 pub fn collector(fixture: &impl Fixture, signer: &LaneSigner) -> Collector {
-    let LaneName { collector_id, lane, .. } = signer.name();
-    Collector::open(fixture.client(collector_id), signer.clone(), &fixture.plan().root.join(format!("journals/{collector_id}-{lane}")))
-        .unwrap()
+    let LaneName {
+        collector_id, lane, ..
+    } = signer.name();
+    Collector::open(
+        fixture.client(collector_id),
+        signer.clone(),
+        &fixture
+            .plan()
+            .root
+            .join(format!("journals/{collector_id}-{lane}")),
+    )
+    .unwrap()
 }
 
 /// Returns one event of a session, from the source with this number.
 pub fn events(session: &str, source: u32) -> Vec<SourceEvent> {
-    vec![SourceEvent { event: event(session).into(), source: Some(SourceKey::of("test", &[&source.to_be_bytes()])) }]
+    vec![SourceEvent {
+        event: event(session).into(),
+        source: Some(SourceKey::of("test", &[&source.to_be_bytes()])),
+    }]
 }
 
-/// Runs a command as the auditor, expects its exit code and some words, and returns all that it said.
+/// Runs a command as the auditor, expects its exit code and some words, and returns all that it
+/// said.
 #[track_caller]
 pub fn audit(fixture: &impl Fixture, line: &str, exit_code: i32, said: &str) -> String {
-    let output = fixture.typed("auditor", &line.replace("TENANT", &format!("--tenant {TENANT}")));
+    let output = fixture.typed(
+        "auditor",
+        &line.replace("TENANT", &format!("--tenant {TENANT}")),
+    );
     expect(&output, exit_code, said);
     told(&output)
 }
@@ -73,8 +96,18 @@ impl Damage {
 
 /// Registers a collector, and appends one batch with it.
 pub async fn append_batch(fixture: &impl Fixture, collector: &str, events: usize) {
-    let request = fixture.collector(collector).await.sign((0..events).map(|n| event(&format!("session-{}", n % 5))).collect());
-    let first = fixture.ingest(0, collector).append(request).await.unwrap().into_inner().first_index;
+    let request = fixture.collector(collector).await.sign(
+        (0..events)
+            .map(|n| event(&format!("session-{}", n % 5)))
+            .collect(),
+    );
+    let first = fixture
+        .ingest(0, collector)
+        .append(request)
+        .await
+        .unwrap()
+        .into_inner()
+        .first_index;
     fixture.published(0, first + events as u64).await;
 }
 

@@ -14,7 +14,10 @@ pub fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) -> impl Futu
     async move {
         let deadline = Instant::now() + TIMEOUT;
         while !holds().await {
-            assert!(Instant::now() < deadline, "{place}: timed out waiting until {what}");
+            assert!(
+                Instant::now() < deadline,
+                "{place}: timed out waiting until {what}"
+            );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -44,13 +44,19 @@ impl World {
     pub fn plan_of(nodes: u64, tls: Tls) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let plan = Plan::create(&directory.path().join("cluster"), nodes, tls).unwrap();
-        Self { cluster: Cluster::of(plan, Binaries::beside_current().unwrap()), directory }
+        Self {
+            cluster: Cluster::of(plan, Binaries::beside_current().unwrap()),
+            directory,
+        }
     }
 
     /// Founds the cluster of [`Self::plan_of`], and waits until every node answers readers.
     pub async fn found(mut self) -> Self {
         let plan = self.plan();
-        if !fs::read_to_string(plan.config(self.node(0))).unwrap().contains("commitment_interval_ms") {
+        if !fs::read_to_string(plan.config(self.node(0)))
+            .unwrap()
+            .contains("commitment_interval_ms")
+        {
             plan.commit_every(COMMITMENT_INTERVAL_MS).unwrap();
         }
         self.cluster = self.cluster.bootstrap().await.unwrap();
@@ -70,8 +76,18 @@ impl World {
 
         loop {
             for asked in (0..nodes.len()).filter(is_running) {
-                let Ok(status) = self.control(asked, "admin").cluster_status(v1::ClusterStatusRequest {}).await else { continue };
-                if let Some(leader) = nodes.iter().position(|node| node.node_id == status.get_ref().leader_id).filter(is_running) {
+                let Ok(status) = self
+                    .control(asked, "admin")
+                    .cluster_status(v1::ClusterStatusRequest {})
+                    .await
+                else {
+                    continue;
+                };
+                if let Some(leader) = nodes
+                    .iter()
+                    .position(|node| node.node_id == status.get_ref().leader_id)
+                    .filter(is_running)
+                {
                     return leader;
                 }
             }
@@ -89,14 +105,24 @@ impl World {
 
     /// Waits until a node has logged a text.
     pub async fn logged(&self, place: usize, text: &str) {
-        eventually(&format!("node {place} logs {text:?}"), async || self.log(place).contains(text)).await;
+        eventually(&format!("node {place} logs {text:?}"), async || {
+            self.log(place).contains(text)
+        })
+        .await;
     }
 
     /// Returns the resident memory of a node, in bytes.
     #[must_use]
     pub fn resident(&self, place: usize) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.cluster.process_id(place).unwrap())).unwrap();
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+        let status = fs::read_to_string(format!(
+            "/proc/{}/status",
+            self.cluster.process_id(place).unwrap()
+        ))
+        .unwrap();
+        let kib = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmRSS:"))
+            .unwrap();
         kib.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
     }
 }
@@ -111,8 +137,16 @@ impl Fixture for World {
     }
 
     fn proofline(&self, arguments: &[&str]) -> CapturedOutput {
-        let Output { status, stdout, stderr } = self.run("admin", arguments);
+        let Output {
+            status,
+            stdout,
+            stderr,
+        } = self.run("admin", arguments);
         let [stdout, stderr] = [stdout, stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        CapturedOutput { exit_code: status.code().unwrap().try_into().unwrap(), stdout, stderr }
+        CapturedOutput {
+            exit_code: status.code().unwrap().try_into().unwrap(),
+            stdout,
+            stderr,
+        }
     }
 }

@@ -25,7 +25,10 @@ impl SegmentName {
     /// # Errors
     /// When the system has no random numbers.
     pub fn new(first_index: u64) -> io::Result<Self> {
-        Ok(Self(format!("{SEGMENT_PREFIX}{first_index}-{:016x}", getrandom::u64()?)))
+        Ok(Self(format!(
+            "{SEGMENT_PREFIX}{first_index}-{:016x}",
+            getrandom::u64()?
+        )))
     }
 
     /// Returns the path of its sealed file, relative to the backup.
@@ -53,7 +56,11 @@ impl SegmentName {
     /// # Errors
     /// When it cannot be read.
     pub fn all_in(keys: &Path) -> io::Result<Vec<Self>> {
-        Ok(stems(keys, ".key")?.into_iter().filter(|stem| is_segment(stem)).map(Self).collect())
+        Ok(stems(keys, ".key")?
+            .into_iter()
+            .filter(|stem| is_segment(stem))
+            .map(Self)
+            .collect())
     }
 }
 
@@ -81,7 +88,10 @@ impl BackupFiles {
     /// # Errors
     /// When the directory cannot be read.
     pub fn are_legacy(&self) -> io::Result<bool> {
-        Ok(!self.root.join(Self::INVENTORY).exists() && !stems(&self.root.join("payloads"), "")?.iter().any(|name| is_segment(name)))
+        Ok(!self.root.join(Self::INVENTORY).exists()
+            && !stems(&self.root.join("payloads"), "")?
+                .iter()
+                .any(|name| is_segment(name)))
     }
 
     /// Reads a file by its path relative to the backup; `None` if it is missing or on a bad sector.
@@ -98,7 +108,9 @@ impl BackupFiles {
     /// As [`Self::read`].
     pub fn inventory(&self) -> io::Result<Option<PayloadInventory>> {
         let file = self.read(Self::INVENTORY)?.unwrap_or_default();
-        let content = file.split_last_chunk::<32>().filter(|(content, checksum)| blake3::hash(content) == **checksum);
+        let content = file
+            .split_last_chunk::<32>()
+            .filter(|(content, checksum)| blake3::hash(content) == **checksum);
         Ok(content.and_then(|(content, _)| PayloadInventory::decode(content).ok()))
     }
 
@@ -107,17 +119,25 @@ impl BackupFiles {
     /// # Errors
     /// As [`Self::read`].
     pub fn progress(&self) -> io::Result<Option<PayloadBackupProgress>> {
-        let exact = |file: Vec<u8>| PayloadBackupProgress::decode(&file[..]).ok().filter(|progress| progress.encode_to_vec() == file);
+        let exact = |file: Vec<u8>| {
+            PayloadBackupProgress::decode(&file[..])
+                .ok()
+                .filter(|progress| progress.encode_to_vec() == file)
+        };
         Ok(self.read(Self::PROGRESS)?.and_then(exact))
     }
 
-    /// Returns whether a directory holds the keys of these payloads: it has their id, or a key of theirs. So no single damaged file makes a
-    /// backup useless.
+    /// Returns whether a directory holds the keys of these payloads: it has their id, or a key of
+    /// theirs. So no single damaged file makes a backup useless.
     ///
     /// # Errors
     /// When either directory cannot be read.
     pub fn belong_to(&self, keys: &Path) -> io::Result<bool> {
-        let own_ids = [self.inventory()?.map(|inventory| inventory.key_directory_id), self.progress()?.map(|file| file.key_directory_id)];
+        let own_ids = [
+            self.inventory()?
+                .map(|inventory| inventory.key_directory_id),
+            self.progress()?.map(|file| file.key_directory_id),
+        ];
         let id = read(&keys.join("id"))?;
         let has_folder = |name: &String| self.root.join("payloads").join(name).is_dir();
         Ok((id.is_some() && own_ids.contains(&id)) || stems(keys, ".key")?.iter().any(has_folder))
@@ -139,24 +159,37 @@ pub(crate) fn is_segment(name: &str) -> bool {
 pub(crate) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Ok(file) => Ok(Some(file)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(EIO) => Ok(None),
+        Err(error)
+            if error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(EIO) =>
+        {
+            Ok(None)
+        }
         Err(error) => Err(unreadable(path, &error)),
     }
 }
 
 /// Returns the names with a suffix, without it and in order. A missing directory has none.
 pub(crate) fn stems(directory: &Path, suffix: &str) -> io::Result<Vec<String>> {
-    let names = match fs::read_dir(directory).and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()) {
+    let names = match fs::read_dir(directory).and_then(|all| {
+        all.map(|entry| Ok(entry?.file_name()))
+            .collect::<io::Result<Vec<_>>>()
+    }) {
         Ok(names) => names,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(unreadable(directory, &error)),
     };
 
-    let mut stems: Vec<_> = names.iter().filter_map(|name| Some(name.to_str()?.strip_suffix(suffix)?.to_owned())).collect();
+    let mut stems: Vec<_> = names
+        .iter()
+        .filter_map(|name| Some(name.to_str()?.strip_suffix(suffix)?.to_owned()))
+        .collect();
     stems.sort();
     Ok(stems)
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
+    io::Error::new(
+        error.kind(),
+        format!("cannot read {}: {error}", path.display()),
+    )
 }

@@ -34,8 +34,15 @@ impl Group {
     /// # Errors
     /// When it cannot be read.
     pub fn all(backup: &BackupFiles, keys: &Path) -> io::Result<Vec<Self>> {
-        let group = |name: String| Self { key_file: keys.join(format!("{name}.key")), folder: backup.root.join("payloads").join(name) };
-        Ok(stems(keys, ".key")?.into_iter().filter(|name| !is_segment(name)).map(group).collect())
+        let group = |name: String| Self {
+            key_file: keys.join(format!("{name}.key")),
+            folder: backup.root.join("payloads").join(name),
+        };
+        Ok(stems(keys, ".key")?
+            .into_iter()
+            .filter(|name| !is_segment(name))
+            .map(group)
+            .collect())
     }
 
     /// Lists its sealed files.
@@ -43,7 +50,10 @@ impl Group {
     /// # Errors
     /// When the folder cannot be read.
     pub fn sealed_files(&self) -> io::Result<Vec<PathBuf>> {
-        Ok(stems(&self.folder, ".sealed")?.into_iter().map(|stem| self.folder.join(format!("{stem}.sealed"))).collect())
+        Ok(stems(&self.folder, ".sealed")?
+            .into_iter()
+            .map(|stem| self.folder.join(format!("{stem}.sealed")))
+            .collect())
     }
 
     /// Returns what each sealed file holds; `None` if that is unknown for one of them.
@@ -51,7 +61,10 @@ impl Group {
     /// # Errors
     /// When a file exists and cannot be read.
     pub fn indexes(&self) -> io::Result<Option<Vec<SealedIndex>>> {
-        let index = |sealed: PathBuf| Ok(read(&sealed.with_extension("index"))?.and_then(|file| SealedIndex::decode(&file[..]).ok()));
+        let index = |sealed: PathBuf| {
+            Ok(read(&sealed.with_extension("index"))?
+                .and_then(|file| SealedIndex::decode(&file[..]).ok()))
+        };
         self.sealed_files()?.into_iter().map(index).collect()
     }
 
@@ -66,7 +79,13 @@ impl Group {
         let mut decrypt = || {
             let cipher = LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key).ok()?);
             let (nonce, ciphertext) = sealed.split_first_chunk_mut::<SEALED_NONCE_BYTES>()?;
-            let plain = cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), ciphertext).ok()?;
+            let plain = cipher
+                .open_in_place(
+                    Nonce::assume_unique_for_key(*nonce),
+                    Aad::empty(),
+                    ciphertext,
+                )
+                .ok()?;
             Some(SealedPayloads::decode(&*plain).ok()?.payloads)
         };
         Ok(decrypt().filter(|payloads| payloads.iter().all(matches_digest)))

@@ -1,7 +1,7 @@
 //! The payloads of a backup, and their keys: docs/reference/formats.md, section 19.1.
 //!
-//! Each payload has a key of its own, so an erasure destroys no other payload in any copy of the backup. Invariant: a key never encrypts
-//! two different payloads.
+//! Each payload has a key of its own, so an erasure destroys no other payload in any copy of the
+//! backup. Invariant: a key never encrypts two different payloads.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing))]
 

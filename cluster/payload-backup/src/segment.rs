@@ -1,10 +1,12 @@
-//! A segment: encrypted payloads in one file, and in another a record for each, with its position and its key.
+//! A segment: encrypted payloads in one file, and in another a record for each, with its position
+//! and its key.
 //!
 //! ```text
 //! record = entry (8 bytes) | digest (32) | offset (4) | length (4) | state (4) | key (32) | CRC-32 (4)
 //! ```
 //!
-//! Records have one size and their own checksums, so damage in either file costs only the payloads that it touches.
+//! Records have one size and their own checksums, so damage in either file costs only the payloads
+//! that it touches.
 
 use std::io;
 
@@ -49,11 +51,24 @@ impl KeyRecord {
     /// Decrypts the payload; `None` unless that gives what the digest commits to.
     #[must_use]
     pub fn open(&self, sealed: &[u8]) -> Option<UploadedPayload> {
-        let mut text = Zeroizing::new(sealed.get(self.offset as usize..)?.get(..self.length as usize)?.to_vec());
-        let plain = self.cipher()?.open_in_place(nonce(), Aad::empty(), &mut text).ok()?;
+        let mut text = Zeroizing::new(
+            sealed
+                .get(self.offset as usize..)?
+                .get(..self.length as usize)?
+                .to_vec(),
+        );
+        let plain = self
+            .cipher()?
+            .open_in_place(nonce(), Aad::empty(), &mut text)
+            .ok()?;
 
         let (salt, content) = plain.split_at_checked(SALT_BYTES)?;
-        let payload = UploadedPayload { index: self.index, digest: self.digest.to_vec(), salt: salt.to_vec(), content: content.to_vec() };
+        let payload = UploadedPayload {
+            index: self.index,
+            digest: self.digest.to_vec(),
+            salt: salt.to_vec(),
+            content: content.to_vec(),
+        };
         Some(payload).filter(matches_digest)
     }
 
@@ -62,11 +77,21 @@ impl KeyRecord {
     /// # Errors
     /// When it is another payload than the record's.
     pub fn seal_into(&self, sealed: &mut Vec<u8>, payload: &UploadedPayload) -> io::Result<()> {
-        let wrong = || io::Error::other(format!("the payload of entry {} does not match its digest", self.index));
-        let cipher = self.cipher().filter(|_| payload.digest == self.digest && matches_digest(payload)).ok_or_else(wrong)?;
+        let wrong = || {
+            io::Error::other(format!(
+                "the payload of entry {} does not match its digest",
+                self.index
+            ))
+        };
+        let cipher = self
+            .cipher()
+            .filter(|_| payload.digest == self.digest && matches_digest(payload))
+            .ok_or_else(wrong)?;
 
         let mut text = Zeroizing::new([&payload.salt[..], &payload.content].concat());
-        let tag = cipher.seal_in_place_separate_tag(nonce(), Aad::empty(), &mut text).map_err(|_| wrong())?;
+        let tag = cipher
+            .seal_in_place_separate_tag(nonce(), Aad::empty(), &mut text)
+            .map_err(|_| wrong())?;
         let ciphertext = [&text[..], tag.as_ref()].concat();
 
         let range = self.offset as usize..self.offset as usize + ciphertext.len();
@@ -77,20 +102,27 @@ impl KeyRecord {
 
     fn cipher(&self) -> Option<LessSafeKey> {
         let key = UnboundKey::new(&CHACHA20_POLY1305, &*self.key).ok();
-        key.filter(|_| self.state == KeyState::Live).map(LessSafeKey::new)
+        key.filter(|_| self.state == KeyState::Live)
+            .map(LessSafeKey::new)
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend(self.index.to_be_bytes());
         out.extend(self.digest);
-        out.extend([self.offset, self.length, self.state as u32].into_iter().flat_map(u32::to_be_bytes));
+        out.extend(
+            [self.offset, self.length, self.state as u32]
+                .into_iter()
+                .flat_map(u32::to_be_bytes),
+        );
         out.extend(*self.key);
         out.extend(crc32fast::hash(out.split_at(start).1).to_be_bytes());
     }
 
     fn decode(record: &[u8]) -> Option<Self> {
-        let (fields, _) = record.split_last_chunk().filter(|(fields, checksum)| crc32fast::hash(fields).to_be_bytes() == **checksum)?;
+        let (fields, _) = record
+            .split_last_chunk()
+            .filter(|(fields, checksum)| crc32fast::hash(fields).to_be_bytes() == **checksum)?;
         let (index, rest) = fields.split_first_chunk()?;
         let (digest, rest) = rest.split_first_chunk()?;
         let (offset, rest) = rest.split_first_chunk()?;
@@ -101,7 +133,9 @@ impl KeyRecord {
         Some(Self {
             index: u64::from_be_bytes(*index),
             digest: *digest,
-            state: states.into_iter().find(|known| *known as u32 == u32::from_be_bytes(*state))?,
+            state: states
+                .into_iter()
+                .find(|known| *known as u32 == u32::from_be_bytes(*state))?,
             offset: u32::from_be_bytes(*offset),
             length: u32::from_be_bytes(*length),
             key: Zeroizing::new(key.try_into().ok()?),
@@ -112,7 +146,8 @@ impl KeyRecord {
 /// The records of one segment.
 #[derive(Clone, Default)]
 pub struct KeyFile {
-    /// `None` for a record that is damaged, or was blanked because of that. The others keep their positions.
+    /// `None` for a record that is damaged, or was blanked because of that. The others keep their
+    /// positions.
     slots: Vec<Option<KeyRecord>>,
     is_damaged: bool,
 }
@@ -123,11 +158,15 @@ impl KeyFile {
     pub fn decode(file: &[u8]) -> Self {
         let slots: Vec<_> = file.chunks(RECORD_BYTES).map(KeyRecord::decode).collect();
         let is_blank = |record: &[u8]| record.iter().all(|byte| *byte == 0);
-        let is_damaged = file.chunks(RECORD_BYTES).zip(&slots).any(|(record, slot)| slot.is_none() && !is_blank(record));
+        let is_damaged = file
+            .chunks(RECORD_BYTES)
+            .zip(&slots)
+            .any(|(record, slot)| slot.is_none() && !is_blank(record));
         Self { slots, is_damaged }
     }
 
-    /// Returns the file's bytes. A damaged record is blanked: it may still hold a key, which no erasure could name.
+    /// Returns the file's bytes. A damaged record is blanked: it may still hold a key, which no
+    /// erasure could name.
     #[must_use]
     pub fn encode(&self) -> Zeroizing<Vec<u8>> {
         let mut file = Zeroizing::new(Vec::with_capacity(self.slots.len() * RECORD_BYTES));
@@ -153,12 +192,16 @@ impl KeyFile {
 
     /// Returns the records that have a key.
     pub fn live(&self) -> impl Iterator<Item = &KeyRecord> {
-        self.records().filter(|record| record.state == KeyState::Live)
+        self.records()
+            .filter(|record| record.state == KeyState::Live)
     }
 
     /// Like [`Self::live`], for destroying keys.
     pub fn live_mut(&mut self) -> impl Iterator<Item = &mut KeyRecord> {
-        self.slots.iter_mut().flatten().filter(|record| record.state == KeyState::Live)
+        self.slots
+            .iter_mut()
+            .flatten()
+            .filter(|record| record.state == KeyState::Live)
     }
 }
 
@@ -175,11 +218,14 @@ impl Segment {
     /// Encrypts a payload under a new key.
     ///
     /// # Errors
-    /// When it does not match its digest, the segment would exceed 4 GiB, or the system has no random numbers.
+    /// When it does not match its digest, the segment would exceed 4 GiB, or the system has no
+    /// random numbers.
     pub fn add(&mut self, payload: &UploadedPayload) -> io::Result<()> {
         let mut record = keyless(payload.index, &payload.digest, KeyState::Live)?;
         record.offset = u32::try_from(self.sealed.len()).map_err(io::Error::other)?;
-        record.length = u32::try_from(SALT_BYTES + payload.content.len() + CHACHA20_POLY1305.tag_len()).map_err(io::Error::other)?;
+        record.length =
+            u32::try_from(SALT_BYTES + payload.content.len() + CHACHA20_POLY1305.tag_len())
+                .map_err(io::Error::other)?;
         getrandom::fill(&mut *record.key)?;
 
         record.seal_into(&mut self.sealed, payload)?;
@@ -198,12 +244,25 @@ impl Segment {
 }
 
 fn keyless(index: u64, digest: &[u8], state: KeyState) -> io::Result<KeyRecord> {
-    let digest = digest.try_into().map_err(|_| io::Error::other(format!("a digest of entry {index} does not have 32 bytes")))?;
-    Ok(KeyRecord { index, digest, state, offset: 0, length: 0, key: Zeroizing::new([0; 32]) })
+    let digest = digest.try_into().map_err(|_| {
+        io::Error::other(format!("a digest of entry {index} does not have 32 bytes"))
+    })?;
+    Ok(KeyRecord {
+        index,
+        digest,
+        state,
+        offset: 0,
+        length: 0,
+        key: Zeroizing::new([0; 32]),
+    })
 }
 
 pub(crate) fn matches_digest(payload: &UploadedPayload) -> bool {
-    payload.salt.as_slice().try_into().is_ok_and(|salt| blake3::keyed_hash(salt, &payload.content) == payload.digest[..])
+    payload
+        .salt
+        .as_slice()
+        .try_into()
+        .is_ok_and(|salt| blake3::keyed_hash(salt, &payload.content) == payload.digest[..])
 }
 
 /// No key encrypts a second message.
@@ -216,18 +275,31 @@ mod tests {
     use super::*;
 
     fn payload(index: u64, content: &str) -> UploadedPayload {
-        let digest = blake3::keyed_hash(&[7; 32], content.as_bytes()).as_bytes().to_vec();
-        UploadedPayload { index, digest, salt: vec![7; 32], content: content.into() }
+        let digest = blake3::keyed_hash(&[7; 32], content.as_bytes())
+            .as_bytes()
+            .to_vec();
+        UploadedPayload {
+            index,
+            digest,
+            salt: vec![7; 32],
+            content: content.into(),
+        }
     }
 
     fn segment() -> Segment {
         let mut segment = Segment::default();
-        (1..).zip(["one", "two", "three"]).for_each(|(index, content)| segment.add(&payload(index, content)).unwrap());
+        (1..)
+            .zip(["one", "two", "three"])
+            .for_each(|(index, content)| segment.add(&payload(index, content)).unwrap());
         segment
     }
 
     fn readable(keys: &[u8], sealed: &[u8]) -> Vec<u64> {
-        KeyFile::decode(keys).records().filter_map(|record| record.open(sealed)).map(|payload| payload.index).collect()
+        KeyFile::decode(keys)
+            .records()
+            .filter_map(|record| record.open(sealed))
+            .map(|payload| payload.index)
+            .collect()
     }
 
     #[test]
@@ -243,10 +315,18 @@ mod tests {
         assert_eq!(readable(&keys, &sealed), [1, 2, 3]);
         for bit in 0..keys.len() * 8 {
             assert!(KeyFile::decode(&flipped(&keys, bit)).is_damaged());
-            assert_eq!(readable(&flipped(&keys, bit), &sealed).len(), 2, "bit {bit} of the keys");
+            assert_eq!(
+                readable(&flipped(&keys, bit), &sealed).len(),
+                2,
+                "bit {bit} of the keys"
+            );
         }
         for bit in 0..sealed.len() * 8 {
-            assert_eq!(readable(&keys, &flipped(&sealed, bit)).len(), 2, "bit {bit} of the payloads");
+            assert_eq!(
+                readable(&keys, &flipped(&sealed, bit)).len(),
+                2,
+                "bit {bit} of the payloads"
+            );
         }
     }
 
@@ -255,8 +335,14 @@ mod tests {
         let Segment { keys, sealed } = segment();
         let mut repaired = Vec::new();
         for (record, content) in keys.records().zip(["one", "two", "three"]) {
-            assert!(record.seal_into(&mut repaired, &payload(record.index, "other")).is_err());
-            record.seal_into(&mut repaired, &payload(record.index, content)).unwrap();
+            assert!(
+                record
+                    .seal_into(&mut repaired, &payload(record.index, "other"))
+                    .is_err()
+            );
+            record
+                .seal_into(&mut repaired, &payload(record.index, content))
+                .unwrap();
         }
         assert_eq!(repaired, sealed);
     }

@@ -1,4 +1,5 @@
-//! Reads every payload of a backup, and accounts for those that the log commits to. A check and a restore both do this.
+//! Reads every payload of a backup, and accounts for those that the log commits to. A check and a
+//! restore both do this.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,7 +43,8 @@ pub struct PayloadCounts {
 }
 
 impl Survey {
-    /// Decrypts all that the keys open, and passes it to `take`, one file at a time. Each payload matches its digest.
+    /// Decrypts all that the keys open, and passes it to `take`, one file at a time. Each payload
+    /// matches its digest.
     ///
     /// # Errors
     /// That of `take`, or when a file exists and cannot be read. Damage is no error.
@@ -53,9 +55,15 @@ impl Survey {
     ) -> Result<Self, E> {
         let waiting = match backup.inventory()? {
             Some(inventory) => inventory.waiting,
-            None => backup.progress()?.map(|progress| progress.waiting).unwrap_or_default(),
+            None => backup
+                .progress()?
+                .map(|progress| progress.waiting)
+                .unwrap_or_default(),
         };
-        let mut survey = Self { waiting: waiting.into_iter().collect(), ..Self::default() };
+        let mut survey = Self {
+            waiting: waiting.into_iter().collect(),
+            ..Self::default()
+        };
 
         for name in SegmentName::all_in(keys)? {
             let payloads = survey.read_segment(backup, keys, &name)?;
@@ -66,7 +74,12 @@ impl Survey {
         for group in Group::all(backup, keys)? {
             for file in group.sealed_files()? {
                 let Some(payloads) = group.open(&file)? else {
-                    survey.damaged_files.push(file.strip_prefix(&backup.root).unwrap_or(&file).display().to_string());
+                    survey.damaged_files.push(
+                        file.strip_prefix(&backup.root)
+                            .unwrap_or(&file)
+                            .display()
+                            .to_string(),
+                    );
                     continue;
                 };
                 survey.note_readable(&payloads);
@@ -85,25 +98,43 @@ impl Survey {
             None if self.waiting.contains(&index) => counts.not_uploaded += 1,
             None => {
                 counts.missing += 1;
-                if counts.first_missing.len() < NAMED_MAX && counts.first_missing.last() != Some(&index) {
+                if counts.first_missing.len() < NAMED_MAX
+                    && counts.first_missing.last() != Some(&index)
+                {
                     counts.first_missing.push(index);
                 }
             }
         }
     }
 
-    fn read_segment(&mut self, backup: &BackupFiles, keys: &Path, name: &SegmentName) -> io::Result<Vec<UploadedPayload>> {
+    fn read_segment(
+        &mut self,
+        backup: &BackupFiles,
+        keys: &Path,
+        name: &SegmentName,
+    ) -> io::Result<Vec<UploadedPayload>> {
         let key_file = name.read_keys(keys)?.unwrap_or_default();
         if key_file.is_damaged() {
-            self.damaged_files.push(name.key_file(keys).display().to_string());
+            self.damaged_files
+                .push(name.key_file(keys).display().to_string());
         }
-        for record in key_file.records().filter(|record| record.state != KeyState::Live) {
-            self.states.entry(id(record.index, &record.digest)).or_insert(record.state);
+        for record in key_file
+            .records()
+            .filter(|record| record.state != KeyState::Live)
+        {
+            self.states
+                .entry(id(record.index, &record.digest))
+                .or_insert(record.state);
         }
 
         // The keys may be newer than this copy of the backup.
-        let Some(sealed) = backup.read(&name.sealed_file())? else { return Ok(Vec::new()) };
-        let payloads: Vec<_> = key_file.live().filter_map(|record| record.open(&sealed)).collect();
+        let Some(sealed) = backup.read(&name.sealed_file())? else {
+            return Ok(Vec::new());
+        };
+        let payloads: Vec<_> = key_file
+            .live()
+            .filter_map(|record| record.open(&sealed))
+            .collect();
         if payloads.len() < key_file.live().count() {
             self.damaged_files.push(name.sealed_file());
         }
@@ -111,7 +142,11 @@ impl Survey {
     }
 
     fn note_readable(&mut self, payloads: &[UploadedPayload]) {
-        self.states.extend(payloads.iter().map(|payload| (id(payload.index, &payload.digest), KeyState::Live)));
+        self.states.extend(
+            payloads
+                .iter()
+                .map(|payload| (id(payload.index, &payload.digest), KeyState::Live)),
+        );
     }
 }
 

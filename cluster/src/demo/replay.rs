@@ -1,4 +1,5 @@
-//! Plays the sample's runs against the ledger, as their gateway would: a call has an outcome only if the ledger allowed it.
+//! Plays the sample's runs against the ledger, as their gateway would: a call has an outcome only
+//! if the ledger allowed it.
 
 use std::{collections::VecDeque, mem};
 
@@ -41,34 +42,71 @@ pub(super) async fn register(admin: &Admin) -> Result<()> {
             revocation_paths: vec!["idp:revoke-session".to_owned()],
             ..Default::default()
         };
-        admin.submit(&["alice"], Action::RegisterAgent(registration)).await?;
+        admin
+            .submit(&["alice"], Action::RegisterAgent(registration))
+            .await?;
     }
     for server in sample::SERVERS {
-        let server =
-            v1::RegisterServer { tenant_id: TENANT.to_owned(), server_id: server.to_owned(), approved: true, ..Default::default() };
-        admin.submit(&["alice"], Action::RegisterServer(server)).await?;
+        let server = v1::RegisterServer {
+            tenant_id: TENANT.to_owned(),
+            server_id: server.to_owned(),
+            approved: true,
+            ..Default::default()
+        };
+        admin
+            .submit(&["alice"], Action::RegisterServer(server))
+            .await?;
     }
     Ok(())
 }
 
-/// Plays the runs in their order. To save commits, those that start in the same four hours and hold nothing go side by side.
+/// Plays the runs in their order. To save commits, those that start in the same four hours and hold
+/// nothing go side by side.
 pub(super) async fn play(runs: &[Run], gateway: &mut Gateway, admin: &Admin) -> Result<Tally> {
-    let map = ToolMap::shipped("claude-code").context("the tool map claude-code is missing")?.with(sample::TOOL_MAP.parse()?);
+    let map = ToolMap::shipped("claude-code")
+        .context("the tool map claude-code is missing")?
+        .with(sample::TOOL_MAP.parse()?);
     let mut tally = Tally::default();
-    let group = |run: &Run| (!run.calls.iter().any(|call| matches!(call.action.risk, Risk::Held(_)))).then_some(run.started_ns / GROUP_NS);
+    let group = |run: &Run| {
+        (!run
+            .calls
+            .iter()
+            .any(|call| matches!(call.action.risk, Risk::Held(_))))
+        .then_some(run.started_ns / GROUP_NS)
+    };
     for runs in runs.chunk_by(|run, next| group(run).is_some() && group(run) == group(next)) {
-        play_together(runs.iter().map(|run| Script::of(run, &map)).collect(), &mut tally, gateway, admin).await?;
+        play_together(
+            runs.iter().map(|run| Script::of(run, &map)).collect(),
+            &mut tally,
+            gateway,
+            admin,
+        )
+        .await?;
     }
     Ok(tally)
 }
 
 /// Each round appends the next call of every run.
-async fn play_together(mut scripts: Vec<Script>, tally: &mut Tally, gateway: &mut Gateway, admin: &Admin) -> Result<()> {
+async fn play_together(
+    mut scripts: Vec<Script>,
+    tally: &mut Tally,
+    gateway: &mut Gateway,
+    admin: &Admin,
+) -> Result<()> {
     while scripts.iter().any(|script| !script.turns.is_empty()) {
         let (mut reports, mut asked) = (Vec::new(), Vec::new());
         for script in &mut scripts {
-            let Some(mut turn) = script.turns.pop_front() else { continue };
-            reports.extend(script.outcome.take().into_iter().chain(mem::take(&mut turn.before)).chain([turn.intent.clone()]));
+            let Some(mut turn) = script.turns.pop_front() else {
+                continue;
+            };
+            reports.extend(
+                script
+                    .outcome
+                    .take()
+                    .into_iter()
+                    .chain(mem::take(&mut turn.before))
+                    .chain([turn.intent.clone()]),
+            );
             asked.push((script, turn, reports.len() - 1));
         }
         let decided = gateway.append(reports).await?;
@@ -77,10 +115,17 @@ async fn play_together(mut scripts: Vec<Script>, tally: &mut Tally, gateway: &mu
             tally.calls += 1;
             match (receipt.verdict(), turn.risk) {
                 (Verdict::Allow, _) => script.outcome = Some(turn.outcome),
-                (Verdict::RequireApproval, Risk::Held(answer @ (Answer::Grant(_) | Answer::Deny(_)))) => {
+                (
+                    Verdict::RequireApproval,
+                    Risk::Held(answer @ (Answer::Grant(_) | Answer::Deny(_))),
+                ) => {
                     tally.answered += 1;
-                    script.outcome = resolve(turn, answer, (*index, receipt), gateway, admin).await?;
-                    script.ending.iter_mut().for_each(|report| report.event.observed_unix_ns = clock::now_unix_ns());
+                    script.outcome =
+                        resolve(turn, answer, (*index, receipt), gateway, admin).await?;
+                    script
+                        .ending
+                        .iter_mut()
+                        .for_each(|report| report.event.observed_unix_ns = clock::now_unix_ns());
                 }
                 (Verdict::RequireApproval, _) => {
                     tally.pending += 1;
@@ -91,13 +136,24 @@ async fn play_together(mut scripts: Vec<Script>, tally: &mut Tally, gateway: &mu
             }
         }
     }
-    gateway.append(scripts.into_iter().flat_map(|script| script.outcome.into_iter().chain(script.ending)).collect()).await?;
+    gateway
+        .append(
+            scripts
+                .into_iter()
+                .flat_map(|script| script.outcome.into_iter().chain(script.ending))
+                .collect(),
+        )
+        .await?;
     Ok(())
 }
 
 /// Answers a request as a responder, and repeats the call if it is granted. Returns its outcome.
 async fn resolve(
-    Turn { mut intent, mut outcome, .. }: Turn,
+    Turn {
+        mut intent,
+        mut outcome,
+        ..
+    }: Turn,
     answer: Answer,
     (index, receipt): (EntryIndex, &v1::EventReceipt),
     gateway: &mut Gateway,
@@ -110,14 +166,25 @@ async fn resolve(
     };
     let resolution = v1::ResolveApproval {
         tenant_id: TENANT.to_owned(),
-        session_id: intent.event.session.as_ref().context("no session")?.session_id.clone(),
+        session_id: intent
+            .event
+            .session
+            .as_ref()
+            .context("no session")?
+            .session_id
+            .clone(),
         intent_index: index.0,
         action_digest: receipt.action_digest.to_vec(),
         verdict: verdict.into(),
         expires_unix_ns: clock::now_unix_ns() + APPROVAL_LIFE_NS,
         reason: reason.to_owned(),
     };
-    admin.submit(&[if index.0 % 2 == 0 { "rita" } else { "sam" }], Action::ResolveApproval(resolution)).await?;
+    admin
+        .submit(
+            &[if index.0 % 2 == 0 { "rita" } else { "sam" }],
+            Action::ResolveApproval(resolution),
+        )
+        .await?;
     if verdict == Verdict::Deny {
         return Ok(None);
     }
@@ -156,27 +223,54 @@ impl Script {
     }
 
     fn add(&mut self, run: &Run, parent: &str, map: &ToolMap) {
-        let mut session = Session { run, parent, prompt_id: Vec::new(), events: 0 };
-        self.ending.push(session.report(run.started_ns, Body::RunStarted(v1::RunStarted::default()), None));
+        let mut session = Session {
+            run,
+            parent,
+            prompt_id: Vec::new(),
+            events: 0,
+        };
+        self.ending.push(session.report(
+            run.started_ns,
+            Body::RunStarted(v1::RunStarted::default()),
+            None,
+        ));
         let prompt = Some(Content::Prompt(run.prompt.clone()));
-        let prompt = session.report(run.started_ns, Body::IntentDeclared(v1::IntentDeclared::default()), prompt);
+        let prompt = session.report(
+            run.started_ns,
+            Body::IntentDeclared(v1::IntentDeclared::default()),
+            prompt,
+        );
         session.prompt_id.clone_from(&prompt.event.event_id);
         self.ending.push(prompt);
         let workspace = Workspace::new(sample::PROJECT, sample::PROJECT);
-        let mut classifier = CallClassifier::new(map, sample::ISSUER, &Pseudonyms::AsGiven).in_workspace(workspace);
+        let mut classifier =
+            CallClassifier::new(map, sample::ISSUER, &Pseudonyms::AsGiven).in_workspace(workspace);
         for call in &run.calls {
             let mut turn = session.turn(call, &mut classifier);
             turn.before.splice(0..0, mem::take(&mut self.ending));
             self.turns.push_back(turn);
         }
         if let Some(helper) = &run.helper {
-            let (child_session_id, child_agent_id) = (helper.session.clone(), helper.agent.id.to_owned());
-            let spawned = v1::SubAgentSpawned { child_session_id, child_agent_id, ..Default::default() };
-            self.ending.push(session.report(helper.started_ns, Body::SubAgentSpawned(spawned), None));
+            let (child_session_id, child_agent_id) =
+                (helper.session.clone(), helper.agent.id.to_owned());
+            let spawned = v1::SubAgentSpawned {
+                child_session_id,
+                child_agent_id,
+                ..Default::default()
+            };
+            self.ending.push(session.report(
+                helper.started_ns,
+                Body::SubAgentSpawned(spawned),
+                None,
+            ));
             self.add(helper, &run.session, map);
         }
-        let ended = v1::RunEnded { status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
-        self.ending.push(session.report(run.ended_ns, Body::RunEnded(ended), None));
+        let ended = v1::RunEnded {
+            status: v1::OutcomeStatus::Succeeded.into(),
+            ..Default::default()
+        };
+        self.ending
+            .push(session.report(run.ended_ns, Body::RunEnded(ended), None));
     }
 }
 
@@ -198,14 +292,34 @@ impl Session<'_> {
             status: v1::OutcomeStatus::Succeeded.into(),
             ..Default::default()
         };
-        let before = vec![self.report(call.started_ns - SECOND_NS, Body::ModelCall(model_call), None)];
+        let before = vec![self.report(
+            call.started_ns - SECOND_NS,
+            Body::ModelCall(model_call),
+            None,
+        )];
         let action = &call.action;
-        let asked = Call { server: action.server, tool: action.tool, arguments: &action.arguments };
+        let asked = Call {
+            server: action.server,
+            tool: action.tool,
+            arguments: &action.arguments,
+        };
         let meaning = classifier.intend(&asked);
-        let intent = self.report(call.started_ns, Body::ActionIntent(meaning.intent), meaning.arguments.map(Content::Arguments));
+        let intent = self.report(
+            call.started_ns,
+            Body::ActionIntent(meaning.intent),
+            meaning.arguments.map(Content::Arguments),
+        );
         let (status, effects, result) = match &action.result {
-            Ok(result) => (v1::OutcomeStatus::Succeeded, classifier.happen(&asked, Some(result)), result.clone()),
-            Err(error) => (v1::OutcomeStatus::Failed, Default::default(), error.as_str().into()),
+            Ok(result) => (
+                v1::OutcomeStatus::Succeeded,
+                classifier.happen(&asked, Some(result)),
+                result.clone(),
+            ),
+            Err(error) => (
+                v1::OutcomeStatus::Failed,
+                Default::default(),
+                error.as_str().into(),
+            ),
         };
         let outcome = v1::ActionOutcome {
             intent_event_id: intent.event.event_id.clone(),
@@ -220,28 +334,50 @@ impl Session<'_> {
         Turn {
             before,
             intent,
-            outcome: self.report(ended_ns, Body::ActionOutcome(outcome), Some(Content::Result(result))),
+            outcome: self.report(
+                ended_ns,
+                Body::ActionOutcome(outcome),
+                Some(Content::Result(result)),
+            ),
             risk: action.risk,
         }
     }
 
     fn report(&mut self, at_ns: u64, body: Body, content: Option<Content>) -> Report {
         self.events += 1;
-        let (issuer, subject) = (sample::ISSUER.to_owned(), self.run.person.subject.to_owned());
+        let (issuer, subject) = (
+            sample::ISSUER.to_owned(),
+            self.run.person.subject.to_owned(),
+        );
         let event = v1::Event {
-            event_id: event_id(at_ns, format!("{} {}", self.run.session, self.events).as_bytes()),
+            event_id: event_id(
+                at_ns,
+                format!("{} {}", self.run.session, self.events).as_bytes(),
+            ),
             tenant_id: TENANT.to_owned(),
             observed_unix_ns: at_ns,
             vantage: v1::Vantage::GatewayObserved.into(),
             session: Some(v1::SessionRef {
                 session_id: self.run.session.clone(),
                 parent_session_id: self.parent.to_owned(),
-                parent_event_id: if matches!(body, Body::ActionIntent(_)) { self.prompt_id.clone() } else { Vec::new() },
+                parent_event_id: if matches!(body, Body::ActionIntent(_)) {
+                    self.prompt_id.clone()
+                } else {
+                    Vec::new()
+                },
                 ..Default::default()
             }),
             attribution: Some(v1::Attribution {
-                initiator: Some(v1::Principal { kind: v1::PrincipalKind::Human.into(), issuer, subject, ..Default::default() }),
-                agent: Some(v1::Agent { agent_id: self.run.agent.id.to_owned(), ..Default::default() }),
+                initiator: Some(v1::Principal {
+                    kind: v1::PrincipalKind::Human.into(),
+                    issuer,
+                    subject,
+                    ..Default::default()
+                }),
+                agent: Some(v1::Agent {
+                    agent_id: self.run.agent.id.to_owned(),
+                    ..Default::default()
+                }),
                 ..Default::default()
             }),
             body: Some(body),
@@ -254,6 +390,12 @@ impl Session<'_> {
 /// Returns a UUIDv7 whose random bits come from a name.
 fn event_id(at_ns: u64, name: &[u8]) -> Vec<u8> {
     let mut bits = [0; 10];
-    blake3::Hasher::new().update(name).finalize_xof().fill(&mut bits);
-    uuid::Builder::from_unix_timestamp_millis(at_ns / 1_000_000, &bits).into_uuid().as_bytes().to_vec()
+    blake3::Hasher::new()
+        .update(name)
+        .finalize_xof()
+        .fill(&mut bits);
+    uuid::Builder::from_unix_timestamp_millis(at_ns / 1_000_000, &bits)
+        .into_uuid()
+        .as_bytes()
+        .to_vec()
 }

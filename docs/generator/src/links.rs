@@ -10,17 +10,26 @@ use crate::{markdown, repository::Repository};
 /// The site's navigation. Every page must be in it.
 pub(crate) const SUMMARY: &str = "docs/SUMMARY.md";
 /// A page's path from the root of the checkout, as text outside the manual names it.
-pub(crate) const PAGE_PATH: &str = r"\bdocs/(?:(?:start|guides|operating|reference|internals)/[\w/-]+|[A-Z]+)\.md(?:#[\w-]+)?";
+pub(crate) const PAGE_PATH: &str =
+    r"\bdocs/(?:(?:start|guides|operating|reference|internals)/[\w/-]+|[A-Z]+)\.md(?:#[\w-]+)?";
 /// Templates are checked as the pages that they become, and the second verifier is kept unchanged.
 const UNCHECKED: [&str; 2] = ["docs/generator/", "verifier/interop/"];
 
 /// Returns one line for each problem.
 pub(crate) fn check(repository: &Repository) -> Result<Vec<String>> {
-    let files = || repository.texts().filter(|(path, _)| !UNCHECKED.iter().any(|prefix| path.starts_with(prefix)));
+    let files = || {
+        repository
+            .texts()
+            .filter(|(path, _)| !UNCHECKED.iter().any(|prefix| path.starts_with(prefix)))
+    };
     let pages = || files().filter(|(path, _)| path.ends_with(".md"));
-    let anchors: BTreeMap<&str, BTreeSet<String>> = pages().map(|(path, text)| (path, markdown::anchors(text))).collect();
+    let anchors: BTreeMap<&str, BTreeSet<String>> = pages()
+        .map(|(path, text)| (path, markdown::anchors(text)))
+        .collect();
     let exists = |target: &str| match target.split_once('#') {
-        Some((page, anchor)) => anchors.get(page).is_some_and(|anchors| anchors.contains(anchor)),
+        Some((page, anchor)) => anchors
+            .get(page)
+            .is_some_and(|anchors| anchors.contains(anchor)),
         None => repository.has_file(target),
     };
     let mut problems = Vec::new();
@@ -30,10 +39,14 @@ pub(crate) fn check(repository: &Repository) -> Result<Vec<String>> {
     }
     let page_path = Regex::new(PAGE_PATH)?;
     for (path, text) in files().filter(|(path, _)| !path.ends_with(".md")) {
-        let broken = page_path.find_iter(text).filter(|found| !exists(found.as_str()));
+        let broken = page_path
+            .find_iter(text)
+            .filter(|found| !exists(found.as_str()));
         problems.extend(broken.map(|found| format!("{path}: there is no {}", found.as_str())));
     }
-    let listed: BTreeSet<String> = markdown::local_links(repository.text(SUMMARY)?).map(|link| resolve(SUMMARY, &link)).collect();
+    let listed: BTreeSet<String> = markdown::local_links(repository.text(SUMMARY)?)
+        .map(|link| resolve(SUMMARY, &link))
+        .collect();
     let unlisted = pages().filter(|(path, _)| *path != SUMMARY && !listed.contains(*path));
     problems.extend(unlisted.map(|(path, _)| format!("{path} is not listed in {SUMMARY}")));
     Ok(problems)
@@ -61,7 +74,13 @@ mod tests {
 
     fn problems(page: &str, code: &str) -> Vec<String> {
         let summary = (SUMMARY, "[A](guides/a.md) [B](../README.md)");
-        check(&Repository::with(&[summary, ("README.md", "# The `first` step?"), ("docs/guides/a.md", page), ("main.rs", code)])).unwrap()
+        check(&Repository::with(&[
+            summary,
+            ("README.md", "# The `first` step?"),
+            ("docs/guides/a.md", page),
+            ("main.rs", code),
+        ]))
+        .unwrap()
     }
 
     #[test]
@@ -72,19 +91,33 @@ mod tests {
 
     #[test]
     fn a_missing_file_or_heading_is_reported() {
-        for link in ["b.md", "#top", "../../README.md#other", "../../../README.md"] {
-            assert_eq!(problems(&format!("[a]({link})"), ""), [format!("docs/guides/a.md: broken link {link}")]);
+        for link in [
+            "b.md",
+            "#top",
+            "../../README.md#other",
+            "../../../README.md",
+        ] {
+            assert_eq!(
+                problems(&format!("[a]({link})"), ""),
+                [format!("docs/guides/a.md: broken link {link}")]
+            );
         }
     }
 
     #[test]
     fn a_page_that_code_names_must_exist() {
-        assert_eq!(problems("", "\"see docs/guides/a.md#top\""), ["main.rs: there is no docs/guides/a.md#top"]);
+        assert_eq!(
+            problems("", "\"see docs/guides/a.md#top\""),
+            ["main.rs: there is no docs/guides/a.md#top"]
+        );
     }
 
     #[test]
     fn a_page_outside_the_navigation_is_reported() {
         let repository = Repository::with(&[(SUMMARY, ""), ("docs/start/new.md", "")]);
-        assert_eq!(check(&repository).unwrap(), ["docs/start/new.md is not listed in docs/SUMMARY.md"]);
+        assert_eq!(
+            check(&repository).unwrap(),
+            ["docs/start/new.md is not listed in docs/SUMMARY.md"]
+        );
     }
 }

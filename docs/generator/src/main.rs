@@ -1,4 +1,5 @@
-//! `proofline-docs`: the tool behind `make docs`. Run it at the root of the checkout, with the programs built beside it.
+//! `proofline-docs`: the tool behind `make docs`. Run it at the root of the checkout, with the
+//! programs built beside it.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -39,11 +40,19 @@ async fn main() -> Result<()> {
         }
         Arguments::Check => {
             let repository = Repository::read()?;
-            let stale = reference::pages(&repository).await?.into_iter().filter(|(path, text)| repository.text(path).ok() != Some(text));
+            let stale = reference::pages(&repository)
+                .await?
+                .into_iter()
+                .filter(|(path, text)| repository.text(path).ok() != Some(text));
             problems.extend(stale.map(|(path, _)| format!("{path} is stale: run `make docs`")));
         }
     }
     problems.extend(links::check(&Repository::read()?)?);
-    ensure!(problems.is_empty(), "the manual has {} problems:\n{}", problems.len(), problems.join("\n"));
+    ensure!(
+        problems.is_empty(),
+        "the manual has {} problems:\n{}",
+        problems.len(),
+        problems.join("\n")
+    );
     Ok(())
 }

@@ -5,21 +5,51 @@ use std::collections::BTreeSet;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// Formats a table. Cells may contain line breaks and `|`.
-pub(crate) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
-    let line = |cells: [String; N]| format!("| {} |\n", cells.map(|cell| inline(&cell).replace('|', "\\|")).join(" | "));
-    format!("| {} |\n|{}\n{}", header.join(" | "), "---|".repeat(N), rows.into_iter().map(line).collect::<String>())
+pub(crate) fn table<const N: usize>(
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let line = |cells: [String; N]| {
+        format!(
+            "| {} |\n",
+            cells
+                .map(|cell| inline(&cell).replace('|', "\\|"))
+                .join(" | ")
+        )
+    };
+    format!(
+        "| {} |\n|{}\n{}",
+        header.join(" | "),
+        "---|".repeat(N),
+        rows.into_iter().map(line).collect::<String>()
+    )
 }
 
 /// Joins a text into one line, and escapes `<` outside code spans.
 pub(crate) fn inline(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let parts = line.split('`').zip([false, true].into_iter().cycle());
-    parts.map(|(part, is_code)| if is_code { part.to_owned() } else { part.replace('<', "&lt;") }).collect::<Vec<_>>().join("`")
+    parts
+        .map(|(part, is_code)| {
+            if is_code {
+                part.to_owned()
+            } else {
+                part.replace('<', "&lt;")
+            }
+        })
+        .collect::<Vec<_>>()
+        .join("`")
 }
 
 /// Returns the anchor of a heading, as GitHub and mdBook make it.
 pub(crate) fn anchor(heading: &str) -> String {
-    heading.trim().to_lowercase().replace(' ', "-").chars().filter(|it| it.is_alphanumeric() || "-_".contains(*it)).collect()
+    heading
+        .trim()
+        .to_lowercase()
+        .replace(' ', "-")
+        .chars()
+        .filter(|it| it.is_alphanumeric() || "-_".contains(*it))
+        .collect()
 }
 
 /// Returns the anchors of a page's headings.
@@ -39,10 +69,14 @@ pub(crate) fn anchors(page: &str) -> BTreeSet<String> {
 /// Returns the destinations of a page's links and images, except those with a scheme.
 pub(crate) fn local_links(page: &str) -> impl Iterator<Item = String> {
     let destination = |event| match event {
-        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => Some(dest_url.into_string()),
+        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
+            Some(dest_url.into_string())
+        }
         _ => None,
     };
-    Parser::new_ext(page, Options::ENABLE_TABLES).filter_map(destination).filter(|link| !link.contains("://"))
+    Parser::new_ext(page, Options::ENABLE_TABLES)
+        .filter_map(destination)
+        .filter(|link| !link.contains("://"))
 }
 
 #[cfg(test)]
@@ -51,6 +85,9 @@ mod tests {
 
     #[test]
     fn a_cell_cannot_break_its_table() {
-        assert_eq!(table(["a"], [["x |\n  <y> `<z>`".to_owned()]]), "| a |\n|---|\n| x \\| &lt;y> `<z>` |\n");
+        assert_eq!(
+            table(["a"], [["x |\n  <y> `<z>`".to_owned()]]),
+            "| a |\n|---|\n| x \\| &lt;y> `<z>` |\n"
+        );
     }
 }

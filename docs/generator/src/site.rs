@@ -1,4 +1,5 @@
-//! Prepares the input of mdBook. Pages keep their paths, so the same links work in the checkout and on the site.
+//! Prepares the input of mdBook. Pages keep their paths, so the same links work in the checkout and
+//! on the site.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -31,5 +32,10 @@ pub(crate) fn stage(repository: &Repository, directory: &Path) -> Result<()> {
         fs::copy(&file, copy).with_context(|| format!("cannot copy {file}"))?;
     }
     fs::write(sources.join("SUMMARY.md"), summary)?;
-    ["book.toml", "book.css"].iter().try_for_each(|name| Ok(fs::write(directory.join(name), repository.text(&format!("docs/{name}"))?)?))
+    ["book.toml", "book.css"].iter().try_for_each(|name| {
+        Ok(fs::write(
+            directory.join(name),
+            repository.text(&format!("docs/{name}"))?,
+        )?)
+    })
 }

@@ -1,10 +1,12 @@
 //! The checker: decides whether a run kept the ledger's guarantees.
 //!
-//! Each predicate is a pure function of a history and the final state of the nodes. [`Predicate`] numbers and names them;
-//! `jepsen/CHECKS.md` states them in full. Invariants: a result is *true*, *false* with the anomalies found, or *unknown*, and unknown
-//! never passes. No search is needed, because the log itself gives the order of operations: checking is sorting and counting. It shares
-//! only the message types with the nodes, and uses the verifier for trees and signatures. The one deliberate exception is
-//! [`RunIndex::replayed`], which runs the ledger's own replay to check that verdicts can be recomputed.
+//! Each predicate is a pure function of a history and the final state of the nodes. [`Predicate`]
+//! numbers and names them; `jepsen/CHECKS.md` states them in full. Invariants: a result is *true*,
+//! *false* with the anomalies found, or *unknown*, and unknown never passes. No search is needed,
+//! because the log itself gives the order of operations: checking is sorting and counting. It
+//! shares only the message types with the nodes, and uses the verifier for trees and signatures.
+//! The one deliberate exception is [`RunIndex::replayed`], which runs the ledger's own replay to
+//! check that verdicts can be recomputed.
 
 mod anomaly;
 mod availability;
@@ -53,29 +55,36 @@ pub struct FinalState {
     pub nodes: Vec<NodeState>,
     /// Those that did not, and why: damage that they detected, or their replacement.
     pub absent: Vec<(NodeId, String)>,
-    /// The trust policies, of which a checkpoint must meet one. The later ones cover nodes that joined.
+    /// The trust policies, of which a checkpoint must meet one. The later ones cover nodes that
+    /// joined.
     pub policies: Vec<Policy>,
 }
 
 /// The limits on a cluster's latency and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// From the moment when everything is healed until every node has what any had then, in milliseconds. If a node needs a
-    /// snapshot for that, the time counts from its installation.
+    /// From the moment when everything is healed until every node has what any had then, in
+    /// milliseconds. If a node needs a snapshot for that, the time counts from its installation.
     pub recovered_ms: u64,
-    /// From the moment when everything is healed until such a snapshot is installed, in milliseconds. It holds the whole state.
+    /// From the moment when everything is healed until such a snapshot is installed, in
+    /// milliseconds. It holds the whole state.
     pub installed_ms: u64,
-    /// From the moment when a majority is stable until a write is acknowledged, and between two of them, in milliseconds.
+    /// From the moment when a majority is stable until a write is acknowledged, and between two of
+    /// them, in milliseconds.
     pub available_ms: u64,
-    /// Between two acknowledgements of writes while a majority is up and untouched by any fault, in milliseconds.
+    /// Between two acknowledgements of writes while a majority is up and untouched by any fault, in
+    /// milliseconds.
     pub majority_ms: u64,
-    /// The same while the only thing wrong with it is that one node cannot call the others, in milliseconds: an election's time.
+    /// The same while the only thing wrong with it is that one node cannot call the others, in
+    /// milliseconds: an election's time.
     pub cannot_call_ms: u64,
     /// Between two acknowledgements of writes, whatever is broken, in milliseconds.
     pub starved_ms: u64,
-    /// From an acknowledgement until a checkpoint covers it, while the cluster is stable, in milliseconds.
+    /// From an acknowledgement until a checkpoint covers it, while the cluster is stable, in
+    /// milliseconds.
     pub covered_ms: u64,
-    /// Entries of a snapshot that a node must verify per second. If a checkpoint needs that node, `covered_ms` counts from when it is done.
+    /// Entries of a snapshot that a node must verify per second. If a checkpoint needs that node,
+    /// `covered_ms` counts from when it is done.
     pub verified_per_s: u64,
     /// How long a revocation may take, while the cluster is stable, in milliseconds.
     pub revoked_ms: u64,
@@ -86,7 +95,8 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Returns how long after catching up a node may need to verify a snapshot of `size` entries, in milliseconds.
+    /// Returns how long after catching up a node may need to verify a snapshot of `size` entries,
+    /// in milliseconds.
     #[must_use]
     pub const fn verified_ms(&self, size: u64) -> u64 {
         self.covered_ms + size * 1_000 / self.verified_per_s

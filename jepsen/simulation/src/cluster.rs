@@ -1,14 +1,15 @@
-//! Deterministic simulation of the replicated core. A seed decides the clock, the network and the disks: the same seed gives the same run,
-//! to the last message.
+//! Deterministic simulation of the replicated core. A seed decides the clock, the network and the
+//! disks: the same seed gives the same run, to the last message.
 //!
-//! A run is one thread in virtual time. It uses production code wherever possible: the Raft library with its types and tuning, the proposer
-//! and the inbox, the leadership rule, the conversions and handlers of Raft's messages, and the ledger's parsing, signatures and apply.
-//! Simulated are the disk, the Raft log and the state machine over it (both keep the real ones' contract), the network, and the forwarding
-//! of client requests to the leader. It does not cover files, RocksDB, gRPC, TLS or the apply thread; `proofline-jepsen run` tests those in
-//! real processes.
+//! A run is one thread in virtual time. It uses production code wherever possible: the Raft library
+//! with its types and tuning, the proposer and the inbox, the leadership rule, the conversions and
+//! handlers of Raft's messages, and the ledger's parsing, signatures and apply. Simulated are the
+//! disk, the Raft log and the state machine over it (both keep the real ones' contract), the
+//! network, and the forwarding of client requests to the leader. It does not cover files, RocksDB,
+//! gRPC, TLS or the apply thread; `proofline-jepsen run` tests those in real processes.
 //!
-//! A safety phase with faults is followed by a liveness phase without: the cluster must accept writes and agree, even with one node
-//! permanently lost.
+//! A safety phase with faults is followed by a liveness phase without: the cluster must accept
+//! writes and agree, even with one node permanently lost.
 
 mod campaign;
 mod client;
@@ -53,7 +54,8 @@ pub enum SimulatedBug {
     CutBeforeInstalled,
     /// A leader says nothing else to a node that it sends a snapshot to.
     SilentWhileSending,
-    /// A deposed leader keeps sending under its old vote, and the receiver takes it, as in releases up to 0.2.0.
+    /// A deposed leader keeps sending under its old vote, and the receiver takes it, as in releases
+    /// up to 0.2.0.
     DeposedLeaderSends,
     /// Only the sender's check of that is missing: an old release leads nodes of this one.
     SenderUnchecked,
@@ -94,11 +96,16 @@ pub enum SimulationError {
     },
 }
 
-/// Runs one seed on a thread of its own. `keeps` the whole trace when asked; its hash is made always.
+/// Runs one seed on a thread of its own. `keeps` the whole trace when asked; its hash is made
+/// always.
 ///
 /// # Errors
 /// [`SimulationError`].
-pub fn simulate(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -> Result<SimulatedRun, SimulationError> {
+pub fn simulate(
+    seed: u64,
+    planted: Option<SimulatedBug>,
+    keeps: bool,
+) -> Result<SimulatedRun, SimulationError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -112,6 +119,9 @@ pub fn simulate(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -> Result
     thread.join().map_err(|panic| {
         let what = panic.downcast_ref::<String>().cloned();
         let what = what.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        SimulationError::Panicked { seed, what: what.unwrap_or_default() }
+        SimulationError::Panicked {
+            seed,
+            what: what.unwrap_or_default(),
+        }
     })
 }

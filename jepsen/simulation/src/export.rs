@@ -7,7 +7,8 @@
 //! checkpoints/*.note      every different checkpoint that was seen, as a C2SP signed note
 //! policy.txt              whose signatures count
 //! ```
-//! Invariant: every file depends only on the history and the final state, so the same run gives the same bytes.
+//! Invariant: every file depends only on the history and the final state, so the same run gives the
+//! same bytes.
 
 mod edn;
 mod elle;
@@ -47,13 +48,23 @@ pub fn write_all(case: &RecordedRun, directory: &Path) -> io::Result<ExportCount
     fs::create_dir_all(directory.join("checkpoints"))?;
     let reading = RunIndex::of(case);
     for (place, policy) in case.finals.policies.iter().enumerate() {
-        let name = if place == 0 { "policy.txt".to_owned() } else { format!("policy-{}.txt", place + 1) };
+        let name = if place == 0 {
+            "policy.txt".to_owned()
+        } else {
+            format!("policy-{}.txt", place + 1)
+        };
         fs::write(directory.join(name), policy.encode())?;
     }
     Ok(ExportCounts {
         history: write_lines(&directory.join("history.edn"), jepsen::lines(&case.history))?,
-        elle: write_lines(&directory.join("elle-list-append.edn"), elle::lines(&reading))?,
-        porcupine: write_lines(&directory.join("porcupine.jsonl"), porcupine::lines(&reading))?,
+        elle: write_lines(
+            &directory.join("elle-list-append.edn"),
+            elle::lines(&reading),
+        )?,
+        porcupine: write_lines(
+            &directory.join("porcupine.jsonl"),
+            porcupine::lines(&reading),
+        )?,
         checkpoints: write_checkpoints(&reading, &directory.join("checkpoints"))?,
     })
 }
@@ -70,11 +81,22 @@ fn write_lines(path: &Path, lines: impl IntoIterator<Item = String>) -> io::Resu
 }
 
 fn write_checkpoints(reading: &RunIndex<'_>, directory: &Path) -> io::Result<usize> {
-    let seen = reading.checkpoints().into_iter().filter(|(checkpoint, ..)| !checkpoint.note.is_empty());
-    let notes: BTreeMap<(u64, &str), ()> = seen.map(|(checkpoint, ..)| ((checkpoint.size, checkpoint.note.as_str()), ())).collect();
+    let seen = reading
+        .checkpoints()
+        .into_iter()
+        .filter(|(checkpoint, ..)| !checkpoint.note.is_empty());
+    let notes: BTreeMap<(u64, &str), ()> = seen
+        .map(|(checkpoint, ..)| ((checkpoint.size, checkpoint.note.as_str()), ()))
+        .collect();
     for (size, note) in notes.keys() {
         let digest = Digest::of(note.as_bytes()).to_string();
-        fs::write(directory.join(format!("{size:012}-{}.note", digest.get(..8).unwrap_or_default())), note)?;
+        fs::write(
+            directory.join(format!(
+                "{size:012}-{}.note",
+                digest.get(..8).unwrap_or_default()
+            )),
+            note,
+        )?;
     }
     Ok(notes.len())
 }

@@ -1,6 +1,7 @@
 //! A seeded pseudo-random number generator.
 
-/// A stream of numbers: the same seed and the same purpose give the same stream, in every version of this harness.
+/// A stream of numbers: the same seed and the same purpose give the same stream, in every version
+/// of this harness.
 ///
 /// Algorithm: SplitMix64. Good enough to choose faults, useless for secrets.
 #[derive(Clone, Debug)]
@@ -17,14 +18,21 @@ impl Random {
     #[must_use]
     pub fn of(seed: u64, purpose: &str) -> Self {
         // FNV-1a keeps the purposes apart.
-        let hash = purpose.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        let hash = purpose
+            .bytes()
+            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+                (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+            });
         let mut stream = Self { state: seed ^ hash };
         stream.next();
         stream
     }
 
     /// Returns the next number.
-    #[expect(clippy::should_implement_trait, reason = "a stream without an end is no iterator to be collected")]
+    #[expect(
+        clippy::should_implement_trait,
+        reason = "a stream without an end is no iterator to be collected"
+    )]
     pub fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;
@@ -82,13 +90,18 @@ mod tests {
         assert_ne!(take(7, "links"), take(8, "links"));
         assert_ne!(take(7, "links"), take(7, "faults"));
         // Pinned: an old seed must still give the old run.
-        assert_eq!(take(1, "schedule"), [0x9158_0312_e1b5_14e6, 0xb9da_94ef_eb4c_b104]);
+        assert_eq!(
+            take(1, "schedule"),
+            [0x9158_0312_e1b5_14e6, 0xb9da_94ef_eb4c_b104]
+        );
     }
 
     #[test]
     fn chances_come_true_about_as_often_as_they_say() {
         let mut stream = Random::of(1, "chance");
-        let happened = (0..10_000).filter(|_| stream.happens(PerMille(200))).count();
+        let happened = (0..10_000)
+            .filter(|_| stream.happens(PerMille(200)))
+            .count();
         assert!((1_800..2_200).contains(&happened), "{happened}");
         assert!(!(0..1_000).any(|_| stream.happens(PerMille(0))));
     }

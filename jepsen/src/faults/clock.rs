@@ -22,8 +22,14 @@ const APART_MS: u64 = 800;
 const DAY_S: i64 = 86_400;
 
 impl NodeLane<'_> {
-    pub(super) async fn set_clock(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
-        let Some(clock) = self.fleet.at(slot)?.clock.clone() else { return Ok(FaultOutcome::skipped("nodes have no clocks of their own")) };
+    pub(super) async fn set_clock(
+        &mut self,
+        planned: &Planned,
+        slot: Place,
+    ) -> Result<FaultOutcome> {
+        let Some(clock) = self.fleet.at(slot)?.clock.clone() else {
+            return Ok(FaultOutcome::skipped("nodes have no clocks of their own"));
+        };
         let detail = disturb(&clock, planned)?;
         let (until, mut widest, mut holding_back) = (Instant::now() + planned.duration, 0, 0);
         while Instant::now() < until {
@@ -35,23 +41,44 @@ impl NodeLane<'_> {
         }
         clock.set_right().context("the clock was not set right")?;
         let count = if widest >= APART_MS { widest } else { 0 };
-        Ok(FaultOutcome::counted([("clocks_apart_ms", count), ("nodes_holding_it_back", holding_back)], detail))
+        Ok(FaultOutcome::counted(
+            [
+                ("clocks_apart_ms", count),
+                ("nodes_holding_it_back", holding_back),
+            ],
+            detail,
+        ))
     }
 
-    pub(super) async fn step_clocks(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
+    pub(super) async fn step_clocks(
+        &mut self,
+        planned: &Planned,
+        targets: &[Place],
+    ) -> Result<FaultOutcome> {
         self.shorten_retention().await?;
         let (clocks, days) = (self.clocks(targets)?, days_ahead(planned));
-        clocks.iter().try_for_each(|clock| clock.set_off(days * DAY_S))?;
+        clocks
+            .iter()
+            .try_for_each(|clock| clock.set_off(days * DAY_S))?;
         let reporting = self.watch_for("clock_step", planned.duration).await?;
 
         clocks.iter().try_for_each(Clock::set_right)?;
-        Ok(FaultOutcome::counted([("nodes_holding_it_back", reporting)], format!("the clocks jump by {days} days")))
+        Ok(FaultOutcome::counted(
+            [("nodes_holding_it_back", reporting)],
+            format!("the clocks jump by {days} days"),
+        ))
     }
 
     /// The ledger's time stays ahead for the rest of the run.
-    pub(super) async fn restart_with_wrong_clocks(&mut self, planned: &Planned) -> Result<FaultOutcome> {
+    pub(super) async fn restart_with_wrong_clocks(
+        &mut self,
+        planned: &Planned,
+    ) -> Result<FaultOutcome> {
         self.shorten_retention().await?;
-        let (majority, days) = (majority_after(&self.fleet.voters(), planned.place), days_ahead(planned));
+        let (majority, days) = (
+            majority_after(&self.fleet.voters(), planned.place),
+            days_ahead(planned),
+        );
         self.restart_by_clock(&majority, days * DAY_S).await?;
         for slot in &majority {
             self.fleet.ready(*slot).await?;
@@ -62,21 +89,37 @@ impl NodeLane<'_> {
         self.fleet.start_all().await?;
         let ahead = self.watch_for("time_ahead", 4 * LOOK_AGAIN).await?;
         let story = format!("the clocks are ahead by {days} days; {paused} nodes paused retention");
-        Ok(FaultOutcome::counted([("nodes_whose_time_is_ahead", ahead)], story))
+        Ok(FaultOutcome::counted(
+            [("nodes_whose_time_is_ahead", ahead)],
+            story,
+        ))
     }
 
     /// Before apply version 3 the shortest retention is longer than any jump.
     async fn shorten_retention(&self) -> Result<()> {
-        let retention = v1::SetRetention { tenant_id: TENANT.to_owned(), days: RETENTION_DAYS_MIN, reason: "the shortest".to_owned() };
+        let retention = v1::SetRetention {
+            tenant_id: TENANT.to_owned(),
+            days: RETENTION_DAYS_MIN,
+            reason: "the shortest".to_owned(),
+        };
         let harmless = [Reason::AlreadyDone, Reason::BelowRetentionFloor];
-        self.fleet.govern(&self.observer, "set the retention", v1::command::Action::SetRetention(retention), &harmless).await
+        self.fleet
+            .govern(
+                &self.observer,
+                "set the retention",
+                v1::command::Action::SetRetention(retention),
+                &harmless,
+            )
+            .await
     }
 
     async fn restart_by_clock(&mut self, targets: &[Place], ahead_s: i64) -> Result<()> {
         for slot in targets {
             self.fleet.kill(*slot).await?;
         }
-        self.clocks(targets)?.iter().try_for_each(|clock| clock.set_off(ahead_s))?;
+        self.clocks(targets)?
+            .iter()
+            .try_for_each(|clock| clock.set_off(ahead_s))?;
         for slot in targets {
             self.fleet.start(*slot).await?;
         }
@@ -84,7 +127,16 @@ impl NodeLane<'_> {
     }
 
     fn clocks(&mut self, targets: &[Place]) -> Result<Vec<Clock>> {
-        targets.iter().map(|slot| self.fleet.at(*slot)?.clock.clone().context("the nodes have no clocks of their own")).collect()
+        targets
+            .iter()
+            .map(|slot| {
+                self.fleet
+                    .at(*slot)?
+                    .clock
+                    .clone()
+                    .context("the nodes have no clocks of their own")
+            })
+            .collect()
     }
 
     /// Waits, and returns the most nodes that reported a kind of problem at once.
@@ -92,7 +144,12 @@ impl NodeLane<'_> {
         let (until, mut most) = (Instant::now() + duration, 0);
         while Instant::now() < until {
             self.fleet.hold(LOOK_AGAIN).await?;
-            most = most.max(self.observer.view().await.map_or(0, |view| view.reporting(problem).count()));
+            most = most.max(
+                self.observer
+                    .view()
+                    .await
+                    .map_or(0, |view| view.reporting(problem).count()),
+            );
         }
         Ok(most as u64)
     }
@@ -100,7 +157,9 @@ impl NodeLane<'_> {
 
 /// Returns more than the run's retention, and less than the life of its certificates.
 fn days_ahead(planned: &Planned) -> i64 {
-    Random::of(planned.lot, "clocks").between(2, 25).cast_signed()
+    Random::of(planned.lot, "clocks")
+        .between(2, 25)
+        .cast_signed()
 }
 
 fn disturb(clock: &Clock, planned: &Planned) -> Result<String> {

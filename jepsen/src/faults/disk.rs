@@ -28,7 +28,11 @@ const SLOW_FROM: Duration = Duration::from_millis(20);
 
 impl NodeLane<'_> {
     /// All are killed before the first one loses its disk, as when one power supply feeds them all.
-    pub(super) async fn lose_power(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
+    pub(super) async fn lose_power(
+        &mut self,
+        planned: &Planned,
+        targets: &[Place],
+    ) -> Result<FaultOutcome> {
         for slot in targets {
             self.fleet.kill(*slot).await?;
         }
@@ -46,11 +50,19 @@ impl NodeLane<'_> {
         for slot in targets {
             self.fleet.ready(*slot).await?;
         }
-        let counts = [("bytes_lost", lost.bytes_lost), ("files_lost", lost.files_lost), ("files_older", lost.files_older)];
+        let counts = [
+            ("bytes_lost", lost.bytes_lost),
+            ("files_lost", lost.files_lost),
+            ("files_older", lost.files_older),
+        ];
         Ok(FaultOutcome::counted(counts, ""))
     }
 
-    pub(super) async fn fill_disk(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
+    pub(super) async fn fill_disk(
+        &mut self,
+        planned: &Planned,
+        slot: Place,
+    ) -> Result<FaultOutcome> {
         self.fleet.at(slot)?.expected.push(DISK_FAILED);
         let taken = self.fleet.at(slot)?.disk.fill()?;
         let left = self.fleet.at(slot)?.disk.free_bytes()?;
@@ -72,11 +84,25 @@ impl NodeLane<'_> {
             ready?;
         }
         let is_full = left < 4_096 && taken > 0;
-        let story = if ended { "the node ended with exit code 13" } else { "the node went on" };
-        Ok(FaultOutcome::counted([("full", u64::from(is_full)), ("exit_code_13", u64::from(ended))], story))
+        let story = if ended {
+            "the node ended with exit code 13"
+        } else {
+            "the node went on"
+        };
+        Ok(FaultOutcome::counted(
+            [
+                ("full", u64::from(is_full)),
+                ("exit_code_13", u64::from(ended)),
+            ],
+            story,
+        ))
     }
 
-    pub(super) async fn refuse_writes(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
+    pub(super) async fn refuse_writes(
+        &mut self,
+        planned: &Planned,
+        slot: Place,
+    ) -> Result<FaultOutcome> {
         self.fleet.at(slot)?.expected.push(DISK_FAILED);
         let root = self.fleet.at(slot)?.disk.path().to_owned();
         self.fleet.at(slot)?.disk.refuse_writes()?;
@@ -88,13 +114,29 @@ impl NodeLane<'_> {
         self.fleet.at(slot)?.disk.mount_again()?;
         self.fleet.start(slot).await?;
         self.fleet.ready(slot).await?;
-        let story = if ended { "the node ended with exit code 13" } else { "the node had nothing to write" };
-        Ok(FaultOutcome::counted([("writes_refused", refused), ("exit_code_13", u64::from(ended))], story))
+        let story = if ended {
+            "the node ended with exit code 13"
+        } else {
+            "the node had nothing to write"
+        };
+        Ok(FaultOutcome::counted(
+            [
+                ("writes_refused", refused),
+                ("exit_code_13", u64::from(ended)),
+            ],
+            story,
+        ))
     }
 
-    pub(super) async fn slow_disk(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
+    pub(super) async fn slow_disk(
+        &mut self,
+        planned: &Planned,
+        slot: Place,
+    ) -> Result<FaultOutcome> {
         if !Disk::can_be_slow() {
-            return Ok(FaultOutcome::skipped("this machine has no blkio controller"));
+            return Ok(FaultOutcome::skipped(
+                "this machine has no blkio controller",
+            ));
         }
         let per_second = Random::of(planned.lot, "slow disk").between(SLOW_WRITES.0, SLOW_WRITES.1);
         let root = self.fleet.at(slot)?.disk.path().to_owned();
@@ -112,11 +154,18 @@ impl NodeLane<'_> {
             self.fleet.look().await?;
         }
         self.fleet.at(slot)?.disk.limit_writes(0)?;
-        let story = format!("{per_second} writes a second, slowest fsync {} ms", slowest.as_millis());
+        let story = format!(
+            "{per_second} writes a second, slowest fsync {} ms",
+            slowest.as_millis()
+        );
         Ok(FaultOutcome::counted([("slow_writes", slow_writes)], story))
     }
 
-    pub(super) async fn stick_disk(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
+    pub(super) async fn stick_disk(
+        &mut self,
+        planned: &Planned,
+        slot: Place,
+    ) -> Result<FaultOutcome> {
         self.fleet.at(slot)?.disk.freeze()?;
         let journal = self.fleet.at(slot)?.disk.path().join("journal");
         let before = length_of(&journal);
@@ -124,7 +173,10 @@ impl NodeLane<'_> {
         let has_stopped = length_of(&journal) == before;
         self.fleet.at(slot)?.disk.thaw()?;
         self.fleet.ready(slot).await?;
-        Ok(FaultOutcome::counted([("stood_still", u64::from(has_stopped))], ""))
+        Ok(FaultOutcome::counted(
+            [("stood_still", u64::from(has_stopped))],
+            "",
+        ))
     }
 
     /// Waits until the node in a slot exits, with a timeout.
@@ -150,6 +202,11 @@ fn write_durably(root: &Path) -> std::io::Result<Duration> {
 }
 
 fn length_of(directory: &Path) -> u64 {
-    let files = fs::read_dir(directory).into_iter().flatten().filter_map(Result::ok);
-    files.filter_map(|entry| Some(entry.metadata().ok()?.len())).sum()
+    let files = fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .filter_map(Result::ok);
+    files
+        .filter_map(|entry| Some(entry.metadata().ok()?.len()))
+        .sum()
 }

@@ -38,29 +38,59 @@ impl NetworkLane {
     /// Returns the slots that a fault targets, with their nodes; none if it does not apply.
     pub async fn targets(&self, planned: &Planned) -> Vec<(Place, Option<NodeId>)> {
         let view = self.observer.view().await;
-        let node_at = |place| (place, view.as_ref().and_then(|view: &ClusterView| view.node_at(place)));
+        let node_at = |place| {
+            (
+                place,
+                view.as_ref()
+                    .and_then(|view: &ClusterView| view.node_at(place)),
+            )
+        };
         match planned.fault {
-            Fault::IsolateLeader | Fault::DeafLeader | Fault::DeafLeaderBriefly | Fault::MuteLeader => {
-                view.as_ref().and_then(|view| Some(node_at(view.leader()?.1))).into_iter().collect()
-            }
+            Fault::IsolateLeader
+            | Fault::DeafLeader
+            | Fault::DeafLeaderBriefly
+            | Fault::MuteLeader => view
+                .as_ref()
+                .and_then(|view| Some(node_at(view.leader()?.1)))
+                .into_iter()
+                .collect(),
             // The node with the highest id, because its vote wins a tie, and the leader.
             Fault::CannotCall => {
                 let Some(view) = &view else { return Vec::new() };
                 let places = (0..self.nodes.len()).map(|place| node_at(Place(place)));
                 let last = places.max_by_key(|(_, node)| *node);
-                let leads = view.leader().map(|(_, place)| node_at(place)).filter(|leads| Some(*leads) != last);
+                let leads = view
+                    .leader()
+                    .map(|(_, place)| node_at(place))
+                    .filter(|leads| Some(*leads) != last);
                 last.into_iter().chain(leads).collect()
             }
-            // The leader, and a learner if there is one: with it, the leader has no majority among three voters either.
+            // The leader, and a learner if there is one: with it, the leader has no majority among
+            // three voters either.
             Fault::Split => {
-                let Some((_, leader)) = view.as_ref().and_then(ClusterView::leader) else { return Vec::new() };
-                let others =
-                    (0..self.nodes.len()).map(|step| Place((planned.place.0 + step) % self.nodes.len())).filter(|it| *it != leader);
-                let is_voter = |node| view.as_ref().zip(node).and_then(|(view, node)| view.role(node)) != Some(NodeRole::Learner);
-                [node_at(leader)].into_iter().chain(others.map(node_at).min_by_key(|(_, node)| is_voter(*node))).collect()
+                let Some((_, leader)) = view.as_ref().and_then(ClusterView::leader) else {
+                    return Vec::new();
+                };
+                let others = (0..self.nodes.len())
+                    .map(|step| Place((planned.place.0 + step) % self.nodes.len()))
+                    .filter(|it| *it != leader);
+                let is_voter = |node| {
+                    view.as_ref()
+                        .zip(node)
+                        .and_then(|(view, node)| view.role(node))
+                        != Some(NodeRole::Learner)
+                };
+                [node_at(leader)]
+                    .into_iter()
+                    .chain(others.map(node_at).min_by_key(|(_, node)| is_voter(*node)))
+                    .collect()
             }
-            Fault::Isolate | Fault::Bridge | Fault::Flap | Fault::CutClients => vec![node_at(planned.place)],
-            _ => (0..self.nodes.len()).map(|place| node_at(Place(place))).collect(),
+            Fault::Isolate | Fault::Bridge | Fault::Flap | Fault::CutClients => {
+                vec![node_at(planned.place)]
+            }
+            _ => (0..self.nodes.len())
+                .map(|place| node_at(Place(place)))
+                .collect(),
         }
     }
 
@@ -69,19 +99,37 @@ impl NetworkLane {
     /// # Errors
     /// When the switch has ended.
     pub async fn inject(&self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
-        let Some(target) = targets.first().map(|place| place.port()) else { return Ok(FaultOutcome::skipped("no leader")) };
+        let Some(target) = targets.first().map(|place| place.port()) else {
+            return Ok(FaultOutcome::skipped("no leader"));
+        };
         let before = self.observer.view().await.map(|view| view.term());
         let counted = self.control.counts()?;
         match planned.fault {
-            Fault::CannotCall => self.cannot_call(planned.duration, target, targets.get(1).map(|place| place.port())).await?,
+            Fault::CannotCall => {
+                self.cannot_call(
+                    planned.duration,
+                    target,
+                    targets.get(1).map(|place| place.port()),
+                )
+                .await?
+            }
             Fault::Split => self.split(planned, targets).await?,
             _ => self.install(planned, target).await?,
         }
         let did = self.since(&counted)?;
         self.control.clear()?;
-        let led = self.observer.leader_beyond(before.unwrap_or_default().saturating_sub(1), planned.duration).await;
+        let led = self
+            .observer
+            .leader_beyond(
+                before.unwrap_or_default().saturating_sub(1),
+                planned.duration,
+            )
+            .await;
         let detail = match (before, led) {
-            (Some(before), led) => format!("{} terms passed", led.map_or(0, |view| view.term().saturating_sub(before))),
+            (Some(before), led) => format!(
+                "{} terms passed",
+                led.map_or(0, |view| view.term().saturating_sub(before))
+            ),
             (None, _) => "no node answered before it".to_owned(),
         };
         let counts = [
@@ -101,7 +149,9 @@ impl NetworkLane {
         let mut random = Random::of(planned.lot, "network");
         let links = match planned.fault {
             Fault::Isolate | Fault::IsolateLeader => Partition::Isolate(target).links(&self.nodes),
-            Fault::DeafLeader | Fault::DeafLeaderBriefly => Partition::Deaf(target).links(&self.nodes),
+            Fault::DeafLeader | Fault::DeafLeaderBriefly => {
+                Partition::Deaf(target).links(&self.nodes)
+            }
             Fault::MuteLeader => Partition::Mute(target).links(&self.nodes),
             Fault::Bridge => Partition::Bridge(target).links(&self.nodes),
             Fault::Ring => Partition::Ring.links(&self.nodes),
@@ -121,13 +171,27 @@ impl NetworkLane {
         Ok(())
     }
 
-    /// Cuts the connections that a node opens. The leader is unreachable at first, as in a restart, which forces an election.
-    async fn cannot_call(&self, duration: Duration, target: Port, leads: Option<Port>) -> Result<()> {
+    /// Cuts the connections that a node opens. The leader is unreachable at first, as in a restart,
+    /// which forces an election.
+    async fn cannot_call(
+        &self,
+        duration: Duration,
+        target: Port,
+        leads: Option<Port>,
+    ) -> Result<()> {
         let mute = Partition::Mute(target).links(&self.nodes);
-        let mut away = leads.map(|port| Partition::Isolate(port).links(&self.nodes)).unwrap_or_default();
+        let mut away = leads
+            .map(|port| Partition::Isolate(port).links(&self.nodes))
+            .unwrap_or_default();
         away.retain(|link| !mute.contains(link));
         self.control.set(&away, LinkConditions::cut())?;
-        self.control.set(&mute, LinkConditions { calls: ConnectionPolicy::Cut, ..LinkConditions::default() })?;
+        self.control.set(
+            &mute,
+            LinkConditions {
+                calls: ConnectionPolicy::Cut,
+                ..LinkConditions::default()
+            },
+        )?;
         let gone = LEADER_GONE.min(duration);
         sleep(gone).await;
         self.control.set(&away, LinkConditions::default())?;
@@ -135,13 +199,20 @@ impl NetworkLane {
         Ok(())
     }
 
-    /// Leaves entries on a minority that the next leader replaces: some on both of its nodes, and the last on the leader alone.
+    /// Leaves entries on a minority that the next leader replaces: some on both of its nodes, and
+    /// the last on the leader alone.
     async fn split(&self, planned: &Planned, pair: &[Place]) -> Result<()> {
         let is_of_pair = |port: Port| pair.iter().any(|place| place.port() == port);
-        let isolated = pair.iter().flat_map(|place| Partition::Isolate(place.port()).links(&self.nodes));
-        let (between, around): (Vec<_>, Vec<_>) = isolated.partition(|link| is_of_pair(link.from) && is_of_pair(link.to));
+        let isolated = pair
+            .iter()
+            .flat_map(|place| Partition::Isolate(place.port()).links(&self.nodes));
+        let (between, around): (Vec<_>, Vec<_>) =
+            isolated.partition(|link| is_of_pair(link.from) && is_of_pair(link.to));
         self.control.set(&around, LinkConditions::cut())?;
-        sleep(Duration::from_millis(Random::of(planned.lot, "split").between(0, 150))).await;
+        sleep(Duration::from_millis(
+            Random::of(planned.lot, "split").between(0, 150),
+        ))
+        .await;
         self.control.set(&between, LinkConditions::cut())?;
         sleep(planned.duration).await;
         Ok(())
@@ -160,8 +231,11 @@ impl NetworkLane {
     }
 
     async fn swizzle(&self, duration: Duration, random: &mut Random) -> Result<()> {
-        let mut links: Vec<Link> =
-            self.all_links().into_iter().filter(|link| link.from != self.clients && link.to != self.clients).collect();
+        let mut links: Vec<Link> = self
+            .all_links()
+            .into_iter()
+            .filter(|link| link.from != self.clients && link.to != self.clients)
+            .collect();
         let step = duration / u32::try_from(links.len() * 2).unwrap_or(1).max(1);
         for conditions in [LinkConditions::cut(), LinkConditions::default()] {
             random.shuffle(&mut links);
@@ -176,7 +250,16 @@ impl NetworkLane {
     /// Between nodes, and between clients and nodes.
     fn all_links(&self) -> Vec<Link> {
         let ports: Vec<Port> = self.nodes.iter().copied().chain([self.clients]).collect();
-        ports.iter().flat_map(|from| ports.iter().map(|to| Link { from: *from, to: *to })).filter(|link| link.from != link.to).collect()
+        ports
+            .iter()
+            .flat_map(|from| {
+                ports.iter().map(|to| Link {
+                    from: *from,
+                    to: *to,
+                })
+            })
+            .filter(|link| link.from != link.to)
+            .collect()
     }
 
     fn since(&self, earlier: &BTreeMap<Link, LinkCounts>) -> Result<LinkCounts> {
@@ -195,12 +278,28 @@ fn bad(fault: Fault, random: &mut Random) -> LinkConditions {
     let mut per_mille = |from, to| PerMille(u16::try_from(random.between(from, to)).unwrap_or(0));
     let good = LinkConditions::default();
     match fault {
-        Fault::LossyNetwork => LinkConditions { loss: per_mille(10, 200), ..good },
+        Fault::LossyNetwork => LinkConditions {
+            loss: per_mille(10, 200),
+            ..good
+        },
         Fault::UnorderedNetwork => {
             let delay = Duration::from_millis(5);
-            LinkConditions { delay, jitter, reordering: per_mille(50, 300), duplication: per_mille(10, 100), ..good }
+            LinkConditions {
+                delay,
+                jitter,
+                reordering: per_mille(50, 300),
+                duplication: per_mille(10, 100),
+                ..good
+            }
         }
-        Fault::AlteredPackets => LinkConditions { alteration: per_mille(1, 10), ..good },
-        _ => LinkConditions { delay, jitter, ..good },
+        Fault::AlteredPackets => LinkConditions {
+            alteration: per_mille(1, 10),
+            ..good
+        },
+        _ => LinkConditions {
+            delay,
+            jitter,
+            ..good
+        },
     }
 }

@@ -11,16 +11,29 @@ use super::{Damage, FaultOutcome, NodeLane, corruption::NOTICED};
 use crate::{nodes::Place, random::Random, schedule::Planned};
 
 impl NodeLane<'_> {
-    /// A node that serves keeps its damaged disk until the end of the run, when it must return every payload.
-    pub(super) async fn damage_payloads(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
+    /// A node that serves keeps its damaged disk until the end of the run, when it must return
+    /// every payload.
+    pub(super) async fn damage_payloads(
+        &mut self,
+        planned: &Planned,
+        slot: Place,
+    ) -> Result<FaultOutcome> {
         let root = self.fleet.at(slot)?.disk.path().join("payloads");
         self.fleet.kill(slot).await?;
 
         let mut random = Random::of(planned.lot, "payloads");
         let mut files = files_under(&root.join(if random.below(2) == 0 { "keys" } else { "db" }))?;
-        files.retain(|file| file.starts_with(root.join("keys")) || file.extension().is_some_and(|kind| kind == "sst" || kind == "log"));
+        files.retain(|file| {
+            file.starts_with(root.join("keys"))
+                || file
+                    .extension()
+                    .is_some_and(|kind| kind == "sst" || kind == "log")
+        });
         files.sort_by_key(|file| file.metadata().map_or(0, |found| found.len()));
-        let Some(largest) = files.last().filter(|file| file.metadata().is_ok_and(|found| found.len() > 0)) else {
+        let Some(largest) = files
+            .last()
+            .filter(|file| file.metadata().is_ok_and(|found| found.len() > 0))
+        else {
             self.fleet.start(slot).await?;
             return Ok(FaultOutcome::skipped("the node has no payloads"));
         };
@@ -37,7 +50,13 @@ impl NodeLane<'_> {
         }
 
         let name = largest.strip_prefix(&root)?.display();
-        Ok(FaultOutcome::counted([("bytes_damaged", bytes), ("stopped", u64::from(has_stopped))], name.to_string()))
+        Ok(FaultOutcome::counted(
+            [
+                ("bytes_damaged", bytes),
+                ("stopped", u64::from(has_stopped)),
+            ],
+            name.to_string(),
+        ))
     }
 }
 
@@ -45,7 +64,11 @@ pub(super) fn files_under(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        files.extend(if path.is_dir() { files_under(&path)? } else { vec![path] });
+        files.extend(if path.is_dir() {
+            files_under(&path)?
+        } else {
+            vec![path]
+        });
     }
     Ok(files)
 }

@@ -1,4 +1,5 @@
-//! A relay under steady load, and operator mistakes with it. The history and the log show whether its events arrived.
+//! A relay under steady load, and operator mistakes with it. The history and the log show whether
+//! its events arrived.
 
 use std::{
     fs,
@@ -30,7 +31,8 @@ const LARGE_BYTES: [usize; 4] = [50_000, 59_900, 61_000, 200_000];
 /// What a relay says, and ends with, when another copy of its directory has written to the ledger.
 const STALE: (&str, i32) = ("is out of date", 1);
 
-/// Runs the relay, gives it work, and injects its faults. The work pauses while a fault needs it to.
+/// Runs the relay, gives it work, and injects its faults. The work pauses while a fault needs it
+/// to.
 #[derive(Debug)]
 pub struct RelayLane {
     // Fields are dropped in this order: the processes end before their disk is unmounted.
@@ -52,14 +54,48 @@ impl RelayLane {
     /// # Errors
     /// When it is not registered, or does not start.
     pub async fn start(fleet: &Fleet, run: &str, seed: u64) -> Result<Self> {
-        let planned = PlannedRelay::add(&fleet.plan, RelaySettings { name: RELAY_COLLECTOR, ..RelaySettings::default() }).await?;
-        let disk = Disk::create(&fleet.directory().join("disks/relay.img"), &planned.config.with_file_name("disk"), DISK_MEBIBYTES)?;
-        let configure = |name| Relay::configure(&planned, name, &disk.path().join(name), run, &fleet.directory().join("logs"));
+        let planned = PlannedRelay::add(
+            &fleet.plan,
+            RelaySettings {
+                name: RELAY_COLLECTOR,
+                ..RelaySettings::default()
+            },
+        )
+        .await?;
+        let disk = Disk::create(
+            &fleet.directory().join("disks/relay.img"),
+            &planned.config.with_file_name("disk"),
+            DISK_MEBIBYTES,
+        )?;
+        let configure = |name| {
+            Relay::configure(
+                &planned,
+                name,
+                &disk.path().join(name),
+                run,
+                &fleet.directory().join("logs"),
+            )
+        };
         let (mut relay, spare) = (configure("relay-a")?, configure("relay-b")?);
         relay.start().await?;
-        let (caller, random) = (RelayCaller::new(fleet.recorder().actor()), Random::of(seed, "relay"));
-        let (profile, recorder) = (fleet.plan.profile(RELAY_COLLECTOR), fleet.recorder().clone());
-        Ok(Self { relay, spare, disk, caller, random, profile, recorder, failures: Vec::new() })
+        let (caller, random) = (
+            RelayCaller::new(fleet.recorder().actor()),
+            Random::of(seed, "relay"),
+        );
+        let (profile, recorder) = (
+            fleet.plan.profile(RELAY_COLLECTOR),
+            fleet.recorder().clone(),
+        );
+        Ok(Self {
+            relay,
+            spare,
+            disk,
+            caller,
+            random,
+            profile,
+            recorder,
+            failures: Vec::new(),
+        })
     }
 
     /// Sends events and tool calls for a while.
@@ -71,7 +107,9 @@ impl RelayLane {
         while Instant::now() < until {
             self.check_runs()?;
             if self.random.below(5) > 0 {
-                self.caller.report(&self.relay, self.random.between(1, 3)).await;
+                self.caller
+                    .report(&self.relay, self.random.between(1, 3))
+                    .await;
             } else if let Some(call) = self.caller.ask(&self.relay).await {
                 self.report_outcome(&call, 10).await?;
             }
@@ -80,7 +118,8 @@ impl RelayLane {
         Ok(())
     }
 
-    /// Injects a fault, brings the relay back as docs/operating/run-a-relay.md says, and returns what was seen.
+    /// Injects a fault, brings the relay back as docs/operating/run-a-relay.md says, and returns
+    /// what was seen.
     ///
     /// # Errors
     /// When the harness could not do its part, or the relay did not: that is in `failures`, too.
@@ -116,7 +155,10 @@ impl RelayLane {
             }
         }
         self.drain().await?;
-        Ok(FaultOutcome::counted([("events_refused", refused), ("large_outcomes", outcomes)], ""))
+        Ok(FaultOutcome::counted(
+            [("events_refused", refused), ("large_outcomes", outcomes)],
+            "",
+        ))
     }
 
     async fn restore_old_copy(&mut self, age: Duration) -> Result<FaultOutcome> {
@@ -126,7 +168,14 @@ impl RelayLane {
         self.drain().await?;
         self.relay.kill();
         let refused = self.continue_on_copy().await?;
-        Ok(FaultOutcome::counted([("waiting_in_copy", waiting)], if refused { "refused to run, and was recovered" } else { "ran on" }))
+        Ok(FaultOutcome::counted(
+            [("waiting_in_copy", waiting)],
+            if refused {
+                "refused to run, and was recovered"
+            } else {
+                "ran on"
+            },
+        ))
     }
 
     async fn run_clone(&mut self, duration: Duration) -> Result<FaultOutcome> {
@@ -137,7 +186,10 @@ impl RelayLane {
             if began.elapsed() > LEDGER_TIMEOUT {
                 return Err(self.fail("and its clone both keep running"));
             }
-            let took = [self.caller.report(&self.relay, 1).await, self.caller.report(&self.spare, 1).await];
+            let took = [
+                self.caller.report(&self.relay, 1).await,
+                self.caller.report(&self.spare, 1).await,
+            ];
             both_took += u64::from(took == [true, true]);
             sleep(POLL).await;
         }
@@ -146,15 +198,28 @@ impl RelayLane {
             std::mem::swap(&mut self.relay, &mut self.spare);
         }
         if !is_stale(&mut self.spare)? {
-            return Err(self.fail(&format!("has a copy that ended without naming the reason: {}", self.spare.last_words())));
+            return Err(self.fail(&format!(
+                "has a copy that ended without naming the reason: {}",
+                self.spare.last_words()
+            )));
         }
         self.work(duration).await?;
         self.drain().await?;
         // The copy that stopped may have acknowledged events of its own.
         self.relay.kill();
         self.continue_on_copy().await?;
-        let story = if has_clone_won { "the first relay stopped" } else { "the clone stopped" };
-        Ok(FaultOutcome::counted([("waiting_in_copy", waiting), ("acknowledged_by_both", both_took)], story))
+        let story = if has_clone_won {
+            "the first relay stopped"
+        } else {
+            "the clone stopped"
+        };
+        Ok(FaultOutcome::counted(
+            [
+                ("waiting_in_copy", waiting),
+                ("acknowledged_by_both", both_took),
+            ],
+            story,
+        ))
     }
 
     async fn fill_disk(&mut self, duration: Duration) -> Result<FaultOutcome> {
@@ -172,16 +237,22 @@ impl RelayLane {
         }
         self.disk.release()?;
         if refused > 0 && unhealthy == 0 {
-            return Err(self.fail(&format!("refused {refused} events on a full disk, and /v1/health never answered 503")));
+            return Err(self.fail(&format!(
+                "refused {refused} events on a full disk, and /v1/health never answered 503"
+            )));
         }
         let until = Instant::now() + DISK_TIMEOUT;
         while !self.caller.report(&self.relay, 1).await {
-            self.wait(until, "takes no events although its disk has room again").await?;
+            self.wait(until, "takes no events although its disk has room again")
+                .await?;
         }
         for call in &calls {
             self.report_outcome(call, 10).await?;
         }
-        Ok(FaultOutcome::counted([("events_refused", refused)], format!("{} calls were allowed meanwhile", calls.len())))
+        Ok(FaultOutcome::counted(
+            [("events_refused", refused)],
+            format!("{} calls were allowed meanwhile", calls.len()),
+        ))
     }
 
     async fn lose_power(&mut self, duration: Duration) -> Result<FaultOutcome> {
@@ -191,7 +262,10 @@ impl RelayLane {
         sleep(duration).await;
         self.relay.start().await?;
         self.drain().await?;
-        Ok(FaultOutcome::counted([("waiting", waiting), ("bytes_lost", lost.bytes_lost)], ""))
+        Ok(FaultOutcome::counted(
+            [("waiting", waiting), ("bytes_lost", lost.bytes_lost)],
+            "",
+        ))
     }
 
     /// Queues events while the relay's profile names no node, and damages one in the middle.
@@ -199,7 +273,10 @@ impl RelayLane {
         self.drain().await?;
         self.relay.stop().await?;
         let profile = fs::read_to_string(&self.profile)?;
-        fs::write(&self.profile, profile.replace(&format!(":{CLIENT_PORT}"), ":1"))?;
+        fs::write(
+            &self.profile,
+            profile.replace(&format!(":{CLIENT_PORT}"), ":1"),
+        )?;
         self.relay.start().await?;
 
         self.caller.report(&self.relay, 3).await;
@@ -210,23 +287,36 @@ impl RelayLane {
         self.relay.stop().await?;
         fs::write(&self.profile, profile)?;
 
-        let copies = if waiting >= 7 { flip_in_each(&self.relay.data, &session)? } else { 0 };
+        let copies = if waiting >= 7 {
+            flip_in_each(&self.relay.data, &session)?
+        } else {
+            0
+        };
         self.relay.start().await?;
         let records = self.relay.damaged_records().await?;
-        self.recorder.mark(Mark::RelayDamageReported { records }).await;
+        self.recorder
+            .mark(Mark::RelayDamageReported { records })
+            .await;
         if copies > 0 && records == 0 {
-            return Err(self.fail(&format!("does not report that the event of {session} is damaged")));
+            return Err(self.fail(&format!(
+                "does not report that the event of {session} is damaged"
+            )));
         }
 
         self.drain().await?;
-        Ok(FaultOutcome::counted([("copies_damaged", copies), ("records_reported", records)], ""))
+        Ok(FaultOutcome::counted(
+            [("copies_damaged", copies), ("records_reported", records)],
+            "",
+        ))
     }
 
     /// Sends events faster than the ledger takes them, and returns how many wait.
     async fn build_backlog(&mut self) -> u64 {
         for _ in 0..20 {
             for _ in 0..5 {
-                self.caller.report(&self.relay, self.random.between(1, 3)).await;
+                self.caller
+                    .report(&self.relay, self.random.between(1, 3))
+                    .await;
             }
             if let Ok((_, waiting @ 2..)) = self.relay.health().await {
                 return waiting;
@@ -235,7 +325,8 @@ impl RelayLane {
         0
     }
 
-    /// Gives the spare a copy of the directory as a snapshot of the machine would, and returns how many events waited just before.
+    /// Gives the spare a copy of the directory as a snapshot of the machine would, and returns how
+    /// many events waited just before.
     async fn copy_directory(&mut self) -> Result<u64> {
         let waiting = self.build_backlog().await;
         self.relay.process()?.pause()?;
@@ -244,14 +335,21 @@ impl RelayLane {
             self.wait(until, "cannot be paused").await?;
         }
         let text = |path: &PathBuf| path.display().to_string();
-        program::run("cp", &["--archive", &text(&self.relay.data), &text(&self.spare.data)])?;
+        program::run(
+            "cp",
+            &[
+                "--archive",
+                &text(&self.relay.data),
+                &text(&self.spare.data),
+            ],
+        )?;
         program::run("sync", &["--file-system", &text(&self.spare.data)])?;
         self.relay.process()?.resume()?;
         Ok(waiting)
     }
 
-    /// Removes the directory of the relay, which has ended, and runs it on the copy until that has delivered everything. Returns
-    /// whether that took `proofline-relay recover`.
+    /// Removes the directory of the relay, which has ended, and runs it on the copy until that has
+    /// delivered everything. Returns whether that took `proofline-relay recover`.
     async fn continue_on_copy(&mut self) -> Result<bool> {
         fs::remove_dir_all(&self.relay.data)?;
         std::mem::swap(&mut self.relay, &mut self.spare);
@@ -264,13 +362,18 @@ impl RelayLane {
             if has_new_event && matches!(self.relay.health().await, Ok((200, 0))) {
                 return Ok(false);
             }
-            self.pause_before(until, "neither delivers nor stops on a copy of its directory").await?;
+            self.pause_before(
+                until,
+                "neither delivers nor stops on a copy of its directory",
+            )
+            .await?;
         }
         if !is_stale(&mut self.relay)? {
             return Err(self.fail("ended on a copy of its directory without naming the reason"));
         }
         while let Err(error) = self.relay.run_command("recover").await {
-            self.pause_before(until, &format!("cannot be recovered ({error:#})")).await?;
+            self.pause_before(until, &format!("cannot be recovered ({error:#})"))
+                .await?;
         }
         self.relay.start().await?;
         self.drain().await?;
@@ -281,7 +384,11 @@ impl RelayLane {
     async fn report_outcome(&mut self, call: &str, bytes: usize) -> Result<()> {
         let until = Instant::now() + DISK_TIMEOUT;
         while !self.caller.report_outcome(&self.relay, call, bytes).await {
-            self.wait(until, &format!("does not take the outcome of {call}, which it allowed")).await?;
+            self.wait(
+                until,
+                &format!("does not take the outcome of {call}, which it allowed"),
+            )
+            .await?;
         }
         Ok(())
     }
@@ -289,7 +396,8 @@ impl RelayLane {
     async fn drain(&mut self) -> Result<()> {
         let until = Instant::now() + LEDGER_TIMEOUT;
         while !matches!(self.relay.health().await, Ok((200, 0))) {
-            self.wait(until, "does not deliver what it acknowledged").await?;
+            self.wait(until, "does not deliver what it acknowledged")
+                .await?;
         }
         Ok(())
     }
@@ -300,7 +408,8 @@ impl RelayLane {
         self.pause_before(deadline, failure).await
     }
 
-    /// Waits before the next retry. After the deadline, `failure` describes what the relay does wrong.
+    /// Waits before the next retry. After the deadline, `failure` describes what the relay does
+    /// wrong.
     async fn pause_before(&mut self, deadline: Instant, failure: &str) -> Result<()> {
         if Instant::now() >= deadline {
             return Err(self.fail(failure));
@@ -310,24 +419,36 @@ impl RelayLane {
     }
 
     fn check_runs(&mut self) -> Result<()> {
-        self.relay.ended()?.map_or(Ok(()), |status| Err(self.fail(&format!("ended ({status}), and no fault explains it"))))
+        self.relay.ended()?.map_or(Ok(()), |status| {
+            Err(self.fail(&format!("ended ({status}), and no fault explains it")))
+        })
     }
 
     fn fail(&mut self, what: &str) -> anyhow::Error {
-        self.failures.push(format!("the relay {what}; its last words: {}", self.relay.last_words()));
+        self.failures.push(format!(
+            "the relay {what}; its last words: {}",
+            self.relay.last_words()
+        ));
         anyhow!("the relay's faults ended early")
     }
 }
 
 fn is_stale(relay: &mut Relay) -> Result<bool> {
     let (reason, code) = STALE;
-    Ok(relay.ended()?.and_then(|status| status.code()) == Some(code) && relay.last_words().contains(reason))
+    Ok(
+        relay.ended()?.and_then(|status| status.code()) == Some(code)
+            && relay.last_words().contains(reason),
+    )
 }
 
-/// Flips a bit of a text wherever a database has it, and returns how often that is. Only one copy is current.
+/// Flips a bit of a text wherever a database has it, and returns how often that is. Only one copy
+/// is current.
 fn flip_in_each(data: &Path, text: &str) -> Result<u64> {
     let mut copies = 0;
-    for file in files_under(data)?.into_iter().filter(|file| file.ends_with("records.redb")) {
+    for file in files_under(data)?
+        .into_iter()
+        .filter(|file| file.ends_with("records.redb"))
+    {
         let mut bytes = fs::read(&file)?;
         for at in memchr::memmem::find_iter(&bytes, text).collect::<Vec<_>>() {
             bytes.get_mut(at).into_iter().for_each(|byte| *byte ^= 1);

@@ -31,7 +31,10 @@ impl LinkConditions {
     /// Lets nothing pass.
     #[must_use]
     pub fn cut() -> Self {
-        Self { cut: true, ..Self::default() }
+        Self {
+            cut: true,
+            ..Self::default()
+        }
     }
 }
 

@@ -24,7 +24,9 @@ pub enum NamespaceError {
     #[error(transparent)]
     Program(#[from] ProgramError),
     /// The system refused.
-    #[error("cannot {what} of the network namespace {name}: {source}; it takes root and /dev/net/tun")]
+    #[error(
+        "cannot {what} of the network namespace {name}: {source}; it takes root and /dev/net/tun"
+    )]
     System {
         /// What was tried.
         what: &'static str,
@@ -51,7 +53,9 @@ impl Namespace {
     /// [`NamespaceError`].
     pub fn create(name: &str) -> Result<Self, NamespaceError> {
         program::run("ip", &["netns", "add", name])?;
-        let made = Self { name: name.to_owned() };
+        let made = Self {
+            name: name.to_owned(),
+        };
         program::run("ip", &["-n", name, "link", "set", "lo", "up"])?;
         Ok(made)
     }
@@ -74,12 +78,30 @@ impl Namespace {
         })?;
         let device = opened.map_err(|source| self.failed("open the device", source))?;
         let address = format!("{}/24", port.address());
-        program::run("ip", &["-n", &self.name, "address", "add", &address, "dev", DEVICE])?;
-        program::run("ip", &["-n", &self.name, "link", "set", DEVICE, "mtu", "1400", "txqueuelen", "10000", "up"])?;
+        program::run(
+            "ip",
+            &["-n", &self.name, "address", "add", &address, "dev", DEVICE],
+        )?;
+        program::run(
+            "ip",
+            &[
+                "-n",
+                &self.name,
+                "link",
+                "set",
+                DEVICE,
+                "mtu",
+                "1400",
+                "txqueuelen",
+                "10000",
+                "up",
+            ],
+        )?;
         Ok(device)
     }
 
-    /// Does something on a thread inside the namespace. Processes that it starts, and sockets that it opens, belong there.
+    /// Does something on a thread inside the namespace. Processes that it starts, and sockets that
+    /// it opens, belong there.
     ///
     /// # Errors
     /// [`NamespaceError`] when the namespace cannot be entered.
@@ -94,18 +116,24 @@ impl Namespace {
         entered.map_err(|_| NamespaceError::Thread(self.name.clone()))?
     }
 
-    /// Moves the calling thread, and all that it starts from now on, into the namespace permanently.
+    /// Moves the calling thread, and all that it starts from now on, into the namespace
+    /// permanently.
     ///
     /// # Errors
     /// [`NamespaceError`].
     pub fn enter(&self) -> Result<(), NamespaceError> {
-        let file = File::open(path(&self.name)).map_err(|source| self.failed("open the file", source))?;
+        let file =
+            File::open(path(&self.name)).map_err(|source| self.failed("open the file", source))?;
         let moved = move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network));
         moved.map_err(|error| self.failed("enter the file", error.into()))
     }
 
     fn failed(&self, what: &'static str, source: io::Error) -> NamespaceError {
-        NamespaceError::System { what, name: self.name.clone(), source }
+        NamespaceError::System {
+            what,
+            name: self.name.clone(),
+            source,
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! The IPv4 and TCP that the switch needs: reading a packet's destination, and corrupting its payload so that TCP still accepts it.
+//! The IPv4 and TCP that the switch needs: reading a packet's destination, and corrupting its
+//! payload so that TCP still accepts it.
 
 use std::net::Ipv4Addr;
 
@@ -21,7 +22,8 @@ pub(super) fn opens(packet: &[u8]) -> bool {
     flags.is_some_and(|flags| flags & (SYN | ACK) == SYN)
 }
 
-/// Tells whether a packet belongs to a TCP connection that its sender opened: who listens has the smaller port here.
+/// Tells whether a packet belongs to a TCP connection that its sender opened: who listens has the
+/// smaller port here.
 pub(super) fn is_of_caller(packet: &[u8]) -> bool {
     let ports = segment_of(packet).and_then(|segment| segment.first_chunk::<4>());
     ports.is_some_and(|[from_high, from_low, to_high, to_low]| {
@@ -31,11 +33,15 @@ pub(super) fn is_of_caller(packet: &[u8]) -> bool {
 
 fn segment_of(packet: &[u8]) -> Option<&[u8]> {
     let header = usize::from(packet.first()? & 0x0f) * 4;
-    if *packet.get(9)? == TCP { packet.get(header..) } else { None }
+    if *packet.get(9)? == TCP {
+        packet.get(header..)
+    } else {
+        None
+    }
 }
 
-/// Flips one bit of a TCP segment's payload and fixes its checksum, so that the bytes reach the application. Returns whether there was a
-/// payload to alter.
+/// Flips one bit of a TCP segment's payload and fixes its checksum, so that the bytes reach the
+/// application. Returns whether there was a payload to alter.
 pub(super) fn alter(packet: &mut [u8], random: &mut Random) -> bool {
     alter_payload(packet, random).is_some()
 }
@@ -46,13 +52,18 @@ fn alter_payload(packet: &mut [u8], random: &mut Random) -> Option<()> {
         return None;
     }
     let payload = header + usize::from(packet.get(header + 12)? >> 4) * 4;
-    let length = packet.len().checked_sub(payload).filter(|length| *length > 0)?;
+    let length = packet
+        .len()
+        .checked_sub(payload)
+        .filter(|length| *length > 0)?;
     let at = payload + random.index_below(length);
     *packet.get_mut(at)? ^= 1 << random.below(8);
     let checksum = header + 16;
     packet.get_mut(checksum..checksum + 2)?.fill(0);
     let sum = tcp_checksum(packet, header)?;
-    packet.get_mut(checksum..checksum + 2)?.copy_from_slice(&sum.to_be_bytes());
+    packet
+        .get_mut(checksum..checksum + 2)?
+        .copy_from_slice(&sum.to_be_bytes());
     Some(())
 }
 
@@ -61,7 +72,10 @@ fn tcp_checksum(packet: &[u8], header: usize) -> Option<u16> {
     let segment = packet.get(header..)?;
     let mut sum = u32::from(TCP) + u32::try_from(segment.len()).ok()?;
     for pair in packet.get(12..20)?.chunks(2).chain(segment.chunks(2)) {
-        let (high, low) = (pair.first().copied().unwrap_or(0), pair.get(1).copied().unwrap_or(0));
+        let (high, low) = (
+            pair.first().copied().unwrap_or(0),
+            pair.get(1).copied().unwrap_or(0),
+        );
         sum += u32::from(u16::from_be_bytes([high, low]));
     }
     while sum > 0xffff {
@@ -93,7 +107,11 @@ mod tests {
         let original = segment(b"an odd payload!");
         let mut altered = original.clone();
         assert!(alter(&mut altered, &mut Random::of(1, "test")));
-        let flipped: u32 = original[40..].iter().zip(&altered[40..]).map(|(one, other)| (one ^ other).count_ones()).sum();
+        let flipped: u32 = original[40..]
+            .iter()
+            .zip(&altered[40..])
+            .map(|(one, other)| (one ^ other).count_ones())
+            .sum();
         assert_eq!(flipped, 1);
         // A segment whose checksum is right sums up to zero.
         assert_eq!(tcp_checksum(&altered, 20), Some(0));
@@ -120,7 +138,10 @@ mod tests {
 
     #[test]
     fn only_ipv4_has_a_destination() {
-        assert_eq!(destination(&segment(b"x")), Some(Ipv4Addr::new(10, 77, 0, 2)));
+        assert_eq!(
+            destination(&segment(b"x")),
+            Some(Ipv4Addr::new(10, 77, 0, 2))
+        );
         assert_eq!(destination(&[0x60; 40]), None);
         assert_eq!(destination(&[0x45; 10]), None);
     }

@@ -21,8 +21,14 @@ impl Partition {
     /// Returns the directed links among `nodes` that are cut.
     #[must_use]
     pub fn links(self, nodes: &[Port]) -> Vec<Link> {
-        let all = nodes.iter().flat_map(|from| nodes.iter().map(move |to| Link { from: *from, to: *to }));
-        all.filter(|link| link.from != link.to && self.cuts(*link, nodes)).collect()
+        let all = nodes.iter().flat_map(|from| {
+            nodes.iter().map(move |to| Link {
+                from: *from,
+                to: *to,
+            })
+        });
+        all.filter(|link| link.from != link.to && self.cuts(*link, nodes))
+            .collect()
     }
 
     fn cuts(self, link: Link, nodes: &[Port]) -> bool {
@@ -44,12 +50,19 @@ mod tests {
     use super::*;
 
     fn cut(partition: Partition) -> Vec<(usize, usize)> {
-        partition.links(&[Port(0), Port(1), Port(2)]).into_iter().map(|link| (link.from.0, link.to.0)).collect()
+        partition
+            .links(&[Port(0), Port(1), Port(2)])
+            .into_iter()
+            .map(|link| (link.from.0, link.to.0))
+            .collect()
     }
 
     #[test]
     fn each_shape_cuts_its_links() {
-        assert_eq!(cut(Partition::Isolate(Port(0))), [(0, 1), (0, 2), (1, 0), (2, 0)]);
+        assert_eq!(
+            cut(Partition::Isolate(Port(0))),
+            [(0, 1), (0, 2), (1, 0), (2, 0)]
+        );
         assert_eq!(cut(Partition::Deaf(Port(0))), [(1, 0), (2, 0)]);
         assert_eq!(cut(Partition::Mute(Port(0))), [(0, 1), (0, 2)]);
         assert_eq!(cut(Partition::Bridge(Port(1))), [(0, 2), (2, 0)]);

@@ -3,8 +3,9 @@
 //! ```text
 //! TUN of a node --> conditions of its link --> heap by due time --> TUN of the other node
 //! ```
-//! Invariants: packets of one link leave in arrival order, except for those that are reordered at random; a change of conditions is in
-//! force when the call returns; packets already in flight under the old conditions still arrive.
+//! Invariants: packets of one link leave in arrival order, except for those that are reordered at
+//! random; a change of conditions is in force when the call returns; packets already in flight
+//! under the old conditions still arrive.
 
 use std::{
     cmp::Reverse,
@@ -72,7 +73,8 @@ pub struct SwitchControl {
 }
 
 impl Switch {
-    /// Starts forwarding between devices, whose ports are 0, 1, 2 and so on. `seed` decides all random choices.
+    /// Starts forwarding between devices, whose ports are 0, 1, 2 and so on. `seed` decides all
+    /// random choices.
     ///
     /// # Errors
     /// [`SwitchError`].
@@ -81,8 +83,13 @@ impl Switch {
         woken.set_nonblocking(true)?;
         let (requests, asked) = mpsc::channel();
         let mut forwarding = PacketForwarder::new(seed, devices, asked, woken);
-        let thread = std::thread::Builder::new().name("switch".to_owned()).spawn(move || forwarding.run())?;
-        Ok(Self { control: SwitchControl { requests, wake }, thread: Some(thread) })
+        let thread = std::thread::Builder::new()
+            .name("switch".to_owned())
+            .spawn(move || forwarding.run())?;
+        Ok(Self {
+            control: SwitchControl { requests, wake },
+            thread: Some(thread),
+        })
     }
 
     /// Returns what changes its conditions.
@@ -111,7 +118,10 @@ impl SwitchControl {
     /// # Errors
     /// [`SwitchError`] when the system has no more descriptors.
     pub fn duplicate(&self) -> Result<Self, SwitchError> {
-        Ok(Self { requests: self.requests.clone(), wake: self.wake.try_clone()? })
+        Ok(Self {
+            requests: self.requests.clone(),
+            wake: self.wake.try_clone()?,
+        })
     }
 
     /// Sets the conditions of some links; the others keep theirs. In force on return.
@@ -139,9 +149,14 @@ impl SwitchControl {
         self.ask(SwitchCommand::Counts)
     }
 
-    fn ask<T>(&self, request: impl FnOnce(mpsc::SyncSender<T>) -> SwitchCommand) -> Result<T, SwitchError> {
+    fn ask<T>(
+        &self,
+        request: impl FnOnce(mpsc::SyncSender<T>) -> SwitchCommand,
+    ) -> Result<T, SwitchError> {
         let (answer, answered) = mpsc::sync_channel(1);
-        self.requests.send(request(answer)).map_err(|_| SwitchError::Ended)?;
+        self.requests
+            .send(request(answer))
+            .map_err(|_| SwitchError::Ended)?;
         (&self.wake).write_all(&[0])?;
         answered.recv().map_err(|_| SwitchError::Ended)
     }
@@ -175,9 +190,16 @@ struct PacketForwarder {
 }
 
 impl PacketForwarder {
-    fn new(seed: u64, devices: Vec<Tun>, commands: mpsc::Receiver<SwitchCommand>, woken: UnixStream) -> Self {
+    fn new(
+        seed: u64,
+        devices: Vec<Tun>,
+        commands: mpsc::Receiver<SwitchCommand>,
+        woken: UnixStream,
+    ) -> Self {
         let ports = || (0..devices.len()).map(Port);
-        let pairs = ports().flat_map(|from| ports().map(move |to| Link { from, to })).filter(|link| link.from != link.to);
+        let pairs = ports()
+            .flat_map(|from| ports().map(move |to| Link { from, to }))
+            .filter(|link| link.from != link.to);
         let state = |link: Link| LinkState {
             conditions: LinkConditions::default(),
             counts: LinkCounts::default(),
@@ -185,7 +207,15 @@ impl PacketForwarder {
             last_due: None,
         };
         let links = pairs.map(|link| (link, state(link))).collect();
-        Self { devices, links, in_flight: BinaryHeap::new(), number: 0, commands, woken, buffer: vec![0; PACKET_BYTES_MAX] }
+        Self {
+            devices,
+            links,
+            in_flight: BinaryHeap::new(),
+            number: 0,
+            commands,
+            woken,
+            buffer: vec![0; PACKET_BYTES_MAX],
+        }
     }
 
     fn run(&mut self) {
@@ -202,41 +232,75 @@ impl PacketForwarder {
         }
     }
 
-    /// Waits until a device has packets, a command arrives, or a packet is due, and returns the devices that have packets.
+    /// Waits until a device has packets, a command arrives, or a packet is due, and returns the
+    /// devices that have packets.
     fn wait(&mut self) -> Vec<usize> {
-        let until = self.in_flight.peek().map_or(IDLE, |Reverse(first)| first.due.saturating_duration_since(Instant::now()).min(IDLE));
-        let timeout = Timespec { tv_sec: i64::try_from(until.as_secs()).unwrap_or(1), tv_nsec: until.subsec_nanos().into() };
-        let mut waiting: Vec<PollFd<'_>> = self.devices.iter().map(|device| PollFd::new(device, PollFlags::IN)).collect();
+        let until = self.in_flight.peek().map_or(IDLE, |Reverse(first)| {
+            first
+                .due
+                .saturating_duration_since(Instant::now())
+                .min(IDLE)
+        });
+        let timeout = Timespec {
+            tv_sec: i64::try_from(until.as_secs()).unwrap_or(1),
+            tv_nsec: until.subsec_nanos().into(),
+        };
+        let mut waiting: Vec<PollFd<'_>> = self
+            .devices
+            .iter()
+            .map(|device| PollFd::new(device, PollFlags::IN))
+            .collect();
         waiting.push(PollFd::new(&self.woken, PollFlags::IN));
         if poll(&mut waiting, Some(&timeout)).is_err() {
             std::thread::sleep(REFUSED);
             return Vec::new();
         }
         let ready = waiting.iter().take(self.devices.len()).enumerate();
-        ready.filter(|(_, fd)| fd.revents().contains(PollFlags::IN)).map(|(place, _)| place).collect()
+        ready
+            .filter(|(_, fd)| fd.revents().contains(PollFlags::IN))
+            .map(|(place, _)| place)
+            .collect()
     }
 
     fn take_turn(&mut self, from: Port) {
         for _ in 0..TURN_PACKETS {
-            let Some(device) = self.devices.get(from.0) else { return };
-            let Ok(length) = device.recv(&mut self.buffer) else { return };
+            let Some(device) = self.devices.get(from.0) else {
+                return;
+            };
+            let Ok(length) = device.recv(&mut self.buffer) else {
+                return;
+            };
             let packet = self.buffer.get(..length).unwrap_or_default().to_vec();
-            if let Some(to) = packet::destination(&packet).and_then(|address| self.port_of(address)) {
+            if let Some(to) = packet::destination(&packet).and_then(|address| self.port_of(address))
+            {
                 self.accept(Link { from, to }, packet);
             }
         }
     }
 
     fn port_of(&self, address: Ipv4Addr) -> Option<Port> {
-        (0..self.devices.len()).map(Port).find(|port| port.address() == address)
+        (0..self.devices.len())
+            .map(Port)
+            .find(|port| port.address() == address)
     }
 
-    /// Applies the link's conditions to a packet. Random numbers are drawn in a fixed order, so a seed treats the same packets the same
-    /// way.
+    /// Applies the link's conditions to a packet. Random numbers are drawn in a fixed order, so a
+    /// seed treats the same packets the same way.
     fn accept(&mut self, link: Link, mut packet: Vec<u8>) {
         let now = Instant::now();
-        let Some(state) = self.links.get_mut(&link) else { return };
-        let LinkConditions { cut, calls, delay, jitter, loss, duplication, reordering, alteration } = state.conditions;
+        let Some(state) = self.links.get_mut(&link) else {
+            return;
+        };
+        let LinkConditions {
+            cut,
+            calls,
+            delay,
+            jitter,
+            loss,
+            duplication,
+            reordering,
+            alteration,
+        } = state.conditions;
         let is_call_cut = match calls {
             ConnectionPolicy::Pass => false,
             ConnectionPolicy::NotOpened => packet::opens(&packet),
@@ -257,11 +321,18 @@ impl PacketForwarder {
         if state.random.happens(alteration) && packet::alter(&mut packet, &mut state.random) {
             state.counts.altered += 1;
         }
-        let copies = if state.random.happens(duplication) { 2 } else { 1 };
+        let copies = if state.random.happens(duplication) {
+            2
+        } else {
+            1
+        };
         state.counts.duplicated += copies - 1;
-        let extra = state.random.below(u64::try_from(jitter.as_nanos()).unwrap_or(u64::MAX));
+        let extra = state
+            .random
+            .below(u64::try_from(jitter.as_nanos()).unwrap_or(u64::MAX));
         let due = now + delay + Duration::from_nanos(extra);
-        let overtakes = state.random.happens(reordering) && state.last_due.is_some_and(|last| last > now);
+        let overtakes =
+            state.random.happens(reordering) && state.last_due.is_some_and(|last| last > now);
         let due = if overtakes {
             state.counts.reordered += 1;
             now
@@ -272,14 +343,29 @@ impl PacketForwarder {
         state.last_due = state.last_due.max(Some(due));
         for _ in 0..copies {
             self.number += 1;
-            self.in_flight.push(Reverse(InFlightPacket { due, number: self.number, link, packet: packet.clone() }));
+            self.in_flight.push(Reverse(InFlightPacket {
+                due,
+                number: self.number,
+                link,
+                packet: packet.clone(),
+            }));
         }
     }
 
     fn deliver(&mut self, now: Instant) {
-        while self.in_flight.peek().is_some_and(|Reverse(first)| first.due <= now) {
-            let Some(Reverse(InFlightPacket { link, packet, .. })) = self.in_flight.pop() else { return };
-            let (Some(device), Some(state)) = (self.devices.get(link.to.0), self.links.get_mut(&link)) else { continue };
+        while self
+            .in_flight
+            .peek()
+            .is_some_and(|Reverse(first)| first.due <= now)
+        {
+            let Some(Reverse(InFlightPacket { link, packet, .. })) = self.in_flight.pop() else {
+                return;
+            };
+            let (Some(device), Some(state)) =
+                (self.devices.get(link.to.0), self.links.get_mut(&link))
+            else {
+                continue;
+            };
             match device.send(&packet) {
                 Ok(_) => state.counts.delivered += 1,
                 Err(_) => state.counts.overflowed += 1,
@@ -307,11 +393,18 @@ impl PacketForwarder {
                 }
                 SwitchCommand::Clear(done) => {
                     let links: Vec<Link> = self.links.keys().copied().collect();
-                    links.into_iter().for_each(|link| self.set(link, LinkConditions::default()));
+                    links
+                        .into_iter()
+                        .for_each(|link| self.set(link, LinkConditions::default()));
                     let _ = done.send(());
                 }
                 SwitchCommand::Counts(answer) => {
-                    let _ = answer.send(self.links.iter().map(|(link, state)| (*link, state.counts)).collect());
+                    let _ = answer.send(
+                        self.links
+                            .iter()
+                            .map(|(link, state)| (*link, state.counts))
+                            .collect(),
+                    );
                 }
                 SwitchCommand::Stop => return None,
             }

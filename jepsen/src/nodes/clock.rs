@@ -1,4 +1,5 @@
-//! The wall clock of one node, by `libfaketime`: its timers, which follow the monotonic clock, are right.
+//! The wall clock of one node, by `libfaketime`: its timers, which follow the monotonic clock, are
+//! right.
 
 use std::{
     fs, io,
@@ -11,7 +12,10 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum ClockError {
     /// The library is not installed.
-    #[error("no faketime/libfaketimeMT.so.1 below /usr/lib; `make setup` installs it (Debian package faketime)")]
+    #[error(
+        "no faketime/libfaketimeMT.so.1 below /usr/lib; `make setup` installs it (Debian package \
+         faketime)"
+    )]
     NoLibrary,
     /// The file that says the time cannot be written.
     #[error("cannot write {path}: {source}")]
@@ -36,7 +40,10 @@ impl Clock {
     /// # Errors
     /// [`ClockError`].
     pub fn right(file: &Path) -> Result<Self, ClockError> {
-        let clock = Self { library: library().ok_or(ClockError::NoLibrary)?, file: file.to_owned() };
+        let clock = Self {
+            library: library().ok_or(ClockError::NoLibrary)?,
+            file: file.to_owned(),
+        };
         clock.set_right()?;
         Ok(clock)
     }
@@ -57,8 +64,8 @@ impl Clock {
         self.write(&format!("{seconds:+} x1.0"))
     }
 
-    /// Lets the clock run faster or slower, in percent of a right one, as if it had done so since the node was started: it jumps
-    /// first. Waits of the node follow it.
+    /// Lets the clock run faster or slower, in percent of a right one, as if it had done so since
+    /// the node was started: it jumps first. Waits of the node follow it.
     ///
     /// # Errors
     /// [`ClockError`].
@@ -71,22 +78,33 @@ impl Clock {
     pub fn environment(&self) -> [(&'static str, String); 4] {
         [
             ("LD_PRELOAD", self.library.to_string_lossy().into_owned()),
-            ("FAKETIME_TIMESTAMP_FILE", self.file.to_string_lossy().into_owned()),
+            (
+                "FAKETIME_TIMESTAMP_FILE",
+                self.file.to_string_lossy().into_owned(),
+            ),
             ("FAKETIME_CACHE_DURATION", "1".to_owned()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
         ]
     }
 
-    /// The library reads the file at any time: it is replaced as a whole. A speed holds until another one is written, so there
-    /// is always one.
+    /// The library reads the file at any time: it is replaced as a whole. A speed holds until
+    /// another one is written, so there is always one.
     fn write(&self, what: &str) -> Result<(), ClockError> {
         let new = self.file.with_extension("new");
-        let written = fs::write(&new, format!("{what}\n")).and_then(|()| fs::rename(&new, &self.file));
-        written.map_err(|source| ClockError::File { path: self.file.clone(), source })
+        let written =
+            fs::write(&new, format!("{what}\n")).and_then(|()| fs::rename(&new, &self.file));
+        written.map_err(|source| ClockError::File {
+            path: self.file.clone(),
+            source,
+        })
     }
 }
 
 fn library() -> Option<PathBuf> {
-    let directories = fs::read_dir("/usr/lib").ok()?.filter_map(|entry| Some(entry.ok()?.path()));
-    directories.map(|directory| directory.join("faketime/libfaketimeMT.so.1")).find(|path| path.is_file())
+    let directories = fs::read_dir("/usr/lib")
+        .ok()?
+        .filter_map(|entry| Some(entry.ok()?.path()));
+    directories
+        .map(|directory| directory.join("faketime/libfaketimeMT.so.1"))
+        .find(|path| path.is_file())
 }

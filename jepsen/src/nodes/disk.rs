@@ -1,7 +1,7 @@
 //! A disk of one node: an ext4 file system in an image file.
 //!
-//! Because it has its own file system, it can lose power, fill up, turn read-only, slow down or hang without affecting the rest of the
-//! machine.
+//! Because it has its own file system, it can lose power, fill up, turn read-only, slow down or
+//! hang without affecting the rest of the machine.
 
 use std::{
     collections::BTreeMap,
@@ -76,7 +76,11 @@ impl Disk {
     pub fn create(image: &Path, at: &Path, mebibytes: u64) -> Result<Self, DiskError> {
         fs::create_dir_all(at).map_err(|source| file_error(at, source))?;
         format(image, mebibytes << 20)?;
-        let mut disk = Self { image: image.to_owned(), at: at.to_owned(), mounted: false };
+        let mut disk = Self {
+            image: image.to_owned(),
+            at: at.to_owned(),
+            mounted: false,
+        };
         disk.mount()?;
         Ok(disk)
     }
@@ -98,7 +102,15 @@ impl Disk {
     /// # Errors
     /// [`DiskError`].
     pub fn mount(&mut self) -> Result<(), DiskError> {
-        program::run("mount", &["-o", "loop,noatime,commit=60,errors=remount-ro", &text(&self.image), &text(&self.at)])?;
+        program::run(
+            "mount",
+            &[
+                "-o",
+                "loop,noatime,commit=60,errors=remount-ro",
+                &text(&self.image),
+                &text(&self.at),
+            ],
+        )?;
         self.mounted = true;
         Ok(())
     }
@@ -113,10 +125,12 @@ impl Disk {
         Ok(())
     }
 
-    /// Cuts the power: what is not on the image at this instant is lost. Then mounts again. No process may run on it.
+    /// Cuts the power: what is not on the image at this instant is lost. Then mounts again. No
+    /// process may run on it.
     ///
-    /// The file system is shut down without flushing its log (`FS_IOC_SHUTDOWN`), so the image is exactly what had been written
-    /// when it happened, and the next mount replays its journal as after a real loss of power.
+    /// The file system is shut down without flushing its log (`FS_IOC_SHUTDOWN`), so the image is
+    /// exactly what had been written when it happened, and the next mount replays its journal as
+    /// after a real loss of power.
     ///
     /// # Errors
     /// [`DiskError`].
@@ -160,7 +174,9 @@ impl Disk {
     pub fn release(&self) -> Result<(), DiskError> {
         let balloon = self.at.join(BALLOON);
         match fs::remove_file(&balloon).and_then(|()| fs::File::open(&self.at)?.sync_all()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(file_error(&balloon, error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(file_error(&balloon, error))
+            }
             Ok(()) | Err(_) => Ok(()),
         }
     }
@@ -170,7 +186,8 @@ impl Disk {
     /// # Errors
     /// [`DiskError`].
     pub fn free_bytes(&self) -> Result<u64, DiskError> {
-        let found = rustix::fs::statvfs(&self.at).map_err(|error| file_error(&self.at, error.into()))?;
+        let found =
+            rustix::fs::statvfs(&self.at).map_err(|error| file_error(&self.at, error.into()))?;
         Ok(found.f_bavail * found.f_frsize)
     }
 
@@ -179,8 +196,11 @@ impl Disk {
     /// # Errors
     /// [`DiskError`].
     pub fn refuse_writes(&self) -> Result<(), DiskError> {
-        // A remount by hand fails while a process has files open for writing. ext4 itself does not ask.
-        let trigger = Path::new(EXT4).join(device_name(&self.at).ok_or_else(|| self.not_mounted())?).join("trigger_fs_error");
+        // A remount by hand fails while a process has files open for writing. ext4 itself does not
+        // ask.
+        let trigger = Path::new(EXT4)
+            .join(device_name(&self.at).ok_or_else(|| self.not_mounted())?)
+            .join("trigger_fs_error");
         fs::write(&trigger, "proofline-jepsen").map_err(|source| file_error(&trigger, source))
     }
 
@@ -223,7 +243,8 @@ impl Disk {
     /// [`DiskError`].
     pub fn limit_writes(&self, per_second: u64) -> Result<(), DiskError> {
         let device = device_numbers(&self.at).ok_or_else(|| self.not_mounted())?;
-        fs::write(THROTTLE, format!("{device} {per_second}")).map_err(|source| file_error(Path::new(THROTTLE), source))
+        fs::write(THROTTLE, format!("{device} {per_second}"))
+            .map_err(|source| file_error(Path::new(THROTTLE), source))
     }
 
     fn not_mounted(&self) -> DiskError {
@@ -238,8 +259,11 @@ impl Disk {
         self.unmount()?;
         fs::create_dir_all(at).map_err(|source| file_error(at, source))?;
         self.at = at.to_owned();
-        let bytes = fs::metadata(&self.image).map_err(|source| file_error(&self.image, source))?.len();
-        // A new file: the old file system lives on as long as a mount namespace of another process has it, and would be mounted again.
+        let bytes = fs::metadata(&self.image)
+            .map_err(|source| file_error(&self.image, source))?
+            .len();
+        // A new file: the old file system lives on as long as a mount namespace of another process
+        // has it, and would be mounted again.
         fs::remove_file(&self.image).map_err(|source| file_error(&self.image, source))?;
         format(&self.image, bytes)?;
         self.mount()
@@ -263,7 +287,8 @@ impl Drop for Disk {
 /// Makes an empty file system in a new image file.
 fn format(image: &Path, bytes: u64) -> Result<(), DiskError> {
     let file = fs::File::create(image).map_err(|source| file_error(image, source))?;
-    file.set_len(bytes).map_err(|source| file_error(image, source))?;
+    file.set_len(bytes)
+        .map_err(|source| file_error(image, source))?;
     program::run("mkfs.ext4", &["-q", "-F", "-m", "0", &text(image)])?;
     Ok(())
 }
@@ -280,22 +305,30 @@ fn census(root: &Path) -> Result<BTreeMap<PathBuf, FileState>, DiskError> {
     let mut waiting = vec![root.to_owned()];
     while let Some(directory) = waiting.pop() {
         for entry in fs::read_dir(&directory).map_err(|source| file_error(&directory, source))? {
-            let path = entry.map_err(|source| file_error(&directory, source))?.path();
+            let path = entry
+                .map_err(|source| file_error(&directory, source))?
+                .path();
             let about = fs::metadata(&path).map_err(|source| file_error(&path, source))?;
             if about.is_dir() {
                 waiting.push(path);
                 continue;
             }
             let length = about.len();
-            let content =
-                if length <= COMPARED_BYTES_MAX { Some(fs::read(&path).map_err(|source| file_error(&path, source))?) } else { None };
+            let content = if length <= COMPARED_BYTES_MAX {
+                Some(fs::read(&path).map_err(|source| file_error(&path, source))?)
+            } else {
+                None
+            };
             found.insert(path, FileState { length, content });
         }
     }
     Ok(found)
 }
 
-fn compare(before: &BTreeMap<PathBuf, FileState>, after: &BTreeMap<PathBuf, FileState>) -> PowerLoss {
+fn compare(
+    before: &BTreeMap<PathBuf, FileState>,
+    after: &BTreeMap<PathBuf, FileState>,
+) -> PowerLoss {
     let mut loss = PowerLoss::default();
     for (path, then) in before {
         match after.get(path) {
@@ -304,7 +337,9 @@ fn compare(before: &BTreeMap<PathBuf, FileState>, after: &BTreeMap<PathBuf, File
                 loss.bytes_lost += then.length;
             }
             Some(now) if now.length < then.length => loss.bytes_lost += then.length - now.length,
-            Some(now) if now.length == then.length && now.content != then.content => loss.files_older += 1,
+            Some(now) if now.length == then.length && now.content != then.content => {
+                loss.files_older += 1
+            }
             Some(_) => (),
         }
     }
@@ -320,13 +355,21 @@ fn device_numbers(at: &Path) -> Option<String> {
 fn device_name(at: &Path) -> Option<String> {
     let line = mounted_at(at)?;
     let (_, source) = line.split_once(" - ")?;
-    source.split(' ').nth(1)?.strip_prefix("/dev/").map(str::to_owned)
+    source
+        .split(' ')
+        .nth(1)?
+        .strip_prefix("/dev/")
+        .map(str::to_owned)
 }
 
 /// Returns the line of `mountinfo` for what is mounted at `at`.
 fn mounted_at(at: &Path) -> Option<String> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    mounts.lines().rev().find(|line| line.split(' ').nth(4) == at.to_str()).map(str::to_owned)
+    mounts
+        .lines()
+        .rev()
+        .find(|line| line.split(' ').nth(4) == at.to_str())
+        .map(str::to_owned)
 }
 
 fn text(path: &Path) -> String {
@@ -334,5 +377,8 @@ fn text(path: &Path) -> String {
 }
 
 fn file_error(path: &Path, source: io::Error) -> DiskError {
-    DiskError::File { path: path.to_owned(), source }
+    DiskError::File {
+        path: path.to_owned(),
+        source,
+    }
 }

@@ -18,7 +18,10 @@ use proofline_verifier::Policy;
 use tokio::time::Instant;
 
 pub use self::preparation::{FleetPlan, WallClocks};
-use super::{Clock, Disk, NodeProcess, Place, fleet::replacement::Replacement, fleet::snapshots::SnapshotWatch};
+use super::{
+    Clock, Disk, NodeProcess, Place, fleet::replacement::Replacement,
+    fleet::snapshots::SnapshotWatch,
+};
 use crate::{
     history::{Mark, NodeId, Recorder},
     network::Namespace,
@@ -38,7 +41,8 @@ const STOP_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// How often memory is measured.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
-/// Exit codes after which a node is restarted, as docs/operating/runbook.md says: the disk failed, and has free space again.
+/// Exit codes after which a node is restarted, as docs/operating/runbook.md says: the disk failed,
+/// and has free space again.
 const MAY_START_AGAIN: [i32; 1] = [13];
 
 /// Whether a node founds the cluster or joins it.
@@ -53,7 +57,8 @@ pub enum StartMode {
 /// One slot with its node.
 #[derive(Debug)]
 pub struct NodeHost {
-    /// Killed before the disk is unmounted and the namespace removed: fields are dropped in this order.
+    /// Killed before the disk is unmounted and the namespace removed: fields are dropped in this
+    /// order.
     process: Option<NodeProcess>,
     /// The slot.
     pub slot: Place,
@@ -73,7 +78,8 @@ pub struct NodeHost {
     snapshots: SnapshotWatch,
 }
 
-/// A node ended in a way that no fault explains: by itself, or not in order when it was asked to stop.
+/// A node ended in a way that no fault explains: by itself, or not in order when it was asked to
+/// stop.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Surprise {
     /// Which node.
@@ -135,7 +141,10 @@ impl Fleet {
     /// Returns the ids of the nodes that are there now.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
-        self.stations.iter().map(|station| NodeId(station.node.node_id)).collect()
+        self.stations
+            .iter()
+            .map(|station| NodeId(station.node.node_id))
+            .collect()
     }
 
     /// Returns one slot.
@@ -143,7 +152,9 @@ impl Fleet {
     /// # Errors
     /// When there is none.
     pub fn at(&mut self, slot: Place) -> Result<&mut NodeHost> {
-        self.stations.get_mut(slot.0).with_context(|| format!("there is no place {}", slot.0))
+        self.stations
+            .get_mut(slot.0)
+            .with_context(|| format!("there is no place {}", slot.0))
     }
 
     /// Returns the node in a slot.
@@ -151,7 +162,10 @@ impl Fleet {
     /// # Errors
     /// When there is no such slot.
     pub fn node_at(&self, slot: Place) -> Result<NodeId> {
-        let station = self.stations.get(slot.0).with_context(|| format!("there is no place {}", slot.0))?;
+        let station = self
+            .stations
+            .get(slot.0)
+            .with_context(|| format!("there is no place {}", slot.0))?;
         Ok(NodeId(station.node.node_id))
     }
 
@@ -170,7 +184,9 @@ impl Fleet {
     /// Returns the log file of a node.
     #[must_use]
     pub fn log(&self, node: &PlannedNode) -> PathBuf {
-        self.directory.join("logs").join(format!("{}.log", node.name))
+        self.directory
+            .join("logs")
+            .join(format!("{}.log", node.name))
     }
 
     /// Runs `proofline-node init`.
@@ -185,7 +201,11 @@ impl Fleet {
         }
         let output = command.output().context("cannot run proofline-node")?;
         if !output.status.success() {
-            bail!("{} could not be initialised: {}", node.name, String::from_utf8_lossy(&output.stderr));
+            bail!(
+                "{} could not be initialised: {}",
+                node.name,
+                String::from_utf8_lossy(&output.stderr)
+            );
         }
         Ok(())
     }
@@ -210,15 +230,34 @@ impl Fleet {
         if let Some(clock) = &station.clock {
             command.envs(clock.environment());
         }
-        station.process = Some(NodeProcess::start(&node.name, &station.namespace, &run, log, command)?);
+        station.process = Some(NodeProcess::start(
+            &node.name,
+            &station.namespace,
+            &run,
+            log,
+            command,
+        )?);
         station.last_code = None;
-        self.recorder.mark(Mark::Started { node: NodeId(node.node_id) }).await;
+        self.recorder
+            .mark(Mark::Started {
+                node: NodeId(node.node_id),
+            })
+            .await;
         Ok(())
     }
 
     fn command(&self, node: &PlannedNode, what: &str) -> Command {
-        let program = if self.planted.is_some() { planted::PROGRAM } else { "proofline-node" };
-        let mut command = Command::new(self.earlier.as_ref().unwrap_or(&self.binaries).path(program));
+        let program = if self.planted.is_some() {
+            planted::PROGRAM
+        } else {
+            "proofline-node"
+        };
+        let mut command = Command::new(
+            self.earlier
+                .as_ref()
+                .unwrap_or(&self.binaries)
+                .path(program),
+        );
         command.envs(self.planted.iter().map(|bug| (planted::VARIABLE, bug)));
         command.args([what, "--config"]).arg(self.plan.config(node));
         command
@@ -238,16 +277,26 @@ impl Fleet {
             // Reports progress on a long log.
             let says = self.last_log_line(slot);
             if says != said {
-                (said, until) = (says, (began + READY_AT_MOST).min(Instant::now() + READY_WITHIN));
+                (said, until) = (
+                    says,
+                    (began + READY_AT_MOST).min(Instant::now() + READY_WITHIN),
+                );
             }
             if Instant::now() >= until {
-                bail!("the node at place {} is not ready, and has said nothing new for {} s: {said}", slot.0, READY_WITHIN.as_secs());
+                bail!(
+                    "the node at place {} is not ready, and has said nothing new for {} s: {said}",
+                    slot.0,
+                    READY_WITHIN.as_secs()
+                );
             }
             self.look().await?;
             let station = self.at(slot)?;
             if station.process.is_none() {
                 let (name, code) = (station.node.name.clone(), station.last_code);
-                bail!("{name} ended with code {code:?}: {}", self.last_log_line(slot));
+                bail!(
+                    "{name} ended with code {code:?}: {}",
+                    self.last_log_line(slot)
+                );
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
@@ -309,26 +358,39 @@ impl Fleet {
     pub fn process(&mut self, slot: Place) -> Result<&mut NodeProcess> {
         let station = self.at(slot)?;
         let name = station.node.name.clone();
-        station.process.as_mut().with_context(|| format!("{name} is not running"))
+        station
+            .process
+            .as_mut()
+            .with_context(|| format!("{name} is not running"))
     }
 
     /// Returns whether a process runs in a slot.
     #[must_use]
     pub fn runs(&self, slot: Place) -> bool {
-        self.stations.get(slot.0).is_some_and(|station| station.process.is_some())
+        self.stations
+            .get(slot.0)
+            .is_some_and(|station| station.process.is_some())
     }
 
     fn take(&mut self, slot: Place) -> Result<NodeProcess> {
         let station = self.at(slot)?;
         let name = station.node.name.clone();
-        station.process.take().with_context(|| format!("{name} is not running"))
+        station
+            .process
+            .take()
+            .with_context(|| format!("{name} is not running"))
     }
 
     async fn mark_end(&mut self, slot: Place, status: ExitStatus) -> Result<()> {
         let station = self.at(slot)?;
         station.last_code = status.code();
         let node = NodeId(station.node.node_id);
-        self.recorder.mark(Mark::Ended { node, code: status.code() }).await;
+        self.recorder
+            .mark(Mark::Ended {
+                node,
+                code: status.code(),
+            })
+            .await;
         Ok(())
     }
 
@@ -340,12 +402,14 @@ impl Fleet {
         let until = Instant::now() + duration;
         while Instant::now() < until {
             self.look().await?;
-            tokio::time::sleep(LOOK_AGAIN.min(until.saturating_duration_since(Instant::now()))).await;
+            tokio::time::sleep(LOOK_AGAIN.min(until.saturating_duration_since(Instant::now())))
+                .await;
         }
         Ok(())
     }
 
-    /// Looks at every process: whether it ended or installed a snapshot, and now and then how much memory it holds.
+    /// Looks at every process: whether it ended or installed a snapshot, and now and then how much
+    /// memory it holds.
     ///
     /// # Errors
     /// When a process cannot be looked at.
@@ -353,10 +417,17 @@ impl Fleet {
         for slot in self.places() {
             let station = self.at(slot)?;
             station.watch_snapshots();
-            let status = station.process.as_mut().map(NodeProcess::status).transpose()?.flatten();
+            let status = station
+                .process
+                .as_mut()
+                .map(NodeProcess::status)
+                .transpose()?
+                .flatten();
             if let Some(status) = status {
                 station.process = None;
-                let is_expected = status.code().is_some_and(|code| station.expected.contains(&code));
+                let is_expected = status
+                    .code()
+                    .is_some_and(|code| station.expected.contains(&code));
                 self.mark_end(slot, status).await?;
                 if !is_expected {
                     self.surprise(slot, status)?;
@@ -371,16 +442,32 @@ impl Fleet {
     }
 
     fn surprise(&mut self, slot: Place, status: ExitStatus) -> Result<()> {
-        let surprise = Surprise { node: self.node_at(slot)?.0, how: status.to_string(), said: self.last_log_line(slot) };
-        eprintln!("  no fault explains how node {} ended ({}): {}", surprise.node, surprise.how, surprise.said);
+        let surprise = Surprise {
+            node: self.node_at(slot)?.0,
+            how: status.to_string(),
+            said: self.last_log_line(slot),
+        };
+        eprintln!(
+            "  no fault explains how node {} ended ({}): {}",
+            surprise.node, surprise.how, surprise.said
+        );
         self.surprises.push(surprise);
         Ok(())
     }
 
     async fn measure(&self) {
         for station in &self.stations {
-            if let Some(bytes) = station.process.as_ref().and_then(NodeProcess::resident_bytes) {
-                self.recorder.mark(Mark::Resident { node: NodeId(station.node.node_id), bytes }).await;
+            if let Some(bytes) = station
+                .process
+                .as_ref()
+                .and_then(NodeProcess::resident_bytes)
+            {
+                self.recorder
+                    .mark(Mark::Resident {
+                        node: NodeId(station.node.node_id),
+                        bytes,
+                    })
+                    .await;
             }
         }
     }
@@ -392,7 +479,9 @@ impl Fleet {
     pub async fn bring_back(&mut self) -> Result<()> {
         for slot in self.places() {
             let station = self.at(slot)?;
-            let may_start = station.last_code.is_none_or(|code| code == 0 || MAY_START_AGAIN.contains(&code));
+            let may_start = station
+                .last_code
+                .is_none_or(|code| code == 0 || MAY_START_AGAIN.contains(&code));
             if station.process.is_none() && may_start && !station.is_given_up() {
                 self.start(slot).await?;
             }
@@ -406,8 +495,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Returns after how many Raft entries the first of them is no longer in anybody's log: a snapshot covers it, half of one stays
-    /// behind that, and the next one comes so much later.
+    /// Returns after how many Raft entries the first of them is no longer in anybody's log: a
+    /// snapshot covers it, half of one stays behind that, and the next one comes so much later.
     #[must_use]
     pub fn entries_until_cut(&self) -> u64 {
         self.snapshot_entries * 5 / 2
@@ -418,5 +507,11 @@ pub(super) fn planned(slot: Place, node_id: u64) -> PlannedNode {
     let at = |port| (slot.port().address(), port).into();
     // A peer that lost its slot must not be mistaken for the one that has it now.
     let peer = PEER_PORTS.saturating_add(u16::try_from(node_id).unwrap_or(0));
-    PlannedNode { node_id, name: format!("node-{node_id}"), peer: at(peer), client: at(CLIENT_PORT), tiles: at(TILES_PORT) }
+    PlannedNode {
+        node_id,
+        name: format!("node-{node_id}"),
+        peer: at(peer),
+        client: at(CLIENT_PORT),
+        tiles: at(TILES_PORT),
+    }
 }

@@ -1,6 +1,7 @@
 //! Members that stay learners for a whole run.
 //!
-//! The product has no such role on purpose: a learner is what an unfinished change of members leaves. So the harness interrupts one.
+//! The product has no such role on purpose: a learner is what an unfinished change of members
+//! leaves. So the harness interrupts one.
 
 use std::time::Duration;
 
@@ -26,22 +27,53 @@ impl Fleet {
     ///
     /// # Errors
     /// When a node does not come up, or the cluster does not take it as a learner.
-    pub async fn add_learners(&mut self, observer: &ClusterObserver, control: &SwitchControl) -> Result<()> {
+    pub async fn add_learners(
+        &mut self,
+        observer: &ClusterObserver,
+        control: &SwitchControl,
+    ) -> Result<()> {
         let ports: Vec<_> = self.places().into_iter().map(Place::port).collect();
-        for (place, key) in (self.voters..).map(Place).zip(std::mem::take(&mut self.learner_keys)) {
-            // A node that cannot call the others cannot fetch their payloads, and is not made a voter without them.
+        for (place, key) in (self.voters..)
+            .map(Place)
+            .zip(std::mem::take(&mut self.learner_keys))
+        {
+            // A node that cannot call the others cannot fetch their payloads, and is not made a
+            // voter without them.
             control.set(
                 &Partition::Mute(place.port()).links(&ports),
-                LinkConditions { calls: ConnectionPolicy::Cut, ..LinkConditions::default() },
+                LinkConditions {
+                    calls: ConnectionPolicy::Cut,
+                    ..LinkConditions::default()
+                },
             )?;
             self.initialise(place, StartMode::Joiner)?;
             self.start(place).await?;
-            self.govern(observer, "register a node", Action::RegisterNode(v1::RegisterNode { node: Some(key) }), &[]).await?;
+            self.govern(
+                observer,
+                "register a node",
+                Action::RegisterNode(v1::RegisterNode { node: Some(key) }),
+                &[],
+            )
+            .await?;
             let add = vec![self.at(place)?.member()];
-            let change = v1::ChangeMembershipRequest { add, catch_up_within_s: PROMOTION_TIMEOUT_S, ..Default::default() };
-            match observer.client().change_membership(change, ANSWER_WITHIN).await {
-                Err(MembershipError::Refused { fault: Fault::Refused(refusal), .. }) if refusal.reason == Reason::PayloadsNotRepaired => {}
-                other => bail!("the node at place {} was to stay a learner, and the answer is {other:?}", place.0),
+            let change = v1::ChangeMembershipRequest {
+                add,
+                catch_up_within_s: PROMOTION_TIMEOUT_S,
+                ..Default::default()
+            };
+            match observer
+                .client()
+                .change_membership(change, ANSWER_WITHIN)
+                .await
+            {
+                Err(MembershipError::Refused {
+                    fault: Fault::Refused(refusal),
+                    ..
+                }) if refusal.reason == Reason::PayloadsNotRepaired => {}
+                other => bail!(
+                    "the node at place {} was to stay a learner, and the answer is {other:?}",
+                    place.0
+                ),
             }
             control.clear()?;
             self.ready(place).await?;
@@ -57,7 +89,10 @@ impl Fleet {
         for node in self.nodes().into_iter().skip(self.voters) {
             let role = observer.view().await.context("no leader")?.role(node);
             if role != Some(v1::NodeRole::Learner) {
-                bail!("node {} is to be a learner, and its role is {role:?}", node.0);
+                bail!(
+                    "node {} is to be a learner, and its role is {role:?}",
+                    node.0
+                );
             }
         }
         Ok(())

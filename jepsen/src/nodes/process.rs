@@ -58,7 +58,13 @@ impl NodeProcess {
     ///
     /// # Errors
     /// [`ProcessError`].
-    pub fn start(name: &str, namespace: &Namespace, run: &str, log: &Path, command: Command) -> Result<Self, ProcessError> {
+    pub fn start(
+        name: &str,
+        namespace: &Namespace,
+        run: &str,
+        log: &Path,
+        command: Command,
+    ) -> Result<Self, ProcessError> {
         namespace.inside(|| Self::start_here(name, run, log, command))?
     }
 
@@ -66,13 +72,33 @@ impl NodeProcess {
     ///
     /// # Errors
     /// [`ProcessError`].
-    pub fn start_here(name: &str, run: &str, log: &Path, mut command: Command) -> Result<Self, ProcessError> {
-        let failed = |source| ProcessError::System { what: "start", name: name.to_owned(), source };
-        let log = File::options().create(true).append(true).open(log).map_err(failed)?;
+    pub fn start_here(
+        name: &str,
+        run: &str,
+        log: &Path,
+        mut command: Command,
+    ) -> Result<Self, ProcessError> {
+        let failed = |source| ProcessError::System {
+            what: "start",
+            name: name.to_owned(),
+            source,
+        };
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(log)
+            .map_err(failed)?;
         let errors = log.try_clone().map_err(failed)?;
-        command.env(RUN_VARIABLE, run).stdin(Stdio::null()).stdout(log).stderr(errors);
+        command
+            .env(RUN_VARIABLE, run)
+            .stdin(Stdio::null())
+            .stdout(log)
+            .stderr(errors);
         let child = command.spawn().map_err(failed)?;
-        Ok(Self { name: name.to_owned(), child })
+        Ok(Self {
+            name: name.to_owned(),
+            child,
+        })
     }
 
     /// Returns the process id.
@@ -86,8 +112,12 @@ impl NodeProcess {
     /// # Errors
     /// [`ProcessError`].
     pub fn kill(mut self) -> Result<ExitStatus, ProcessError> {
-        self.child.kill().map_err(|source| self.failed("kill", source))?;
-        self.child.wait().map_err(|source| self.failed("wait for", source))
+        self.child
+            .kill()
+            .map_err(|source| self.failed("kill", source))?;
+        self.child
+            .wait()
+            .map_err(|source| self.failed("wait for", source))
     }
 
     /// Asks the process to stop, and waits.
@@ -111,8 +141,13 @@ impl NodeProcess {
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
-        self.child.kill().map_err(|source| self.failed("kill", source))?;
-        Err(ProcessError::DoesNotEnd { name: self.name.clone(), seconds: within.as_secs() })
+        self.child
+            .kill()
+            .map_err(|source| self.failed("kill", source))?;
+        Err(ProcessError::DoesNotEnd {
+            name: self.name.clone(),
+            seconds: within.as_secs(),
+        })
     }
 
     /// Returns how the process ended, if it did.
@@ -120,7 +155,9 @@ impl NodeProcess {
     /// # Errors
     /// [`ProcessError`].
     pub fn status(&mut self) -> Result<Option<ExitStatus>, ProcessError> {
-        self.child.try_wait().map_err(|source| self.failed("look at", source))
+        self.child
+            .try_wait()
+            .map_err(|source| self.failed("look at", source))
     }
 
     /// Stops the process in its tracks until [`Self::resume`].
@@ -143,25 +180,39 @@ impl NodeProcess {
     #[must_use]
     pub fn is_paused(&self) -> bool {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id())).unwrap_or_default();
-        stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'))
+        stat.rsplit_once(") ")
+            .is_some_and(|(_, rest)| rest.starts_with('T'))
     }
 
     /// Returns the resident memory, in bytes.
     #[must_use]
     pub fn resident_bytes(&self) -> Option<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).ok()?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-        line.trim().trim_end_matches(" kB").parse::<u64>().ok().map(|kibibytes| kibibytes << 10)
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmRSS:"))?;
+        line.trim()
+            .trim_end_matches(" kB")
+            .parse::<u64>()
+            .ok()
+            .map(|kibibytes| kibibytes << 10)
     }
 
     fn signal(&self, signal: Signal, what: &'static str) -> Result<(), ProcessError> {
         let refused = || self.failed(what, io::Error::from(io::ErrorKind::NotFound));
-        let pid = i32::try_from(self.id()).ok().and_then(Pid::from_raw).ok_or_else(refused)?;
+        let pid = i32::try_from(self.id())
+            .ok()
+            .and_then(Pid::from_raw)
+            .ok_or_else(refused)?;
         kill_process(pid, signal).map_err(|error| self.failed(what, error.into()))
     }
 
     fn failed(&self, what: &'static str, source: io::Error) -> ProcessError {
-        ProcessError::System { what, name: self.name.clone(), source }
+        ProcessError::System {
+            what,
+            name: self.name.clone(),
+            source,
+        }
     }
 }
 

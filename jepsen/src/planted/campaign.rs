@@ -79,13 +79,17 @@ struct Ended {
 /// # Errors
 /// When a run cannot be started.
 pub fn campaign(order: &Campaign, mut tell: impl FnMut(&Finding)) -> Result<Vec<Finding>> {
-    fs::create_dir_all(&order.directory).with_context(|| format!("cannot create {}", order.directory.display()))?;
+    fs::create_dir_all(&order.directory)
+        .with_context(|| format!("cannot create {}", order.directory.display()))?;
     let mut findings = Vec::new();
     for bug in &order.bugs {
         let finding = hunt(order, bug)?;
         tell(&finding);
         findings.push(finding);
-        fs::write(order.directory.join("planted.json"), serde_json::to_vec_pretty(&findings)?)?;
+        fs::write(
+            order.directory.join("planted.json"),
+            serde_json::to_vec_pretty(&findings)?,
+        )?;
     }
     Ok(findings)
 }
@@ -105,7 +109,13 @@ fn hunt(order: &Campaign, bug: &PlantedBug) -> Result<Finding> {
     for seed in 1..=order.seeds {
         finding.noticed = one_run(order, bug, seed, faults_s)?;
         finding.seeds = seed;
-        finding.is_caught = bug.breaks.iter().any(|predicate| finding.noticed.broken.iter().any(|label| label == predicate.label()));
+        finding.is_caught = bug.breaks.iter().any(|predicate| {
+            finding
+                .noticed
+                .broken
+                .iter()
+                .any(|label| label == predicate.label())
+        });
         if finding.is_caught {
             break;
         }
@@ -114,18 +124,40 @@ fn hunt(order: &Campaign, bug: &PlantedBug) -> Result<Finding> {
     Ok(finding)
 }
 
-/// Runs are processes of their own: each goes into namespaces that it made, and leaves nothing behind.
+/// Runs are processes of their own: each goes into namespaces that it made, and leaves nothing
+/// behind.
 fn one_run(order: &Campaign, bug: &PlantedBug, seed: u64, seconds: u64) -> Result<Noticed> {
     let out = order.directory.join(format!("{}-{seed}", bug.name));
-    let faults = if bug.faults.is_empty() { NONE } else { bug.faults };
+    let faults = if bug.faults.is_empty() {
+        NONE
+    } else {
+        bug.faults
+    };
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["run", "--planted", bug.name, "--faults", faults, "--seed", &seed.to_string(), "--for", &format!("{seconds}s"), "--out"]);
+    command.args([
+        "run",
+        "--planted",
+        bug.name,
+        "--faults",
+        faults,
+        "--seed",
+        &seed.to_string(),
+        "--for",
+        &format!("{seconds}s"),
+        "--out",
+    ]);
     let said = fs::File::create(order.directory.join(format!("{}-{seed}.log", bug.name)))?;
-    command.arg(&out).stdin(Stdio::null()).stdout(said.try_clone()?).stderr(said);
+    command
+        .arg(&out)
+        .stdin(Stdio::null())
+        .stdout(said.try_clone()?)
+        .stderr(said);
     let status = command.status().context("cannot start the harness again")?;
     // A run whose cluster is too broken to be judged notices nothing: the next seed is tried.
-    let noticed = noticed(&out.join("verdict.json"))
-        .unwrap_or_else(|error| Noticed { reasons: vec![format!("no verdict ({status}): {error:#}")], ..Noticed::default() });
+    let noticed = noticed(&out.join("verdict.json")).unwrap_or_else(|error| Noticed {
+        reasons: vec![format!("no verdict ({status}): {error:#}")],
+        ..Noticed::default()
+    });
     for part in ["disks", "cluster", "export"] {
         // The run may have removed it; what is large goes, what explains the finding stays.
         let _ = fs::remove_dir_all(out.join(part));
@@ -136,8 +168,17 @@ fn one_run(order: &Campaign, bug: &PlantedBug, seed: u64, seconds: u64) -> Resul
 fn noticed(verdict: &Path) -> Result<Noticed> {
     let judged: Judged = serde_json::from_slice(&fs::read(verdict)?)?;
     Ok(Noticed {
-        broken: judged.checks.into_iter().filter(|(_, word)| word == "false").map(|(label, _)| label).collect(),
-        ended: judged.surprises.into_iter().map(|it| format!("node {} ({}): {}", it.node, it.how, it.said)).collect(),
+        broken: judged
+            .checks
+            .into_iter()
+            .filter(|(_, word)| word == "false")
+            .map(|(label, _)| label)
+            .collect(),
+        ended: judged
+            .surprises
+            .into_iter()
+            .map(|it| format!("node {} ({}): {}", it.node, it.how, it.said))
+            .collect(),
         reasons: judged.reasons,
     })
 }
@@ -145,13 +186,31 @@ fn noticed(verdict: &Path) -> Result<Noticed> {
 /// Shows findings as a table in Markdown.
 #[must_use]
 pub fn table(findings: &[Finding]) -> String {
-    let mut table = "| bug | what is wrong | faults | noticed by | seeds | seconds |\n|---|---|---|---|---|---|\n".to_owned();
+    let mut table = "| bug | what is wrong | faults | noticed by | seeds | seconds |\n\
+                     |---|---|---|---|---|---|\n"
+        .to_owned();
     for it in findings {
-        let faults = if it.faults.is_empty() { format!("none, {} s", it.faults_s) } else { format!("{}, {} s", it.faults, it.faults_s) };
-        let by = if it.is_caught { it.noticed.broken.join(", ") } else { "**not noticed**".to_owned() };
-        let ended = if it.noticed.ended.is_empty() { "" } else { "; a node ends by itself" };
+        let faults = if it.faults.is_empty() {
+            format!("none, {} s", it.faults_s)
+        } else {
+            format!("{}, {} s", it.faults, it.faults_s)
+        };
+        let by = if it.is_caught {
+            it.noticed.broken.join(", ")
+        } else {
+            "**not noticed**".to_owned()
+        };
+        let ended = if it.noticed.ended.is_empty() {
+            ""
+        } else {
+            "; a node ends by itself"
+        };
         // Writing to a string does not fail.
-        let _ = writeln!(table, "| `{}` | {} | {faults} | {by}{ended} | {} | {} |", it.bug, it.what, it.seeds, it.took_s);
+        let _ = writeln!(
+            table,
+            "| `{}` | {} | {faults} | {by}{ended} | {} | {} |",
+            it.bug, it.what, it.seeds, it.took_s
+        );
     }
     table
 }

@@ -35,8 +35,15 @@ impl LaneClock {
 
     fn say(&self, planned: &Planned, who: &str, what: &str) {
         let name = serde_json::to_value(planned.fault).ok();
-        let name = name.as_ref().and_then(serde_json::Value::as_str).unwrap_or_default().to_owned();
-        eprintln!("[{:>7.1} s] {name:<18} {who:<14} {what}", self.began.elapsed().as_secs_f64());
+        let name = name
+            .as_ref()
+            .and_then(serde_json::Value::as_str)
+            .unwrap_or_default()
+            .to_owned();
+        eprintln!(
+            "[{:>7.1} s] {name:<18} {who:<14} {what}",
+            self.began.elapsed().as_secs_f64()
+        );
     }
 }
 
@@ -53,15 +60,28 @@ impl LaneProgress {
         }
     }
 
-    /// Returns a retry for each fault that was never observed, so that bad luck does not leave a run without a verdict.
+    /// Returns a retry for each fault that was never observed, so that bad luck does not leave a
+    /// run without a verdict.
     fn retries(&self, planned: &[Planned]) -> Vec<Planned> {
         let mut missing = BTreeSet::new();
-        let unseen = planned.iter().filter(|planned| !self.seen.contains(&planned.fault));
-        unseen.filter(|planned| missing.insert(planned.fault)).map(|planned| Planned { lot: planned.lot ^ 1, ..*planned }).collect()
+        let unseen = planned
+            .iter()
+            .filter(|planned| !self.seen.contains(&planned.fault));
+        unseen
+            .filter(|planned| missing.insert(planned.fault))
+            .map(|planned| Planned {
+                lot: planned.lot ^ 1,
+                ..*planned
+            })
+            .collect()
     }
 }
 
-pub(super) async fn network(lane: NetworkLane, planned: Vec<Planned>, pace: &LaneClock) -> Result<()> {
+pub(super) async fn network(
+    lane: NetworkLane,
+    planned: Vec<Planned>,
+    pace: &LaneClock,
+) -> Result<()> {
     let mut progress = LaneProgress::default();
     for fault in &planned {
         sleep_until(pace.began + fault.at).await;
@@ -75,21 +95,34 @@ pub(super) async fn network(lane: NetworkLane, planned: Vec<Planned>, pace: &Lan
     Ok(())
 }
 
-async fn over_network(lane: &NetworkLane, planned: &Planned, pace: &LaneClock) -> Result<FaultOutcome> {
+async fn over_network(
+    lane: &NetworkLane,
+    planned: &Planned,
+    pace: &LaneClock,
+) -> Result<FaultOutcome> {
     let targets = lane.targets(planned).await;
     let nodes: Vec<NodeId> = targets.iter().filter_map(|(_, node)| *node).collect();
     let places: Vec<Place> = targets.iter().map(|(place, _)| *place).collect();
-    let fault = pace.recorder.fault(planned.fault, &nodes, &format!("{planned:?}")).await;
+    let fault = pace
+        .recorder
+        .fault(planned.fault, &nodes, &format!("{planned:?}"))
+        .await;
     let seen = lane.inject(planned, &places).await?;
     pace.say(planned, &names(&nodes), &seen.summary());
     fault.end(seen.installed, seen.evidence.clone()).await;
     Ok(seen)
 }
 
-pub(super) async fn nodes(mut lane: NodeLane<'_>, planned: Vec<Planned>, pace: &LaneClock) -> Result<()> {
+pub(super) async fn nodes(
+    mut lane: NodeLane<'_>,
+    planned: Vec<Planned>,
+    pace: &LaneClock,
+) -> Result<()> {
     let mut progress = LaneProgress::default();
     for fault in &planned {
-        lane.fleet.hold((pace.began + fault.at).saturating_duration_since(Instant::now())).await?;
+        lane.fleet
+            .hold((pace.began + fault.at).saturating_duration_since(Instant::now()))
+            .await?;
         if progress.wants(fault, pace) {
             progress.note(fault, &over_nodes(&mut lane, fault, pace).await?);
         }
@@ -97,15 +130,28 @@ pub(super) async fn nodes(mut lane: NodeLane<'_>, planned: Vec<Planned>, pace: &
     for fault in progress.retries(&planned) {
         over_nodes(&mut lane, &fault, pace).await?;
     }
-    lane.fleet.hold((pace.began + pace.length).saturating_duration_since(Instant::now())).await
+    lane.fleet
+        .hold((pace.began + pace.length).saturating_duration_since(Instant::now()))
+        .await
 }
 
-async fn over_nodes(lane: &mut NodeLane<'_>, planned: &Planned, pace: &LaneClock) -> Result<FaultOutcome> {
+async fn over_nodes(
+    lane: &mut NodeLane<'_>,
+    planned: &Planned,
+    pace: &LaneClock,
+) -> Result<FaultOutcome> {
     let places = lane.targets(planned).await;
     let nodes = lane.nodes(&places);
-    let fault = pace.recorder.fault(planned.fault, &nodes, &format!("{planned:?}")).await;
-    // What went wrong half way is no fault that was survived; whether the nodes come back is found out below.
-    let seen = lane.inject(planned, &places).await.unwrap_or_else(|error| FaultOutcome::indeterminate(format!("{error:#}")));
+    let fault = pace
+        .recorder
+        .fault(planned.fault, &nodes, &format!("{planned:?}"))
+        .await;
+    // What went wrong half way is no fault that was survived; whether the nodes come back is found
+    // out below.
+    let seen = lane
+        .inject(planned, &places)
+        .await
+        .unwrap_or_else(|error| FaultOutcome::indeterminate(format!("{error:#}")));
     pace.say(planned, &names(&nodes), &seen.summary());
     fault.end(seen.installed, seen.evidence.clone()).await;
     lane.recover().await?;
@@ -113,12 +159,21 @@ async fn over_nodes(lane: &mut NodeLane<'_>, planned: &Planned, pace: &LaneClock
 }
 
 /// The relay has work between its faults, too.
-pub(super) async fn relay(lane: Option<&mut RelayLane>, planned: Vec<Planned>, pace: &LaneClock) -> Result<()> {
+pub(super) async fn relay(
+    lane: Option<&mut RelayLane>,
+    planned: Vec<Planned>,
+    pace: &LaneClock,
+) -> Result<()> {
     let Some(lane) = lane else { return Ok(()) };
     let mut progress = LaneProgress::default();
     for fault in &planned {
         // Also a lane that is late has some.
-        lane.work((pace.began + fault.at).saturating_duration_since(Instant::now()).max(RELAY_REST_MIN)).await?;
+        lane.work(
+            (pace.began + fault.at)
+                .saturating_duration_since(Instant::now())
+                .max(RELAY_REST_MIN),
+        )
+        .await?;
         if progress.wants(fault, pace) {
             progress.note(fault, &over_relay(lane, fault, pace).await?);
         } else {
@@ -128,11 +183,19 @@ pub(super) async fn relay(lane: Option<&mut RelayLane>, planned: Vec<Planned>, p
     for fault in progress.retries(&planned) {
         over_relay(lane, &fault, pace).await?;
     }
-    lane.work((pace.began + pace.length).saturating_duration_since(Instant::now())).await
+    lane.work((pace.began + pace.length).saturating_duration_since(Instant::now()))
+        .await
 }
 
-async fn over_relay(lane: &mut RelayLane, planned: &Planned, pace: &LaneClock) -> Result<FaultOutcome> {
-    let fault = pace.recorder.fault(planned.fault, &[], &format!("{planned:?}")).await;
+async fn over_relay(
+    lane: &mut RelayLane,
+    planned: &Planned,
+    pace: &LaneClock,
+) -> Result<FaultOutcome> {
+    let fault = pace
+        .recorder
+        .fault(planned.fault, &[], &format!("{planned:?}"))
+        .await;
     let seen = lane.inject(planned).await?;
     pace.say(planned, "relay", &seen.summary());
     fault.end(seen.installed, seen.evidence.clone()).await;
@@ -141,5 +204,9 @@ async fn over_relay(lane: &mut RelayLane, planned: &Planned, pace: &LaneClock) -
 
 fn names(nodes: &[NodeId]) -> String {
     let names: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
-    format!("{} {}", if nodes.len() == 1 { "node" } else { "nodes" }, names.join(", "))
+    format!(
+        "{} {}",
+        if nodes.len() == 1 { "node" } else { "nodes" },
+        names.join(", ")
+    )
 }

@@ -62,7 +62,8 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Rules over a run: `trouble` is what kept the harness from doing its part, or the nodes from coming back.
+    /// Rules over a run: `trouble` is what kept the harness from doing its part, or the nodes from
+    /// coming back.
     #[must_use]
     pub fn of(
         order: &RunOptions,
@@ -72,9 +73,15 @@ impl Verdict {
         trouble: Vec<String>,
         (report, opinion): (&CheckReport, SecondOpinion),
     ) -> Self {
-        let checks: BTreeMap<String, String> =
-            report.judgements.iter().map(|(predicate, judgement)| (predicate.to_string(), word(judgement).to_owned())).collect();
-        let is_broken = !surprises.is_empty() || !relay_failures.is_empty() || !report.violated().is_empty() || !opinion.refuted.is_empty();
+        let checks: BTreeMap<String, String> = report
+            .judgements
+            .iter()
+            .map(|(predicate, judgement)| (predicate.to_string(), word(judgement).to_owned()))
+            .collect();
+        let is_broken = !surprises.is_empty()
+            || !relay_failures.is_empty()
+            || !report.violated().is_empty()
+            || !opinion.refuted.is_empty();
         let ruling = match (is_broken, trouble.is_empty() && report.passes()) {
             (true, _) => Ruling::Broken,
             (false, true) => Ruling::Holds,
@@ -82,10 +89,22 @@ impl Verdict {
         };
         let mut reasons = trouble;
         reasons.extend(relay_failures);
-        reasons.extend(surprises.iter().map(|it| format!("no fault explains how node {} ended ({}): {}", it.node, it.how, it.said)));
-        reasons.extend(opinion.refuted.iter().map(|lane| format!("the second checker finds no order for the operations of {lane:?}")));
-        let not_true = report.judgements.iter().filter(|(_, judgement)| !judgement.is_true());
-        reasons.extend(not_true.map(|(predicate, judgement)| format!("{predicate}: {}", why(judgement))));
+        reasons.extend(surprises.iter().map(|it| {
+            format!(
+                "no fault explains how node {} ended ({}): {}",
+                it.node, it.how, it.said
+            )
+        }));
+        reasons.extend(opinion.refuted.iter().map(|lane| {
+            format!("the second checker finds no order for the operations of {lane:?}")
+        }));
+        let not_true = report
+            .judgements
+            .iter()
+            .filter(|(_, judgement)| !judgement.is_true());
+        reasons.extend(
+            not_true.map(|(predicate, judgement)| format!("{predicate}: {}", why(judgement))),
+        );
         Self {
             version: 1,
             ruling,
@@ -114,7 +133,10 @@ fn why(judgement: &Judgement) -> String {
         Judgement::True => "true".to_owned(),
         Judgement::Unknown(why) => format!("unknown: {}", why.join("; ")),
         Judgement::False { anomalies, count } => {
-            let first = anomalies.first().map(|first| format!("{}: {}", first.name, first.detail)).unwrap_or_default();
+            let first = anomalies
+                .first()
+                .map(|first| format!("{}: {}", first.name, first.detail))
+                .unwrap_or_default();
             format!("false, {count} found; first: {first}")
         }
     }

@@ -1,4 +1,5 @@
-//! Backups under load, then the loss of every node, and a restore. The collectors run through all of it.
+//! Backups under load, then the loss of every node, and a restore. The collectors run through all
+//! of it.
 
 use std::{fs, time::Duration};
 
@@ -29,9 +30,18 @@ pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
     judge::put_in_force(stage).await?;
     let (mut writers, (newest, heard)) = (JoinSet::new(), watch::channel(0));
     for lane in 0..2 {
-        writers.spawn(send(stage.collector("gateway", lane)?, EventSource::of(&format!("lane-{lane}")), newest.clone()));
+        writers.spawn(send(
+            stage.collector("gateway", lane)?,
+            EventSource::of(&format!("lane-{lane}")),
+            newest.clone(),
+        ));
     }
-    let beyond = async |index| until("the collectors have written more", async || Some(*heard.borrow()).filter(|it| *it > index)).await;
+    let beyond = async |index| {
+        until("the collectors have written more", async || {
+            Some(*heard.borrow()).filter(|it| *it > index)
+        })
+        .await
+    };
     let (mut size, mut acknowledged) = (0, 0);
     for purpose in PURPOSES {
         acknowledged = beyond(size + stage.rng.between(BUNDLE, 2 * BUNDLE)).await?;
@@ -39,11 +49,18 @@ pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
     }
     stage.all_have(beyond(size + 20).await?).await?;
     stage.typed("checkpoint --out newest.checkpoint").await?;
-    let known = logs::note_size(&fs::read(stage.file("newest.checkpoint"))?).context("no checkpoint")?;
+    let known =
+        logs::note_size(&fs::read(stage.file("newest.checkpoint"))?).context("no checkpoint")?;
     let before = judge::read(&stage.client("admin")?, 0).await?;
     for purpose in PURPOSES {
-        let is_recorded = before.iter().any(|entry| memchr::memmem::find(entry, purpose.as_bytes()).is_some());
-        stage.findings.check(Predicate::BackupRecorded, is_recorded, || format!("no entry names the backup {purpose:?}"));
+        let is_recorded = before
+            .iter()
+            .any(|entry| memchr::memmem::find(entry, purpose.as_bytes()).is_some());
+        stage
+            .findings
+            .check(Predicate::BackupRecorded, is_recorded, || {
+                format!("no entry names the backup {purpose:?}")
+            });
     }
     for place in stage.running() {
         stage.cluster.kill(place)?;
@@ -53,16 +70,27 @@ pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
     loss::check_loss(stage, known, SurvivorState::Lagging).await?;
     beyond(logs::first(1)).await?;
     drop(heard);
-    let sources = writers.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
+    let sources = writers
+        .join_all()
+        .await
+        .into_iter()
+        .collect::<Result<Vec<_>>>()?;
 
     let after = judge::read(&stage.client("admin")?, 0).await?;
     let is_whole = after.len() as u64 > acknowledged && before.starts_with(&after);
-    stage
-        .findings
-        .check(Predicate::BackupWhole, is_whole, || format!("{} entries, and entry {acknowledged} was acknowledged", after.len()));
+    stage.findings.check(Predicate::BackupWhole, is_whole, || {
+        format!(
+            "{} entries, and entry {acknowledged} was acknowledged",
+            after.len()
+        )
+    });
     // A fresh backup verifies every signature that the restored node has.
     let again = stage.typed("backup of-the-restored").await;
-    stage.findings.check(Predicate::BackupWhole, again.is_ok(), || format!("{again:?}"));
+    stage
+        .findings
+        .check(Predicate::BackupWhole, again.is_ok(), || {
+            format!("{again:?}")
+        });
     judge::check_logs(stage, &sources).await?;
     judge::check_in_force(stage).await?;
     judge::check_forgeries(stage, &[0, 1]).await
@@ -70,18 +98,39 @@ pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
 
 /// Extends the backup, which has `had` entries, and returns its size.
 async fn back_up(stage: &mut ScenarioCluster, purpose: &str, had: u64) -> Result<u64> {
-    let told: serde_json::Value = serde_json::from_str(&stage.typed(&format!("backup backup --purpose {purpose} --output json")).await?)?;
-    let number =
-        |name: &str| told.get(name).and_then(|it| it.as_str()?.parse::<u64>().ok()).with_context(|| format!("no {name} in {told}"));
+    let told: serde_json::Value = serde_json::from_str(
+        &stage
+            .typed(&format!("backup backup --purpose {purpose} --output json"))
+            .await?,
+    )?;
+    let number = |name: &str| {
+        told.get(name)
+            .and_then(|it| it.as_str()?.parse::<u64>().ok())
+            .with_context(|| format!("no {name} in {told}"))
+    };
     let (size, fetched) = (number("size")?, number("fetched")?);
-    stage.findings.check(Predicate::OnlyNewFetched, fetched + had < size + BUNDLE, || format!("{fetched} fetched, from {had} to {size}"));
+    stage.findings.check(
+        Predicate::OnlyNewFetched,
+        fetched + had < size + BUNDLE,
+        || format!("{fetched} fetched, from {had} to {size}"),
+    );
     Ok(size)
 }
 
-/// Sends until it is stopped, whether or not a node responds. Then it rereads its source, as the manual requires after a loss.
-async fn send(mut collector: Collector, mut source: EventSource, newest: watch::Sender<u64>) -> Result<EventSource> {
+/// Sends until it is stopped, whether or not a node responds. Then it rereads its source, as the
+/// manual requires after a loss.
+async fn send(
+    mut collector: Collector,
+    mut source: EventSource,
+    newest: watch::Sender<u64>,
+) -> Result<EventSource> {
     while !newest.is_closed() {
-        if let Some(last) = collector.append(source.more(8)).await.ok().and_then(|appended| entries(&appended).pop()) {
+        if let Some(last) = collector
+            .append(source.more(8))
+            .await
+            .ok()
+            .and_then(|appended| entries(&appended).pop())
+        {
             newest.send_replace(last);
         }
         tokio::time::sleep(PACE).await;

@@ -5,13 +5,15 @@ use std::{collections::BTreeMap, fmt};
 /// A promise about the end of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Predicate {
-    /// Every event is in a log, where its receipt says; after a loss, once its source was read again.
+    /// Every event is in a log, where its receipt says; after a loss, once its source was read
+    /// again.
     NoneLost,
     /// No event is in the logs twice.
     NoneTwice,
     /// All nodes serve the same bytes of every log.
     Agreement,
-    /// Each genesis names size and root of the log before it, whose last entry names the successor unless it ended in a loss.
+    /// Each genesis names size and root of the log before it, whose last entry names the successor
+    /// unless it ended in a loss.
     Chained,
     /// A session's first entry in a log names its last entry, size and root in the log before.
     SessionsGoOn,
@@ -21,7 +23,8 @@ pub enum Predicate {
     ShortPause,
     /// The old log keeps all of the survivor's journal, committed or not.
     WholeJournal,
-    /// The genesis reports exactly the entries as lost that a known checkpoint covers and the survivor lacks.
+    /// The genesis reports exactly the entries as lost that a known checkpoint covers and the
+    /// survivor lacks.
     LossReported,
     /// Actions are denied from a loss of entries until responders confirm, and only then.
     DeniedUntilConfirmed,
@@ -29,7 +32,8 @@ pub enum Predicate {
     OldLogFenced,
     /// The new policy refuses checkpoints that the old log key and two old node keys forged.
     ForgeryRefused,
-    /// A restored node has every entry that was acknowledged before the backup began, byte for byte and with its signature.
+    /// A restored node has every entry that was acknowledged before the backup began, byte for byte
+    /// and with its signature.
     BackupWhole,
     /// The log has a record of each backup.
     BackupRecorded,
@@ -57,7 +61,12 @@ impl Findings {
         self.broken.is_empty() && self.unfinished.is_none()
     }
 
-    pub(super) fn check(&mut self, predicate: Predicate, holds: bool, otherwise: impl FnOnce() -> String) {
+    pub(super) fn check(
+        &mut self,
+        predicate: Predicate,
+        holds: bool,
+        otherwise: impl FnOnce() -> String,
+    ) {
         *self.checked.entry(predicate).or_default() += 1;
         if !holds {
             self.broken.entry(predicate).or_insert_with(otherwise);
@@ -71,9 +80,22 @@ impl Findings {
 
 impl fmt::Display for Findings {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let figures: Vec<_> = self.figures.iter().map(|(name, value)| format!("{name}: {value}")).collect();
-        writeln!(out, "  {}\n  checked: {:?}", figures.join(", "), self.checked)?;
-        self.broken.iter().try_for_each(|(predicate, how)| writeln!(out, "  BROKEN {predicate:?}: {how}"))?;
-        self.unfinished.iter().try_for_each(|why| writeln!(out, "  UNFINISHED: {why}"))
+        let figures: Vec<_> = self
+            .figures
+            .iter()
+            .map(|(name, value)| format!("{name}: {value}"))
+            .collect();
+        writeln!(
+            out,
+            "  {}\n  checked: {:?}",
+            figures.join(", "),
+            self.checked
+        )?;
+        self.broken
+            .iter()
+            .try_for_each(|(predicate, how)| writeln!(out, "  BROKEN {predicate:?}: {how}"))?;
+        self.unfinished
+            .iter()
+            .try_for_each(|why| writeln!(out, "  UNFINISHED: {why}"))
     }
 }

@@ -38,7 +38,10 @@ pub(super) struct KillPoint {
 
 pub(super) fn every_kill() -> Vec<Option<KillPoint>> {
     let victims: [&[usize]; 4] = [&[0], &[1], &[2], &[0, 1, 2]];
-    STEPS.into_iter().flat_map(|step| victims.map(|victims| Some(KillPoint { step, victims }))).collect()
+    STEPS
+        .into_iter()
+        .flat_map(|step| victims.map(|victims| Some(KillPoint { step, victims })))
+        .collect()
 }
 
 /// Ends one log for each of `changes`.
@@ -48,27 +51,51 @@ pub(super) async fn run(stage: &mut ScenarioCluster, changes: &[Option<KillPoint
     let (mut writers, mut progress) = (JoinSet::new(), Vec::new());
     for (lane, style) in (0..).zip([WriteMode::Appends, WriteMode::Streams, WriteMode::Proposes]) {
         let (newest, heard) = watch::channel(0);
-        writers.spawn(load::write(stage.collector("gateway", lane)?, style, newest));
+        writers.spawn(load::write(
+            stage.collector("gateway", lane)?,
+            style,
+            newest,
+        ));
         progress.push(heard);
     }
     for (log, kill) in (0..).zip(changes.iter().map(Some).chain([None])) {
         let busy = logs::first(log) + stage.rng.between(50, 300);
-        let is_busy = async || progress.iter().all(|newest| *newest.borrow() > busy).then_some(());
+        let is_busy = async || {
+            progress
+                .iter()
+                .all(|newest| *newest.borrow() > busy)
+                .then_some(())
+        };
         until(&format!("every writer has written to log {log}"), is_busy).await?;
         let leader = stage.all_have(busy).await?;
         match kill {
-            Some(Some(kill)) => end_with(stage, log, leader, *kill).await.with_context(|| format!("log {log}, {kill:?}"))?,
-            Some(None) => drop(stage.typed(&format!("log end --reason drill {REGISTRARS}")).await?),
+            Some(Some(kill)) => end_with(stage, log, leader, *kill)
+                .await
+                .with_context(|| format!("log {log}, {kill:?}"))?,
+            Some(None) => drop(
+                stage
+                    .typed(&format!("log end --reason drill {REGISTRARS}"))
+                    .await?,
+            ),
             None => (),
         }
     }
     drop(progress);
     let written = writers.join_all().await;
     let pause = written.iter().map(|it| it.pause).max().unwrap_or_default();
-    stage.findings.count("longest pause in ms", u64::try_from(pause.as_millis())?);
-    let errors: Vec<_> = written.iter().filter_map(|it| it.errors.first().cloned()).collect();
+    stage
+        .findings
+        .count("longest pause in ms", u64::try_from(pause.as_millis())?);
+    let errors: Vec<_> = written
+        .iter()
+        .filter_map(|it| it.errors.first().cloned())
+        .collect();
     if changes.iter().all(Option::is_none) {
-        stage.findings.check(Predicate::ShortPause, pause <= PAUSE_MAX && errors.is_empty(), || format!("{pause:.1?}, {errors:?}"));
+        stage.findings.check(
+            Predicate::ShortPause,
+            pause <= PAUSE_MAX && errors.is_empty(),
+            || format!("{pause:.1?}, {errors:?}"),
+        );
     }
     stage.collector("gateway", ASLEEP)?.close().await?;
     sources.extend(written.into_iter().map(|it| it.source));
@@ -81,29 +108,74 @@ pub(super) async fn run(stage: &mut ScenarioCluster, changes: &[Option<KillPoint
 
 /// Leaves a journal with a batch that the log has taken, and without its receipt.
 async fn crash_before_a_receipt(stage: &ScenarioCluster) -> Result<EventSource> {
-    let (mut source, mut collector, client) = (EventSource::of("asleep"), stage.collector("gateway", ASLEEP)?, stage.client("gateway")?);
+    let (mut source, mut collector, client) = (
+        EventSource::of("asleep"),
+        stage.collector("gateway", ASLEEP)?,
+        stage.client("gateway")?,
+    );
     collector.enqueue(source.more(3)).await?;
     let head = |link: Link| async move {
-        link.ingest_api().get_collector_head(v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: ASLEEP }).await
+        link.ingest_api()
+            .get_collector_head(v1::GetCollectorHeadRequest {
+                collector_id: "gateway".to_owned(),
+                lane: ASLEEP,
+            })
+            .await
     };
-    until("the log has the batch", async || client.call(head).await.ok()?.last.filter(|last| last.sequence == 1)).await?;
-    ensure!(collector.waiting() == 1, "the collector has its receipt already");
+    until("the log has the batch", async || {
+        client
+            .call(head)
+            .await
+            .ok()?
+            .last
+            .filter(|last| last.sequence == 1)
+    })
+    .await?;
+    ensure!(
+        collector.waiting() == 1,
+        "the collector has its receipt already"
+    );
     Ok(source)
 }
 
-async fn end_with(stage: &mut ScenarioCluster, log: u32, leader: usize, kill: KillPoint) -> Result<()> {
-    let victims: Vec<_> = kill.victims.iter().map(|offset| (leader + offset) % 3).collect();
-    let files: Vec<_> = victims.iter().map(|place| stage.wait_file(*place)).collect();
-    files.iter().try_for_each(|file| fs::write(file, kill.step))?;
+async fn end_with(
+    stage: &mut ScenarioCluster,
+    log: u32,
+    leader: usize,
+    kill: KillPoint,
+) -> Result<()> {
+    let victims: Vec<_> = kill
+        .victims
+        .iter()
+        .map(|offset| (leader + offset) % 3)
+        .collect();
+    let files: Vec<_> = victims
+        .iter()
+        .map(|place| stage.wait_file(*place))
+        .collect();
+    files
+        .iter()
+        .try_for_each(|file| fs::write(file, kill.step))?;
     let line = format!("log end --reason drill {REGISTRARS}");
     let ending = tokio::spawn(stage.command("proofline", &line).output());
-    until("a node is at the step", async || files.iter().find(|file| !file.exists())).await?;
-    victims.iter().try_for_each(|place| stage.cluster.kill(*place))?;
-    files.iter().filter(|file| file.exists()).try_for_each(fs::remove_file)?;
+    until("a node is at the step", async || {
+        files.iter().find(|file| !file.exists())
+    })
+    .await?;
+    victims
+        .iter()
+        .try_for_each(|place| stage.cluster.kill(*place))?;
+    files
+        .iter()
+        .filter(|file| file.exists())
+        .try_for_each(fs::remove_file)?;
     stage.findings.count("kills", victims.len() as u64);
     // Half of the single victims stay down until the others have finished without them.
     if victims.len() == 1 && stage.rng.below(2) == 0 {
-        until("the command has ended", async || ending.is_finished().then_some(())).await?;
+        until("the command has ended", async || {
+            ending.is_finished().then_some(())
+        })
+        .await?;
     }
     victims.iter().try_for_each(|place| stage.start(*place))?;
     let output = ending.await??;
@@ -111,7 +183,11 @@ async fn end_with(stage: &mut ScenarioCluster, log: u32, leader: usize, kill: Ki
     if !output.status.success() {
         // Only a kill before the order is committed may leave the operator to repeat the command.
         let has_ended = stage.client("admin")?.learn_logs().await?.newest() > log;
-        ensure!(!has_ended, "the log has ended, and the command says: {}", said(&output));
+        ensure!(
+            !has_ended,
+            "the log has ended, and the command says: {}",
+            said(&output)
+        );
         stage.findings.count("commands repeated", 1);
         stage.all_have(logs::first(log)).await?;
         stage.typed(&line).await?;

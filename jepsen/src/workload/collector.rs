@@ -1,4 +1,5 @@
-//! A collector that sends the same batch to several nodes at once until one responds, and reopens its lane at awkward moments.
+//! A collector that sends the same batch to several nodes at once until one responds, and reopens
+//! its lane at awkward moments.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -57,7 +58,9 @@ pub(super) async fn run(stage: WorkloadContext, lane: RegisteredLane) {
     let mut collector = Collector::new(stage, lane);
     while !collector.context.is_stopping() {
         collector.step().await;
-        let rest = collector.rng.below(collector.context.shape.rest_ms_max.saturating_add(1));
+        let rest = collector
+            .rng
+            .below(collector.context.shape.rest_ms_max.saturating_add(1));
         collector.context.pause(rest).await;
     }
     collector.finish().await;
@@ -68,7 +71,13 @@ impl Collector {
         let name = lane.chain.id.collector.clone();
         Self {
             rng: Random::of(stage.seed, &name),
-            maker: EventGenerator::new(stage.seed, &name, lane.chain.id.lane, &stage.tenant, stage.shape.payload_bytes_max),
+            maker: EventGenerator::new(
+                stage.seed,
+                &name,
+                lane.chain.id.lane,
+                &stage.tenant,
+                stage.shape.payload_bytes_max,
+            ),
             chain: lane.chain,
             connections: lane.connections,
             idle: Vec::new(),
@@ -104,13 +113,24 @@ impl Collector {
 
     pub(super) fn events(&mut self, count: u64, kind: EventKind) -> Vec<GeneratedEvent> {
         let session = |lot: &mut Random| self.context.families.session(lot);
-        (0..count).map(|_| self.maker.make(clock::now_unix_ns(), kind, &session(&mut self.rng), &mut self.rng)).collect()
+        (0..count)
+            .map(|_| {
+                self.maker.make(
+                    clock::now_unix_ns(),
+                    kind,
+                    &session(&mut self.rng),
+                    &mut self.rng,
+                )
+            })
+            .collect()
     }
 
     /// Sees events into the log, under whichever epoch takes them. No events close the epoch.
     pub(super) async fn deliver(&mut self, events: Vec<GeneratedEvent>, way: Way) {
         loop {
-            let Ok(Some(signed)) = self.chain.sign(events.clone()) else { return };
+            let Ok(Some(signed)) = self.chain.sign(events.clone()) else {
+                return;
+            };
             match self.settle(&signed, way).await {
                 BatchOutcome::Acknowledged => return self.remember(signed, way),
                 BatchOutcome::Open => return self.chain.abandon(),
@@ -143,11 +163,14 @@ impl Collector {
                     Outcome::Info { .. } => is_refused = false,
                 }
             }
-            // A batch that was definitely refused in every attempt may be abandoned: then it must never be in the log.
+            // A batch that was definitely refused in every attempt may be abandoned: then it must
+            // never be in the log.
             if is_refused && self.rng.below(GIVES_UP_ONE_OF) == 0 {
                 return BatchOutcome::Open;
             }
-            if self.context.is_stopping() && Instant::now() > *until.get_or_insert_with(|| Instant::now() + LAST_TRIES) {
+            if self.context.is_stopping()
+                && Instant::now() > *until.get_or_insert_with(|| Instant::now() + LAST_TRIES)
+            {
                 return BatchOutcome::Open;
             }
             tokio::time::sleep(Duration::from_millis(self.rng.between(30, 200))).await;
@@ -155,7 +178,12 @@ impl Collector {
     }
 
     /// Starts one attempt at each of these nodes.
-    async fn launch(&mut self, signed: &SignedBatch, way: Way, seats: Vec<NodeConnection>) -> mpsc::Receiver<Outcome> {
+    async fn launch(
+        &mut self,
+        signed: &SignedBatch,
+        way: Way,
+        seats: Vec<NodeConnection>,
+    ) -> mpsc::Receiver<Outcome> {
         let (sender, answers) = mpsc::channel(seats.len());
         for seat in seats {
             let mut actor = self.actor().await;
@@ -176,9 +204,12 @@ impl Collector {
             self.idle.extend(ended);
         }
         while self.tries.len() > STRAGGLERS_MAX {
-            self.idle.extend(self.tries.join_next().await.and_then(Result::ok));
+            self.idle
+                .extend(self.tries.join_next().await.and_then(Result::ok));
         }
-        self.idle.pop().unwrap_or_else(|| self.context.recorder.actor())
+        self.idle
+            .pop()
+            .unwrap_or_else(|| self.context.recorder.actor())
     }
 
     pub(super) fn take_back(&mut self, actor: Actor) {
@@ -188,11 +219,21 @@ impl Collector {
     /// Opens the lane, by one opening that is sent again until it is answered.
     pub(super) async fn open(&mut self) {
         let nonce = nonce(&mut self.rng);
-        let Some(open) = self.chain.opening(nonce) else { return };
+        let Some(open) = self.chain.opening(nonce) else {
+            return;
+        };
         while !self.context.is_stopping() {
             let seat = self.connections.any(&mut self.rng);
             let mut actor = self.actor().await;
-            let answer = open_lane(&self.context, &mut actor, &seat, &self.chain.id, open.clone(), nonce).await;
+            let answer = open_lane(
+                &self.context,
+                &mut actor,
+                &seat,
+                &self.chain.id,
+                open.clone(),
+                nonce,
+            )
+            .await;
             self.take_back(actor);
             if let Some(answer) = answer {
                 return self.chain.opened(&answer);
@@ -202,11 +243,14 @@ impl Collector {
         self.chain.abandon();
     }
 
-    /// Opens the lane anew while a batch of the old epoch is on its way: it must be in the log once, or never.
+    /// Opens the lane anew while a batch of the old epoch is on its way: it must be in the log
+    /// once, or never.
     async fn race_an_opening(&mut self) {
         let count = self.rng.between(1, self.context.shape.batch_events_max);
         let events = self.events(count, EventKind::Note);
-        let Ok(Some(signed)) = self.chain.sign(events.clone()) else { return };
+        let Ok(Some(signed)) = self.chain.sign(events.clone()) else {
+            return;
+        };
         let seats = self.connections.several(2, &mut self.rng);
         let answers = self.launch(&signed, Way::Append, seats).await;
         self.open().await;
@@ -221,17 +265,24 @@ impl Collector {
     /// Sends a batch again that was acknowledged some time ago: the answer must be the first one.
     async fn send_again(&mut self) {
         let place = self.rng.index_below(self.remembered.len());
-        let Some((signed, way)) = self.remembered.get(place).cloned() else { return };
+        let Some((signed, way)) = self.remembered.get(place).cloned() else {
+            return;
+        };
         let seat = self.connections.any(&mut self.rng);
         drop(self.launch(&signed, way, vec![seat]).await);
     }
 
-    /// Signs a second batch at a position where one was acknowledged. The log must record the equivocation.
+    /// Signs a second batch at a position where one was acknowledged. The log must record the
+    /// equivocation.
     async fn equivocate(&mut self) {
         let place = self.rng.index_below(self.remembered.len());
-        let Some(first) = self.remembered.get(place).map(|(signed, _)| signed.clone()) else { return };
+        let Some(first) = self.remembered.get(place).map(|(signed, _)| signed.clone()) else {
+            return;
+        };
         let events = self.events(1, EventKind::Note);
-        let Ok(second) = self.chain.sign_again(&first, events) else { return };
+        let Ok(second) = self.chain.sign_again(&first, events) else {
+            return;
+        };
         let (seat, mut actor) = (self.connections.any(&mut self.rng), self.actor().await);
         equivocate(&self.context, &mut actor, &seat, &second).await;
         self.take_back(actor);
@@ -240,11 +291,29 @@ impl Collector {
     async fn read_head(&mut self) {
         let seat = self.connections.any(&mut self.rng);
         let mut actor = self.actor().await;
-        let open = actor.begin(seat.node, Action::Head { lane: self.chain.id.clone() }).await;
+        let open = actor
+            .begin(
+                seat.node,
+                Action::Head {
+                    lane: self.chain.id.clone(),
+                },
+            )
+            .await;
         let mut ingest = seat.link.ingest_api();
-        let request = v1::GetCollectorHeadRequest { collector_id: self.chain.id.collector.clone(), lane: self.chain.id.lane };
-        let answer = timed(self.context.attempt_time(), ingest.get_collector_head(request)).await;
-        open.end(read_outcome(answer.map(|answer| Answer::Head { epoch: answer.epoch, last: head(answer.last.as_ref()) }))).await;
+        let request = v1::GetCollectorHeadRequest {
+            collector_id: self.chain.id.collector.clone(),
+            lane: self.chain.id.lane,
+        };
+        let answer = timed(
+            self.context.attempt_time(),
+            ingest.get_collector_head(request),
+        )
+        .await;
+        open.end(read_outcome(answer.map(|answer| Answer::Head {
+            epoch: answer.epoch,
+            last: head(answer.last.as_ref()),
+        })))
+        .await;
         self.take_back(actor);
     }
 

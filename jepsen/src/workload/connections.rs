@@ -21,10 +21,19 @@ pub(super) struct NodeConnections(Arc<[NodeConnection]>);
 impl NodeConnections {
     pub(super) fn of(profile: &Profile, nodes: &[NodeId]) -> Result<Self, WorkloadError> {
         if profile.endpoints.len() != nodes.len() {
-            return Err(WorkloadError::OtherNodes { nodes: nodes.len(), endpoints: profile.endpoints.len() });
+            return Err(WorkloadError::OtherNodes {
+                nodes: nodes.len(),
+                endpoints: profile.endpoints.len(),
+            });
         }
         let client = Client::connect(profile, RetryPolicy::default())?;
-        let seats = nodes.iter().zip(client.links()).map(|(node, link)| NodeConnection { node: *node, link: link.clone() });
+        let seats = nodes
+            .iter()
+            .zip(client.links())
+            .map(|(node, link)| NodeConnection {
+                node: *node,
+                link: link.clone(),
+            });
         Ok(Self(seats.collect()))
     }
 
@@ -33,7 +42,10 @@ impl NodeConnections {
     }
 
     /// Returns a random node. There is always one: a profile without endpoints is refused.
-    #[expect(clippy::indexing_slicing, reason = "a place by lot among the seats, of which there is at least one")]
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "a place by lot among the seats, of which there is at least one"
+    )]
     pub(super) fn any(&self, lot: &mut Random) -> NodeConnection {
         self.0[lot.index_below(self.0.len())].clone()
     }

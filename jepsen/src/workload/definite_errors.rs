@@ -6,7 +6,8 @@ use tonic_types::StatusExt as _;
 
 use crate::history::{Answer, Outcome};
 
-/// Reasons that mean this attempt had no effect, and will have none. Every other error leaves the outcome of a write unknown.
+/// Reasons that mean this attempt had no effect, and will have none. Every other error leaves the
+/// outcome of a write unknown.
 pub const DEFINITE_REFUSALS: [Reason; 35] = [
     Reason::AlreadyContained,
     Reason::AlreadyDone,
@@ -45,8 +46,8 @@ pub const DEFINITE_REFUSALS: [Reason; 35] = [
     Reason::WrongSequence,
 ];
 
-/// Reasons that mean a batch is not in the log, and no attempt, earlier or later, will put it there. The ledger looks for the batch itself
-/// before it gives them.
+/// Reasons that mean a batch is not in the log, and no attempt, earlier or later, will put it
+/// there. The ledger looks for the batch itself before it gives them.
 pub const PERMANENT_REFUSALS: [Reason; 2] = [Reason::EpochClosed, Reason::EpochFenced];
 
 /// Returns the reason that a node gave, and a value that stands with it.
@@ -65,11 +66,14 @@ pub fn write_outcome(answer: Result<Answer, Status>) -> Outcome {
         Err(status) => status,
     };
     match refusal_of(&status, "") {
-        Some((reason, _)) if DEFINITE_REFUSALS.contains(&Reason::parse(&reason)) => {
-            Outcome::Fail { for_good: PERMANENT_REFUSALS.contains(&Reason::parse(&reason)), reason }
-        }
+        Some((reason, _)) if DEFINITE_REFUSALS.contains(&Reason::parse(&reason)) => Outcome::Fail {
+            for_good: PERMANENT_REFUSALS.contains(&Reason::parse(&reason)),
+            reason,
+        },
         Some((reason, _)) => Outcome::Info { reason },
-        None => Outcome::Info { reason: format!("{:?}: {}", status.code(), status.message()) },
+        None => Outcome::Info {
+            reason: format!("{:?}: {}", status.code(), status.message()),
+        },
     }
 }
 
@@ -78,8 +82,14 @@ pub(super) fn read_outcome(answer: Result<Answer, Status>) -> Outcome {
     match answer {
         Ok(answer) => Outcome::Ok { answer },
         Err(status) => {
-            let reason = refusal_of(&status, "").map_or_else(|| format!("{:?}: {}", status.code(), status.message()), |(reason, _)| reason);
-            Outcome::Fail { reason, for_good: false }
+            let reason = refusal_of(&status, "").map_or_else(
+                || format!("{:?}: {}", status.code(), status.message()),
+                |(reason, _)| reason,
+            );
+            Outcome::Fail {
+                reason,
+                for_good: false,
+            }
         }
     }
 }
@@ -95,24 +105,45 @@ mod tests {
 
     fn refused(reason: &str) -> Outcome {
         let details = ErrorDetails::with_error_info(reason, "proofline", HashMap::new());
-        write_outcome(Err(Status::with_error_details(Code::Unavailable, "no", details)))
+        write_outcome(Err(Status::with_error_details(
+            Code::Unavailable,
+            "no",
+            details,
+        )))
     }
 
     #[test]
     fn only_reasons_that_promise_it_count_as_not_done() {
-        assert!(matches!(refused("NO_LEADER"), Outcome::Fail { for_good: false, .. }));
-        assert!(matches!(refused("EPOCH_FENCED"), Outcome::Fail { for_good: true, .. }));
+        assert!(matches!(
+            refused("NO_LEADER"),
+            Outcome::Fail {
+                for_good: false,
+                ..
+            }
+        ));
+        assert!(matches!(
+            refused("EPOCH_FENCED"),
+            Outcome::Fail { for_good: true, .. }
+        ));
         for unknown in ["FATE_UNKNOWN", "STORE_FAULT", "A_REASON_OF_TOMORROW"] {
-            assert!(matches!(refused(unknown), Outcome::Info { .. }), "{unknown}");
+            assert!(
+                matches!(refused(unknown), Outcome::Info { .. }),
+                "{unknown}"
+            );
         }
-        assert!(matches!(write_outcome(Err(Status::unavailable("connection reset"))), Outcome::Info { .. }));
+        assert!(matches!(
+            write_outcome(Err(Status::unavailable("connection reset"))),
+            Outcome::Info { .. }
+        ));
     }
 
     #[test]
     fn the_lists_are_sorted_and_one_is_part_of_the_other() {
         assert!(
             DEFINITE_REFUSALS.is_sorted_by_key(|reason| reason.as_str())
-                && PERMANENT_REFUSALS.iter().all(|reason| DEFINITE_REFUSALS.contains(reason))
+                && PERMANENT_REFUSALS
+                    .iter()
+                    .all(|reason| DEFINITE_REFUSALS.contains(reason))
         );
     }
 }

@@ -41,15 +41,26 @@ pub struct CollectorIdentity {
 }
 
 /// Makes certificates and keys for as many collectors as the shape has.
-pub(super) fn add_collectors(plan: &Plan, seed: u64, prefix: &str, shape: &WorkloadShape) -> Result<Vec<CollectorIdentity>, WorkloadError> {
+pub(super) fn add_collectors(
+    plan: &Plan,
+    seed: u64,
+    prefix: &str,
+    shape: &WorkloadShape,
+) -> Result<Vec<CollectorIdentity>, WorkloadError> {
     let identity = |place: usize| {
         let id = format!("{prefix}collector-{place}");
         let what = format!("making a certificate for {id}");
-        let profile = plan.add_client(&id).map_err(|source| WorkloadError::Identity { what, source })?;
-        let key = Arc::new(SigningKey::from_bytes(&Digest::of(format!("{seed}/{id}").as_bytes()).0));
+        let profile = plan
+            .add_client(&id)
+            .map_err(|source| WorkloadError::Identity { what, source })?;
+        let key = Arc::new(SigningKey::from_bytes(
+            &Digest::of(format!("{seed}/{id}").as_bytes()).0,
+        ));
         Ok(CollectorIdentity { id, profile, key })
     };
-    (0..shape.collectors + shape.streams).map(identity).collect()
+    (0..shape.collectors + shape.streams)
+        .map(identity)
+        .collect()
 }
 
 /// Operators with their keys.
@@ -59,19 +70,36 @@ impl Operators {
     pub(super) fn load(files: &[(String, PathBuf)]) -> Result<Self, WorkloadError> {
         let load = |(name, file): &(String, PathBuf)| match read_key(file) {
             Ok(key) => Ok((name.clone(), key)),
-            Err(error) => Err(WorkloadError::Identity { what: format!("reading the key of {name}"), source: error.into() }),
+            Err(error) => Err(WorkloadError::Identity {
+                what: format!("reading the key of {name}"),
+                source: error.into(),
+            }),
         };
         files.iter().map(load).collect::<Result<_, _>>().map(Self)
     }
 
     /// Makes a command that the named operators sign.
-    pub(super) fn sign(&self, origin: &str, by: &[&str], command: Command) -> Option<PreparedCommand> {
+    pub(super) fn sign(
+        &self,
+        origin: &str,
+        by: &[&str],
+        command: Command,
+    ) -> Option<PreparedCommand> {
         let signatory = |name: &&str| {
             let (operator_id, key) = self.0.iter().find(|(known, _)| known == name)?;
-            Some(Signatory { operator_id: operator_id.clone(), key: key.clone() })
+            Some(Signatory {
+                operator_id: operator_id.clone(),
+                key: key.clone(),
+            })
         };
         let signatories: Vec<_> = by.iter().map(signatory).collect::<Option<_>>()?;
-        let command = sign_command(origin, command, SystemTime::now() + COMMAND_LIFE, &signatories).ok()?;
+        let command = sign_command(
+            origin,
+            command,
+            SystemTime::now() + COMMAND_LIFE,
+            &signatories,
+        )
+        .ok()?;
         let nonce = Nonce(command.nonce.as_slice().try_into().ok()?);
         Some(PreparedCommand { command, nonce })
     }
@@ -93,19 +121,29 @@ pub(super) async fn submit(
 ) -> Outcome {
     let open = actor.begin(seat.node, action).await;
     let mut control = seat.link.control_api();
-    let answer =
-        timed(stage.attempt_time(), control.submit_command(v1::SubmitCommandRequest { command: Some(signed.command.clone()) })).await;
+    let answer = timed(
+        stage.attempt_time(),
+        control.submit_command(v1::SubmitCommandRequest {
+            command: Some(signed.command.clone()),
+        }),
+    )
+    .await;
     let outcome = write_outcome(commanded(answer));
     open.end(outcome.clone()).await;
     outcome
 }
 
-/// A replay of a command with our own nonce is our own success: the response to an earlier attempt was lost.
+/// A replay of a command with our own nonce is our own success: the response to an earlier attempt
+/// was lost.
 fn commanded(answer: Result<v1::SubmitCommandResponse, Status>) -> Result<Answer, Status> {
     match answer {
-        Ok(answer) => Ok(Answer::Commanded { index: answer.index }),
+        Ok(answer) => Ok(Answer::Commanded {
+            index: answer.index,
+        }),
         Err(status) => match refusal_of(&status, "entry") {
-            Some((reason, Some(index))) if reason == Reason::CommandReplayed.as_str() => Ok(Answer::Commanded { index }),
+            Some((reason, Some(index))) if reason == Reason::CommandReplayed.as_str() => {
+                Ok(Answer::Commanded { index })
+            }
             _ => Err(status),
         },
     }
@@ -139,12 +177,21 @@ pub(super) async fn register(
             payload_bytes_per_hour: 0,
             no_history: false,
         });
-        let refused = |reason: &str| WorkloadError::NotRegistered { collector: identity.id.clone(), reason: reason.to_owned() };
-        let signed = operators.sign(&config.origin, &["alice"], registration).ok_or_else(|| refused("the command cannot be signed"))?;
-        register_one(stage, &mut actor, admin, &identity.id, &signed).await.map_err(|reason| refused(&reason))?;
+        let refused = |reason: &str| WorkloadError::NotRegistered {
+            collector: identity.id.clone(),
+            reason: reason.to_owned(),
+        };
+        let signed = operators
+            .sign(&config.origin, &["alice"], registration)
+            .ok_or_else(|| refused("the command cannot be signed"))?;
+        register_one(stage, &mut actor, admin, &identity.id, &signed)
+            .await
+            .map_err(|reason| refused(&reason))?;
         let reach = NodeConnections::of(&Profile::load(&identity.profile)?, &config.nodes)?;
-        lanes
-            .push(RegisteredLane { chain: LaneChain::new(&config.origin, &identity.id, 0, Arc::clone(&identity.key)), connections: reach });
+        lanes.push(RegisteredLane {
+            chain: LaneChain::new(&config.origin, &identity.id, 0, Arc::clone(&identity.key)),
+            connections: reach,
+        });
     }
     Ok(lanes)
 }
@@ -162,7 +209,10 @@ async fn register_one(
         if Instant::now() >= until {
             break;
         }
-        let action = Action::Govern { what: format!("register {collector}"), nonce: signed.nonce };
+        let action = Action::Govern {
+            what: format!("register {collector}"),
+            nonce: signed.nonce,
+        };
         match submit(stage, actor, seat, action, signed).await {
             Outcome::Ok { .. } => return Ok(()),
             Outcome::Fail { reason, .. } | Outcome::Info { reason } => last = reason,

@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use proofline_client::{
-    Client, Collector, LaneName, LaneSigner, PayloadState, PayloadUpload, Profile, RetryPolicy, SourceEvent, commit_to, generate_key,
+    Client, Collector, LaneName, LaneSigner, PayloadState, PayloadUpload, Profile, RetryPolicy,
+    SourceEvent, commit_to, generate_key,
 };
 use proofline_cluster::{ORIGIN, TENANT, spiffe};
 use proofline_proto::{
@@ -25,7 +26,10 @@ use crate::{
 };
 
 const UPLOAD_INTERVAL: Duration = Duration::from_millis(250);
-const RETRY: RetryPolicy = RetryPolicy { within: Duration::from_secs(10), attempt: Duration::from_secs(3) };
+const RETRY: RetryPolicy = RetryPolicy {
+    within: Duration::from_secs(10),
+    attempt: Duration::from_secs(3),
+};
 /// How long a node may take to return every payload.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const SALT: [u8; 32] = [5; 32];
@@ -54,14 +58,35 @@ impl PayloadWorkload {
             vantages: vec![v1::Vantage::GatewayObserved.into()],
             ..Default::default()
         };
-        fleet.govern(observer, "register the collector of payloads", Action::RegisterCollector(registration), &[]).await?;
+        fleet
+            .govern(
+                observer,
+                "register the collector of payloads",
+                Action::RegisterCollector(registration),
+                &[],
+            )
+            .await?;
 
-        let client = Client::connect(&Profile::load(&fleet.plan.add_client(PAYLOAD_COLLECTOR)?)?, RETRY)?;
-        let lane = LaneName { origin: ORIGIN.to_owned(), collector_id: PAYLOAD_COLLECTOR.to_owned(), lane: 0 };
-        let collector = Collector::open(client.clone(), LaneSigner::new(lane, Arc::new(key)), &fleet.directory().join("payload-journal"))?;
+        let client = Client::connect(
+            &Profile::load(&fleet.plan.add_client(PAYLOAD_COLLECTOR)?)?,
+            RETRY,
+        )?;
+        let lane = LaneName {
+            origin: ORIGIN.to_owned(),
+            collector_id: PAYLOAD_COLLECTOR.to_owned(),
+            lane: 0,
+        };
+        let collector = Collector::open(
+            client.clone(),
+            LaneSigner::new(lane, Arc::new(key)),
+            &fleet.directory().join("payload-journal"),
+        )?;
 
         let (stop, stopped) = oneshot::channel();
-        Ok(Self { stop, task: tokio::spawn(upload(collector, client, fleet.recorder().clone(), stopped)) })
+        Ok(Self {
+            stop,
+            task: tokio::spawn(upload(collector, client, fleet.recorder().clone(), stopped)),
+        })
     }
 
     /// Stops, and returns the acknowledged uploads.
@@ -75,7 +100,12 @@ impl PayloadWorkload {
 }
 
 /// A failed attempt is skipped: only acknowledged uploads are judged.
-async fn upload(mut collector: Collector, client: Client, recorder: Recorder, mut stopped: oneshot::Receiver<()>) -> Vec<PayloadUpload> {
+async fn upload(
+    mut collector: Collector,
+    client: Client,
+    recorder: Recorder,
+    mut stopped: oneshot::Receiver<()>,
+) -> Vec<PayloadUpload> {
     let mut stored = Vec::new();
     for number in 0_u64.. {
         tokio::select! {
@@ -84,14 +114,41 @@ async fn upload(mut collector: Collector, client: Client, recorder: Recorder, mu
         }
 
         let mut content = vec![0; CONTENT_BYTES];
-        blake3::Hasher::new().update(&number.to_be_bytes()).finalize_xof().fill(&mut content);
-        let commitment = commit_to(content::ARGUMENTS, "application/octet-stream", &SALT, &content);
+        blake3::Hasher::new()
+            .update(&number.to_be_bytes())
+            .finalize_xof()
+            .fill(&mut content);
+        let commitment = commit_to(
+            content::ARGUMENTS,
+            "application/octet-stream",
+            &SALT,
+            &content,
+        );
         let digest = commitment.digest.clone();
-        let appended = collector.append(vec![SourceEvent { event: event(number, commitment).encode_to_vec().into(), source: None }]).await;
-        let Some(index) = appended.ok().and_then(|report| Some(report.receipts.last()?.first_index)) else { continue };
+        let appended = collector
+            .append(vec![SourceEvent {
+                event: event(number, commitment).encode_to_vec().into(),
+                source: None,
+            }])
+            .await;
+        let Some(index) = appended
+            .ok()
+            .and_then(|report| Some(report.receipts.last()?.first_index))
+        else {
+            continue;
+        };
 
-        let upload = PayloadUpload { index, digest, salt: SALT.to_vec(), content };
-        if client.put_payloads(PAYLOAD_COLLECTOR, vec![upload.clone()]).await.is_ok_and(|results| results.iter().all(Result::is_ok)) {
+        let upload = PayloadUpload {
+            index,
+            digest,
+            salt: SALT.to_vec(),
+            content,
+        };
+        if client
+            .put_payloads(PAYLOAD_COLLECTOR, vec![upload.clone()])
+            .await
+            .is_ok_and(|results| results.iter().all(Result::is_ok))
+        {
             recorder.mark(Mark::PayloadStored { index }).await;
             stored.push(upload);
         }
@@ -101,18 +158,39 @@ async fn upload(mut collector: Collector, client: Client, recorder: Recorder, mu
 
 /// Three people take turns, so that a node has several keys.
 fn event(number: u64, commitment: v1::Commitment) -> v1::Event {
-    let person = v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: format!("person-{}", number % 3), ..Default::default() };
-    let agent = v1::Agent { agent_id: "uploader".to_owned(), ..Default::default() };
-    let tool = v1::Tool { name: "upload".to_owned(), ..Default::default() };
-    let intent = v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), tool: Some(tool), ..Default::default() };
+    let person = v1::Principal {
+        kind: v1::PrincipalKind::Human.into(),
+        subject: format!("person-{}", number % 3),
+        ..Default::default()
+    };
+    let agent = v1::Agent {
+        agent_id: "uploader".to_owned(),
+        ..Default::default()
+    };
+    let tool = v1::Tool {
+        name: "upload".to_owned(),
+        ..Default::default()
+    };
+    let intent = v1::ActionIntent {
+        verb: v1::ActionVerb::ToolCall.into(),
+        tool: Some(tool),
+        ..Default::default()
+    };
 
     v1::Event {
         event_id: [*b"payloads", number.to_be_bytes()].concat(),
         tenant_id: TENANT.to_owned(),
         observed_unix_ns: proofline_proto::clock::now_unix_ns(),
         vantage: v1::Vantage::GatewayObserved.into(),
-        session: Some(v1::SessionRef { session_id: format!("upload-{number}"), ..Default::default() }),
-        attribution: Some(v1::Attribution { initiator: Some(person), agent: Some(agent), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: format!("upload-{number}"),
+            ..Default::default()
+        }),
+        attribution: Some(v1::Attribution {
+            initiator: Some(person),
+            agent: Some(agent),
+            ..Default::default()
+        }),
         payloads: vec![commitment],
         body: Some(v1::event::Body::ActionIntent(intent)),
         ..Default::default()
@@ -123,39 +201,64 @@ fn event(number: u64, commitment: v1::Commitment) -> v1::Event {
 ///
 /// # Errors
 /// When the entries or the status cannot be read.
-pub async fn read_payloads(fleet: &Fleet, observer: &ClusterObserver, uploads: &[PayloadUpload]) -> Result<()> {
+pub async fn read_payloads(
+    fleet: &Fleet,
+    observer: &ClusterObserver,
+    uploads: &[PayloadUpload],
+) -> Result<()> {
     let auditor = Client::connect(&Profile::load(&fleet.plan.profile("auditor"))?, RETRY)?;
     auditor.all_published().await?;
     let mut entries = Vec::new();
     for upload in uploads {
-        entries.push(LogEntry::parse(&auditor.entry(EntryIndex(upload.index)).await?)?);
+        entries.push(LogEntry::parse(
+            &auditor.entry(EntryIndex(upload.index)).await?,
+        )?);
     }
 
     for (place, node) in fleet.nodes().into_iter().enumerate() {
         let client = auditor.pinned(place).context("the profile lacks a node")?;
         for index in intact(&client, node, &entries, uploads).await {
-            fleet.recorder().mark(Mark::PayloadRead { node, index }).await;
+            fleet
+                .recorder()
+                .mark(Mark::PayloadRead { node, index })
+                .await;
         }
     }
 
     let view = observer.view().await.context("no node gives the status")?;
     for node in view.reporting("payloads_damaged").collect::<Vec<_>>() {
-        fleet.recorder().mark(Mark::PayloadLossReported { node }).await;
+        fleet
+            .recorder()
+            .mark(Mark::PayloadLossReported { node })
+            .await;
     }
     Ok(())
 }
 
-/// Returns the entries whose payloads a node returns as they were uploaded. It gets time to fetch what it lacks.
-async fn intact(client: &Client, node: NodeId, entries: &[LogEntry], uploads: &[PayloadUpload]) -> Vec<u64> {
+/// Returns the entries whose payloads a node returns as they were uploaded. It gets time to fetch
+/// what it lacks.
+async fn intact(
+    client: &Client,
+    node: NodeId,
+    entries: &[LogEntry],
+    uploads: &[PayloadUpload],
+) -> Vec<u64> {
     let until = Instant::now() + READ_TIMEOUT;
     loop {
-        let items = client.read_content(entries, &[ContentKind::Arguments], "the end of a run").await.unwrap_or_else(|error| {
-            eprintln!("  node {} returns no payloads: {error}", node.0);
-            Vec::new()
-        });
+        let items = client
+            .read_content(entries, &[ContentKind::Arguments], "the end of a run")
+            .await
+            .unwrap_or_else(|error| {
+                eprintln!("  node {} returns no payloads: {error}", node.0);
+                Vec::new()
+            });
         let is_intact = |state: &PayloadState, upload: &PayloadUpload| matches!(state, PayloadState::Given { content, .. } if *content == upload.content);
-        let found: Vec<_> =
-            items.iter().zip(uploads).filter(|(item, upload)| is_intact(&item.state, upload)).map(|(_, upload)| upload.index).collect();
+        let found: Vec<_> = items
+            .iter()
+            .zip(uploads)
+            .filter(|(item, upload)| is_intact(&item.state, upload))
+            .map(|(_, upload)| upload.index)
+            .collect();
 
         if found.len() == uploads.len() || Instant::now() > until {
             return found;

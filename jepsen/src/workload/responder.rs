@@ -1,4 +1,5 @@
-//! A responder that revokes sessions while events of them and their descendants arrive through every node.
+//! A responder that revokes sessions while events of them and their descendants arrive through
+//! every node.
 
 use proofline_proto::{
     Reason,
@@ -17,8 +18,13 @@ use crate::{
 };
 
 pub(super) async fn run(stage: WorkloadContext, admin: NodeConnections, operators: Operators) {
-    let mut responder =
-        Responder { rng: Random::of(stage.seed, "responder"), actor: stage.recorder.actor(), context: stage, admin, operators };
+    let mut responder = Responder {
+        rng: Random::of(stage.seed, "responder"),
+        actor: stage.recorder.actor(),
+        context: stage,
+        admin,
+        operators,
+    };
     while !responder.context.is_stopping() {
         let every = responder.context.shape.revokes_every_ms;
         let wait = responder.rng.between(every / 2, every + every / 2);
@@ -41,7 +47,11 @@ struct Responder {
 impl Responder {
     async fn revoke(&mut self) {
         let session = self.context.families.to_revoke(&mut self.rng).id;
-        let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: self.context.tenant.to_string(), id: session.clone() };
+        let target = v1::Target {
+            kind: v1::TargetKind::Session.into(),
+            tenant_id: self.context.tenant.to_string(),
+            id: session.clone(),
+        };
         let contain = Command::Contain(v1::Contain {
             target: Some(target),
             action: v1::ContainmentAction::RevokeSession.into(),
@@ -49,8 +59,12 @@ impl Responder {
             incident_id: String::new(),
             ..Default::default()
         });
-        let Some((seat, index)) =
-            self.submit_with_retry(&["rita"], contain, |nonce| Action::Revoke { session: session.clone(), nonce }).await
+        let Some((seat, index)) = self
+            .submit_with_retry(&["rita"], contain, |nonce| Action::Revoke {
+                session: session.clone(),
+                nonce,
+            })
+            .await
         else {
             return;
         };
@@ -60,13 +74,21 @@ impl Responder {
         let wait = self.rng.between(100, 700);
         self.context.pause(wait).await;
         if let Some(containment) = self.number(&seat, index).await {
-            let release =
-                Command::Release(v1::Release { containment_id: containment, reason: "looked into".to_owned(), ..Default::default() });
-            self.submit_with_retry(&["rita", "sam"], release, |nonce| Action::Release { containment, nonce }).await;
+            let release = Command::Release(v1::Release {
+                containment_id: containment,
+                reason: "looked into".to_owned(),
+                ..Default::default()
+            });
+            self.submit_with_retry(&["rita", "sam"], release, |nonce| Action::Release {
+                containment,
+                nonce,
+            })
+            .await;
         }
     }
 
-    /// Retries one command on one node after another until its outcome is known. Returns the node that responded, and the entry.
+    /// Retries one command on one node after another until its outcome is known. Returns the node
+    /// that responded, and the entry.
     async fn submit_with_retry(
         &mut self,
         by: &[&str],
@@ -76,8 +98,18 @@ impl Responder {
         let signed = self.operators.sign(&self.context.origin, by, command)?;
         loop {
             let seat = self.admin.any(&mut self.rng);
-            match submit(&self.context, &mut self.actor, &seat, action(signed.nonce), &signed).await {
-                Outcome::Ok { answer: Answer::Commanded { index } } => return Some((seat, index)),
+            match submit(
+                &self.context,
+                &mut self.actor,
+                &seat,
+                action(signed.nonce),
+                &signed,
+            )
+            .await
+            {
+                Outcome::Ok {
+                    answer: Answer::Commanded { index },
+                } => return Some((seat, index)),
                 Outcome::Fail { reason, .. } if is_final(&reason) => return None,
                 Outcome::Ok { .. } | Outcome::Fail { .. } | Outcome::Info { .. } => {}
             }
@@ -92,8 +124,17 @@ impl Responder {
     async fn number(&self, seat: &NodeConnection, cause: u64) -> Option<u64> {
         let mut after_id = 0;
         loop {
-            let request = v1::ListContainmentsRequest { tenant_id: self.context.tenant.to_string(), after_id, ..Default::default() };
-            let page = timed(self.context.attempt_time(), seat.link.control_api().list_containments(request)).await.ok()?;
+            let request = v1::ListContainmentsRequest {
+                tenant_id: self.context.tenant.to_string(),
+                after_id,
+                ..Default::default()
+            };
+            let page = timed(
+                self.context.attempt_time(),
+                seat.link.control_api().list_containments(request),
+            )
+            .await
+            .ok()?;
             if let Some(found) = page.containments.iter().find(|it| it.cause_index == cause) {
                 return Some(found.containment_id);
             }
@@ -104,5 +145,8 @@ impl Responder {
 
 fn is_final(reason: &str) -> bool {
     use Reason::{ClockNotTrusted, InboxFull, NoLeader, NotBegun, ShuttingDown};
-    !matches!(Reason::parse(reason), NoLeader | InboxFull | ShuttingDown | ClockNotTrusted | NotBegun)
+    !matches!(
+        Reason::parse(reason),
+        NoLeader | InboxFull | ShuttingDown | ClockNotTrusted | NotBegun
+    )
 }

@@ -41,14 +41,22 @@ pub(super) async fn run(stage: WorkloadContext, lane: RegisteredLane) {
 type InFlightBatch = (SignedBatch, DetachedOperation);
 
 impl Collector {
-    /// Streams until the stream breaks or is long enough, and returns the batches of unknown fate, in order.
+    /// Streams until the stream breaks or is long enough, and returns the batches of unknown fate,
+    /// in order.
     async fn stream(&mut self) -> VecDeque<SignedBatch> {
         let seat = self.connections.any(&mut self.rng);
         let (sender, requests) = mpsc::channel(WINDOW);
         let mut ingest = seat.link.ingest_api();
         let call = ingest.append_stream(ReceiverStream::new(requests));
-        let Ok(Ok(answer)) = tokio::time::timeout(self.context.attempt_time(), call).await else { return VecDeque::new() };
-        let mut stream = OpenStream { receipts: answer.into_inner(), sender: Some(sender), in_flight: VecDeque::new(), connection: seat };
+        let Ok(Ok(answer)) = tokio::time::timeout(self.context.attempt_time(), call).await else {
+            return VecDeque::new();
+        };
+        let mut stream = OpenStream {
+            receipts: answer.into_inner(),
+            sender: Some(sender),
+            in_flight: VecDeque::new(),
+            connection: seat,
+        };
         let mut to_send = self.rng.between(LENGTH.0, LENGTH.1);
         loop {
             if to_send == 0 || self.context.is_stopping() {
@@ -57,7 +65,10 @@ impl Collector {
             if stream.sender.is_none() && stream.in_flight.is_empty() {
                 return VecDeque::new();
             }
-            let rest = Duration::from_millis(self.rng.below(self.context.shape.rest_ms_max.saturating_add(1)));
+            let rest = Duration::from_millis(
+                self.rng
+                    .below(self.context.shape.rest_ms_max.saturating_add(1)),
+            );
             let has_room = stream.sender.is_some() && stream.in_flight.len() < WINDOW;
             tokio::select! {
                 receipt = stream.receipt(self.context.attempt_time()), if !stream.in_flight.is_empty() => match receipt {
@@ -75,9 +86,17 @@ impl Collector {
     async fn send(&mut self, stream: &mut OpenStream) {
         let count = self.rng.between(1, self.context.shape.batch_events_max);
         let events = self.events(count, EventKind::Note);
-        let Ok(Some(signed)) = self.chain.sign(events) else { return };
-        let operation = self.actor().await.begin_detached(stream.connection.node, append_action(&signed, Way::Stream)).await;
-        let request = v1::AppendRequest { batch: Some(signed.batch.clone()) };
+        let Ok(Some(signed)) = self.chain.sign(events) else {
+            return;
+        };
+        let operation = self
+            .actor()
+            .await
+            .begin_detached(stream.connection.node, append_action(&signed, Way::Stream))
+            .await;
+        let request = v1::AppendRequest {
+            batch: Some(signed.batch.clone()),
+        };
         stream.in_flight.push_back((signed, operation));
         if let Some(sender) = &stream.sender {
             // A stream that broke says so by its receipts.
@@ -87,12 +106,17 @@ impl Collector {
 
     async fn acknowledge(&mut self, stream: &mut OpenStream, receipt: &v1::AppendResponse) {
         if let Some((_, operation)) = stream.in_flight.pop_front() {
-            let actor = operation.end(Outcome::Ok { answer: appended(receipt) }).await;
+            let actor = operation
+                .end(Outcome::Ok {
+                    answer: appended(receipt),
+                })
+                .await;
             self.take_back(actor);
         }
     }
 
-    /// The first batch without a receipt is the one that was refused; the outcome of later ones is unknown.
+    /// The first batch without a receipt is the one that was refused; the outcome of later ones is
+    /// unknown.
     async fn broken(&mut self, stream: OpenStream, status: Status) -> VecDeque<SignedBatch> {
         let mut outcome = write_outcome(Err(status));
         let mut left = VecDeque::new();
@@ -100,12 +124,15 @@ impl Collector {
             let actor = operation.end(outcome).await;
             self.take_back(actor);
             left.push_back(signed);
-            outcome = Outcome::Info { reason: "behind the end of a stream".to_owned() };
+            outcome = Outcome::Info {
+                reason: "behind the end of a stream".to_owned(),
+            };
         }
         left
     }
 
-    /// Resolves the outcomes of batches, in order. Fenced batches go into the log under the next epoch.
+    /// Resolves the outcomes of batches, in order. Fenced batches go into the log under the next
+    /// epoch.
     async fn resolve(&mut self, left: VecDeque<SignedBatch>) {
         let mut fenced = VecDeque::new();
         for signed in left {

@@ -1,4 +1,5 @@
-//! Watchers: each follows the log or the containments through one node, and resumes at another when the stream breaks.
+//! Watchers: each follows the log or the containments through one node, and resumes at another when
+//! the stream breaks.
 
 use proofline_proto::v1;
 use proofline_verifier::{LogHash, TreeHash as _};
@@ -68,7 +69,10 @@ impl Watcher {
             WatchKind::Containment => Action::WatchContainment { from },
         };
         let open = self.actor.begin(seat.node, action).await;
-        let mut seen = StreamProgress { open: &open, next: &mut self.next };
+        let mut seen = StreamProgress {
+            open: &open,
+            next: &mut self.next,
+        };
         let stream = async {
             match self.follows {
                 WatchKind::Entries => seen.entries(seat).await,
@@ -91,7 +95,11 @@ struct StreamProgress<'a, 'b> {
 impl StreamProgress<'_, '_> {
     /// Follows entries until the stream ends, and says how.
     async fn entries(&mut self, seat: &NodeConnection) -> Status {
-        let request = v1::ReadEntriesRequest { from_index: *self.next, limit: 0, follow: true };
+        let request = v1::ReadEntriesRequest {
+            from_index: *self.next,
+            limit: 0,
+            follow: true,
+        };
         let mut stream = match seat.link.audit_api().read_entries(request).await {
             Ok(stream) => stream.into_inner(),
             Err(status) => return status,
@@ -99,7 +107,11 @@ impl StreamProgress<'_, '_> {
         loop {
             match stream.message().await {
                 Ok(Some(chunk)) => {
-                    let leaves: Vec<LogHash> = chunk.entries.iter().map(|entry| LogHash::leaf(entry)).collect();
+                    let leaves: Vec<LogHash> = chunk
+                        .entries
+                        .iter()
+                        .map(|entry| LogHash::leaf(entry))
+                        .collect();
                     let run = Run::over(chunk.first_index, leaves.iter().map(LogHash::as_bytes));
                     self.open.observe(Observed::Entries(run)).await;
                     *self.next = run.end();
@@ -111,7 +123,10 @@ impl StreamProgress<'_, '_> {
     }
 
     async fn changes(&mut self, seat: &NodeConnection, tenant: &str) -> Status {
-        let request = v1::WatchContainmentRequest { tenant_id: tenant.to_owned(), from_index: *self.next };
+        let request = v1::WatchContainmentRequest {
+            tenant_id: tenant.to_owned(),
+            from_index: *self.next,
+        };
         let mut stream = match seat.link.control_api().watch_containment(request).await {
             Ok(stream) => stream.into_inner(),
             Err(status) => return status,
@@ -124,7 +139,11 @@ impl StreamProgress<'_, '_> {
             };
             let next = change.next_index;
             let what = match change.containment {
-                Some(containment) => Observed::Change { index: change.index, next, containment: containment.containment_id },
+                Some(containment) => Observed::Change {
+                    index: change.index,
+                    next,
+                    containment: containment.containment_id,
+                },
                 None => Observed::Beat { next },
             };
             self.open.observe(what).await;

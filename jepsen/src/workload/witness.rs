@@ -1,8 +1,8 @@
-//! Witnesses: each holds the newest checkpoint of one node, requests a consistency proof from the previous one, and compares with the other
-//! witnesses.
+//! Witnesses: each holds the newest checkpoint of one node, requests a consistency proof from the
+//! previous one, and compares with the other witnesses.
 //!
-//! What a witness holds is in a file, so that it outlives the witness. It verifies signatures at once; roots and proofs are
-//! judged again by the checks.
+//! What a witness holds is in a file, so that it outlives the witness. It verifies signatures at
+//! once; roots and proofs are judged again by the checks.
 
 use std::{
     fs, io,
@@ -33,9 +33,19 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
 
 type WitnessedCheckpoint = Option<CheckpointSeen>;
 
-pub(super) fn spawn(tasks: &mut JoinSet<()>, stage: &WorkloadContext, reach: &NodeConnections, directory: &Path) {
-    let boards: Vec<watch::Sender<WitnessedCheckpoint>> = reach.seats().iter().map(|_| watch::Sender::new(None)).collect();
-    let all: Vec<watch::Receiver<WitnessedCheckpoint>> = boards.iter().map(watch::Sender::subscribe).collect();
+pub(super) fn spawn(
+    tasks: &mut JoinSet<()>,
+    stage: &WorkloadContext,
+    reach: &NodeConnections,
+    directory: &Path,
+) {
+    let boards: Vec<watch::Sender<WitnessedCheckpoint>> = reach
+        .seats()
+        .iter()
+        .map(|_| watch::Sender::new(None))
+        .collect();
+    let all: Vec<watch::Receiver<WitnessedCheckpoint>> =
+        boards.iter().map(watch::Sender::subscribe).collect();
     for (place, (seat, board)) in reach.seats().iter().zip(boards).enumerate() {
         let file = directory.join(format!("witness-{}.checkpoint", seat.node.0));
         board.send_replace(load(&file));
@@ -79,14 +89,34 @@ impl Witness {
 
     async fn look(&mut self) {
         let held = self.board.borrow().clone();
-        let open = self.actor.begin(self.connection.node, Action::Checkpoint).await;
+        let open = self
+            .actor
+            .begin(self.connection.node, Action::Checkpoint)
+            .await;
         let mut audit = self.connection.link.audit_api();
-        let answer = timed(ANSWER_WITHIN, audit.get_checkpoint(v1::GetCheckpointRequest::default())).await;
-        let seen = answer.and_then(|answer| checkpoint(&answer.checkpoint).ok_or_else(|| Status::data_loss("no signed note")));
+        let answer = timed(
+            ANSWER_WITHIN,
+            audit.get_checkpoint(v1::GetCheckpointRequest::default()),
+        )
+        .await;
+        let seen = answer.and_then(|answer| {
+            checkpoint(&answer.checkpoint).ok_or_else(|| Status::data_loss("no signed note"))
+        });
         // The same note again is recorded by its size and root alone.
-        let is_known = |seen: &CheckpointSeen| held.as_ref().is_some_and(|held| held.note == seen.note);
-        let recorded = seen.clone().map(|seen| if is_known(&seen) { CheckpointSeen { note: String::new(), ..seen } } else { seen });
-        open.end(read_outcome(recorded.map(Answer::Checkpoint))).await;
+        let is_known =
+            |seen: &CheckpointSeen| held.as_ref().is_some_and(|held| held.note == seen.note);
+        let recorded = seen.clone().map(|seen| {
+            if is_known(&seen) {
+                CheckpointSeen {
+                    note: String::new(),
+                    ..seen
+                }
+            } else {
+                seen
+            }
+        });
+        open.end(read_outcome(recorded.map(Answer::Checkpoint)))
+            .await;
         let Ok(seen) = seen else { return };
         if is_known(&seen) || !self.context.verifies(seen.note.as_bytes()) {
             return;
@@ -95,12 +125,21 @@ impl Witness {
             self.compare(&held, &seen).await;
         }
         let place = self.rng.index_below(self.others.len());
-        let other = self.others.get(place).and_then(|other| other.borrow().clone());
+        let other = self
+            .others
+            .get(place)
+            .and_then(|other| other.borrow().clone());
         if let Some(other) = other {
             self.compare(&other, &seen).await;
         }
-        if self.board.borrow().as_ref().is_none_or(|held| held.size <= seen.size) {
-            // A witness that cannot write its file forgets on a restart, but the history still has what it saw.
+        if self
+            .board
+            .borrow()
+            .as_ref()
+            .is_none_or(|held| held.size <= seen.size)
+        {
+            // A witness that cannot write its file forgets on a restart, but the history still has
+            // what it saw.
             let _ = store(&self.file, &seen);
             self.board.send_replace(Some(seen));
         }
@@ -108,18 +147,39 @@ impl Witness {
 
     /// Asks some node for the proof that the larger of two checkpoints continues the smaller one.
     async fn compare(&mut self, one: &CheckpointSeen, other: &CheckpointSeen) {
-        let (older, newer) = if one.size <= other.size { (one, other) } else { (other, one) };
+        let (older, newer) = if one.size <= other.size {
+            (one, other)
+        } else {
+            (other, one)
+        };
         if older.size == newer.size {
             return;
         }
         let seat = self.connections.any(&mut self.rng);
-        let action = Action::Consistency { older: older.size, older_root: older.root, newer: newer.size, newer_root: newer.root };
+        let action = Action::Consistency {
+            older: older.size,
+            older_root: older.root,
+            newer: newer.size,
+            newer_root: newer.root,
+        };
         let open = self.actor.begin(seat.node, action).await;
-        let request = v1::GetConsistencyProofRequest { first_size: older.size, second_size: newer.size };
-        let answer = timed(ANSWER_WITHIN, seat.link.audit_api().get_consistency_proof(request)).await;
+        let request = v1::GetConsistencyProofRequest {
+            first_size: older.size,
+            second_size: newer.size,
+        };
+        let answer = timed(
+            ANSWER_WITHIN,
+            seat.link.audit_api().get_consistency_proof(request),
+        )
+        .await;
         let path = answer.and_then(|answer| {
-            let path: Option<Vec<Digest>> = answer.path.iter().map(|hash| hash.as_slice().try_into().ok().map(Digest)).collect();
-            path.map(|path| Answer::Consistent { path }).ok_or_else(|| Status::data_loss("a hash is not 32 bytes"))
+            let path: Option<Vec<Digest>> = answer
+                .path
+                .iter()
+                .map(|hash| hash.as_slice().try_into().ok().map(Digest))
+                .collect();
+            path.map(|path| Answer::Consistent { path })
+                .ok_or_else(|| Status::data_loss("a hash is not 32 bytes"))
         });
         open.end(read_outcome(path)).await;
     }

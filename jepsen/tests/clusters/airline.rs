@@ -1,5 +1,5 @@
-//! A hundred real agent runs go in through the public API while the leader is killed twice: every span is in the ledger
-//! exactly once, the nodes agree, and every proof verifies from files alone.
+//! A hundred real agent runs go in through the public API while the leader is killed twice: every
+//! span is in the ledger exactly once, the nodes agree, and every proof verifies from files alone.
 
 use std::{
     fs,
@@ -27,14 +27,21 @@ const SAMPLE: u64 = 200;
 impl Gateway {
     async fn leader(&self) -> usize {
         let status = self.status().await;
-        self.plan().nodes.iter().position(|node| node.node_id == status.leader_id).unwrap()
+        self.plan()
+            .nodes
+            .iter()
+            .position(|node| node.node_id == status.leader_id)
+            .unwrap()
     }
 
     /// Waits until some node has applied `entries`.
     async fn grown_to(&self, entries: u64) {
         let until = Instant::now() + Duration::from_secs(60);
         while self.size().await < entries {
-            assert!(Instant::now() < until, "the ledger does not grow to {entries} entries");
+            assert!(
+                Instant::now() < until,
+                "the ledger does not grow to {entries} entries"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -43,9 +50,14 @@ impl Gateway {
     async fn size(&self) -> u64 {
         let mut greatest = 0;
         for node in &self.plan().nodes {
-            let Ok(metrics) = http::get(self.plan(), node, "/metrics").await else { continue };
+            let Ok(metrics) = http::get(self.plan(), node, "/metrics").await else {
+                continue;
+            };
             let text = String::from_utf8(metrics.body).unwrap();
-            let size = text.lines().find_map(|line| line.strip_prefix("proofline_tree_size_entries ")).unwrap();
+            let size = text
+                .lines()
+                .find_map(|line| line.strip_prefix("proofline_tree_size_entries "))
+                .unwrap();
             greatest = greatest.max(size.parse().unwrap());
         }
         greatest
@@ -60,7 +72,13 @@ struct PipedImport {
 
 impl PipedImport {
     fn start(world: &Gateway) -> Self {
-        let mut child = world.import("-").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = world
+            .import("-")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         let input = child.stdin.take().unwrap();
         Self { child, input }
     }
@@ -74,18 +92,25 @@ impl PipedImport {
     fn finish(self) -> (u64, u64) {
         drop(self.input);
         let output = self.child.wait_with_output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         let told = String::from_utf8(output.stdout).unwrap();
         let count = |what: &str| {
-            let row = told.lines().find(|line| line.starts_with(what)).unwrap_or_else(|| panic!("{told}"));
+            let row = told
+                .lines()
+                .find(|line| line.starts_with(what))
+                .unwrap_or_else(|| panic!("{told}"));
             row.split_whitespace().next_back().unwrap().parse().unwrap()
         };
         (count("events appended"), count("events known before"))
     }
 }
 
-/// Imports forty runs, then all hundred in a second process that finds the forty in its journal; each time the leader is
-/// killed with -9 while batches are on their way, and started again.
+/// Imports forty runs, then all hundred in a second process that finds the forty in its journal;
+/// each time the leader is killed with -9 while batches are on their way, and started again.
 async fn import_through_crashes(world: &mut Gateway) {
     let lines = lines();
     assert_eq!(lines.len(), TRACES);
@@ -98,12 +123,17 @@ async fn import_through_crashes(world: &mut Gateway) {
         world.cluster.kill(leader).unwrap();
         runs[before..].iter().for_each(|line| feed.give(line));
         let (appended, known) = feed.finish();
-        assert_eq!(appended + known, runs.iter().map(|line| events_of(line)).sum::<u64>(), "{known} of them were known");
+        assert_eq!(
+            appended + known,
+            runs.iter().map(|line| events_of(line)).sum::<u64>(),
+            "{known} of them were known"
+        );
         world.cluster.start_all().await.unwrap();
     }
 }
 
-/// Counts the events that one run becomes: one for a model call, two for a tool call and for the run itself.
+/// Counts the events that one run becomes: one for a model call, two for a tool call and for the
+/// run itself.
 fn events_of(line: &str) -> u64 {
     let count = |operation: &str| line.matches(&format!("\"{operation}\"")).count() as u64;
     count("chat") + 2 * count("execute_tool") + 2 * count("invoke_agent")
@@ -113,7 +143,11 @@ fn journal_bytes(world: &Gateway) -> u64 {
     let mut directories = vec![world.root.path().join("journals")];
     let mut bytes = 0;
     while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(directory).into_iter().flatten().map(Result::unwrap) {
+        for entry in fs::read_dir(directory)
+            .into_iter()
+            .flatten()
+            .map(Result::unwrap)
+        {
             match entry.metadata().unwrap() {
                 of if of.is_dir() => directories.push(entry.path()),
                 of => bytes += of.len(),
@@ -124,7 +158,13 @@ fn journal_bytes(world: &Gateway) -> u64 {
 }
 
 fn signal(process: u32, signal: &str) {
-    assert!(Command::new("kill").args([signal, &process.to_string()]).status().unwrap().success());
+    assert!(
+        Command::new("kill")
+            .args([signal, &process.to_string()])
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 #[tokio::test]
@@ -143,7 +183,10 @@ async fn with_recordings_an_import_whose_input_pauses_survives_the_leader_withou
     feed.give(&lines[1]);
     let until = Instant::now() + Duration::from_secs(60);
     while journal_bytes(&world) == signed {
-        assert!(Instant::now() < until, "what was read is not signed while the input pauses");
+        assert!(
+            Instant::now() < until,
+            "what was read is not signed while the input pauses"
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     world.cluster.kill(leader).unwrap();
@@ -159,14 +202,28 @@ async fn with_recordings_a_hundred_real_runs_survive_two_leader_kills_exactly_on
     import_through_crashes(&mut world).await;
 
     // Reading the same file again appends nothing.
-    let before = world.status().await.nodes.iter().map(|node| node.tree_size).max().unwrap();
+    let before = world
+        .status()
+        .await
+        .nodes
+        .iter()
+        .map(|node| node.tree_size)
+        .max()
+        .unwrap();
     run(world.import(data()).stdin(Stdio::null()));
 
     // So it does where the journal that knew the spans is lost, because nothing is sent then.
-    let (journals, kept) = (world.root.path().join("journals"), world.root.path().join("kept"));
+    let (journals, kept) = (
+        world.root.path().join("journals"),
+        world.root.path().join("kept"),
+    );
     fs::rename(&journals, &kept).unwrap();
     let refused = world.import(data()).stdin(Stdio::null()).output().unwrap();
-    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("--new-journal"), "{refused:?}");
+    assert!(
+        !refused.status.success()
+            && String::from_utf8_lossy(&refused.stderr).contains("--new-journal"),
+        "{refused:?}"
+    );
     fs::remove_dir_all(&journals).unwrap();
     fs::rename(&kept, &journals).unwrap();
 
@@ -177,7 +234,11 @@ async fn with_recordings_a_hundred_real_runs_survive_two_leader_kills_exactly_on
     let (entries, events) = census.counted();
     assert_eq!(events, EVENTS);
     assert_eq!(census.sessions().len(), TRACES);
-    assert!(entries <= before + 2, "the second import added {} entries, more than an opening and a closing", entries - before);
+    assert!(
+        entries <= before + 2,
+        "the second import added {} entries, more than an opening and a closing",
+        entries - before
+    );
 
     one_root_everywhere(&world, entries).await;
     let files = world.root.path().join("evidence");
@@ -189,13 +250,38 @@ async fn with_recordings_a_hundred_real_runs_survive_two_leader_kills_exactly_on
 
 async fn census(world: &Gateway) -> Census {
     let mut census = Census::default();
-    let request = v1::ReadEntriesRequest { from_index: 0, limit: 0, follow: false };
-    let size = world.status().await.nodes.iter().map(|node| node.tree_size).max().unwrap();
-    // A proof of the newest entry is given once it is published: then the read below covers everything.
-    world.client().tlog_proof(EntryIndex(size - 1)).await.unwrap();
-    let mut chunks = world.client().audit_api().read_entries(request).await.unwrap().into_inner();
+    let request = v1::ReadEntriesRequest {
+        from_index: 0,
+        limit: 0,
+        follow: false,
+    };
+    let size = world
+        .status()
+        .await
+        .nodes
+        .iter()
+        .map(|node| node.tree_size)
+        .max()
+        .unwrap();
+    // A proof of the newest entry is given once it is published: then the read below covers
+    // everything.
+    world
+        .client()
+        .tlog_proof(EntryIndex(size - 1))
+        .await
+        .unwrap();
+    let mut chunks = world
+        .client()
+        .audit_api()
+        .read_entries(request)
+        .await
+        .unwrap()
+        .into_inner();
     while let Some(chunk) = chunks.message().await.unwrap() {
-        chunk.entries.iter().for_each(|entry| census.count(entry).unwrap());
+        chunk
+            .entries
+            .iter()
+            .for_each(|entry| census.count(entry).unwrap());
     }
     census
 }
@@ -205,8 +291,13 @@ async fn one_root_everywhere(world: &Gateway, entries: u64) {
     loop {
         let nodes = world.status().await.nodes;
         let is_one = nodes.len() == 3
-            && nodes.iter().all(|node| node.error.is_empty() && node.tree_size >= entries)
-            && nodes.windows(2).all(|pair| (&pair[0].log_root, &pair[0].state_digest) == (&pair[1].log_root, &pair[1].state_digest));
+            && nodes
+                .iter()
+                .all(|node| node.error.is_empty() && node.tree_size >= entries)
+            && nodes.windows(2).all(|pair| {
+                (&pair[0].log_root, &pair[0].state_digest)
+                    == (&pair[1].log_root, &pair[1].state_digest)
+            });
         if is_one {
             return;
         }
@@ -218,9 +309,16 @@ async fn one_root_everywhere(world: &Gateway, entries: u64) {
 async fn export(world: &Gateway, census: &Census, files: &Path) {
     let client = world.client();
     for (number, ((tenant_id, session_id), _)) in census.sessions().iter().enumerate() {
-        let session = SessionName { tenant_id: tenant_id.clone(), session_id: session_id.clone() };
+        let session = SessionName {
+            tenant_id: tenant_id.clone(),
+            session_id: session_id.clone(),
+        };
         let evidence = client.session_evidence(&session).await.unwrap();
-        fs::write(files.join(format!("{number:03}.session-evidence")), evidence.encode_to_vec()).unwrap();
+        fs::write(
+            files.join(format!("{number:03}.session-evidence")),
+            evidence.encode_to_vec(),
+        )
+        .unwrap();
     }
     let (entries, _) = census.counted();
     for n in 0..SAMPLE {
@@ -231,7 +329,10 @@ async fn export(world: &Gateway, census: &Census, files: &Path) {
 }
 
 fn verify_offline(world: &Gateway, files: &Path) {
-    let mut all: Vec<PathBuf> = fs::read_dir(files).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut all: Vec<PathBuf> = fs::read_dir(files)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     all.sort();
     assert_eq!(all.len(), TRACES + usize::try_from(SAMPLE).unwrap());
     let mut verify = Command::new(world.binaries.path("proofline-verify"));
@@ -243,6 +344,16 @@ fn verify_offline(world: &Gateway, files: &Path) {
     bytes[middle] ^= 1;
     fs::write(victim, bytes).unwrap();
     let mut verify = Command::new(world.binaries.path("proofline-verify"));
-    let code = verify.args(&all).arg("--policy").arg(world.plan().policy()).output().unwrap().status.code();
-    assert!(matches!(code, Some(3 | 4)), "an altered file went through: {code:?}");
+    let code = verify
+        .args(&all)
+        .arg("--policy")
+        .arg(world.plan().policy())
+        .output()
+        .unwrap()
+        .status
+        .code();
+    assert!(
+        matches!(code, Some(3 | 4)),
+        "an altered file went through: {code:?}"
+    );
 }

@@ -1,4 +1,5 @@
-//! Three nodes with the collector of the airline's agents, and the command line as its operators use it.
+//! Three nodes with the collector of the airline's agents, and the command line as its operators
+//! use it.
 
 use std::{
     fs,
@@ -28,11 +29,35 @@ impl Gateway {
         let plan = Plan::create(&root.path().join("cluster"), 3, Tls::Mutual).unwrap();
         plan.add_client(COLLECTOR).unwrap();
         let cluster = Cluster::found(plan, binaries.clone()).await.unwrap();
-        let it = Self { cluster, binaries, root, vantage };
-        run(it.proofline("admin").args(["keys", "generate"]).arg(it.key()));
+        let it = Self {
+            cluster,
+            binaries,
+            root,
+            vantage,
+        };
+        run(it
+            .proofline("admin")
+            .args(["keys", "generate"])
+            .arg(it.key()));
         let mut register = it.proofline("admin");
-        register.args(["collector", "register", COLLECTOR, "--tenant", TENANT, "--vantage", vantage, "--key"]).arg(it.key());
-        run(register.args(["--spiffe-id", &spiffe(COLLECTOR), "--signer", &it.signer("alice")]));
+        register
+            .args([
+                "collector",
+                "register",
+                COLLECTOR,
+                "--tenant",
+                TENANT,
+                "--vantage",
+                vantage,
+                "--key",
+            ])
+            .arg(it.key());
+        run(register.args([
+            "--spiffe-id",
+            &spiffe(COLLECTOR),
+            "--signer",
+            &it.signer("alice"),
+        ]));
         it
     }
 
@@ -45,38 +70,74 @@ impl Gateway {
     }
 
     pub(crate) fn signer(&self, operator: &str) -> String {
-        format!("{operator}={}", self.plan().operator_key(operator).display())
+        format!(
+            "{operator}={}",
+            self.plan().operator_key(operator).display()
+        )
     }
 
     pub(crate) fn proofline(&self, identity: &str) -> Command {
         let mut command = Command::new(self.binaries.path("proofline"));
-        command.arg("--profile").arg(self.plan().profile(identity)).args(["--timeout", "120"]);
+        command
+            .arg("--profile")
+            .arg(self.plan().profile(identity))
+            .args(["--timeout", "120"]);
         command
     }
 
     /// The import of a file, or of standard input.
     pub(crate) fn import(&self, file: impl AsRef<Path>) -> Command {
         let mut command = self.proofline(COLLECTOR);
-        command.args(["import", "otlp"]).arg(file.as_ref()).args(["--collector", COLLECTOR, "--key"]).arg(self.key());
-        command.args(["--tenant", TENANT, "--issuer", "https://idp.airline.example", "--vantage", self.vantage, "--journals"]);
+        command
+            .args(["import", "otlp"])
+            .arg(file.as_ref())
+            .args(["--collector", COLLECTOR, "--key"])
+            .arg(self.key());
+        command.args([
+            "--tenant",
+            TENANT,
+            "--issuer",
+            "https://idp.airline.example",
+            "--vantage",
+            self.vantage,
+            "--journals",
+        ]);
         command.arg(self.root.path().join("journals"));
         command
     }
 
     pub(crate) fn client(&self) -> Client {
-        Client::connect(&Profile::load(&self.plan().profile("admin")).unwrap(), RetryPolicy::default()).unwrap()
+        Client::connect(
+            &Profile::load(&self.plan().profile("admin")).unwrap(),
+            RetryPolicy::default(),
+        )
+        .unwrap()
     }
 
     pub(crate) async fn status(&self) -> v1::ClusterStatusResponse {
-        self.client().call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await.unwrap()
+        self.client()
+            .call(|link| async move {
+                link.control_api()
+                    .cluster_status(v1::ClusterStatusRequest {})
+                    .await
+            })
+            .await
+            .unwrap()
     }
 }
 
 /// Runs a command that is to succeed, and returns what it prints.
 pub(crate) fn run(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).output().unwrap();
-    let (out, error) = (String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned());
-    assert!(output.status.success(), "{command:?} ended with {}:\n{out}{error}", output.status);
+    let (out, error) = (
+        String::from_utf8_lossy(&output.stdout).into_owned(),
+        String::from_utf8_lossy(&output.stderr).into_owned(),
+    );
+    assert!(
+        output.status.success(),
+        "{command:?} ended with {}:\n{out}{error}",
+        output.status
+    );
     out
 }
 

@@ -4,7 +4,9 @@ use proofline_jepsen::succession::{Findings, Predicate, Scenario, run};
 
 async fn findings(scenario: Scenario, bug: Option<&str>) -> Findings {
     let directory = tempfile::tempdir().unwrap();
-    Box::pin(run(scenario, 1, bug, directory.path())).await.unwrap()
+    Box::pin(run(scenario, 1, bug, directory.path()))
+        .await
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,7 +18,10 @@ async fn a_log_ends_under_load_while_a_node_is_killed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_lagging_survivor_lacks_is_reported_and_restored() {
     let found = findings(Scenario::LaggingSurvivor, None).await;
-    assert!(found.holds() && found.figures["events restored"] > 0, "{found}");
+    assert!(
+        found.holds() && found.figures["events restored"] > 0,
+        "{found}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,5 +33,8 @@ async fn a_successor_without_the_heads_of_lanes_is_noticed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_under_load_outlives_all_nodes() {
     let found = findings(Scenario::Backup, None).await;
-    assert!(found.holds() && found.figures["entries lost"] > 0, "{found}");
+    assert!(
+        found.holds() && found.figures["entries lost"] > 0,
+        "{found}"
+    );
 }

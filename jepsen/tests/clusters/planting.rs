@@ -12,7 +12,8 @@ mod patching;
 
 use patching::{parse, without_head, without_tests};
 
-const TABLE: &str = "# A remark.\n\n--- a.rs\n@@ one, two: what is wrong\n fn f() {\n-    1\n+    2\n }\n";
+const TABLE: &str =
+    "# A remark.\n\n--- a.rs\n@@ one, two: what is wrong\n fn f() {\n-    1\n+    2\n }\n";
 const SOURCE: &str = "fn f() {\n    1\n}\n";
 
 fn changed(source: &str) -> Result<String, String> {
@@ -26,41 +27,86 @@ fn changed(source: &str) -> Result<String, String> {
 #[test]
 fn a_change_comes_where_its_lines_are() {
     let source = format!("fn e() {{}}\n{SOURCE}fn g() {{}}\n");
-    assert_eq!(changed(&source).unwrap(), "fn e() {}\nfn f() {\n    2\n}\nfn g() {}\n");
+    assert_eq!(
+        changed(&source).unwrap(),
+        "fn e() {}\nfn f() {\n    2\n}\nfn g() {}\n"
+    );
 }
 
 #[test]
 fn a_text_that_is_not_there_exactly_once_is_named() {
     for (source, times) in [(SOURCE.replace('1', "10"), 0), (SOURCE.repeat(2), 2)] {
         let problem = changed(&source).unwrap_err();
-        assert_eq!(problem, format!("one, two: a.rs must have this text once, and has it {times} times:\n{}", SOURCE.trim_end()));
+        assert_eq!(
+            problem,
+            format!(
+                "one, two: a.rs must have this text once, and has it {times} times:\n{}",
+                SOURCE.trim_end()
+            )
+        );
     }
-    let problem = parse(TABLE).unwrap()[0].apply(&mut BTreeMap::new()).unwrap_err();
+    let problem = parse(TABLE).unwrap()[0]
+        .apply(&mut BTreeMap::new())
+        .unwrap_err();
     assert_eq!(problem, "one, two: there is no file a.rs");
 }
 
 #[test]
 fn a_table_that_does_not_say_what_changes_where_is_refused() {
-    for wrong in ["a line\n", "--- a.rs\n+a line\n", "--- a.rs\n@@ one\n+a line\n", "--- a.rs\n@@ one\n a line\n*another\n"] {
+    for wrong in [
+        "a line\n",
+        "--- a.rs\n+a line\n",
+        "--- a.rs\n@@ one\n+a line\n",
+        "--- a.rs\n@@ one\n a line\n*another\n",
+    ] {
         assert!(parse(wrong).is_err(), "{wrong:?}");
     }
 }
 
 #[test]
 fn only_what_can_be_included_is_copied() {
-    let root = "//! A crate.\n#![cfg_attr(\n    test,\n    allow(unused)\n)]\n#![allow(unused)]\n\n/// A module.\nmod a;\n";
+    let root = "//! A crate.\n\
+                #![cfg_attr(\n    \
+                test,\n    \
+                allow(unused)\n\
+                )]\n\
+                #![allow(unused)]\n\n\
+                /// A module.\n\
+                mod a;\n";
     assert_eq!(without_head(root), "/// A module.\nmod a;\n");
-    assert_eq!(without_tests("mod a;\n\n#[cfg(test)]\nmod tests {}\n"), "mod a;\n\n");
-    assert_eq!(without_tests("mod a;\n#[cfg(test)]\n#[allow(unused)]\nmod tests {}\n"), "mod a;\n");
+    assert_eq!(
+        without_tests("mod a;\n\n#[cfg(test)]\nmod tests {}\n"),
+        "mod a;\n\n"
+    );
+    assert_eq!(
+        without_tests("mod a;\n#[cfg(test)]\n#[allow(unused)]\nmod tests {}\n"),
+        "mod a;\n"
+    );
 }
 
 #[test]
 fn every_bug_and_every_lie_changes_something() {
-    let tables = [include_str!("../../planted/ledger/bugs.diff"), include_str!("../../planted/node/bugs.diff")];
-    let edits: Vec<_> = tables.into_iter().flat_map(|table| parse(table).unwrap()).collect();
-    let planted: BTreeSet<&str> = edits.iter().flat_map(|edit| edit.bugs.split(", ")).collect();
-    let of_succession = succession::BUGS.map(|(name, ..)| name).into_iter().chain(succession::STEPS);
-    let known: BTreeSet<&str> =
-        BUGS.iter().map(|bug| bug.name).chain(EVIL.iter().map(|behaviour| behaviour.name)).chain(of_succession).collect();
+    let tables = [
+        include_str!("../../planted/ledger/bugs.diff"),
+        include_str!("../../planted/node/bugs.diff"),
+    ];
+    let edits: Vec<_> = tables
+        .into_iter()
+        .flat_map(|table| parse(table).unwrap())
+        .collect();
+    let planted: BTreeSet<&str> = edits
+        .iter()
+        .flat_map(|edit| edit.bugs.split(", "))
+        .collect();
+    let of_succession = succession::BUGS
+        .map(|(name, ..)| name)
+        .into_iter()
+        .chain(succession::STEPS);
+    let known: BTreeSet<&str> = BUGS
+        .iter()
+        .map(|bug| bug.name)
+        .chain(EVIL.iter().map(|behaviour| behaviour.name))
+        .chain(of_succession)
+        .collect();
     assert_eq!(planted, known);
 }

@@ -20,12 +20,25 @@ struct MountedDisk {
 fn mounted() -> MountedDisk {
     let directory = tempfile::tempdir().unwrap();
     let mark = RunMark::place(directory.path()).unwrap();
-    let disk = Disk::create(&directory.path().join("disk.img"), &directory.path().join("disk"), 64).unwrap();
-    MountedDisk { disk, _mark: mark, _directory: directory }
+    let disk = Disk::create(
+        &directory.path().join("disk.img"),
+        &directory.path().join("disk"),
+        64,
+    )
+    .unwrap();
+    MountedDisk {
+        disk,
+        _mark: mark,
+        _directory: directory,
+    }
 }
 
 fn write(path: &Path, bytes: &[u8]) -> File {
-    let mut file = File::options().create(true).append(true).open(path).unwrap();
+    let mut file = File::options()
+        .create(true)
+        .append(true)
+        .open(path)
+        .unwrap();
     file.write_all(bytes).unwrap();
     file
 }
@@ -36,9 +49,14 @@ fn a_wiped_disk_is_empty_also_while_another_mount_namespace_has_the_old_one() {
     let mut mounted = mounted();
     write(&mounted.disk.path().join("old"), &[1; 4_096]);
     let mut other = Command::new("unshare");
-    other.args(["--mount", "sh", "-c", "echo ready; read -r line"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    other
+        .args(["--mount", "sh", "-c", "echo ready; read -r line"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
     let mut other = other.spawn().unwrap();
-    BufReader::new(other.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
+    BufReader::new(other.stdout.take().unwrap())
+        .read_line(&mut String::new())
+        .unwrap();
     let elsewhere = mounted.disk.path().with_file_name("elsewhere");
     mounted.disk.wipe(&elsewhere).unwrap();
     assert!(elsewhere.join("lost+found").exists() && !elsewhere.join("old").exists());
@@ -57,7 +75,11 @@ fn a_loss_of_power_takes_what_was_not_fsynced_and_nothing_else() {
     write(&root.join("never"), &[3; 4_096]);
     assert_eq!(fs::metadata(root.join("kept")).unwrap().len(), 8_192);
     let loss = mounted.disk.lose_power().unwrap();
-    assert_eq!(fs::read(root.join("kept")).unwrap(), [1; 4_096], "what was fsynced is there");
+    assert_eq!(
+        fs::read(root.join("kept")).unwrap(),
+        [1; 4_096],
+        "what was fsynced is there"
+    );
     assert!(!root.join("never").exists());
     assert_eq!((loss.bytes_lost, loss.files_lost), (8_192, 1));
 }
@@ -104,9 +126,18 @@ fn a_disk_that_refuses_writes_takes_them_again_after_it_is_mounted_again() {
     let mut open = write(&root.join("open"), b"before");
     open.sync_all().unwrap();
     mounted.disk.refuse_writes().unwrap();
-    assert!(open.write_all(b"after").and_then(|()| open.sync_all()).is_err(), "also what was open for writing");
+    assert!(
+        open.write_all(b"after")
+            .and_then(|()| open.sync_all())
+            .is_err(),
+        "also what was open for writing"
+    );
     assert!(File::create(root.join("new")).is_err());
-    assert_eq!(fs::read(root.join("open")).unwrap(), b"before", "it can be read");
+    assert_eq!(
+        fs::read(root.join("open")).unwrap(),
+        b"before",
+        "it can be read"
+    );
     drop(open);
     mounted.disk.mount_again().unwrap();
     fs::write(root.join("new"), b"x").unwrap();
@@ -124,9 +155,14 @@ fn a_frozen_disk_lets_writers_wait_until_it_is_thawed() {
         write(&path, b"x").sync_all().unwrap();
         done.send(()).unwrap();
     });
-    assert!(waiting.recv_timeout(Duration::from_millis(300)).is_err(), "the write waits");
+    assert!(
+        waiting.recv_timeout(Duration::from_millis(300)).is_err(),
+        "the write waits"
+    );
     mounted.disk.thaw().unwrap();
-    waiting.recv_timeout(Duration::from_secs(5)).expect("the write goes on");
+    waiting
+        .recv_timeout(Duration::from_secs(5))
+        .expect("the write goes on");
     writer.join().unwrap();
 }
 
@@ -137,7 +173,10 @@ mod acceptance {
     #[test]
     #[ignore = "needs root"]
     fn a_slow_disk_takes_its_time_for_every_fsync() {
-        assert!(Disk::can_be_slow(), "this test needs the cgroup v1 `blkio` controller");
+        assert!(
+            Disk::can_be_slow(),
+            "this test needs the cgroup v1 `blkio` controller"
+        );
         let mounted = mounted();
         let path = mounted.disk.path().join("file");
         let ten_fsyncs = || {
@@ -149,6 +188,9 @@ mod acceptance {
         let slow = ten_fsyncs();
         mounted.disk.limit_writes(0).unwrap();
         let fast = ten_fsyncs();
-        assert!(slow > Duration::from_millis(900) && fast < slow / 2, "slow {slow:?}, fast {fast:?}");
+        assert!(
+            slow > Duration::from_millis(900) && fast < slow / 2,
+            "slow {slow:?}, fast {fast:?}"
+        );
     }
 }

@@ -13,14 +13,19 @@ fn everybody_joins_by_the_commands_of_the_page() {
     let _alone = alone();
     let mut machines = Machines::new();
     let first_event = machines.found();
-    assert!(first_event <= 15, "{first_event} commands up to the first event");
+    assert!(
+        first_event <= 15,
+        "{first_event} commands up to the first event"
+    );
     machines.status_with("3 registrars, 3 responders");
 
     // What the keeper of the roots renews, a node takes without a restart.
     let certificate = machines.keys("node-1").join("node-1.tls.pem");
     let before = fs::read_to_string(&certificate).unwrap();
     machines.run("alice", "proofline ca renew --ending-within 100");
-    wait_for("the renewed certificate", || fs::read_to_string(&certificate).unwrap() != before);
+    wait_for("the renewed certificate", || {
+        fs::read_to_string(&certificate).unwrap() != before
+    });
 
     // An admission that cannot finish changes nothing.
     machines.run("node-5", "proofline access join node");
@@ -28,17 +33,30 @@ fn everybody_joins_by_the_commands_of_the_page() {
         (
             fs::read(machines.file("node-5.request")).unwrap(),
             // A certificate that was just renewed has its 90 days for less than a second.
-            machines.run("alice", "proofline ca list").replace("90 days", "89 days"),
+            machines
+                .run("alice", "proofline ca list")
+                .replace("90 days", "89 days"),
             machines.run("alice", "proofline access list"),
         )
     };
     let before = state(&mut machines);
-    for (options, reason) in [("--node-id 2", "has had this id"), ("--in-place-of 9", "no node 9"), ("--in-place-of 2", "still answers")] {
-        let (code, said) = machines.attempt("alice", &format!("proofline access admit node-5.request --roots roots {options}"));
+    for (options, reason) in [
+        ("--node-id 2", "has had this id"),
+        ("--in-place-of 9", "no node 9"),
+        ("--in-place-of 2", "still answers"),
+    ] {
+        let (code, said) = machines.attempt(
+            "alice",
+            &format!("proofline access admit node-5.request --roots roots {options}"),
+        );
         assert!(code == 1 && said.contains(reason), "{said}");
     }
     assert_eq!(state(&mut machines), before);
 
     machines.replace_node(3, "node-4", "bob");
-    assert!(machines.run("ann", "proofline session list --tenant acme").contains("run-42"));
+    assert!(
+        machines
+            .run("ann", "proofline session list --tenant acme")
+            .contains("run-42")
+    );
 }

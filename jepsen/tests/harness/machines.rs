@@ -1,4 +1,5 @@
-//! Machines that type the commands of the operator's manual verbatim. Each has its own network and home.
+//! Machines that type the commands of the operator's manual verbatim. Each has its own network and
+//! home.
 //!
 //! All share one working directory, which stands for the files that people carry around.
 
@@ -16,25 +17,38 @@ use tempfile::TempDir;
 use crate::network::TestNetwork;
 
 /// Where each machine stands. A later node may take the place of a lost one.
-const PLACES: [&str; 13] =
-    ["node-1", "node-2", "node-3", "node-4", "node-5", "node-6", "alice", "bob", "carol", "dave", "erin", "gateway", "ann"];
+const PLACES: [&str; 13] = [
+    "node-1", "node-2", "node-3", "node-4", "node-5", "node-6", "alice", "bob", "carol", "dave",
+    "erin", "gateway", "ann",
+];
 const WITHIN: Duration = Duration::from_secs(90);
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// The lines `WHO$ COMMAND` between a heading and the next, with names replaced.
 pub(crate) fn section(page: &str, heading: &str, names: &[(&str, &str)]) -> Vec<(String, String)> {
-    let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join(format!("../docs/operating/{page}.md"));
+    let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap())
+        .join(format!("../docs/operating/{page}.md"));
     let page = fs::read_to_string(page).unwrap();
-    let text = page.split("\n#").find(|text| text.trim_start_matches(['#', ' ']).starts_with(&format!("{heading}\n")));
-    let mut text = text.unwrap_or_else(|| panic!("no section {heading:?}")).to_owned();
+    let text = page.split("\n#").find(|text| {
+        text.trim_start_matches(['#', ' '])
+            .starts_with(&format!("{heading}\n"))
+    });
+    let mut text = text
+        .unwrap_or_else(|| panic!("no section {heading:?}"))
+        .to_owned();
     for (position, (name, _)) in names.iter().enumerate() {
         text = text.replace(name, &format!("<{position}>"));
     }
     for (position, (_, name)) in names.iter().enumerate() {
         text = text.replace(&format!("<{position}>"), name);
     }
-    let lines = text.lines().filter_map(|line| line.split_once("$ ")).filter(|(who, _)| !who.contains(' '));
-    let commands: Vec<_> = lines.map(|(who, typed)| (who.to_owned(), typed.trim().to_owned())).collect();
+    let lines = text
+        .lines()
+        .filter_map(|line| line.split_once("$ "))
+        .filter(|(who, _)| !who.contains(' '));
+    let commands: Vec<_> = lines
+        .map(|(who, typed)| (who.to_owned(), typed.trim().to_owned()))
+        .collect();
     assert!(!commands.is_empty(), "{heading:?} has no commands");
     commands
 }
@@ -67,11 +81,28 @@ pub(crate) struct Machines {
 
 impl Machines {
     pub(crate) fn new() -> Self {
-        let libraries = fs::read_dir("/usr/lib").unwrap().map(|folder| folder.unwrap().path().join("faketime/libfaketime.so.1"));
-        let faketime = libraries.into_iter().find(|path| path.exists()).expect("libfaketime is installed by make setup");
+        let libraries = fs::read_dir("/usr/lib")
+            .unwrap()
+            .map(|folder| folder.unwrap().path().join("faketime/libfaketime.so.1"));
+        let faketime = libraries
+            .into_iter()
+            .find(|path| path.exists())
+            .expect("libfaketime is installed by make setup");
         let (net, root) = (TestNetwork::of(PLACES.len()), tempfile::tempdir().unwrap());
-        let places = PLACES.iter().map(|name| (*name).to_owned()).zip(0..).collect();
-        let mut machines = Self { net, root, places, running: BTreeMap::new(), told: BTreeMap::new(), faketime, days: 0 };
+        let places = PLACES
+            .iter()
+            .map(|name| (*name).to_owned())
+            .zip(0..)
+            .collect();
+        let mut machines = Self {
+            net,
+            root,
+            places,
+            running: BTreeMap::new(),
+            told: BTreeMap::new(),
+            faketime,
+            days: 0,
+        };
         machines.pass_days(0);
         machines
     }
@@ -82,7 +113,11 @@ impl Machines {
         fs::write(self.file("next-clock"), format!("+{}d\n", self.days)).unwrap();
         fs::rename(self.file("next-clock"), self.file("clock")).unwrap();
         // Each running program reads the file once a second.
-        std::thread::sleep(if self.running.is_empty() { Duration::ZERO } else { Duration::from_secs(2) });
+        std::thread::sleep(if self.running.is_empty() {
+            Duration::ZERO
+        } else {
+            Duration::from_secs(2)
+        });
     }
 
     /// Returns a path in the working directory.
@@ -106,28 +141,52 @@ impl Machines {
 
     /// Starts a command that writes into the file `log`.
     fn spawn(&self, who: &str, typed: &str, log: &str) -> Child {
-        let programs = std::env::current_exe().unwrap().parent().unwrap().parent().unwrap().to_owned();
+        let programs = std::env::current_exe()
+            .unwrap()
+            .parent()
+            .unwrap()
+            .parent()
+            .unwrap()
+            .to_owned();
         // There is no user at the terminal: flags answer its prompts.
         let prompts = ["access admit", "command sign", "logs sign", "logs confirm"];
         let answers = match typed {
-            _ if typed.contains("access join answer") => format!(" --fingerprint {}", self.told[who]),
+            _ if typed.contains("access join answer") => {
+                format!(" --fingerprint {}", self.told[who])
+            }
             _ if prompts.iter().any(|command| typed.contains(command)) => " --yes".to_owned(),
             _ => String::new(),
         };
         let mut command = Command::new("sh");
-        command.arg("-c").arg(format!("exec {typed}{answers}")).current_dir(self.root.path()).env_clear();
+        command
+            .arg("-c")
+            .arg(format!("exec {typed}{answers}"))
+            .current_dir(self.root.path())
+            .env_clear();
         command
             .env("PATH", format!("{}:/usr/bin:/bin", programs.display()))
             .env("HOME", self.file(&format!("homes/{who}")))
             .env("USER", who);
-        command.env("LD_PRELOAD", &self.faketime).env("FAKETIME_TIMESTAMP_FILE", self.file("clock"));
-        command.env("FAKETIME_CACHE_DURATION", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        command
+            .env("LD_PRELOAD", &self.faketime)
+            .env("FAKETIME_TIMESTAMP_FILE", self.file("clock"));
+        command
+            .env("FAKETIME_CACHE_DURATION", "1")
+            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         if who.starts_with("node") {
-            command.env("PROOFLINE_DIR", self.keys(who)).env("PROOFLINE_CONFIG", self.keys(who).join("node.toml"));
-            command.env("PROOFLINE_NODE", who).env("PROOFLINE_HOST", Port(self.places[who]).address().to_string());
+            command
+                .env("PROOFLINE_DIR", self.keys(who))
+                .env("PROOFLINE_CONFIG", self.keys(who).join("node.toml"));
+            command.env("PROOFLINE_NODE", who).env(
+                "PROOFLINE_HOST",
+                Port(self.places[who]).address().to_string(),
+            );
         }
         let log = File::create(self.file(log)).unwrap();
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         self.inside(who, || command.spawn().unwrap())
     }
 
@@ -142,7 +201,12 @@ impl Machines {
     }
 
     pub(crate) fn is_running(&mut self, who: &str) -> bool {
-        self.running.get_mut(who).unwrap().try_wait().unwrap().is_none()
+        self.running
+            .get_mut(who)
+            .unwrap()
+            .try_wait()
+            .unwrap()
+            .is_none()
     }
 
     pub(crate) fn stop(&mut self, who: &str) {
@@ -151,8 +215,14 @@ impl Machines {
     }
 
     fn finish(&mut self, who: &str) {
-        wait_for(&format!("the end of {who}'s program"), || !self.is_running(who));
-        assert!(self.running.remove(who).unwrap().wait().unwrap().success(), "{who}: {}", self.log(who));
+        wait_for(&format!("the end of {who}'s program"), || {
+            !self.is_running(who)
+        });
+        assert!(
+            self.running.remove(who).unwrap().wait().unwrap().success(),
+            "{who}: {}",
+            self.log(who)
+        );
     }
 
     pub(crate) fn lose_disk(&mut self, who: &str) {
@@ -164,7 +234,12 @@ impl Machines {
 
     /// Returns the exit code, and all that was printed.
     pub(crate) fn attempt(&self, who: &str, typed: &str) -> (i32, String) {
-        let code = self.spawn(who, typed, "typed.log").wait().unwrap().code().unwrap();
+        let code = self
+            .spawn(who, typed, "typed.log")
+            .wait()
+            .unwrap()
+            .code()
+            .unwrap();
         (code, self.log("typed"))
     }
 
@@ -194,7 +269,8 @@ impl Machines {
         }
     }
 
-    /// Types commands, and returns what each printed. One that is the same on every machine counts once.
+    /// Types commands, and returns what each printed. One that is the same on every machine counts
+    /// once.
     pub(crate) fn type_all(&mut self, commands: &[(String, String)]) -> Vec<String> {
         let mut printed = Vec::new();
         for (who, typed) in commands {
@@ -216,33 +292,66 @@ impl Machines {
         printed
     }
 
-    /// Founds a ledger with a collector and a reader, and returns the number of commands up to the first event.
+    /// Founds a ledger with a collector and a reader, and returns the number of commands up to the
+    /// first event.
     pub(crate) fn found(&mut self) -> usize {
         let event = r#"{"session": {"session_id": "run-42"}, "attribution": {"initiator": {"kind": "human", "subject": "00u1"},
             "agent": {"agent_id": "billing-01"}}, "action_intent": {"verb": "tool_call", "tool": {"name": "refund"}}}"#;
         fs::write(self.file("event.json"), event).unwrap();
         let page = |heading| section("set-up-a-cluster", heading, &[]);
-        let commands = [page("A new ledger on empty machines"), page("A collector, and its first event")].concat();
+        let commands = [
+            page("A new ledger on empty machines"),
+            page("A collector, and its first event"),
+        ]
+        .concat();
         let printed = self.type_all(&commands).concat();
-        assert!(printed.contains("containment 1 in force") && !printed.contains("warning"), "{printed}");
-        assert!(self.type_all(&page("Somebody who reads")).concat().contains("run-42"));
+        assert!(
+            printed.contains("containment 1 in force") && !printed.contains("warning"),
+            "{printed}"
+        );
+        assert!(
+            self.type_all(&page("Somebody who reads"))
+                .concat()
+                .contains("run-42")
+        );
         commands.len()
     }
 
-    /// Replaces a node by the page's commands. The second registrar's stays until the new node is a member.
+    /// Replaces a node by the page's commands. The second registrar's stays until the new node is a
+    /// member.
     pub(crate) fn replace_node(&mut self, old: u32, new: &str, second: &str) {
         self.stop(&format!("node-{old}"));
-        let names = [("node-4", new), ("bob", second), ("--in-place-of 3", &format!("--in-place-of {old}"))];
+        let names = [
+            ("node-4", new),
+            ("bob", second),
+            ("--in-place-of 3", &format!("--in-place-of {old}")),
+        ];
         let commands = section("set-up-a-cluster", "A node in place of a lost one", &names);
         self.type_all(&commands[..2]);
         self.start(second, &commands[2].1);
-        let heard = |log: String| Some(log.split_once("(fingerprint ")?.1.split_once(')')?.0.to_owned());
-        wait_for("the answer", || heard(self.log(second)).is_some() || !self.is_running(second));
-        self.told.insert(new.to_owned(), heard(self.log(second)).unwrap_or_else(|| panic!("{}", self.log(second))));
+        let heard = |log: String| {
+            Some(
+                log.split_once("(fingerprint ")?
+                    .1
+                    .split_once(')')?
+                    .0
+                    .to_owned(),
+            )
+        };
+        wait_for("the answer", || {
+            heard(self.log(second)).is_some() || !self.is_running(second)
+        });
+        self.told.insert(
+            new.to_owned(),
+            heard(self.log(second)).unwrap_or_else(|| panic!("{}", self.log(second))),
+        );
         self.type_all(&commands[3..]);
         self.finish(second);
         let status = self.status_with("1 of 3 nodes");
-        assert!(status.contains(new) && !status.contains(&format!("node-{old} ")), "{status}");
+        assert!(
+            status.contains(new) && !status.contains(&format!("node-{old} ")),
+            "{status}"
+        );
     }
 }
 
@@ -253,7 +362,13 @@ impl Drop for Machines {
             let _ = child.wait();
             if std::thread::panicking() {
                 let log = self.log(&who);
-                eprintln!("--- {who}\n{}", log.lines().skip(log.lines().count().saturating_sub(6)).collect::<Vec<_>>().join("\n"));
+                eprintln!(
+                    "--- {who}\n{}",
+                    log.lines()
+                        .skip(log.lines().count().saturating_sub(6))
+                        .collect::<Vec<_>>()
+                        .join("\n")
+                );
             }
         }
     }

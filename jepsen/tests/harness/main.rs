@@ -1,5 +1,11 @@
-//! Tests of the harness itself on the real kernel, because a fault that has no effect proves nothing. They need root.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+//! Tests of the harness itself on the real kernel, because a fault that has no effect proves
+//! nothing. They need root.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
 
 mod cleaning;
 mod disk;
@@ -15,7 +21,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 static RUNS: Mutex<()> = Mutex::new(());
 
-/// One run at a time: a run sweeps what dead ones left when it begins, and two share the processors that each needs.
+/// One run at a time: a run sweeps what dead ones left when it begins, and two share the processors
+/// that each needs.
 fn alone() -> MutexGuard<'static, ()> {
     RUNS.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -26,16 +26,27 @@ pub(crate) struct TestNetwork {
 impl TestNetwork {
     pub(crate) fn of(places: usize) -> Self {
         let mark = RunMark::place(std::path::Path::new("/nonexistent")).unwrap();
-        let namespaces: Vec<Namespace> =
-            (0..places).map(|port_index| Namespace::create(&format!("{}-{port_index}", mark.name())).unwrap()).collect();
-        let devices =
-            namespaces.iter().enumerate().map(|(port_index, namespace)| namespace.open_device(Port(port_index)).unwrap()).collect();
+        let namespaces: Vec<Namespace> = (0..places)
+            .map(|port_index| Namespace::create(&format!("{}-{port_index}", mark.name())).unwrap())
+            .collect();
+        let devices = namespaces
+            .iter()
+            .enumerate()
+            .map(|(port_index, namespace)| namespace.open_device(Port(port_index)).unwrap())
+            .collect();
         let switch = Switch::start(7, devices).unwrap();
-        Self { control: switch.control().unwrap(), _switch: switch, namespaces, _mark: mark }
+        Self {
+            control: switch.control().unwrap(),
+            _switch: switch,
+            namespaces,
+            _mark: mark,
+        }
     }
 
     fn udp(&self, port_index: usize) -> UdpSocket {
-        let socket = self.namespaces[port_index].inside(|| UdpSocket::bind(address(port_index)).unwrap()).unwrap();
+        let socket = self.namespaces[port_index]
+            .inside(|| UdpSocket::bind(address(port_index)).unwrap())
+            .unwrap();
         socket.set_read_timeout(Some(LOST)).unwrap();
         socket
     }
@@ -50,7 +61,10 @@ impl TestNetwork {
 }
 
 pub(crate) fn link(from: usize, to: usize) -> Link {
-    Link { from: Port(from), to: Port(to) }
+    Link {
+        from: Port(from),
+        to: Port(to),
+    }
 }
 
 fn address(port_index: usize) -> SocketAddr {
@@ -69,8 +83,14 @@ fn a_one_way_cut_stops_one_direction_only_and_heals() {
     let sockets: Vec<UdpSocket> = (0..3).map(|port_index| net.udp(port_index)).collect();
     net.set(0, 1, LinkConditions::cut());
     assert!(!arrives(&sockets[0], &sockets[1], 1));
-    assert!(arrives(&sockets[1], &sockets[0], 0), "the other direction is open");
-    assert!(arrives(&sockets[0], &sockets[2], 2) && arrives(&sockets[2], &sockets[1], 1), "the other links are open");
+    assert!(
+        arrives(&sockets[1], &sockets[0], 0),
+        "the other direction is open"
+    );
+    assert!(
+        arrives(&sockets[0], &sockets[2], 2) && arrives(&sockets[2], &sockets[1], 1),
+        "the other links are open"
+    );
     assert_eq!((net.count(0, 1).cut, net.count(1, 0).cut), (1, 0));
     net.control.clear().unwrap();
     assert!(arrives(&sockets[0], &sockets[1], 1));
@@ -81,8 +101,22 @@ fn a_one_way_cut_stops_one_direction_only_and_heals() {
 fn a_round_trip_takes_what_both_directions_take() {
     let net = TestNetwork::of(2);
     let (near, far) = (net.udp(0), net.udp(1));
-    net.set(0, 1, LinkConditions { delay: Duration::from_millis(50), ..LinkConditions::default() });
-    net.set(1, 0, LinkConditions { delay: Duration::from_millis(30), ..LinkConditions::default() });
+    net.set(
+        0,
+        1,
+        LinkConditions {
+            delay: Duration::from_millis(50),
+            ..LinkConditions::default()
+        },
+    );
+    net.set(
+        1,
+        0,
+        LinkConditions {
+            delay: Duration::from_millis(30),
+            ..LinkConditions::default()
+        },
+    );
     let began = Instant::now();
     assert!(arrives(&near, &far, 1) && arrives(&far, &near, 0));
     let took = began.elapsed();
@@ -95,7 +129,14 @@ fn a_round_trip_takes_what_both_directions_take() {
 fn as_many_packets_are_lost_as_the_link_says() {
     let net = TestNetwork::of(2);
     let (near, far) = (net.udp(0), net.udp(1));
-    net.set(0, 1, LinkConditions { loss: PerMille(200), ..LinkConditions::default() });
+    net.set(
+        0,
+        1,
+        LinkConditions {
+            loss: PerMille(200),
+            ..LinkConditions::default()
+        },
+    );
     let mut arrived = 0;
     // No more at once than a socket keeps for its reader.
     for _ in 0..10 {
@@ -115,7 +156,9 @@ fn packets_keep_their_order_until_lots_say_otherwise() {
     let (near, far) = (net.udp(0), net.udp(1));
     let order = |conditions| {
         net.set(0, 1, conditions);
-        (0_u32..200).for_each(|number| assert_eq!(near.send_to(&number.to_be_bytes(), address(1)).unwrap(), 4));
+        (0_u32..200).for_each(|number| {
+            assert_eq!(near.send_to(&number.to_be_bytes(), address(1)).unwrap(), 4)
+        });
         let mut bytes = [0; 4];
         let mut arrived = Vec::new();
         while far.recv(&mut bytes).is_ok() {
@@ -123,10 +166,21 @@ fn packets_keep_their_order_until_lots_say_otherwise() {
         }
         arrived
     };
-    let jitter = LinkConditions { delay: Duration::from_millis(5), jitter: Duration::from_millis(20), ..LinkConditions::default() };
+    let jitter = LinkConditions {
+        delay: Duration::from_millis(5),
+        jitter: Duration::from_millis(20),
+        ..LinkConditions::default()
+    };
     assert_eq!(order(jitter), (0..200).collect::<Vec<_>>());
-    let mut unordered = order(LinkConditions { reordering: PerMille(200), duplication: PerMille(100), ..jitter });
-    assert!(unordered.windows(2).any(|pair| pair[0] > pair[1]), "some overtook others");
+    let mut unordered = order(LinkConditions {
+        reordering: PerMille(200),
+        duplication: PerMille(100),
+        ..jitter
+    });
+    assert!(
+        unordered.windows(2).any(|pair| pair[0] > pair[1]),
+        "some overtook others"
+    );
     assert!(unordered.len() > 200, "some came twice");
     unordered.sort_unstable();
     unordered.dedup();
@@ -139,25 +193,52 @@ fn packets_keep_their_order_until_lots_say_otherwise() {
 #[ignore = "needs root"]
 fn altered_bytes_reach_whoever_listens() {
     let net = TestNetwork::of(2);
-    let listener = net.namespaces[1].inside(|| TcpListener::bind(address(1)).unwrap()).unwrap();
-    let mut sender = net.namespaces[0].inside(|| TcpStream::connect(address(1)).unwrap()).unwrap();
+    let listener = net.namespaces[1]
+        .inside(|| TcpListener::bind(address(1)).unwrap())
+        .unwrap();
+    let mut sender = net.namespaces[0]
+        .inside(|| TcpStream::connect(address(1)).unwrap())
+        .unwrap();
     let (mut receiver, _) = listener.accept().unwrap();
-    net.set(0, 1, LinkConditions { alteration: PerMille(1_000), ..LinkConditions::default() });
+    net.set(
+        0,
+        1,
+        LinkConditions {
+            alteration: PerMille(1_000),
+            ..LinkConditions::default()
+        },
+    );
     sender.write_all(&[0; 1_000]).unwrap();
     let mut received = [0; 1_000];
     receiver.read_exact(&mut received).unwrap();
     let flipped: u32 = received.iter().map(|byte| byte.count_ones()).sum();
-    assert_eq!(u64::from(flipped), net.count(0, 1).altered, "TCP believed every altered segment");
+    assert_eq!(
+        u64::from(flipped),
+        net.count(0, 1).altered,
+        "TCP believed every altered segment"
+    );
 }
 
 #[test]
 #[ignore = "needs root"]
 fn nothing_but_the_switch_leads_out_of_a_namespace() {
     let net = TestNetwork::of(2);
-    let devices = net.namespaces[0].inside(|| std::fs::read_to_string("/proc/thread-self/net/dev").unwrap()).unwrap();
-    let mut names: Vec<&str> = devices.lines().skip(2).filter_map(|line| Some(line.split_once(':')?.0.trim())).collect();
+    let devices = net.namespaces[0]
+        .inside(|| std::fs::read_to_string("/proc/thread-self/net/dev").unwrap())
+        .unwrap();
+    let mut names: Vec<&str> = devices
+        .lines()
+        .skip(2)
+        .filter_map(|line| Some(line.split_once(':')?.0.trim()))
+        .collect();
     names.sort_unstable();
     assert_eq!(names, ["lo", "pj0"]);
-    let outside = net.namespaces[0].inside(|| UdpSocket::bind(address(0)).unwrap().send_to(b"x", "192.0.2.1:9")).unwrap();
+    let outside = net.namespaces[0]
+        .inside(|| {
+            UdpSocket::bind(address(0))
+                .unwrap()
+                .send_to(b"x", "192.0.2.1:9")
+        })
+        .unwrap();
     assert!(outside.is_err(), "there is no way out");
 }

@@ -11,17 +11,25 @@ use tempfile::TempDir;
 
 use crate::alone;
 
-/// Faults of processes, disks, files, the network and the relay, few enough to come within a minute.
+/// Faults of processes, disks, files, the network and the relay, few enough to come within a
+/// minute.
 const FAULTS: &str = "kill-leader,pause,power-loss,bit-flip,isolate-leader,slow-network,relay-oversized,relay-old-copy,relay-disk-full";
 
-/// Runs the harness, which must pass. Returns a directory with the results in `run`, and the output.
+/// Runs the harness, which must pass. Returns a directory with the results in `run`, and the
+/// output.
 fn run(arguments: &[&str]) -> (TempDir, String) {
     let _alone = alone();
     let root = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_proofline-jepsen"));
-    command.arg("run").args(arguments).arg("--out").arg(root.path().join("run")).stdin(Stdio::null());
+    command
+        .arg("run")
+        .args(arguments)
+        .arg("--out")
+        .arg(root.path().join("run"))
+        .stdin(Stdio::null());
     let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout);
+    let said = String::from_utf8_lossy(&output.stderr).into_owned()
+        + &String::from_utf8_lossy(&output.stdout);
     if !output.status.success() {
         // The directory is looked at afterwards: everything is in it.
         panic!("{said}\nkept: {}", root.keep().display());
@@ -34,21 +42,42 @@ fn run(arguments: &[&str]) -> (TempDir, String) {
 fn a_cluster_keeps_its_promises_through_a_minute_of_faults() {
     let (root, said) = run(&["--seed", "20", "--for", "60s", "--faults", FAULTS]);
     let directory = root.path().join("run");
-    let verdict: Value = serde_json::from_slice(&fs::read(directory.join("verdict.json")).unwrap()).unwrap();
+    let verdict: Value =
+        serde_json::from_slice(&fs::read(directory.join("verdict.json")).unwrap()).unwrap();
     assert_eq!(verdict["ruling"], "holds", "{said}");
-    assert!(verdict["measures"]["acknowledged"].as_u64().unwrap() > 100, "it had work: {said}");
+    assert!(
+        verdict["measures"]["acknowledged"].as_u64().unwrap() > 100,
+        "it had work: {said}"
+    );
     for fault in FAULTS.split(',') {
-        assert!(verdict["faults"][fault]["seen"].as_u64().unwrap() > 0, "{fault} was seen: {said}");
+        assert!(
+            verdict["faults"][fault]["seen"].as_u64().unwrap() > 0,
+            "{fault} was seen: {said}"
+        );
     }
-    assert!(verdict["second_opinion"]["linearizable"].as_u64().unwrap() > 0, "somebody else's checker was asked: {said}");
-    assert!(!directory.join("disks").exists(), "disks of a run without a fault are not kept");
+    assert!(
+        verdict["second_opinion"]["linearizable"].as_u64().unwrap() > 0,
+        "somebody else's checker was asked: {said}"
+    );
+    assert!(
+        !directory.join("disks").exists(),
+        "disks of a run without a fault are not kept"
+    );
 }
 
 #[test]
 #[ignore = "needs root"]
 fn every_target_of_a_helix_is_judged_before_a_later_fault_can_remove_it() {
     // Three disks are damaged, so the learner never stops.
-    let (root, said) = run(&["--seed", "1", "--for", "10s", "--faults", "helix", "--learner"]);
+    let (root, said) = run(&[
+        "--seed",
+        "1",
+        "--for",
+        "10s",
+        "--faults",
+        "helix",
+        "--learner",
+    ]);
     let history = fs::read_to_string(root.path().join("run/history.jsonl")).unwrap();
     let judged: BTreeSet<u64> = history
         .lines()

@@ -14,8 +14,8 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::WriteSet;
 
-/// Records an access signed by a registered node. Log reads are deduplicated per reader, purpose and hour: later ones return the first
-/// entry.
+/// Records an access signed by a registered node. Log reads are deduplicated per reader, purpose
+/// and hour: later ones return the first entry.
 pub(crate) fn record<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -24,20 +24,32 @@ pub(crate) fn record<S: Store>(
     let it = &prepared.access;
     registry::check_node(writes, it.node_id, &it.public_key)?;
     if it.kind() == v1::AccessKind::LogRead {
-        let hour = key::command_nonce(hour_end(ledger.log.now()), &log_read_digest(&it.reader, &it.purpose).0);
+        let hour = key::command_nonce(
+            hour_end(ledger.log.now()),
+            &log_read_digest(&it.reader, &it.purpose).0,
+        );
         if let Some(at) = writes.bytes(Table::CommandNonces, &hour)? {
             let at = at.as_slice().try_into().map(u64::from_be_bytes);
-            return Ok(at.map(EntryIndex).map_err(|_| StoreFault::Damaged { table: Table::CommandNonces, key: hour })?);
+            return Ok(at.map(EntryIndex).map_err(|_| StoreFault::Damaged {
+                table: Table::CommandNonces,
+                key: hour,
+            })?);
         }
-        writes.put_bytes(Table::CommandNonces, hour, ledger.log.next().0.to_be_bytes());
+        writes.put_bytes(
+            Table::CommandNonces,
+            hour,
+            ledger.log.next().0.to_be_bytes(),
+        );
     }
-    Ok(ledger.log.append(writes, EntryDraft::of(Body::AccessRecorded(it.clone()))))
+    Ok(ledger
+        .log
+        .append(writes, EntryDraft::of(Body::AccessRecorded(it.clone()))))
 }
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
-/// When the deduplication row of a log read expires. These rows share the table and the expiry sweep of command nonces, whose keys are
-/// shorter.
+/// When the deduplication row of a log read expires. These rows share the table and the expiry
+/// sweep of command nonces, whose keys are shorter.
 fn hour_end(now: UnixNanos) -> UnixNanos {
     UnixNanos((now.0 / HOUR_NS + 1).saturating_mul(HOUR_NS))
 }

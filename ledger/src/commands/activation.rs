@@ -30,12 +30,27 @@ commands! { |ledger, writes, given|
 
 /// Loads the active rule set.
 pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
-    let Some(newest) = store.scan(Table::RuleSets, range, Direction::Descending, 1)?.pop() else { return Ok(None) };
+    let range = KeyRange {
+        from: &[],
+        to: &key::prefix_end(&[]),
+    };
+    let Some(newest) = store
+        .scan(Table::RuleSets, range, Direction::Descending, 1)?
+        .pop()
+    else {
+        return Ok(None);
+    };
     let row: RuleSetRow = row::decode(Table::RuleSets, &newest.key, &newest.value)?;
-    let damaged = || StoreFault::Damaged { table: Table::RuleSets, key: newest.key.clone() };
+    let damaged = || StoreFault::Damaged {
+        table: Table::RuleSets,
+        key: newest.key.clone(),
+    };
     let rules = RuleSet::parse_activated(&row.rules).map_err(|_| damaged())?;
-    if rules.digest().0.as_slice() == row.digest { Ok(Some(rules)) } else { Err(damaged()) }
+    if rules.digest().0.as_slice() == row.digest {
+        Ok(Some(rules))
+    } else {
+        Err(damaged())
+    }
 }
 
 /// A part changes no state: an activation reads it from its entry.
@@ -43,28 +58,53 @@ fn check_part(part: &v1::StageRules) -> Result<(), Refusal> {
     if (1..=BUNDLE_PART_BYTES_MAX).contains(&part.deflated.len()) {
         Ok(())
     } else {
-        Err(Refusal::Malformed("a part of a bundle has 1 to 40,960 bytes"))
+        Err(Refusal::Malformed(
+            "a part of a bundle has 1 to 40,960 bytes",
+        ))
     }
 }
 
-/// Joins the staged parts of a bundle with its rest. Nodes sweep earlier logs at different times, so parts must be in this one.
-fn assemble<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, bundle: &v1::RuleBundle) -> Result<v1::RuleBundle, ApplyError> {
+/// Joins the staged parts of a bundle with its rest. Nodes sweep earlier logs at different times,
+/// so parts must be in this one.
+fn assemble<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    bundle: &v1::RuleBundle,
+) -> Result<v1::RuleBundle, ApplyError> {
     if bundle.part_indexes.len() > BUNDLE_PARTS_MAX {
         return Err(Refusal::Malformed("a bundle has at most 32 staged parts").into());
     }
     let (next, mut deflated) = (ledger.log.next().0, Vec::new());
     for &index in &bundle.part_indexes {
         let is_here = index < next && logs::log_of(index) == logs::log_of(next);
-        let body = if is_here { ledger.log.core(writes, EntryIndex(index))?.and_then(|core| core.body) } else { None };
-        let command =
-            if let Some(v1::entry_core::Body::Command(signed)) = body { v1::Command::decode(&signed.command[..]).ok() } else { None };
+        let body = if is_here {
+            ledger
+                .log
+                .core(writes, EntryIndex(index))?
+                .and_then(|core| core.body)
+        } else {
+            None
+        };
+        let command = if let Some(v1::entry_core::Body::Command(signed)) = body {
+            v1::Command::decode(&signed.command[..]).ok()
+        } else {
+            None
+        };
         let Some(v1::command::Action::StageRules(part)) = command.and_then(|it| it.action) else {
-            return Err(Refusal::UnknownSubject { what: "staged part of a bundle in entry", name: index.to_string() }.into());
+            return Err(Refusal::UnknownSubject {
+                what: "staged part of a bundle in entry",
+                name: index.to_string(),
+            }
+            .into());
         };
         deflated.extend_from_slice(&part.deflated);
     }
     deflated.extend_from_slice(&bundle.deflated);
-    Ok(v1::RuleBundle { files: bundle.files.clone(), part_indexes: Vec::new(), deflated })
+    Ok(v1::RuleBundle {
+        files: bundle.files.clone(),
+        part_indexes: Vec::new(),
+        deflated,
+    })
 }
 
 /// Activates a rule set. The command becomes entry `index`.
@@ -75,26 +115,52 @@ fn activate<S: Store>(
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
     if request.engine != ENGINE {
-        return Err(Refusal::OtherRuleEngine { asked: request.engine.clone(), here: ENGINE }.into());
+        return Err(Refusal::OtherRuleEngine {
+            asked: request.engine.clone(),
+            here: ENGINE,
+        }
+        .into());
     }
-    if request.simulation_digest.len() != 32 || request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
-        return Err(
-            Refusal::Malformed("an activation gives the 32-byte digest of a simulation, and a reason of at most 1,024 bytes").into()
-        );
+    if request.simulation_digest.len() != 32
+        || request.reason.is_empty()
+        || request.reason.len() > REASON_BYTES_MAX
+    {
+        return Err(Refusal::Malformed(
+            "an activation gives the 32-byte digest of a simulation, and a reason of at most \
+             1,024 bytes",
+        )
+        .into());
     }
-    let bundle = request.bundle.as_ref().map(|bundle| assemble(ledger, writes, bundle)).transpose()?;
-    let files = bundle.as_ref().map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated)).transpose()?;
-    let text = match files.into_iter().flatten().find(|file| file.tool_maps.is_empty()) {
+    let bundle = request
+        .bundle
+        .as_ref()
+        .map(|bundle| assemble(ledger, writes, bundle))
+        .transpose()?;
+    let files = bundle
+        .as_ref()
+        .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
+        .transpose()?;
+    let text = match files
+        .into_iter()
+        .flatten()
+        .find(|file| file.tool_maps.is_empty())
+    {
         Some(_) if !request.rules.is_empty() => {
-            return Err(Refusal::Malformed("the rules are both in the command and in its bundle").into());
+            return Err(
+                Refusal::Malformed("the rules are both in the command and in its bundle").into(),
+            );
         }
         Some(file) => file.text,
         None => request.rules.clone(),
     };
-    let rules = RuleSet::parse_under(&text, ledger.log.version).map_err(|problems| Refusal::BadRules {
-        problems: problems.len(),
-        first: problems.first().map(ToString::to_string).unwrap_or_default(),
-    })?;
+    let rules =
+        RuleSet::parse_under(&text, ledger.log.version).map_err(|problems| Refusal::BadRules {
+            problems: problems.len(),
+            first: problems
+                .first()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+        })?;
     if rules.rules().any(|rule| rule.with_identities) {
         versions::check_in_force(2, ledger.log.version)?;
     }

@@ -1,4 +1,5 @@
-//! Approvals. Each is valid once, for one exact action in one session, and must not come from the requester.
+//! Approvals. Each is valid once, for one exact action in one session, and must not come from the
+//! requester.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -50,9 +51,15 @@ pub(crate) enum ApprovalStatus {
     Open,
 }
 
-/// Returns the digest that an approval references: that of one exact action by an agent in a session.
+/// Returns the digest that an approval references: that of one exact action by an agent in a
+/// session.
 #[must_use]
-pub fn approval_digest(tenant: &str, session: &str, agent: &str, intent: &v1::ActionIntent) -> Hash {
+pub fn approval_digest(
+    tenant: &str,
+    session: &str,
+    agent: &str,
+    intent: &v1::ActionIntent,
+) -> Hash {
     let mut exact = intent.clone();
     if let Some(tool) = &mut exact.tool {
         // Each retry has a new call id.
@@ -62,33 +69,63 @@ pub fn approval_digest(tenant: &str, session: &str, agent: &str, intent: &v1::Ac
 }
 
 impl ApprovalRequest {
-    /// Returns the approval request for an event. Only an intent with an argument digest can be approved; otherwise the approval would
-    /// cover anything the tool can do.
-    pub(crate) fn of<S: Store>(writes: &WriteSet<'_, S>, event: &v1::Event, agent: &str) -> Result<Option<Self>, StoreFault> {
-        let Some(Body::ActionIntent(intent)) = &event.body else { return Ok(None) };
-        let Some(session) = event.session.as_ref().filter(|_| intent.action_digest.len() == DIGEST_BYTES) else { return Ok(None) };
-        // Use the session's bound initiator, not the event's, so that omitting the name cannot bypass the self-approval check.
-        let bound = writes.read::<SessionRow>(Table::Sessions, &key::scoped(&event.tenant_id, &session.session_id))?;
-        let Some(requester) = bound.and_then(|row| row.initiator) else { return Ok(None) };
+    /// Returns the approval request for an event. Only an intent with an argument digest can be
+    /// approved; otherwise the approval would cover anything the tool can do.
+    pub(crate) fn of<S: Store>(
+        writes: &WriteSet<'_, S>,
+        event: &v1::Event,
+        agent: &str,
+    ) -> Result<Option<Self>, StoreFault> {
+        let Some(Body::ActionIntent(intent)) = &event.body else {
+            return Ok(None);
+        };
+        let Some(session) = event
+            .session
+            .as_ref()
+            .filter(|_| intent.action_digest.len() == DIGEST_BYTES)
+        else {
+            return Ok(None);
+        };
+        // Use the session's bound initiator, not the event's, so that omitting the name cannot
+        // bypass the self-approval check.
+        let bound = writes.read::<SessionRow>(
+            Table::Sessions,
+            &key::scoped(&event.tenant_id, &session.session_id),
+        )?;
+        let Some(requester) = bound.and_then(|row| row.initiator) else {
+            return Ok(None);
+        };
         let digest = approval_digest(&event.tenant_id, &session.session_id, agent, intent);
         let mut key = key::scoped(&event.tenant_id, &session.session_id);
         key.extend_from_slice(&digest.0);
-        let row = writes.read::<ApprovalRow>(Table::Approvals, &key)?.unwrap_or_else(|| ApprovalRow {
-            tenant_id: event.tenant_id.clone(),
-            session_id: session.session_id.clone(),
-            agent_id: agent.to_owned(),
-            requester: Some(requester),
-            action_digest: digest.0.to_vec(),
-            ..Default::default()
-        });
+        let row = writes
+            .read::<ApprovalRow>(Table::Approvals, &key)?
+            .unwrap_or_else(|| ApprovalRow {
+                tenant_id: event.tenant_id.clone(),
+                session_id: session.session_id.clone(),
+                agent_id: agent.to_owned(),
+                requester: Some(requester),
+                action_digest: digest.0.to_vec(),
+                ..Default::default()
+            });
         Ok(Some(Self { key, digest, row }))
     }
 
-    /// Returns the status for the rules that require approval now. An approval covers only the rules that required it when it was given.
+    /// Returns the status for the rules that require approval now. An approval covers only the
+    /// rules that required it when it was given.
     pub(crate) fn status(&self, now: UnixNanos, rules: &[&str]) -> ApprovalStatus {
-        let holds = self.row.used_by.is_none() && self.row.withdrawn_by.is_none() && self.row.expires_unix_ns > now.0;
+        let holds = self.row.used_by.is_none()
+            && self.row.withdrawn_by.is_none()
+            && self.row.expires_unix_ns > now.0;
         match self.row.verdict() {
-            v1::Verdict::Allow if holds && rules.iter().all(|rule| self.row.rules.iter().any(|it| it == rule)) => ApprovalStatus::Approved,
+            v1::Verdict::Allow
+                if holds
+                    && rules
+                        .iter()
+                        .all(|rule| self.row.rules.iter().any(|it| it == rule)) =>
+            {
+                ApprovalStatus::Approved
+            }
             v1::Verdict::Deny if holds => ApprovalStatus::Denied,
             _ => ApprovalStatus::Open,
         }
@@ -116,13 +153,30 @@ impl ApprovalRequest {
         (now, version): (UnixNanos, u32),
     ) {
         let was_listed = self.row.clone();
-        // A retry by a waiting agent must not change the request that a responder is about to resolve.
+        // A retry by a waiting agent must not change the request that a responder is about to
+        // resolve.
         let waits = self.row.verdict() == v1::Verdict::Unspecified
             && self.row.intent_index != 0
             && self.row.rules == rules
             && !is_lapsed(&self.row, now, version);
-        let asked = if waits { self.row } else { ApprovalRow { rules, intent_index: index.0, asked_unix_ns: now.0, ..self.row } };
-        let asks = ApprovalRow { verdict: 0, expires_unix_ns: 0, resolved_index: 0, used_by: None, withdrawn_by: None, ..asked };
+        let asked = if waits {
+            self.row
+        } else {
+            ApprovalRow {
+                rules,
+                intent_index: index.0,
+                asked_unix_ns: now.0,
+                ..self.row
+            }
+        };
+        let asks = ApprovalRow {
+            verdict: 0,
+            expires_unix_ns: 0,
+            resolved_index: 0,
+            used_by: None,
+            withdrawn_by: None,
+            ..asked
+        };
         if version >= 3 && was_listed.verdict() != v1::Verdict::Unspecified {
             let kept = superseded_key(&self.key, was_listed.intent_index);
             list_position(&was_listed).enter(writes, &kept);
@@ -135,7 +189,8 @@ impl ApprovalRequest {
     }
 }
 
-/// Returns the key under which an answered request stays once its action is requested again. Before apply version 3 it is overwritten.
+/// Returns the key under which an answered request stays once its action is requested again. Before
+/// apply version 3 it is overwritten.
 fn superseded_key(key: &RowKey, intent_index: u64) -> RowKey {
     let mut superseded = key.clone();
     superseded.extend_from_slice(&intent_index.to_be_bytes());
@@ -154,10 +209,14 @@ pub(crate) fn began_to_wait<S: Store>(
     action_digest: &[u8],
     index: EntryIndex,
 ) -> Result<bool, StoreFault> {
-    let Some(session) = event.session.as_ref().filter(|_| !action_digest.is_empty()) else { return Ok(false) };
+    let Some(session) = event.session.as_ref().filter(|_| !action_digest.is_empty()) else {
+        return Ok(false);
+    };
     let mut key = key::scoped(&event.tenant_id, &session.session_id);
     key.extend_from_slice(action_digest);
-    Ok(writes.read::<ApprovalRow>(Table::Approvals, &key)?.is_some_and(|row| row.intent_index == index.0))
+    Ok(writes
+        .read::<ApprovalRow>(Table::Approvals, &key)?
+        .is_some_and(|row| row.intent_index == index.0))
 }
 
 /// Applies a responder's resolution, which becomes entry `index`.
@@ -173,7 +232,10 @@ fn resolve<S: Store>(
         || request.reason.is_empty()
         || request.reason.len() > REASON_BYTES_MAX
     {
-        return Err(Refusal::Malformed("an approval says ALLOW or DENY, and gives a reason of at most 1,024 bytes").into());
+        return Err(Refusal::Malformed(
+            "an approval says ALLOW or DENY, and gives a reason of at most 1,024 bytes",
+        )
+        .into());
     }
     if request.expires_unix_ns <= now.0 || request.expires_unix_ns - now.0 > COMMAND_LIFE_MAX_NS {
         return Err(Refusal::ApprovalLife.into());
@@ -182,10 +244,19 @@ fn resolve<S: Store>(
     key.extend_from_slice(&request.action_digest);
     let known = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
     let Some(mut row) = known.filter(|row| row.intent_index == request.intent_index) else {
-        return Err(Refusal::UnknownSubject { what: "request for an approval in entry", name: request.intent_index.to_string() }.into());
+        return Err(Refusal::UnknownSubject {
+            what: "request for an approval in entry",
+            name: request.intent_index.to_string(),
+        }
+        .into());
     };
     if row.verdict() != v1::Verdict::Unspecified {
-        return Err(Refusal::AlreadyDone { what: "approval of entry", name: request.intent_index.to_string(), state: "answered" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "approval of entry",
+            name: request.intent_index.to_string(),
+            state: "answered",
+        }
+        .into());
     }
     if is_lapsed(&row, now, version) {
         return Err(Refusal::AlreadyDone {
@@ -195,19 +266,34 @@ fn resolve<S: Store>(
         }
         .into());
     }
-    let requester = row.requester.as_ref().map_or("", |principal| principal.subject.as_str());
+    let requester = row
+        .requester
+        .as_ref()
+        .map_or("", |principal| principal.subject.as_str());
     for signer in &signed.signatures {
-        let operator = writes.read::<OperatorRow>(Table::Operators, &key::text(&signer.operator_id))?.and_then(|row| row.key);
+        let operator = writes
+            .read::<OperatorRow>(Table::Operators, &key::text(&signer.operator_id))?
+            .and_then(|row| row.key);
         let subject = operator.map(|key| key.subject).unwrap_or_default();
         let enrolled = passkeys::subjects(writes, &signer.operator_id)?;
-        let is_requester = signer.operator_id == requester || subject == requester || enrolled.iter().any(|it| it.subject == requester);
+        let is_requester = signer.operator_id == requester
+            || subject == requester
+            || enrolled.iter().any(|it| it.subject == requester);
         if !requester.is_empty() && is_requester {
-            return Err(Refusal::ApproverIsRequester { operator: signer.operator_id.clone() }.into());
+            return Err(Refusal::ApproverIsRequester {
+                operator: signer.operator_id.clone(),
+            }
+            .into());
         }
-        // Self-approval cannot be ruled out for an operator without a subject. A denial is harmless.
-        let has_subject = !subject.is_empty() || enrolled.iter().any(|it| it.tenant_id == request.tenant_id);
+        // Self-approval cannot be ruled out for an operator without a subject. A denial is
+        // harmless.
+        let has_subject =
+            !subject.is_empty() || enrolled.iter().any(|it| it.tenant_id == request.tenant_id);
         if version >= 2 && !has_subject && request.verdict() == v1::Verdict::Allow {
-            return Err(Refusal::ApproverWithoutSubject { operator: signer.operator_id.clone() }.into());
+            return Err(Refusal::ApproverWithoutSubject {
+                operator: signer.operator_id.clone(),
+            }
+            .into());
         }
     }
     let was_listed = row.clone();
@@ -221,18 +307,30 @@ fn resolve<S: Store>(
 }
 
 /// Ends what a used approval still covers, and returns whether there was anything.
-fn close_scope<S: Store>(ledger: &Ledger, writes: &mut WriteSet<'_, S>, approval: &ApprovalRow) -> Result<bool, StoreFault> {
+fn close_scope<S: Store>(
+    ledger: &Ledger,
+    writes: &mut WriteSet<'_, S>,
+    approval: &ApprovalRow,
+) -> Result<bool, StoreFault> {
     let index = EntryIndex(approval.intent_index);
-    let Some(v1::entry_core::Body::Event(recorded)) = ledger.log.core(writes, index)?.and_then(|core| core.body) else {
+    let Some(v1::entry_core::Body::Event(recorded)) =
+        ledger.log.core(writes, index)?.and_then(|core| core.body)
+    else {
         return Err(damaged(index));
     };
-    match v1::Event::decode(recorded.event).map_err(|_| damaged(index))?.body {
-        Some(Body::ActionIntent(intent)) => approval_scope::close(writes, approval, &intent, ledger.log.now()),
+    match v1::Event::decode(recorded.event)
+        .map_err(|_| damaged(index))?
+        .body
+    {
+        Some(Body::ActionIntent(intent)) => {
+            approval_scope::close(writes, approval, &intent, ledger.log.now())
+        }
         _ => Err(damaged(index)),
     }
 }
 
-/// Withdraws an approval that is unused, or that still covers later calls. The command becomes entry `index`.
+/// Withdraws an approval that is unused, or that still covers later calls. The command becomes
+/// entry `index`.
 fn withdraw<S: Store>(
     ledger: &Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -241,7 +339,9 @@ fn withdraw<S: Store>(
     now: UnixNanos,
 ) -> Result<(), ApplyError> {
     if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
-        return Err(Refusal::Malformed("a withdrawal gives no reason, or one that is too long").into());
+        return Err(
+            Refusal::Malformed("a withdrawal gives no reason, or one that is too long").into(),
+        );
     }
     let mut key = key::scoped(&request.tenant_id, &request.session_id);
     key.extend_from_slice(&request.action_digest);
@@ -249,23 +349,41 @@ fn withdraw<S: Store>(
     let superseded = superseded_key(&key, request.intent_index);
     let (key, known) = match writes.read::<ApprovalRow>(Table::Approvals, &superseded)? {
         Some(row) => (superseded, Some(row)),
-        None => (key.clone(), writes.read::<ApprovalRow>(Table::Approvals, &key)?),
+        None => (
+            key.clone(),
+            writes.read::<ApprovalRow>(Table::Approvals, &key)?,
+        ),
     };
-    let is_it = |row: &ApprovalRow| row.intent_index == request.intent_index && row.verdict() != v1::Verdict::Unspecified;
+    let is_it = |row: &ApprovalRow| {
+        row.intent_index == request.intent_index && row.verdict() != v1::Verdict::Unspecified
+    };
     let Some(mut row) = known.filter(is_it) else {
-        return Err(Refusal::UnknownSubject { what: "approval of what was asked in entry", name }.into());
+        return Err(Refusal::UnknownSubject {
+            what: "approval of what was asked in entry",
+            name,
+        }
+        .into());
     };
-    let was_covering = ledger.log.version >= 3 && row.used_by.is_some() && close_scope(ledger, writes, &row)?;
+    let was_covering =
+        ledger.log.version >= 3 && row.used_by.is_some() && close_scope(ledger, writes, &row)?;
     let already = match row.verdict() {
         v1::Verdict::Allow if was_covering => None,
         v1::Verdict::Allow if row.used_by.is_some() => Some("used"),
         v1::Verdict::Allow if row.withdrawn_by.is_some() => Some("withdrawn"),
         v1::Verdict::Allow if row.expires_unix_ns <= now.0 => Some("expired"),
         v1::Verdict::Allow => None,
-        v1::Verdict::Unspecified | v1::Verdict::Deny | v1::Verdict::RequireApproval | v1::Verdict::StepUp => Some("answered with a no"),
+        v1::Verdict::Unspecified
+        | v1::Verdict::Deny
+        | v1::Verdict::RequireApproval
+        | v1::Verdict::StepUp => Some("answered with a no"),
     };
     if let Some(state) = already {
-        return Err(Refusal::AlreadyDone { what: "approval of entry", name, state }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "approval of entry",
+            name,
+            state,
+        }
+        .into());
     }
     row.withdrawn_by = Some(index.0);
     writes.put(Table::Approvals, key, &row);
@@ -281,6 +399,15 @@ fn list<S: Store>(writes: &mut WriteSet<'_, S>, key: &[u8], was: ApprovalRow, is
 }
 
 fn list_position(approval: &ApprovalRow) -> ListPosition<'_> {
-    let state = if approval.verdict() == v1::Verdict::Unspecified { ListState::Open } else { ListState::Closed };
-    ListPosition { list: ListKind::Approvals, tenant: &approval.tenant_id, state, number: approval.intent_index }
+    let state = if approval.verdict() == v1::Verdict::Unspecified {
+        ListState::Open
+    } else {
+        ListState::Closed
+    };
+    ListPosition {
+        list: ListKind::Approvals,
+        tenant: &approval.tenant_id,
+        state,
+        number: approval.intent_index,
+    }
 }

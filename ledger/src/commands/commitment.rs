@@ -15,7 +15,8 @@ use crate::state::Ledger;
 use crate::store::{Store, Table};
 use crate::writes::WriteSet;
 
-/// Records a commitment that covers existing entries and advances past the previous one. If the log is ending, its last entry follows.
+/// Records a commitment that covers existing entries and advances past the previous one. If the log
+/// is ending, its last entry follows.
 pub(crate) fn commit<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -23,25 +24,45 @@ pub(crate) fn commit<S: Store>(
 ) -> Result<EntryIndex, ApplyError> {
     let (mut said, committed) = (prepared.commitment.clone(), ledger.log.committed);
     if said.size <= committed || said.size > ledger.log.size().0 {
-        return Err(Refusal::CommitmentOutOfPlace { size: said.size, committed, tree_size: ledger.log.size() }.into());
+        return Err(Refusal::CommitmentOutOfPlace {
+            size: said.size,
+            committed,
+            tree_size: ledger.log.size(),
+        }
+        .into());
     }
     ledger.log.committed = said.size;
     said.clock_unix_ns = end_misdated_stretch(&mut ledger.log, said.clock_unix_ns);
 
-    writes.put_bytes(Table::StateCommitments, key::entry(ledger.log.next()), said.encode_to_vec());
-    let index = ledger.log.append(writes, EntryDraft::of(Body::StateCommitment(said)));
+    writes.put_bytes(
+        Table::StateCommitments,
+        key::entry(ledger.log.next()),
+        said.encode_to_vec(),
+    );
+    let index = ledger
+        .log
+        .append(writes, EntryDraft::of(Body::StateCommitment(said)));
     if let Some(end) = ledger.log.end.clone() {
-        ledger.log.append(writes, EntryDraft::of(Body::LogEnded(end)));
+        ledger
+            .log
+            .append(writes, EntryDraft::of(Body::LogEnded(end)));
     }
     Ok(index)
 }
 
-/// If the log ends with a repair of time, lets the misdated stretch last until now, and returns that time; otherwise 0.
+/// If the log ends with a repair of time, lets the misdated stretch last until now, and returns
+/// that time; otherwise 0.
 ///
 /// A leader proposes no `recorded` time. A replay does, because it cannot know the leader's clock.
 fn end_misdated_stretch(log: &mut Log, recorded: u64) -> u64 {
-    let clock = if recorded == 0 { log.proposed().0 } else { recorded };
-    let Some(stretch) = log.end.as_mut().and_then(|end| end.misdated.as_mut()) else { return 0 };
+    let clock = if recorded == 0 {
+        log.proposed().0
+    } else {
+        recorded
+    };
+    let Some(stretch) = log.end.as_mut().and_then(|end| end.misdated.as_mut()) else {
+        return 0;
+    };
 
     stretch.until_unix_ns = stretch.until_unix_ns.max(clock);
     stretch.until_unix_ns

@@ -1,9 +1,10 @@
 //! Containment: starting one, its scope, and releasing it.
 //!
-//! A containment is a numbered case that stops its first target. Descendants of a contained session are found by walking up from them, so
-//! one that starts later is covered from its first event. A session's credentials and agent instances may also serve other sessions, so
-//! they are only listed, unless the command asks to contain them; then those that the session uses later are contained too. Under apply
-//! version 1 they were always contained.
+//! A containment is a numbered case that stops its first target. Descendants of a contained session
+//! are found by walking up from them, so one that starts later is covered from its first event. A
+//! session's credentials and agent instances may also serve other sessions, so they are only
+//! listed, unless the command asks to contain them; then those that the session uses later are
+//! contained too. Under apply version 1 they were always contained.
 
 mod ancestors;
 mod cover;
@@ -23,7 +24,9 @@ use crate::commands::owner::Owner::{self, OfContainment};
 use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
 use crate::key;
-use crate::limits::{CONTAINMENT_CASES_MAX, CONTAINMENT_TARGETS_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX};
+use crate::limits::{
+    CONTAINMENT_CASES_MAX, CONTAINMENT_TARGETS_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX,
+};
 use crate::lists::{self, ListKind, ListPosition, ListState};
 use crate::log::{EntryDraft, InSession};
 use crate::refusal::Refusal;
@@ -47,14 +50,24 @@ const ENTRY_TARGETS_MAX: usize = 64;
 /// Limit when counting the other sessions that use a credential or an instance.
 const OTHER_SESSIONS_MAX: usize = 1_000;
 
-/// Indexes the event that becomes entry `index` under its containments, for `AfterContainment` queries.
-pub(crate) fn note_covered<S: Store>(writes: &mut WriteSet<'_, S>, cover: &Coverage, index: EntryIndex) {
+/// Indexes the event that becomes entry `index` under its containments, for `AfterContainment`
+/// queries.
+pub(crate) fn note_covered<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    cover: &Coverage,
+    index: EntryIndex,
+) {
     for case in cover.all.iter().take(CONTAINMENT_CASES_MAX) {
-        writes.put_bytes(Table::AfterContainment, key::after_containment(*case, index), Vec::new());
+        writes.put_bytes(
+            Table::AfterContainment,
+            key::after_containment(*case, index),
+            Vec::new(),
+        );
     }
 }
 
-/// Indexes the next entry, a rejection for a sealed session, under the session and under the containments that cover it.
+/// Indexes the next entry, a rejection for a sealed session, under the session and under the
+/// containments that cover it.
 pub(crate) fn note_rejected<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -63,18 +76,33 @@ pub(crate) fn note_rejected<S: Store>(
 ) -> Result<(), StoreFault> {
     let index = ledger.log.next();
     let owner = lists::session(tenant, session);
-    ListPosition { list: ListKind::Rejected, tenant: &owner, state: ListState::Open, number: index.0 }.enter(writes, &[]);
+    ListPosition {
+        list: ListKind::Rejected,
+        tenant: &owner,
+        state: ListState::Open,
+        number: index.0,
+    }
+    .enter(writes, &[]);
     // The log keeps nothing else of the event, so a replay gets the same result.
-    let session = Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() });
-    let named = v1::Event { tenant_id: tenant.to_owned(), session, ..Default::default() };
+    let session = Some(v1::SessionRef {
+        session_id: session.to_owned(),
+        ..Default::default()
+    });
+    let named = v1::Event {
+        tenant_id: tenant.to_owned(),
+        session,
+        ..Default::default()
+    };
     let cover = cover(ledger, writes, &named, "")?;
     note_covered(writes, &cover, index);
     Ok(())
 }
 
-/// Records the identities that an event's session uses. Those of a contained session are added to its containments.
+/// Records the identities that an event's session uses. Those of a contained session are added to
+/// its containments.
 ///
-/// An agent could name any credential, so a self-reported one can only get its own session stopped, from apply version 3 on.
+/// An agent could name any credential, so a self-reported one can only get its own session stopped,
+/// from apply version 3 on.
 pub(crate) fn note<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -83,23 +111,42 @@ pub(crate) fn note<S: Store>(
     cover: &Coverage,
 ) -> Result<(), StoreFault> {
     let is_self_reported = event.vantage() == v1::Vantage::SelfReported;
-    let Some(claim) = SessionClaim::of(event).filter(|_| !is_self_reported || ledger.log.version >= 3) else { return Ok(()) };
+    let Some(claim) =
+        SessionClaim::of(event).filter(|_| !is_self_reported || ledger.log.version >= 3)
+    else {
+        return Ok(());
+    };
     let shown = shown(event, agent);
     if shown.is_empty() {
         return Ok(());
     }
     if is_self_reported {
-        if let Some(session) = ledger.sessions.find(writes, &key::scoped(claim.tenant, claim.id))? {
-            shown.iter().filter(|(kind, _)| *kind == TargetKind::Credential).for_each(|(_, id)| session.note_reported_use(writes, id));
+        if let Some(session) = ledger
+            .sessions
+            .find(writes, &key::scoped(claim.tenant, claim.id))?
+        {
+            shown
+                .iter()
+                .filter(|(kind, _)| *kind == TargetKind::Credential)
+                .for_each(|(_, id)| session.note_reported_use(writes, id));
         }
         return Ok(());
     }
-    if let Some(session) = ledger.sessions.find(writes, &key::scoped(claim.tenant, claim.id))? {
+    if let Some(session) = ledger
+        .sessions
+        .find(writes, &key::scoped(claim.tenant, claim.id))?
+    {
         let new = session.note_uses(writes, &shown, tokens(event, ledger.log.version));
         if ledger.log.version >= 2 {
             let member = writes.member(claim.id);
             for (kind, id) in new {
-                sets::touch(writes, Set::IdentitySessions, &target_key(&target(*kind, claim.tenant, id)), member, AccessScope::Here);
+                sets::touch(
+                    writes,
+                    Set::IdentitySessions,
+                    &target_key(&target(*kind, claim.tenant, id)),
+                    member,
+                    AccessScope::Here,
+                );
             }
         }
     }
@@ -133,19 +180,24 @@ fn contain<S: Store>(
     Ok(())
 }
 
-/// Executes a rule's containment for the event that becomes entry `cause`, and returns the containment now in effect.
+/// Executes a rule's containment for the event that becomes entry `cause`, and returns the
+/// containment now in effect.
 pub(crate) fn by_rule<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
     request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<u64, StoreFault> {
-    let Ok(asked) = check(request) else { return Ok(0) };
+    let Ok(asked) = check(request) else {
+        return Ok(0);
+    };
     let held_by = cases(writes, asked)?;
     match same_case(writes, &held_by, request, asked)? {
         Some(known) => Ok(known),
         // The target is at its containment limit; one more would change nothing.
-        None if held_by.len() >= CONTAINMENT_CASES_MAX => Ok(held_by.into_iter().min().unwrap_or_default()),
+        None if held_by.len() >= CONTAINMENT_CASES_MAX => {
+            Ok(held_by.into_iter().min().unwrap_or_default())
+        }
         None => begin(ledger, writes, request, asked, cause),
     }
 }
@@ -158,7 +210,9 @@ fn same_case<S: Store>(
     requested: &v1::Target,
 ) -> Result<Option<u64>, StoreFault> {
     for id in held_by {
-        let case = writes.read::<CaseRow>(Table::ContainmentCases, &id.to_be_bytes())?.unwrap_or_default();
+        let case = writes
+            .read::<CaseRow>(Table::ContainmentCases, &id.to_be_bytes())?
+            .unwrap_or_default();
         let does_less = case.is_of_session_alone && request.with_identities;
         if case.action == request.action && case.targets.first() == Some(requested) && !does_less {
             return Ok(Some(*id));
@@ -177,14 +231,22 @@ fn begin<S: Store>(
     let mut targets = vec![requested.clone()];
     let mut incomplete = false;
     let (mut in_use, mut issuers) = (Vec::new(), BTreeMap::new());
-    let is_of_session_alone = requested.kind() == TargetKind::Session && ledger.log.version >= 2 && !request.with_identities;
+    let is_of_session_alone = requested.kind() == TargetKind::Session
+        && ledger.log.version >= 2
+        && !request.with_identities;
     if requested.kind() == TargetKind::Session
-        && let Some(session) = ledger.sessions.find(writes, &key::scoped(&requested.tenant_id, &requested.id))?
+        && let Some(session) = ledger
+            .sessions
+            .find(writes, &key::scoped(&requested.tenant_id, &requested.id))?
     {
         incomplete = session.shows_more();
-        let identities = session.uses().map(|(kind, id)| target(kind, &requested.tenant_id, id));
+        let identities = session
+            .uses()
+            .map(|(kind, id)| target(kind, &requested.tenant_id, id));
         if is_of_session_alone {
-            in_use = identities.map(|identity| used_by_others(writes, identity, &requested.id)).collect::<Result<_, _>>()?;
+            in_use = identities
+                .map(|identity| used_by_others(writes, identity, &requested.id))
+                .collect::<Result<_, _>>()?;
         } else {
             targets.extend(identities);
             issuers.clone_from(session.issuers());
@@ -210,7 +272,10 @@ fn begin<S: Store>(
         place.enter(writes, &[]);
     }
     writes.put(Table::ContainmentCases, id.to_be_bytes(), &case);
-    ledger.changes.push(v1::Containment { in_use, ..case.change(ContainmentChange::Began, id, added, cause) });
+    ledger.changes.push(v1::Containment {
+        in_use,
+        ..case.change(ContainmentChange::Began, id, added, cause)
+    });
     // Preserve the contained target's evidence.
     let hold = HoldRow {
         target: Some(requested.clone()),
@@ -226,20 +291,39 @@ fn begin<S: Store>(
 }
 
 /// Counts the other sessions that used one of a session's identities.
-fn used_by_others<S: Store>(writes: &WriteSet<'_, S>, identity: v1::Target, session: &str) -> Result<v1::IdentityInUse, StoreFault> {
-    let sessions = sets::first_members(writes, Set::IdentitySessions, &target_key(&identity), OTHER_SESSIONS_MAX + 1)?;
+fn used_by_others<S: Store>(
+    writes: &WriteSet<'_, S>,
+    identity: v1::Target,
+    session: &str,
+) -> Result<v1::IdentityInUse, StoreFault> {
+    let sessions = sets::first_members(
+        writes,
+        Set::IdentitySessions,
+        &target_key(&identity),
+        OTHER_SESSIONS_MAX + 1,
+    )?;
     // Past the limit, which members were read depends on the store.
     let others = if sessions.len() > OTHER_SESSIONS_MAX {
         OTHER_SESSIONS_MAX
     } else {
-        sessions.iter().filter(|it| **it != writes.member(session)).count()
+        sessions
+            .iter()
+            .filter(|it| **it != writes.member(session))
+            .count()
     };
-    Ok(v1::IdentityInUse { target: Some(identity), other_sessions: u32::try_from(others).unwrap_or(u32::MAX) })
+    Ok(v1::IdentityInUse {
+        target: Some(identity),
+        other_sessions: u32::try_from(others).unwrap_or(u32::MAX),
+    })
 }
 
 fn listed(case: &CaseRow, state: ListState, number: u64) -> [ListPosition<'_>; 2] {
     let tenant = case.targets.first().map_or("*", |it| &it.tenant_id);
-    [(ListKind::Containments, tenant), (ListKind::ContainmentsOfAll, "*")].map(|(list, tenant)| ListPosition {
+    [
+        (ListKind::Containments, tenant),
+        (ListKind::ContainmentsOfAll, "*"),
+    ]
+    .map(|(list, tenant)| ListPosition {
         list,
         tenant,
         state,
@@ -266,18 +350,26 @@ fn extend<S: Store>(
     }
     let key = id.to_be_bytes().to_vec();
     let case = writes.read::<CaseRow>(Table::ContainmentCases, &key)?;
-    let Some(mut case) = case.filter(|case| !case.is_of_session_alone) else { return Ok(()) };
+    let Some(mut case) = case.filter(|case| !case.is_of_session_alone) else {
+        return Ok(());
+    };
     let before = case.clone();
     let added = add_targets(ledger, writes, id, &mut case, targets)?;
-    for (token, issuer) in tokens(event, ledger.log.version).filter(|(token, _)| added.iter().any(|it| it.id == **token)) {
-        case.issuers.entry(token.clone()).or_insert_with(|| issuer.clone());
+    for (token, issuer) in tokens(event, ledger.log.version)
+        .filter(|(token, _)| added.iter().any(|it| it.id == **token))
+    {
+        case.issuers
+            .entry(token.clone())
+            .or_insert_with(|| issuer.clone());
     }
     if case != before {
         writes.put(Table::ContainmentCases, key, &case);
     }
     if !added.is_empty() {
         let cause = ledger.log.next();
-        ledger.changes.push(case.change(ContainmentChange::Extended, id, added, cause));
+        ledger
+            .changes
+            .push(case.change(ContainmentChange::Extended, id, added, cause));
     }
     Ok(())
 }
@@ -293,8 +385,11 @@ fn add_targets<S: Store>(
     let mut added = Vec::new();
     for target in targets {
         let key = target_key(&target);
-        let mut row = writes.read::<TargetRow>(Table::Contained, &key)?.unwrap_or_default();
-        let has_room = case.targets.len() < CONTAINMENT_TARGETS_MAX && row.cases.len() < CONTAINMENT_CASES_MAX;
+        let mut row = writes
+            .read::<TargetRow>(Table::Contained, &key)?
+            .unwrap_or_default();
+        let has_room =
+            case.targets.len() < CONTAINMENT_TARGETS_MAX && row.cases.len() < CONTAINMENT_CASES_MAX;
         if row.cases.contains(&id) {
             continue;
         }
@@ -312,7 +407,8 @@ fn add_targets<S: Store>(
     Ok(added)
 }
 
-/// Releases a containment. The command becomes entry `cause`. Targets of other containments stay contained.
+/// Releases a containment. The command becomes entry `cause`. Targets of other containments stay
+/// contained.
 fn release<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -320,19 +416,33 @@ fn release<S: Store>(
     cause: EntryIndex,
 ) -> Result<(), ApplyError> {
     if request.reason.is_empty() || !is_short(&request.reason, &request.incident_id) {
-        return Err(Refusal::Malformed("a release gives no reason, or a reason or an incident that is too long").into());
+        return Err(Refusal::Malformed(
+            "a release gives no reason, or a reason or an incident that is too long",
+        )
+        .into());
     }
     let key = request.containment_id.to_be_bytes().to_vec();
     let name = request.containment_id.to_string();
     let Some(mut case) = writes.read::<CaseRow>(Table::ContainmentCases, &key)? else {
-        return Err(Refusal::UnknownSubject { what: "containment", name }.into());
+        return Err(Refusal::UnknownSubject {
+            what: "containment",
+            name,
+        }
+        .into());
     };
     if case.released_by.is_some() {
-        return Err(Refusal::AlreadyDone { what: "containment", name, state: "released" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "containment",
+            name,
+            state: "released",
+        }
+        .into());
     }
     for target in &case.targets {
         let key = target_key(target);
-        let mut row = writes.read::<TargetRow>(Table::Contained, &key)?.unwrap_or_default();
+        let mut row = writes
+            .read::<TargetRow>(Table::Contained, &key)?
+            .unwrap_or_default();
         row.cases.retain(|id| *id != request.containment_id);
         if row.cases.is_empty() {
             ledger.log.contained = ledger.log.contained.saturating_sub(1);
@@ -351,27 +461,59 @@ fn release<S: Store>(
     }
     writes.put(Table::ContainmentCases, key, &case);
     let targets = case.targets.clone();
-    let change = case.change(ContainmentChange::Released, request.containment_id, targets, cause);
-    ledger.changes.push(v1::Containment { reason: request.reason.clone(), incident_id: request.incident_id.clone(), ..change });
+    let change = case.change(
+        ContainmentChange::Released,
+        request.containment_id,
+        targets,
+        cause,
+    );
+    ledger.changes.push(v1::Containment {
+        reason: request.reason.clone(),
+        incident_id: request.incident_id.clone(),
+        ..change
+    });
     Ok(())
 }
 
-/// Records the containment changes of the last submission: one entry per change, in the affected session.
-pub(crate) fn record_changes<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>) -> Result<(), StoreFault> {
-    for change in std::mem::take(&mut ledger.changes).into_iter().flat_map(in_entries) {
+/// Records the containment changes of the last submission: one entry per change, in the affected
+/// session.
+pub(crate) fn record_changes<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+) -> Result<(), StoreFault> {
+    for change in std::mem::take(&mut ledger.changes)
+        .into_iter()
+        .flat_map(in_entries)
+    {
         let index = ledger.log.next();
         writes.put_bytes(Table::ContainmentLog, key::entry(index), Vec::new());
         outbox::enqueue(ledger, writes, &change, index)?;
-        let about = change.targets.first().filter(|target| target.kind() == TargetKind::Session).cloned();
+        let about = change
+            .targets
+            .first()
+            .filter(|target| target.kind() == TargetKind::Session)
+            .cloned();
         let session = match &about {
             Some(about) => {
-                let found = ledger.sessions.grow(writes, &key::scoped(&about.tenant_id, &about.id))?;
+                let found = ledger
+                    .sessions
+                    .grow(writes, &key::scoped(&about.tenant_id, &about.id))?;
                 let open = found.filter(|session| !session.is_sealed());
-                open.map(|session| InSession { tenant: &about.tenant_id, id: &about.id, session })
+                open.map(|session| InSession {
+                    tenant: &about.tenant_id,
+                    id: &about.id,
+                    session,
+                })
             }
             None => None,
         };
-        ledger.log.append(writes, EntryDraft { session, ..EntryDraft::of(v1::entry_core::Body::Containment(change)) });
+        ledger.log.append(
+            writes,
+            EntryDraft {
+                session,
+                ..EntryDraft::of(v1::entry_core::Body::Containment(change))
+            },
+        );
         ledger.complete_many(writes);
     }
     Ok(())
@@ -379,11 +521,21 @@ pub(crate) fn record_changes<S: Store>(ledger: &mut Ledger, writes: &mut WriteSe
 
 /// Splits a change into as many entries as its targets need.
 fn in_entries(change: v1::Containment) -> impl Iterator<Item = v1::Containment> {
-    let parts: Vec<Vec<v1::Target>> = change.targets.chunks(ENTRY_TARGETS_MAX).map(<[v1::Target]>::to_vec).collect();
-    parts.into_iter().map(move |targets| v1::Containment { targets, ..change.clone() })
+    let parts: Vec<Vec<v1::Target>> = change
+        .targets
+        .chunks(ENTRY_TARGETS_MAX)
+        .map(<[v1::Target]>::to_vec)
+        .collect();
+    parts.into_iter().map(move |targets| v1::Containment {
+        targets,
+        ..change.clone()
+    })
 }
 
-const _: () = assert!(ENTRY_TARGETS_MAX * (3 * ID_BYTES_MAX + 16) + REASON_BYTES_MAX + 2 * ID_BYTES_MAX + 4_096 < ENTRY_BYTES_MAX);
+const _: () = assert!(
+    ENTRY_TARGETS_MAX * (3 * ID_BYTES_MAX + 16) + REASON_BYTES_MAX + 2 * ID_BYTES_MAX + 4_096
+        < ENTRY_BYTES_MAX
+);
 
 impl CaseRow {
     pub(crate) fn summary(self, id: u64) -> v1::ContainmentSummary {
@@ -403,7 +555,13 @@ impl CaseRow {
         }
     }
 
-    fn change(&self, change: ContainmentChange, id: u64, targets: Vec<v1::Target>, cause: EntryIndex) -> v1::Containment {
+    fn change(
+        &self,
+        change: ContainmentChange,
+        id: u64,
+        targets: Vec<v1::Target>,
+        cause: EntryIndex,
+    ) -> v1::Containment {
         v1::Containment {
             change: change.into(),
             containment_id: id,

@@ -1,7 +1,7 @@
 //! Ending a log. `succession` starts the next one.
 //!
-//! After the `EndLog` command, the log accepts only checkpoints and one state commitment over all entries, which is followed by the last
-//! entry.
+//! After the `EndLog` command, the log accepts only checkpoints and one state commitment over all
+//! entries, which is followed by the last entry.
 
 use proofline_proto::{logs, v1};
 use prost::Message as _;
@@ -27,45 +27,100 @@ commands! { |ledger, writes, given|
         confirm(&mut ledger.log, it);
 }
 
-fn order<S: Store>(log: &mut Log, writes: &WriteSet<'_, S>, request: &v1::EndLog, index: EntryIndex) -> Result<(), ApplyError> {
+fn order<S: Store>(
+    log: &mut Log,
+    writes: &WriteSet<'_, S>,
+    request: &v1::EndLog,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     if request.loss.is_some() {
-        return Err(Refusal::Malformed("this order is for `proofline-node recover`: a log that takes commands has its majority").into());
+        return Err(Refusal::Malformed(
+            "this order is for `proofline-node recover`: a log that takes commands has its \
+             majority",
+        )
+        .into());
     }
     check_successor(log, writes, request)?;
-    let misdated = request.time_repair.map(|repair| misdated_stretch(log, writes, repair)).transpose()?;
+    let misdated = request
+        .time_repair
+        .map(|repair| misdated_stretch(log, writes, repair))
+        .transpose()?;
 
-    let (successor_origin, log_public_key) = (request.successor_origin.clone(), request.log_public_key.clone());
-    log.end = Some(v1::LogEnded { successor_origin, log_public_key, order_index: index.0, misdated });
+    let (successor_origin, log_public_key) = (
+        request.successor_origin.clone(),
+        request.log_public_key.clone(),
+    );
+    log.end = Some(v1::LogEnded {
+        successor_origin,
+        log_public_key,
+        order_index: index.0,
+        misdated,
+    });
     Ok(())
 }
 
-/// Finds where the misdated entries begin. The last state commitment moves the stretch's end to the end of the log.
-fn misdated_stretch<S: Store>(log: &Log, writes: &WriteSet<'_, S>, repair: v1::TimeRepair) -> Result<v1::MisdatedStretch, ApplyError> {
-    let v1::TimeRepair { at_unix_ns, wrong_since_unix_ns } = repair;
+/// Finds where the misdated entries begin. The last state commitment moves the stretch's end to the
+/// end of the log.
+fn misdated_stretch<S: Store>(
+    log: &Log,
+    writes: &WriteSet<'_, S>,
+    repair: v1::TimeRepair,
+) -> Result<v1::MisdatedStretch, ApplyError> {
+    let v1::TimeRepair {
+        at_unix_ns,
+        wrong_since_unix_ns,
+    } = repair;
     if at_unix_ns == 0 || at_unix_ns >= log.now().0 {
-        return Err(Refusal::Malformed("the ledger's time is not ahead of the time in the order, so there is nothing to repair").into());
+        return Err(Refusal::Malformed(
+            "the ledger's time is not ahead of the time in the order, so there is nothing to \
+             repair",
+        )
+        .into());
     }
     if wrong_since_unix_ns > at_unix_ns {
-        return Err(Refusal::Malformed("the order says that the clocks went wrong after it was written").into());
+        return Err(Refusal::Malformed(
+            "the order says that the clocks went wrong after it was written",
+        )
+        .into());
     }
 
-    let right_until = if wrong_since_unix_ns == 0 { at_unix_ns } else { wrong_since_unix_ns };
+    let right_until = if wrong_since_unix_ns == 0 {
+        at_unix_ns
+    } else {
+        wrong_since_unix_ns
+    };
     let after_unix_ns = match last_time_until(log, writes, right_until)? {
         Some(time) => time,
         None if log.size().log() == 0 => 0,
         // The entries of earlier logs may be gone.
         None if wrong_since_unix_ns != 0 => wrong_since_unix_ns,
-        None => return Err(Refusal::Malformed("time was wrong before this log began: say since when, with --wrong-since").into()),
+        None => {
+            return Err(Refusal::Malformed(
+                "time was wrong before this log began: say since when, with --wrong-since",
+            )
+            .into());
+        }
     };
-    Ok(v1::MisdatedStretch { log: log.size().log(), after_unix_ns, until_unix_ns: at_unix_ns })
+    Ok(v1::MisdatedStretch {
+        log: log.size().log(),
+        after_unix_ns,
+        until_unix_ns: at_unix_ns,
+    })
 }
 
 /// Returns the latest commit time in this log that is not after `limit`.
-fn last_time_until<S: Store>(log: &Log, writes: &WriteSet<'_, S>, limit: u64) -> Result<Option<u64>, StoreFault> {
+fn last_time_until<S: Store>(
+    log: &Log,
+    writes: &WriteSet<'_, S>,
+    limit: u64,
+) -> Result<Option<u64>, StoreFault> {
     let (mut low, mut high, mut found) = (log.size().start().0, log.size().0, None);
     while low < high {
         let middle = EntryIndex(low.midpoint(high));
-        let time = log.core(writes, middle)?.ok_or_else(|| damaged(middle))?.committed_unix_ns;
+        let time = log
+            .core(writes, middle)?
+            .ok_or_else(|| damaged(middle))?
+            .committed_unix_ns;
         if time <= limit {
             (low, found) = (middle.0 + 1, Some(time));
         } else {
@@ -75,19 +130,34 @@ fn last_time_until<S: Store>(log: &Log, writes: &WriteSet<'_, S>, limit: u64) ->
     Ok(found)
 }
 
-/// Checks everything that could prevent the successor from starting, because ending a log is irreversible.
-pub(crate) fn check_successor<S: Store>(log: &Log, writes: &WriteSet<'_, S>, request: &v1::EndLog) -> Result<(), ApplyError> {
+/// Checks everything that could prevent the successor from starting, because ending a log is
+/// irreversible.
+pub(crate) fn check_successor<S: Store>(
+    log: &Log,
+    writes: &WriteSet<'_, S>,
+    request: &v1::EndLog,
+) -> Result<(), ApplyError> {
     check_reason(&request.reason)?;
-    let (origin, key, number) = (&request.successor_origin, &request.log_public_key, log.size().log());
+    let (origin, key, number) = (
+        &request.successor_origin,
+        &request.log_public_key,
+        log.size().log(),
+    );
     if *origin != logs::successor(&log.origin, key) || logs::number(origin) != number + 1 {
-        return Err(Refusal::Malformed("the successor's origin does not follow from this log's origin and the new key").into());
+        return Err(Refusal::Malformed(
+            "the successor's origin does not follow from this log's origin and the new key",
+        )
+        .into());
     }
     if !is_strong_key(key) {
         return Err(Refusal::WeakKey(origin.clone()).into());
     }
     let signers = signers(writes)?;
-    let mut is_used =
-        signers.operators.iter().any(|signer| signer.public_key == *key) || signers.nodes.iter().any(|signer| signer.public_key == *key);
+    let mut is_used = signers
+        .operators
+        .iter()
+        .any(|signer| signer.public_key == *key)
+        || signers.nodes.iter().any(|signer| signer.public_key == *key);
     for earlier in 0..=number {
         let first = log.core(writes, EntryIndex(logs::first(earlier)))?;
         let body = first.as_ref().and_then(|core| core.body.as_ref());
@@ -96,14 +166,33 @@ pub(crate) fn check_successor<S: Store>(log: &Log, writes: &WriteSet<'_, S>, req
     if is_used {
         return Err(Refusal::KeyInUse(origin.clone()).into());
     }
-    let (actual, limit) = (signers.encoded_len() as u64, SUCCESSOR_KEYS_BYTES_MAX as u64);
-    if actual > limit { Err(Refusal::TooLarge { what: "bytes of all operators and nodes", actual, limit }.into()) } else { Ok(()) }
+    let (actual, limit) = (
+        signers.encoded_len() as u64,
+        SUCCESSOR_KEYS_BYTES_MAX as u64,
+    );
+    if actual > limit {
+        Err(Refusal::TooLarge {
+            what: "bytes of all operators and nodes",
+            actual,
+            limit,
+        }
+        .into())
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns a genesis that has only the current operators and nodes.
 pub(crate) fn signers<S: Store>(writes: &WriteSet<'_, S>) -> Result<v1::Genesis, StoreFault> {
-    let operators = registry::operators(writes)?.into_iter().map(|(_, operator)| operator).collect();
-    Ok(v1::Genesis { operators, nodes: registry::cosigners_now(writes)?, ..v1::Genesis::default() })
+    let operators = registry::operators(writes)?
+        .into_iter()
+        .map(|(_, operator)| operator)
+        .collect();
+    Ok(v1::Genesis {
+        operators,
+        nodes: registry::cosigners_now(writes)?,
+        ..v1::Genesis::default()
+    })
 }
 
 /// Refuses items that an ending log no longer accepts.
@@ -111,15 +200,23 @@ pub(crate) fn check_open(log: &Log, item: &PreparedItem) -> Result<(), Refusal> 
     let Some(end) = &log.end else { return Ok(()) };
     match item {
         PreparedItem::Checkpoint(_) => Ok(()),
-        PreparedItem::Commitment(it) if !log.has_ended() && it.commitment.size == log.size().0 => Ok(()),
-        _ => Err(Refusal::LogEnding { successor: end.successor_origin.clone() }),
+        PreparedItem::Commitment(it) if !log.has_ended() && it.commitment.size == log.size().0 => {
+            Ok(())
+        }
+        _ => Err(Refusal::LogEnding {
+            successor: end.successor_origin.clone(),
+        }),
     }
 }
 
 fn confirm(log: &mut Log, request: &v1::ConfirmRecovery) -> Result<(), Refusal> {
     check_reason(&request.reason)?;
     if !log.unconfirmed {
-        return Err(Refusal::AlreadyDone { what: "log", name: log.origin.clone(), state: "allowing actions: no recovery is unconfirmed" });
+        return Err(Refusal::AlreadyDone {
+            what: "log",
+            name: log.origin.clone(),
+            state: "allowing actions: no recovery is unconfirmed",
+        });
     }
     log.unconfirmed = false;
     Ok(())
@@ -127,5 +224,11 @@ fn confirm(log: &mut Log, request: &v1::ConfirmRecovery) -> Result<(), Refusal> 
 
 fn check_reason(reason: &str) -> Result<(), Refusal> {
     let is_given = !reason.is_empty() && reason.len() <= REASON_BYTES_MAX;
-    if is_given { Ok(()) } else { Err(Refusal::Malformed("the command gives no reason, or one that is too long")) }
+    if is_given {
+        Ok(())
+    } else {
+        Err(Refusal::Malformed(
+            "the command gives no reason, or one that is too long",
+        ))
+    }
 }

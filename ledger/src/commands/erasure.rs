@@ -1,6 +1,7 @@
 //! Commands that erase the payloads of a subject, a session or an entry, and set payload retention.
 //!
-//! Apply only decides and records; each node destroys the data outside of apply. Entries, trees and proofs are unchanged.
+//! Apply only decides and records; each node destroys the data outside of apply. Entries, trees and
+//! proofs are unchanged.
 
 use proofline_proto::{logs, v1};
 use prost::Message as _;
@@ -15,7 +16,10 @@ use crate::erasure_scope::{ErasureScope, UPGRADE_KEY};
 use crate::event::is_identifier;
 use crate::ids::EntryIndex;
 use crate::key;
-use crate::limits::{ERASED_SESSIONS_MAX, EVENT_LIST_MAX, REASON_BYTES_MAX, RETENTION_DAYS_MAX, RETENTION_DAYS_MIN, RETENTION_FLOOR_DAYS};
+use crate::limits::{
+    ERASED_SESSIONS_MAX, EVENT_LIST_MAX, REASON_BYTES_MAX, RETENTION_DAYS_MAX, RETENTION_DAYS_MIN,
+    RETENTION_FLOOR_DAYS,
+};
 use crate::log::EntryDraft;
 use crate::prepare::PreparedCommand;
 use crate::refusal::Refusal;
@@ -35,7 +39,8 @@ commands! { |ledger, writes, given|
         retain(writes, it, given.index, ledger.log.version);
 }
 
-/// Decides and records an erasure. The command becomes entry `index`. If a hold blocks it, the entry records the deferred request.
+/// Decides and records an erasure. The command becomes entry `index`. If a hold blocks it, the
+/// entry records the deferred request.
 fn erase<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -49,7 +54,11 @@ fn erase<S: Store>(
     };
     check_ground(&request.ground)?;
     if !holds::is_known(writes, &subject)? {
-        return Err(Refusal::UnknownSubject { what: "subject of a payload", name: request.subject.clone() }.into());
+        return Err(Refusal::UnknownSubject {
+            what: "subject of a payload",
+            name: request.subject.clone(),
+        }
+        .into());
     }
     if let Some(hold) = holds::on_subject(writes, &subject)? {
         nonces::remember(writes, &command.signed, index, now)?;
@@ -62,7 +71,11 @@ fn erase<S: Store>(
         subject: subject.subject.clone(),
         index: index.0,
         at_unix_ns: now.0,
-        owners_from: if ledger.log.version >= 3 { Some(upgraded_at(writes)?) } else { None },
+        owners_from: if ledger.log.version >= 3 {
+            Some(upgraded_at(writes)?)
+        } else {
+            None
+        },
         payloads: None,
     };
     writes.put(Table::Erasures, subject.key(), &row);
@@ -87,35 +100,69 @@ fn erase_payloads<S: Store>(
     check_ground(&request.ground)?;
     let mut hold = match request.entry_index {
         0 => None,
-        entry if logs::log_of(entry) >= logs::log_of(index.0) => holds::on_event(writes, &named_event(ledger, writes, request)?)?,
+        entry if logs::log_of(entry) >= logs::log_of(index.0) => {
+            holds::on_event(writes, &named_event(ledger, writes, request)?)?
+        }
         // No decision may read an entry of an ended log, so what it was linked to is unknown.
         _ if request.session_ids.is_empty() => holds::first_in_tenant(writes, tenant)?,
         _ => None,
     };
     for session in &request.session_ids {
         if !writes.has(Table::Sessions, &key::scoped(tenant, session))? {
-            return Err(Refusal::UnknownSubject { what: "session", name: session.clone() }.into());
+            return Err(Refusal::UnknownSubject {
+                what: "session",
+                name: session.clone(),
+            }
+            .into());
         }
-        hold = hold.or(holds::on_session(writes, tenant, session, upgraded_at(writes)?)?);
+        hold = hold.or(holds::on_session(
+            writes,
+            tenant,
+            session,
+            upgraded_at(writes)?,
+        )?);
     }
     if let Some(hold) = hold {
         nonces::remember(writes, &command.signed, index, now)?;
         return Err(defer(ledger, writes, command, hold).into());
     }
     ledger.log.erasures += 1;
-    let row = ErasureRow { tenant_id: tenant.to_owned(), index: index.0, at_unix_ns: now.0, ..ErasureRow::default() };
+    let row = ErasureRow {
+        tenant_id: tenant.to_owned(),
+        index: index.0,
+        at_unix_ns: now.0,
+        ..ErasureRow::default()
+    };
     for scope in ErasureScope::of_command(request) {
         writes.put(Table::Erasures, scope.key(), &row);
     }
-    let payloads = Some(v1::ErasePayloads { ground: String::new(), ..request.clone() });
-    writes.put(Table::ErasureLog, ledger.log.erasures.to_be_bytes(), &ErasureRow { payloads, ..row });
+    let payloads = Some(v1::ErasePayloads {
+        ground: String::new(),
+        ..request.clone()
+    });
+    writes.put(
+        Table::ErasureLog,
+        ledger.log.erasures.to_be_bytes(),
+        &ErasureRow { payloads, ..row },
+    );
     Ok(())
 }
 
 fn check_form(request: &v1::ErasePayloads) -> Result<(), Refusal> {
-    let v1::ErasePayloads { tenant_id, session_ids, entry_index, digests, .. } = request;
-    if !is_identifier(tenant_id) || tenant_id == "*" || !session_ids.iter().all(|id| is_identifier(id)) {
-        return Err(Refusal::Malformed("the erasure names no tenant, or a session without a valid id"));
+    let v1::ErasePayloads {
+        tenant_id,
+        session_ids,
+        entry_index,
+        digests,
+        ..
+    } = request;
+    if !is_identifier(tenant_id)
+        || tenant_id == "*"
+        || !session_ids.iter().all(|id| is_identifier(id))
+    {
+        return Err(Refusal::Malformed(
+            "the erasure names no tenant, or a session without a valid id",
+        ));
     }
     if session_ids.len() > ERASED_SESSIONS_MAX {
         return Err(Refusal::TooLarge {
@@ -126,34 +173,66 @@ fn check_form(request: &v1::ErasePayloads) -> Result<(), Refusal> {
     }
     let is_complete = match entry_index {
         0 => !session_ids.is_empty() && digests.is_empty(),
-        _ => session_ids.len() <= 1 && (1..=EVENT_LIST_MAX).contains(&digests.len()) && digests.iter().all(|digest| digest.len() == 32),
+        _ => {
+            session_ids.len() <= 1
+                && (1..=EVENT_LIST_MAX).contains(&digests.len())
+                && digests.iter().all(|digest| digest.len() == 32)
+        }
     };
-    if !is_complete || !session_ids.is_sorted_by(|one, next| one < next) || !digests.is_sorted_by(|one, next| one < next) {
-        return Err(Refusal::Malformed("an erasure names either sessions, or an entry with its session and digests, in ascending order"));
+    if !is_complete
+        || !session_ids.is_sorted_by(|one, next| one < next)
+        || !digests.is_sorted_by(|one, next| one < next)
+    {
+        return Err(Refusal::Malformed(
+            "an erasure names either sessions, or an entry with its session and digests, in \
+             ascending order",
+        ));
     }
     Ok(())
 }
 
 fn check_ground(ground: &str) -> Result<(), Refusal> {
     if ground.is_empty() || ground.len() > REASON_BYTES_MAX {
-        return Err(Refusal::Malformed("an erasure gives no ground, or one that is too long"));
+        return Err(Refusal::Malformed(
+            "an erasure gives no ground, or one that is too long",
+        ));
     }
     Ok(())
 }
 
 /// Returns the event that an erasure names, after checking that the command describes it correctly.
-fn named_event<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, request: &v1::ErasePayloads) -> Result<v1::Event, ApplyError> {
+fn named_event<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    request: &v1::ErasePayloads,
+) -> Result<v1::Event, ApplyError> {
     let index = EntryIndex(request.entry_index);
-    let core = if index < ledger.log.next() { ledger.log.core(writes, index)? } else { None };
+    let core = if index < ledger.log.next() {
+        ledger.log.core(writes, index)?
+    } else {
+        None
+    };
     let event = match core.and_then(|core| core.body) {
         Some(Body::Event(recorded)) => v1::Event::decode(recorded.event).ok(),
         _ => None,
     };
     let Some(event) = event.filter(|event| event.tenant_id == request.tenant_id) else {
-        return Err(Refusal::UnknownSubject { what: "event of the tenant at index", name: index.to_string() }.into());
+        return Err(Refusal::UnknownSubject {
+            what: "event of the tenant at index",
+            name: index.to_string(),
+        }
+        .into());
     };
-    if erasure_of_entry(index, &event) != (v1::ErasePayloads { ground: String::new(), ..request.clone() }) {
-        return Err(Refusal::Malformed("the erasure names another session or other digests than its entry has").into());
+    if erasure_of_entry(index, &event)
+        != (v1::ErasePayloads {
+            ground: String::new(),
+            ..request.clone()
+        })
+    {
+        return Err(Refusal::Malformed(
+            "the erasure names another session or other digests than its entry has",
+        )
+        .into());
     }
     Ok(event)
 }
@@ -161,31 +240,64 @@ fn named_event<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, request: &v1
 /// Builds the command that erases the payloads of an entry, without a ground.
 #[must_use]
 pub fn erasure_of_entry(index: EntryIndex, event: &v1::Event) -> v1::ErasePayloads {
-    let mut digests: Vec<_> = event.payloads.iter().map(|commitment| commitment.digest.clone()).collect();
+    let mut digests: Vec<_> = event
+        .payloads
+        .iter()
+        .map(|commitment| commitment.digest.clone())
+        .collect();
     digests.sort_unstable();
-    let session_ids = event.session.iter().map(|session| session.session_id.clone()).filter(|id| !id.is_empty()).collect();
-    v1::ErasePayloads { tenant_id: event.tenant_id.clone(), session_ids, entry_index: index.0, digests, ground: String::new() }
+    let session_ids = event
+        .session
+        .iter()
+        .map(|session| session.session_id.clone())
+        .filter(|id| !id.is_empty())
+        .collect();
+    v1::ErasePayloads {
+        tenant_id: event.tenant_id.clone(),
+        session_ids,
+        entry_index: index.0,
+        digests,
+        ground: String::new(),
+    }
 }
 
-/// Records the entry that raises the apply version to 3. Earlier events linked neither their owners nor their sessions to hold targets.
+/// Records the entry that raises the apply version to 3. Earlier events linked neither their owners
+/// nor their sessions to hold targets.
 pub(crate) fn note_upgrade<S: Store>(writes: &mut WriteSet<'_, S>, index: EntryIndex) {
-    writes.put(Table::Erasures, UPGRADE_KEY, &ErasureRow { index: index.0, ..ErasureRow::default() });
+    writes.put(
+        Table::Erasures,
+        UPGRADE_KEY,
+        &ErasureRow {
+            index: index.0,
+            ..ErasureRow::default()
+        },
+    );
 }
 
 /// Returns that entry; 0 if the ledger began under version 3 or later.
 fn upgraded_at<S: Store>(writes: &WriteSet<'_, S>) -> Result<u64, StoreFault> {
-    Ok(writes.read::<ErasureRow>(Table::Erasures, &UPGRADE_KEY)?.map_or(0, |row| row.index))
+    Ok(writes
+        .read::<ErasureRow>(Table::Erasures, &UPGRADE_KEY)?
+        .map_or(0, |row| row.index))
 }
 
 /// Records an erasure request that a hold blocks, and returns the refusal.
-fn defer<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, command: &PreparedCommand, hold: u64) -> Refusal {
-    let body = Body::ErasureDeferred(v1::ErasureDeferred { command: Some(command.signed.clone()), hold_id: hold });
+fn defer<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    command: &PreparedCommand,
+    hold: u64,
+) -> Refusal {
+    let body = Body::ErasureDeferred(v1::ErasureDeferred {
+        command: Some(command.signed.clone()),
+        hold_id: hold,
+    });
     let recorded = ledger.log.append(writes, EntryDraft::of(body));
     Refusal::ErasureDeferred { hold, recorded }
 }
 
-/// Returns the original refusal of an erasure deferred by entry `at`, so that a caller who retries does not mistake that entry for an
-/// erasure.
+/// Returns the original refusal of an erasure deferred by entry `at`, so that a caller who retries
+/// does not mistake that entry for an erasure.
 pub(crate) fn deferred_by<S: Store>(
     ledger: &Ledger,
     writes: &WriteSet<'_, S>,
@@ -195,37 +307,64 @@ pub(crate) fn deferred_by<S: Store>(
     if !matches!(action, Action::EraseSubject(_) | Action::ErasePayloads(_)) {
         return Ok(None);
     }
-    Ok(match ledger.log.core(writes, at)?.and_then(|core| core.body) {
-        Some(Body::ErasureDeferred(it)) => Some(Refusal::ErasureDeferred { hold: it.hold_id, recorded: at }),
-        _ => None,
-    })
+    Ok(
+        match ledger.log.core(writes, at)?.and_then(|core| core.body) {
+            Some(Body::ErasureDeferred(it)) => Some(Refusal::ErasureDeferred {
+                hold: it.hold_id,
+                recorded: at,
+            }),
+            _ => None,
+        },
+    )
 }
 
 /// Returns the shortest retention under an apply version, in days.
 #[must_use]
 pub const fn retention_floor(version: u32) -> u32 {
-    if version >= 3 { RETENTION_DAYS_MIN } else { RETENTION_FLOOR_DAYS }
+    if version >= 3 {
+        RETENTION_DAYS_MIN
+    } else {
+        RETENTION_FLOOR_DAYS
+    }
 }
 
 /// Sets a tenant's payload retention.
-fn retain<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::SetRetention, index: EntryIndex, version: u32) -> Result<(), Refusal> {
+fn retain<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::SetRetention,
+    index: EntryIndex,
+    version: u32,
+) -> Result<(), Refusal> {
     if !is_identifier(&request.tenant_id)
         || request.tenant_id == "*"
         || request.reason.is_empty()
         || request.reason.len() > REASON_BYTES_MAX
     {
-        return Err(Refusal::Malformed("a retention names no tenant, gives no reason, or one that is too long"));
+        return Err(Refusal::Malformed(
+            "a retention names no tenant, gives no reason, or one that is too long",
+        ));
     }
     if request.days < retention_floor(version) {
-        return Err(Refusal::BelowRetentionFloor { days: request.days, floor: retention_floor(version) });
+        return Err(Refusal::BelowRetentionFloor {
+            days: request.days,
+            floor: retention_floor(version),
+        });
     }
     if request.days > RETENTION_DAYS_MAX {
-        return Err(Refusal::TooLarge { what: "days of retention", actual: request.days.into(), limit: RETENTION_DAYS_MAX.into() });
+        return Err(Refusal::TooLarge {
+            what: "days of retention",
+            actual: request.days.into(),
+            limit: RETENTION_DAYS_MAX.into(),
+        });
     }
     writes.put(
         Table::Retention,
         key::text(&request.tenant_id),
-        &RetentionRow { tenant_id: request.tenant_id.clone(), days: request.days, set_by: index.0 },
+        &RetentionRow {
+            tenant_id: request.tenant_id.clone(),
+            days: request.days,
+            set_by: index.0,
+        },
     );
     Ok(())
 }

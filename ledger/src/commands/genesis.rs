@@ -17,35 +17,67 @@ use crate::writes::WriteSet;
 /// [`Refusal`] if the genesis is invalid.
 pub fn check_genesis(genesis: &v1::Genesis) -> Result<(), Refusal> {
     if !is_key_name(&genesis.origin) || genesis.origin.len() > ORIGIN_BYTES_MAX {
-        return Err(Refusal::Malformed("the origin is empty or too long, or has white space, a plus sign or control characters"));
+        return Err(Refusal::Malformed(
+            "the origin is empty or too long, or has white space, a plus sign or control \
+             characters",
+        ));
     }
     if genesis.predecessor.is_some() || logs::number(&genesis.origin) != 0 {
-        return Err(Refusal::Malformed("the genesis or its origin is that of a successor log: give the genesis of the first log"));
+        return Err(Refusal::Malformed(
+            "the genesis or its origin is that of a successor log: give the genesis of the first \
+             log",
+        ));
     }
     if !(1..=APPLY_VERSION).contains(&genesis.apply_version) {
-        return Err(Refusal::UnknownVersion { asked: genesis.apply_version, known: APPLY_VERSION });
+        return Err(Refusal::UnknownVersion {
+            asked: genesis.apply_version,
+            known: APPLY_VERSION,
+        });
     }
-    let registrars = genesis.operators.iter().filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into())).count();
+    let registrars = genesis
+        .operators
+        .iter()
+        .filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into()))
+        .count();
     if registrars < 2 {
         return Err(Refusal::LastRegistrars);
     }
-    if genesis.nodes.is_empty() || genesis.nodes.len() > 16 || genesis.operators.len() > 64 || genesis.grants.len() > 64 {
-        return Err(Refusal::Malformed("the genesis names no node, or too many nodes, operators or grants"));
+    if genesis.nodes.is_empty()
+        || genesis.nodes.len() > 16
+        || genesis.operators.len() > 64
+        || genesis.grants.len() > 64
+    {
+        return Err(Refusal::Malformed(
+            "the genesis names no node, or too many nodes, operators or grants",
+        ));
     }
     check_genesis_names(genesis)
 }
 
 fn check_genesis_names(genesis: &v1::Genesis) -> Result<(), Refusal> {
-    let operators = genesis.operators.iter().map(|it| (&it.operator_id, &it.public_key));
+    let operators = genesis
+        .operators
+        .iter()
+        .map(|it| (&it.operator_id, &it.public_key));
     let nodes = genesis.nodes.iter().map(|it| (&it.name, &it.public_key));
-    if !genesis.operators.iter().all(|it| is_identifier(&it.operator_id) && it.operator_id.len() <= SIGNER_ID_BYTES_MAX) {
+    if !genesis
+        .operators
+        .iter()
+        .all(|it| is_identifier(&it.operator_id) && it.operator_id.len() <= SIGNER_ID_BYTES_MAX)
+    {
         return Err(Refusal::Malformed("an operator has no proper name"));
     }
     if !genesis.nodes.iter().all(|it| is_key_name(&it.name)) {
-        return Err(Refusal::Malformed("the name of a node is empty or too long, or has white space, a plus sign or control characters"));
+        return Err(Refusal::Malformed(
+            "the name of a node is empty or too long, or has white space, a plus sign or control \
+             characters",
+        ));
     }
     let mut keys = std::collections::BTreeSet::new();
-    for (name, key) in operators.chain(nodes).chain([(&genesis.origin, &genesis.log_public_key)]) {
+    for (name, key) in operators
+        .chain(nodes)
+        .chain([(&genesis.origin, &genesis.log_public_key)])
+    {
         if !is_strong_key(key) {
             return Err(Refusal::WeakKey(name.clone()));
         }
@@ -53,28 +85,51 @@ fn check_genesis_names(genesis: &v1::Genesis) -> Result<(), Refusal> {
             return Err(Refusal::KeyInUse(name.clone()));
         }
     }
-    let operator_ids: std::collections::BTreeSet<_> = genesis.operators.iter().map(|it| &it.operator_id).collect();
-    let node_ids: std::collections::BTreeSet<_> = genesis.nodes.iter().map(|it| it.node_id).collect();
-    let node_names: std::collections::BTreeSet<_> = genesis.nodes.iter().map(|it| &it.name).collect();
-    let are_nodes_apart = node_ids.len() == genesis.nodes.len() && node_names.len() == genesis.nodes.len();
+    let operator_ids: std::collections::BTreeSet<_> =
+        genesis.operators.iter().map(|it| &it.operator_id).collect();
+    let node_ids: std::collections::BTreeSet<_> =
+        genesis.nodes.iter().map(|it| it.node_id).collect();
+    let node_names: std::collections::BTreeSet<_> =
+        genesis.nodes.iter().map(|it| &it.name).collect();
+    let are_nodes_apart =
+        node_ids.len() == genesis.nodes.len() && node_names.len() == genesis.nodes.len();
     if operator_ids.len() != genesis.operators.len() || !are_nodes_apart || node_ids.contains(&0) {
-        return Err(Refusal::Malformed("two operators or two nodes share an id or a name, or a node has id 0"));
+        return Err(Refusal::Malformed(
+            "two operators or two nodes share an id or a name, or a node has id 0",
+        ));
     }
-    let is_grant = |it: &v1::RoleGrant| is_identifier(&it.spiffe_id) && is_identifier(&it.tenant_id);
-    if genesis.grants.iter().all(is_grant) { Ok(()) } else { Err(Refusal::Malformed("a role grant names no identity or no tenant")) }
+    let is_grant =
+        |it: &v1::RoleGrant| is_identifier(&it.spiffe_id) && is_identifier(&it.tenant_id);
+    if genesis.grants.iter().all(is_grant) {
+        Ok(())
+    } else {
+        Err(Refusal::Malformed(
+            "a role grant names no identity or no tenant",
+        ))
+    }
 }
 
 /// Writes what the first entry registers.
 pub(crate) fn write<S: Store>(writes: &mut WriteSet<'_, S>, genesis: &v1::Genesis) {
     for operator in &genesis.operators {
-        let row = OperatorRow { key: Some(operator.clone()), revoked_at: None };
+        let row = OperatorRow {
+            key: Some(operator.clone()),
+            revoked_at: None,
+        };
         writes.put(Table::Operators, key::text(&operator.operator_id), &row);
     }
     for node in &genesis.nodes {
-        let row = NodeRow { key: Some(node.clone()), retired_at: None };
+        let row = NodeRow {
+            key: Some(node.clone()),
+            retired_at: None,
+        };
         writes.put(Table::Nodes, node.node_id.to_be_bytes(), &row);
     }
     for grant in &genesis.grants {
-        writes.put_bytes(Table::Grants, key::grant(&grant.spiffe_id, grant.role, &grant.tenant_id), Vec::new());
+        writes.put_bytes(
+            Table::Grants,
+            key::grant(&grant.spiffe_id, grant.role, &grant.tenant_id),
+            Vec::new(),
+        );
     }
 }

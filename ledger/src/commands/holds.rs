@@ -1,8 +1,9 @@
-//! The scope of active holds: whether a payload may be deleted, and whether a subject or a session may be erased.
+//! The scope of active holds: whether a payload may be deleted, and whether a subject or a session
+//! may be erased.
 //!
-//! A hold targets a tenant, session, agent, instance, credential or server, and covers the payloads of that target's events. A hold on a
-//! session also covers its descendants. Two tables avoid a log scan: the held targets, and for each subject and session the targets
-//! linked to its payloads.
+//! A hold targets a tenant, session, agent, instance, credential or server, and covers the payloads
+//! of that target's events. A hold on a session also covers its descendants. Two tables avoid a log
+//! scan: the held targets, and for each subject and session the targets linked to its payloads.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,9 @@ use v1::TargetKind;
 
 use crate::erasure_scope::session_key;
 use crate::key::{self, RowKey};
-use crate::limits::{HOLDS_LOOKED_AT_MAX, OWNERS_PER_EVENT_MAX, SESSIONS_ABOVE_MAX, SUBJECT_TIES_MAX};
+use crate::limits::{
+    HOLDS_LOOKED_AT_MAX, OWNERS_PER_EVENT_MAX, SESSIONS_ABOVE_MAX, SUBJECT_TIES_MAX,
+};
 use crate::row::{SessionRow, SpawnsRow};
 use crate::store::{Store, StoreFault, Table};
 use crate::subject::Subject;
@@ -32,8 +35,14 @@ pub(crate) fn end<S: Store>(writes: &mut WriteSet<'_, S>, target: &v1::Target, h
     writes.remove(Table::HeldTargets, row_key(target, hold));
 }
 
-/// Links each subject of an event's payloads to the event's targets; from apply version 3 on, also their owners and their session.
-pub(crate) fn note<S: Store>(writes: &mut WriteSet<'_, S>, event: &v1::Event, agent: &str, version: u32) -> Result<(), StoreFault> {
+/// Links each subject of an event's payloads to the event's targets; from apply version 3 on, also
+/// their owners and their session.
+pub(crate) fn note<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    event: &v1::Event,
+    agent: &str,
+    version: u32,
+) -> Result<(), StoreFault> {
     // The tenant link makes the subject known even if the event names no other target.
     let of_subject = || direct(event, agent).chain([(TargetKind::Tenant, Cow::Borrowed(""))]);
     for key in Subject::row_keys(event) {
@@ -42,12 +51,21 @@ pub(crate) fn note<S: Store>(writes: &mut WriteSet<'_, S>, event: &v1::Event, ag
     if version < 3 || event.payloads.is_empty() {
         return Ok(());
     }
-    for owner in Subject::owners(event, &event.payloads).iter().take(OWNERS_PER_EVENT_MAX) {
+    for owner in Subject::owners(event, &event.payloads)
+        .iter()
+        .take(OWNERS_PER_EVENT_MAX)
+    {
         link(writes, owner.key().into(), of_subject())?;
     }
-    let Some(session) = &event.session else { return Ok(()) };
+    let Some(session) = &event.session else {
+        return Ok(());
+    };
     let others = direct(event, agent).filter(|(kind, _)| *kind != TargetKind::Session);
-    link(writes, session_key(&event.tenant_id, &session.session_id), others)
+    link(
+        writes,
+        session_key(&event.tenant_id, &session.session_id),
+        others,
+    )
 }
 
 fn link<'e, S: Store>(
@@ -67,36 +85,68 @@ fn link<'e, S: Store>(
 }
 
 /// Returns whether any event committed to a payload of a subject.
-pub(crate) fn is_known<S: Store>(writes: &WriteSet<'_, S>, subject: &Subject) -> Result<bool, StoreFault> {
-    Ok(!writes.scan_prefix(Table::SubjectTies, &subject.key(), 1)?.is_empty())
+pub(crate) fn is_known<S: Store>(
+    writes: &WriteSet<'_, S>,
+    subject: &Subject,
+) -> Result<bool, StoreFault> {
+    Ok(!writes
+        .scan_prefix(Table::SubjectTies, &subject.key(), 1)?
+        .is_empty())
 }
 
 /// Returns a hold that covers an event's payloads.
-pub(crate) fn on_event<S: Store>(writes: &WriteSet<'_, S>, event: &v1::Event) -> Result<Option<u64>, StoreFault> {
+pub(crate) fn on_event<S: Store>(
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+) -> Result<Option<u64>, StoreFault> {
     let tenant = &event.tenant_id;
-    let session = event.session.as_ref().map(|session| session.session_id.as_str()).unwrap_or_default();
-    let bound = writes.read::<SessionRow>(Table::Sessions, &key::scoped(tenant, session))?.map(|row| row.agent_id);
-    let named = event.attribution.as_ref().and_then(|it| it.agent.as_ref()).map(|agent| agent.agent_id.clone());
-    let agent = bound.filter(|bound| !bound.is_empty()).or(named).unwrap_or_default();
+    let session = event
+        .session
+        .as_ref()
+        .map(|session| session.session_id.as_str())
+        .unwrap_or_default();
+    let bound = writes
+        .read::<SessionRow>(Table::Sessions, &key::scoped(tenant, session))?
+        .map(|row| row.agent_id);
+    let named = event
+        .attribution
+        .as_ref()
+        .and_then(|it| it.agent.as_ref())
+        .map(|agent| agent.agent_id.clone());
+    let agent = bound
+        .filter(|bound| !bound.is_empty())
+        .or(named)
+        .unwrap_or_default();
     if let Some(hold) = on_tenant(writes, tenant)? {
         return Ok(Some(hold));
     }
-    let targets = direct(event, &agent).map(|(kind, id)| (kind, id.into_owned())).collect();
+    let targets = direct(event, &agent)
+        .map(|(kind, id)| (kind, id.into_owned()))
+        .collect();
     match on_any(writes, tenant, targets, SESSIONS_ABOVE_MAX)? {
         HoldLookup::Free => Ok(None),
         HoldLookup::Held(hold) => Ok(Some(hold)),
-        HoldLookup::TooWide => Ok(held_under(writes, &key::text(tenant), 1)?.keys().next().and_then(|key| hold_of(key))),
+        HoldLookup::TooWide => Ok(held_under(writes, &key::text(tenant), 1)?
+            .keys()
+            .next()
+            .and_then(|key| hold_of(key))),
     }
 }
 
-/// Returns a hold that covers any data of a subject. If a scan limit is exceeded, falls back to the tenant's first hold.
-pub(crate) fn on_subject<S: Store>(writes: &WriteSet<'_, S>, subject: &Subject) -> Result<Option<u64>, StoreFault> {
+/// Returns a hold that covers any data of a subject. If a scan limit is exceeded, falls back to the
+/// tenant's first hold.
+pub(crate) fn on_subject<S: Store>(
+    writes: &WriteSet<'_, S>,
+    subject: &Subject,
+) -> Result<Option<u64>, StoreFault> {
     let tenant = subject.tenant.as_str();
     if let Some(hold) = on_tenant(writes, tenant)? {
         return Ok(Some(hold));
     }
     let held = held_under(writes, &key::text(tenant), HOLDS_LOOKED_AT_MAX + 1)?;
-    let Some(first) = held.keys().next().and_then(|key| hold_of(key)) else { return Ok(None) };
+    let Some(first) = held.keys().next().and_then(|key| hold_of(key)) else {
+        return Ok(None);
+    };
     let ties = writes.scan_prefix(Table::SubjectTies, &subject.key(), SUBJECT_TIES_MAX + 1)?;
     if held.len() > HOLDS_LOOKED_AT_MAX || ties.len() > SUBJECT_TIES_MAX {
         return Ok(Some(first));
@@ -109,18 +159,25 @@ pub(crate) fn on_subject<S: Store>(writes: &WriteSet<'_, S>, subject: &Subject) 
     }
     // A held session that the subject initiated counts even if it has no payloads.
     for key in held.keys() {
-        let Some((TargetKind::Session, id)) = target_of(key, tenant) else { continue };
+        let Some((TargetKind::Session, id)) = target_of(key, tenant) else {
+            continue;
+        };
         let row = writes.read::<SessionRow>(Table::Sessions, &key::scoped(tenant, &id))?;
-        let is_of = |it: &v1::Principal| it.issuer == subject.issuer && it.subject == subject.subject;
-        if row.and_then(|row| row.initiator).is_some_and(|it| is_of(&it)) {
+        let is_of =
+            |it: &v1::Principal| it.issuer == subject.issuer && it.subject == subject.subject;
+        if row
+            .and_then(|row| row.initiator)
+            .is_some_and(|it| is_of(&it))
+        {
             return Ok(hold_of(key));
         }
     }
     Ok(None)
 }
 
-/// Returns a hold that covers any payload of a session. Sessions are linked to their targets since the entry `linked_from`, so for an older
-/// session every hold on a credential, an instance or a server counts. If a scan limit is exceeded, falls back to the tenant's first hold.
+/// Returns a hold that covers any payload of a session. Sessions are linked to their targets since
+/// the entry `linked_from`, so for an older session every hold on a credential, an instance or a
+/// server counts. If a scan limit is exceeded, falls back to the tenant's first hold.
 pub(crate) fn on_session<S: Store>(
     writes: &WriteSet<'_, S>,
     tenant: &str,
@@ -130,10 +187,23 @@ pub(crate) fn on_session<S: Store>(
     if let Some(hold) = on_tenant(writes, tenant)? {
         return Ok(Some(hold));
     }
-    let Some(first) = first_in_tenant(writes, tenant)? else { return Ok(None) };
-    if writes.read::<SessionRow>(Table::Sessions, &key::scoped(tenant, session))?.is_none_or(|row| row.first_index < linked_from) {
-        for kind in [TargetKind::Credential, TargetKind::AgentInstance, TargetKind::Server] {
-            let held = held_under(writes, &[&key::text(tenant)[..], &[kind_byte(kind)]].concat(), 1)?;
+    let Some(first) = first_in_tenant(writes, tenant)? else {
+        return Ok(None);
+    };
+    if writes
+        .read::<SessionRow>(Table::Sessions, &key::scoped(tenant, session))?
+        .is_none_or(|row| row.first_index < linked_from)
+    {
+        for kind in [
+            TargetKind::Credential,
+            TargetKind::AgentInstance,
+            TargetKind::Server,
+        ] {
+            let held = held_under(
+                writes,
+                &[&key::text(tenant)[..], &[kind_byte(kind)]].concat(),
+                1,
+            )?;
             if let Some(hold) = held.keys().next().and_then(|key| hold_of(key)) {
                 return Ok(Some(hold));
             }
@@ -144,17 +214,34 @@ pub(crate) fn on_session<S: Store>(
     if links.len() > SUBJECT_TIES_MAX {
         return Ok(Some(first));
     }
-    let linked = links.keys().filter_map(|key| named(key.strip_prefix(&prefix[..])?));
-    Ok(match on_any(writes, tenant, linked.chain([(TargetKind::Session, session.to_owned())]).collect(), SESSIONS_ABOVE_MAX)? {
-        HoldLookup::Free => None,
-        HoldLookup::Held(hold) => Some(hold),
-        HoldLookup::TooWide => Some(first),
-    })
+    let linked = links
+        .keys()
+        .filter_map(|key| named(key.strip_prefix(&prefix[..])?));
+    Ok(
+        match on_any(
+            writes,
+            tenant,
+            linked
+                .chain([(TargetKind::Session, session.to_owned())])
+                .collect(),
+            SESSIONS_ABOVE_MAX,
+        )? {
+            HoldLookup::Free => None,
+            HoldLookup::Held(hold) => Some(hold),
+            HoldLookup::TooWide => Some(first),
+        },
+    )
 }
 
 /// Returns a hold on all tenants, or on anything in one.
-pub(crate) fn first_in_tenant<S: Store>(writes: &WriteSet<'_, S>, tenant: &str) -> Result<Option<u64>, StoreFault> {
-    let within = held_under(writes, &key::text(tenant), 1)?.keys().next().and_then(|key| hold_of(key));
+pub(crate) fn first_in_tenant<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+) -> Result<Option<u64>, StoreFault> {
+    let within = held_under(writes, &key::text(tenant), 1)?
+        .keys()
+        .next()
+        .and_then(|key| hold_of(key));
     Ok(on_tenant(writes, tenant)?.or(within))
 }
 
@@ -175,7 +262,8 @@ enum HoldLookup {
     TooWide,
 }
 
-/// Looks for a hold on one of these targets, on an ancestor session, or on the agent of such a session.
+/// Looks for a hold on one of these targets, on an ancestor session, or on the agent of such a
+/// session.
 fn on_any<S: Store>(
     writes: &WriteSet<'_, S>,
     tenant: &str,
@@ -193,7 +281,11 @@ fn on_any<S: Store>(
     }
     while let Some(id) = sessions.pop() {
         let (agent, above) = agent_and_parents(writes, tenant, &id)?;
-        for (kind, id) in above.iter().map(|id| (TargetKind::Session, id)).chain([(TargetKind::Agent, &agent)]) {
+        for (kind, id) in above
+            .iter()
+            .map(|id| (TargetKind::Session, id))
+            .chain([(TargetKind::Agent, &agent)])
+        {
             if let Some(hold) = on(writes, tenant, kind, id)? {
                 return Ok(HoldLookup::Held(hold));
             }
@@ -207,34 +299,71 @@ fn on_any<S: Store>(
 }
 
 /// Returns the first hold on a target itself.
-fn on<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, kind: TargetKind, id: &str) -> Result<Option<u64>, StoreFault> {
+fn on<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    kind: TargetKind,
+    id: &str,
+) -> Result<Option<u64>, StoreFault> {
     let rows = held_under(writes, &target_key(tenant, kind, id), 1)?;
     Ok(rows.keys().next().and_then(|key| hold_of(key)))
 }
 
 /// Returns at least `wanted` of the rows under a prefix, or all.
-fn held_under<S: Store>(writes: &WriteSet<'_, S>, prefix: &[u8], wanted: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
-    writes.scan_prefix(Table::HeldTargets, prefix, wanted + writes.removed(Table::HeldTargets).len())
+fn held_under<S: Store>(
+    writes: &WriteSet<'_, S>,
+    prefix: &[u8],
+    wanted: usize,
+) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
+    writes.scan_prefix(
+        Table::HeldTargets,
+        prefix,
+        wanted + writes.removed(Table::HeldTargets).len(),
+    )
 }
 
-/// Returns a session's agent and its direct parents: the declared parent and the sessions that spawned it.
-fn agent_and_parents<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, session: &str) -> Result<(String, Vec<String>), StoreFault> {
+/// Returns a session's agent and its direct parents: the declared parent and the sessions that
+/// spawned it.
+fn agent_and_parents<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    session: &str,
+) -> Result<(String, Vec<String>), StoreFault> {
     let key = key::scoped(tenant, session);
     let begun = writes.read::<SessionRow>(Table::Sessions, &key)?;
-    let spawns = writes.read::<SpawnsRow>(Table::Spawns, &key)?.unwrap_or_default();
+    let spawns = writes
+        .read::<SpawnsRow>(Table::Spawns, &key)?
+        .unwrap_or_default();
     let spawners = spawns.above(begun.as_ref().map(|of| of.agent_id.as_str()));
     let parent = begun.as_ref().map(|of| of.parent.clone());
-    let above = spawners.chain(parent).filter(|above| !above.is_empty()).collect();
+    let above = spawners
+        .chain(parent)
+        .filter(|above| !above.is_empty())
+        .collect();
     Ok((begun.map(|of| of.agent_id).unwrap_or_default(), above))
 }
 
 /// Returns the targets that an event's payloads are directly linked to.
-fn direct<'e>(event: &'e v1::Event, agent: &'e str) -> impl Iterator<Item = (TargetKind, Cow<'e, str>)> {
-    let session = event.session.as_ref().map(|session| (TargetKind::Session, session.session_id.as_str()));
+fn direct<'e>(
+    event: &'e v1::Event,
+    agent: &'e str,
+) -> impl Iterator<Item = (TargetKind, Cow<'e, str>)> {
+    let session = event
+        .session
+        .as_ref()
+        .map(|session| (TargetKind::Session, session.session_id.as_str()));
     let agent_itself = Some((TargetKind::Agent, agent)).filter(|_| !agent.is_empty());
     let server = server(event).map(|id| (TargetKind::Server, id));
-    let named = session.into_iter().chain(agent_itself).chain(server).map(|(kind, id)| (kind, Cow::Borrowed(id)));
-    named.chain(shown(event, agent).into_iter().map(|(kind, id)| (kind, Cow::Owned(id))))
+    let named = session
+        .into_iter()
+        .chain(agent_itself)
+        .chain(server)
+        .map(|(kind, id)| (kind, Cow::Borrowed(id)));
+    named.chain(
+        shown(event, agent)
+            .into_iter()
+            .map(|(kind, id)| (kind, Cow::Owned(id))),
+    )
 }
 
 fn target_key(tenant: &str, kind: TargetKind, id: &str) -> RowKey {
@@ -271,7 +400,10 @@ fn target_of(row_key: &[u8], tenant: &str) -> Option<TargetRef> {
 fn named(bytes: &[u8]) -> Option<TargetRef> {
     let (kind, text) = bytes.split_first()?;
     let (_, id) = text.split_first_chunk::<2>()?;
-    Some((TargetKind::try_from(i32::from(*kind)).ok()?, String::from_utf8(id.to_vec()).ok()?))
+    Some((
+        TargetKind::try_from(i32::from(*kind)).ok()?,
+        String::from_utf8(id.to_vec()).ok()?,
+    ))
 }
 
 fn kind_byte(kind: TargetKind) -> u8 {

@@ -49,7 +49,9 @@ const STAGES: [IncidentStage; 8] = [
 /// Returns the next stage.
 pub(crate) fn stage_after(reached: IncidentStage) -> IncidentStage {
     let at = STAGES.iter().position(|stage| *stage == reached);
-    at.and_then(|at| STAGES.get(at + 1)).copied().unwrap_or_default()
+    at.and_then(|at| STAGES.get(at + 1))
+        .copied()
+        .unwrap_or_default()
 }
 
 /// Returns a stage's due time, counted from the opening; `None` if it has none.
@@ -57,13 +59,21 @@ pub(crate) fn due(stage: IncidentStage, opened: UnixNanos) -> Option<UnixNanos> 
     let hours = match stage {
         IncidentStage::Contained | IncidentStage::Preserved => 24,
         IncidentStage::Scoped | IncidentStage::Classified | IncidentStage::CredentialsRevoked => 72,
-        IncidentStage::Unspecified | IncidentStage::Opened | IncidentStage::PolicyRebuilt | IncidentStage::Closed => return None,
+        IncidentStage::Unspecified
+        | IncidentStage::Opened
+        | IncidentStage::PolicyRebuilt
+        | IncidentStage::Closed => return None,
     };
     Some(UnixNanos(opened.0.saturating_add(hours * HOUR_NS)))
 }
 
 /// Opens an incident. The command becomes entry `index`.
-fn open<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::OpenIncident, index: EntryIndex, now: UnixNanos) -> Result<(), ApplyError> {
+fn open<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::OpenIncident,
+    index: EntryIndex,
+    now: UnixNanos,
+) -> Result<(), ApplyError> {
     if !is_identifier(&request.tenant_id)
         || !is_identifier(&request.incident_id)
         || request.title.is_empty()
@@ -75,13 +85,26 @@ fn open<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::OpenIncident, inde
     if let Some(known) = writes.read::<IncidentRow>(Table::Incidents, &key)?
         && !known.steps.is_empty()
     {
-        return Err(Refusal::AlreadyDone { what: "incident", name: request.incident_id.clone(), state: "opened" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "incident",
+            name: request.incident_id.clone(),
+            state: "opened",
+        }
+        .into());
     }
-    let mut row = writes.read::<IncidentRow>(Table::Incidents, &key)?.unwrap_or_default();
-    include(writes, &mut row, &request.tenant_id, &request.containment_ids)?;
+    let mut row = writes
+        .read::<IncidentRow>(Table::Incidents, &key)?
+        .unwrap_or_default();
+    include(
+        writes,
+        &mut row,
+        &request.tenant_id,
+        &request.containment_ids,
+    )?;
     row.title.clone_from(&request.title);
     row.severity = request.severity;
-    row.steps.push(step(IncidentStage::Opened, index, now, String::new()));
+    row.steps
+        .push(step(IncidentStage::Opened, index, now, String::new()));
     writes.put(Table::Incidents, key, &row);
     Ok(())
 }
@@ -97,20 +120,41 @@ fn advance<S: Store>(
         return Err(Refusal::Malformed("the note is too long").into());
     }
     let key = key::scoped(&request.tenant_id, &request.incident_id);
-    let known = writes.read::<IncidentRow>(Table::Incidents, &key)?.filter(|row| !row.steps.is_empty());
+    let known = writes
+        .read::<IncidentRow>(Table::Incidents, &key)?
+        .filter(|row| !row.steps.is_empty());
     let Some(mut row) = known else {
-        return Err(Refusal::UnknownSubject { what: "incident", name: request.incident_id.clone() }.into());
+        return Err(Refusal::UnknownSubject {
+            what: "incident",
+            name: request.incident_id.clone(),
+        }
+        .into());
     };
     let next = stage_after(row.reached());
     if request.stage() != next || next == IncidentStage::Unspecified {
-        return Err(Refusal::WrongStage { incident: request.incident_id.clone(), asked: request.stage(), next }.into());
+        return Err(Refusal::WrongStage {
+            incident: request.incident_id.clone(),
+            asked: request.stage(),
+            next,
+        }
+        .into());
     }
     if (request.cause() == IncidentCause::Unspecified) == (next == IncidentStage::Classified) {
-        return Err(Refusal::Malformed("a cause is named with CLASSIFIED, and with nothing else").into());
+        return Err(
+            Refusal::Malformed("a cause is named with CLASSIFIED, and with nothing else").into(),
+        );
     }
-    include(writes, &mut row, &request.tenant_id, &request.containment_ids)?;
+    include(
+        writes,
+        &mut row,
+        &request.tenant_id,
+        &request.containment_ids,
+    )?;
     if next == IncidentStage::Contained && row.containments.is_empty() {
-        return Err(Refusal::NothingContained { incident: request.incident_id.clone() }.into());
+        return Err(Refusal::NothingContained {
+            incident: request.incident_id.clone(),
+        }
+        .into());
     }
     if next == IncidentStage::Classified {
         row.cause = request.cause;
@@ -121,23 +165,45 @@ fn advance<S: Store>(
 }
 
 fn step(stage: IncidentStage, index: EntryIndex, now: UnixNanos, note: String) -> v1::IncidentStep {
-    v1::IncidentStep { stage: stage.into(), index: index.0, at_unix_ns: now.0, note }
+    v1::IncidentStep {
+        stage: stage.into(),
+        index: index.0,
+        at_unix_ns: now.0,
+        note,
+    }
 }
 
-/// Attaches containments of the tenant that began without the incident: by a rule, or before it was opened.
-fn include<S: Store>(writes: &WriteSet<'_, S>, row: &mut IncidentRow, tenant: &str, containments: &[u64]) -> Result<(), ApplyError> {
+/// Attaches containments of the tenant that began without the incident: by a rule, or before it was
+/// opened.
+fn include<S: Store>(
+    writes: &WriteSet<'_, S>,
+    row: &mut IncidentRow,
+    tenant: &str,
+    containments: &[u64],
+) -> Result<(), ApplyError> {
     for id in containments {
         if row.containments.contains(id) {
             continue;
         }
         if row.containments.len() >= CONTAINMENTS_MAX {
             let (actual, limit) = (row.containments.len() as u64 + 1, CONTAINMENTS_MAX as u64);
-            return Err(Refusal::TooLarge { what: "containments of one incident", actual, limit }.into());
+            return Err(Refusal::TooLarge {
+                what: "containments of one incident",
+                actual,
+                limit,
+            }
+            .into());
         }
         let case = writes.read::<CaseRow>(Table::ContainmentCases, &id.to_be_bytes())?;
-        let owner = case.and_then(|case| case.targets.into_iter().next()).map(|target| target.tenant_id);
+        let owner = case
+            .and_then(|case| case.targets.into_iter().next())
+            .map(|target| target.tenant_id);
         if owner.as_deref() != Some(tenant) {
-            return Err(Refusal::UnknownSubject { what: "containment", name: id.to_string() }.into());
+            return Err(Refusal::UnknownSubject {
+                what: "containment",
+                name: id.to_string(),
+            }
+            .into());
         }
         row.containments.push(*id);
     }
@@ -155,7 +221,9 @@ pub(crate) fn note_containment<S: Store>(
         return Ok(());
     }
     let key = key::scoped(tenant, incident);
-    let mut row = writes.read::<IncidentRow>(Table::Incidents, &key)?.unwrap_or_default();
+    let mut row = writes
+        .read::<IncidentRow>(Table::Incidents, &key)?
+        .unwrap_or_default();
     if row.containments.len() < CONTAINMENTS_MAX {
         row.containments.push(containment);
         writes.put(Table::Incidents, key, &row);
@@ -174,14 +242,33 @@ pub(crate) fn hold<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, 
 }
 
 fn listed(hold_row: &HoldRow, state: ListState, number: u64) -> ListPosition<'_> {
-    ListPosition { list: ListKind::Holds, tenant: hold_row.target.as_ref().map_or("*", |it| &it.tenant_id), state, number }
+    ListPosition {
+        list: ListKind::Holds,
+        tenant: hold_row.target.as_ref().map_or("*", |it| &it.tenant_id),
+        state,
+        number,
+    }
 }
 
 /// Executes a responder's command to place a hold.
-fn place<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, request: &v1::PlaceHold, index: EntryIndex) -> Result<(), Refusal> {
-    let short = [&request.matter, &request.authority].iter().all(|text| !text.is_empty() && text.len() <= REASON_BYTES_MAX);
-    let Some(target) = request.target.as_ref().filter(|target| names_something(target)).filter(|_| short) else {
-        return Err(Refusal::Malformed("a hold names what is held, in which matter, and by whose authority"));
+fn place<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::PlaceHold,
+    index: EntryIndex,
+) -> Result<(), Refusal> {
+    let short = [&request.matter, &request.authority]
+        .iter()
+        .all(|text| !text.is_empty() && text.len() <= REASON_BYTES_MAX);
+    let Some(target) = request
+        .target
+        .as_ref()
+        .filter(|target| names_something(target))
+        .filter(|_| short)
+    else {
+        return Err(Refusal::Malformed(
+            "a hold names what is held, in which matter, and by whose authority",
+        ));
     };
     let row = HoldRow {
         target: Some(target.clone()),
@@ -196,9 +283,15 @@ fn place<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, request: &
 }
 
 /// Releases a hold. Data covered by another hold stays held.
-fn release<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::ReleaseHold, index: EntryIndex) -> Result<(), ApplyError> {
+fn release<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::ReleaseHold,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
-        return Err(Refusal::Malformed("a release gives no reason, or one that is too long").into());
+        return Err(
+            Refusal::Malformed("a release gives no reason, or one that is too long").into(),
+        );
     }
     let key = request.hold_id.to_be_bytes().to_vec();
     let name = request.hold_id.to_string();
@@ -206,7 +299,12 @@ fn release<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::ReleaseHold, in
         return Err(Refusal::UnknownSubject { what: "hold", name }.into());
     };
     if row.released_by.is_some() {
-        return Err(Refusal::AlreadyDone { what: "hold", name, state: "released" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "hold",
+            name,
+            state: "released",
+        }
+        .into());
     }
     row.released_by = Some(index.0);
     listed(&row, ListState::Open, request.hold_id).leave(writes);
@@ -220,12 +318,18 @@ fn release<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::ReleaseHold, in
 
 impl IncidentRow {
     pub(crate) fn reached(&self) -> IncidentStage {
-        self.steps.last().map(v1::IncidentStep::stage).unwrap_or_default()
+        self.steps
+            .last()
+            .map(v1::IncidentStep::stage)
+            .unwrap_or_default()
     }
 
     pub(crate) fn summary(self, incident_id: String) -> v1::IncidentSummary {
         let next = stage_after(self.reached());
-        let opened = self.steps.first().map_or(UnixNanos(0), |step| UnixNanos(step.at_unix_ns));
+        let opened = self
+            .steps
+            .first()
+            .map_or(UnixNanos(0), |step| UnixNanos(step.at_unix_ns));
         v1::IncidentSummary {
             incident_id,
             severity: self.severity,

@@ -1,12 +1,16 @@
-//! The outbox: messages that apply queues for the leader to send, and the delivery results that return as entries.
+//! The outbox: messages that apply queues for the leader to send, and the delivery results that
+//! return as entries.
 //!
-//! Invariant: the outbox is derived from the entries, and a message is dequeued by the entry that records its result. Nothing is sent here.
+//! Invariant: the outbox is derived from the entries, and a message is dequeued by the entry that
+//! records its result. Nothing is sent here.
 
 use proofline_proto::v1;
 use sha2::{Digest as _, Sha256};
 use v1::entry_core::Body;
 use v1::outlet::Kind;
-use v1::{ContainmentAction, ContainmentChange, DeliveryResult, SignalKind, SubjectForm, TargetKind};
+use v1::{
+    ContainmentAction, ContainmentChange, DeliveryResult, SignalKind, SubjectForm, TargetKind,
+};
 
 use crate::apply_error::ApplyError;
 use crate::commands::outlet_rows;
@@ -22,7 +26,8 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::WriteSet;
 
-/// Returns a message's idempotency id, which is the same across nodes, retries and logs of the ledger.
+/// Returns a message's idempotency id, which is the same across nodes, retries and logs of the
+/// ledger.
 #[must_use]
 pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -> String {
     let mut input = key::text(proofline_proto::logs::split(origin).0);
@@ -30,7 +35,11 @@ pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -
     key::push_text(&mut input, outlet);
     input.extend_from_slice(&ordinal.to_be_bytes());
     let digest = Sha256::digest(&input);
-    digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+    digest
+        .iter()
+        .take(16)
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// Enqueues the messages for the change that becomes entry `index`, for every outlet of the tenant.
@@ -40,10 +49,19 @@ pub(crate) fn enqueue<S: Store>(
     change: &v1::Containment,
     index: EntryIndex,
 ) -> Result<(), StoreFault> {
-    let case: CaseRow = writes.read(Table::ContainmentCases, &change.containment_id.to_be_bytes())?.unwrap_or_default();
-    let Some(main) = case.targets.first() else { return Ok(()) };
+    let case: CaseRow = writes
+        .read(
+            Table::ContainmentCases,
+            &change.containment_id.to_be_bytes(),
+        )?
+        .unwrap_or_default();
+    let Some(main) = case.targets.first() else {
+        return Ok(());
+    };
     for (_, mut row) in outlet_rows::all(writes)? {
-        let Some(of) = row.outlet.clone().filter(|of| is_told(of, main)) else { continue };
+        let Some(of) = row.outlet.clone().filter(|of| is_told(of, main)) else {
+            continue;
+        };
         let before = row.clone();
         let about = SignalSubject::new(ledger, writes, main)?;
         let waiting = OutboxRow {
@@ -56,8 +74,14 @@ pub(crate) fn enqueue<S: Store>(
             let mut waiting = waiting.clone();
             match said {
                 SignalRoute::Here(mut signal) => {
-                    let token = signal.target.as_ref().filter(|_| signal.kind() == SignalKind::TokenClaimsChange);
-                    signal.token_issuer = token.and_then(|it| case.issuers.get(&it.id)).cloned().unwrap_or_default();
+                    let token = signal
+                        .target
+                        .as_ref()
+                        .filter(|_| signal.kind() == SignalKind::TokenClaimsChange);
+                    signal.token_issuer = token
+                        .and_then(|it| case.issuers.get(&it.id))
+                        .cloned()
+                        .unwrap_or_default();
                     waiting.signal = Some(signal);
                     put(writes, &mut row, index, ordinal, &waiting);
                 }
@@ -80,16 +104,28 @@ pub(crate) fn enqueue<S: Store>(
 
 /// A webhook can address any subject; another stream of the same form could not address it either.
 fn is_webhook(row: Option<&OutletRow>) -> bool {
-    matches!(row.and_then(|row| row.outlet.as_ref()).and_then(|outlet| outlet.kind.as_ref()), Some(Kind::Webhook(_)))
+    matches!(
+        row.and_then(|row| row.outlet.as_ref())
+            .and_then(|outlet| outlet.kind.as_ref()),
+        Some(Kind::Webhook(_))
+    )
 }
 
 fn is_told(outlet: &v1::Outlet, main: &v1::Target) -> bool {
-    !outlet.escalations_only && (outlet.tenant_id == "*" || main.tenant_id == "*" || outlet.tenant_id == main.tenant_id)
+    !outlet.escalations_only
+        && (outlet.tenant_id == "*" || main.tenant_id == "*" || outlet.tenant_id == main.tenant_id)
 }
 
-pub(crate) fn put<S: Store>(writes: &mut WriteSet<'_, S>, outlet_row: &mut OutletRow, index: EntryIndex, ordinal: u32, row: &OutboxRow) {
+pub(crate) fn put<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    outlet_row: &mut OutletRow,
+    index: EntryIndex,
+    ordinal: u32,
+    row: &OutboxRow,
+) {
     if is_update(row) {
-        // Exempt from the queue limit, because at most one is queued: a second would be a duplicate.
+        // Exempt from the queue limit, because at most one is queued: a second would be a
+        // duplicate.
         if outlet_row.update_waits {
             return;
         }
@@ -99,11 +135,17 @@ pub(crate) fn put<S: Store>(writes: &mut WriteSet<'_, S>, outlet_row: &mut Outle
         return;
     }
     outlet_row.pending += 1;
-    writes.put(Table::Outbox, key::outbox(outlet_row.id(), index, ordinal), row);
+    writes.put(
+        Table::Outbox,
+        key::outbox(outlet_row.id(), index, ordinal),
+        row,
+    );
 }
 
 fn is_update(row: &OutboxRow) -> bool {
-    row.signal.as_ref().is_some_and(|it| it.kind() == SignalKind::StreamEnabled)
+    row.signal
+        .as_ref()
+        .is_some_and(|it| it.kind() == SignalKind::StreamEnabled)
 }
 
 /// Enqueues a message about the stream itself.
@@ -114,20 +156,34 @@ pub(crate) fn put_about_stream<S: Store>(
     kind: SignalKind,
     index: EntryIndex,
 ) {
-    let signal = v1::Signal { kind: kind.into(), ..v1::Signal::default() };
-    let waiting = OutboxRow { committed_unix_ns: ledger.log.now().0, signal: Some(signal), ..OutboxRow::default() };
+    let signal = v1::Signal {
+        kind: kind.into(),
+        ..v1::Signal::default()
+    };
+    let waiting = OutboxRow {
+        committed_unix_ns: ledger.log.now().0,
+        signal: Some(signal),
+        ..OutboxRow::default()
+    };
     put(writes, outlet_row, index, 0, &waiting);
 }
 
-/// Enqueues a message about the next entry for every webhook of a tenant, whatever the webhook subscribes to.
+/// Enqueues a message about the next entry for every webhook of a tenant, whatever the webhook
+/// subscribes to.
 pub(crate) fn put_for_all_webhooks<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
     tenant: &str,
     signal: &v1::Signal,
 ) -> Result<(), StoreFault> {
-    let waiting = OutboxRow { committed_unix_ns: ledger.log.now().0, signal: Some(signal.clone()), ..OutboxRow::default() };
-    let is_wanted = |outlet: &v1::Outlet| (outlet.tenant_id == "*" || outlet.tenant_id == tenant) && !outlet.escalations_only;
+    let waiting = OutboxRow {
+        committed_unix_ns: ledger.log.now().0,
+        signal: Some(signal.clone()),
+        ..OutboxRow::default()
+    };
+    let is_wanted = |outlet: &v1::Outlet| {
+        (outlet.tenant_id == "*" || outlet.tenant_id == tenant) && !outlet.escalations_only
+    };
     for (id, mut row) in outlet_rows::all(writes)? {
         if is_webhook(Some(&row)) && row.outlet.as_ref().is_some_and(is_wanted) {
             put(writes, &mut row, ledger.log.next(), 0, &waiting);
@@ -139,10 +195,16 @@ pub(crate) fn put_for_all_webhooks<S: Store>(
 }
 
 /// Discards an outlet's queued messages.
-pub(crate) fn forget<S: Store>(writes: &mut WriteSet<'_, S>, outlet: &str) -> Result<(), StoreFault> {
+pub(crate) fn forget<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    outlet: &str,
+) -> Result<(), StoreFault> {
     // A `stream-updated` may be queued beyond the limit.
     let limit = usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX);
-    for key in writes.scan_prefix(Table::Outbox, &key::text(outlet), limit)?.into_keys() {
+    for key in writes
+        .scan_prefix(Table::Outbox, &key::text(outlet), limit)?
+        .into_keys()
+    {
         writes.remove(Table::Outbox, key);
     }
     Ok(())
@@ -158,26 +220,50 @@ pub(crate) struct SignalSubject {
 }
 
 impl SignalSubject {
-    pub(crate) fn new<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>, main: &v1::Target) -> Result<Self, StoreFault> {
+    pub(crate) fn new<S: Store>(
+        ledger: &mut Ledger,
+        writes: &WriteSet<'_, S>,
+        main: &v1::Target,
+    ) -> Result<Self, StoreFault> {
         let session = match main.kind() {
-            TargetKind::Session => ledger.sessions.find(writes, &key::scoped(&main.tenant_id, &main.id))?,
+            TargetKind::Session => ledger
+                .sessions
+                .find(writes, &key::scoped(&main.tenant_id, &main.id))?,
             _ => None,
         };
-        Ok(Self::of(main, session.as_ref().map_or("", |it| it.agent()), session.as_ref().and_then(|it| it.initiator())))
+        Ok(Self::of(
+            main,
+            session.as_ref().map_or("", |it| it.agent()),
+            session.as_ref().and_then(|it| it.initiator()),
+        ))
     }
 
     fn of(main: &v1::Target, agent: &str, initiator: Option<&v1::Principal>) -> Self {
         match main.kind() {
             TargetKind::Session => {
                 let initiator = initiator.cloned().unwrap_or_default();
-                Self { issuer: initiator.issuer, subject: initiator.subject, session: main.id.clone(), agent: agent.to_owned() }
+                Self {
+                    issuer: initiator.issuer,
+                    subject: initiator.subject,
+                    session: main.id.clone(),
+                    agent: agent.to_owned(),
+                }
             }
-            TargetKind::Agent => Self { agent: main.id.clone(), ..Self::default() },
+            TargetKind::Agent => Self {
+                agent: main.id.clone(),
+                ..Self::default()
+            },
             TargetKind::AgentInstance => {
                 let agent = main.id.split_once('/').map_or("", |(agent, _)| agent);
-                Self { agent: agent.to_owned(), ..Self::default() }
+                Self {
+                    agent: agent.to_owned(),
+                    ..Self::default()
+                }
             }
-            TargetKind::Credential | TargetKind::Server | TargetKind::Tenant | TargetKind::Unspecified => Self::default(),
+            TargetKind::Credential
+            | TargetKind::Server
+            | TargetKind::Tenant
+            | TargetKind::Unspecified => Self::default(),
         }
     }
 
@@ -198,12 +284,22 @@ impl SignalSubject {
     }
 }
 
-/// Returns the messages that an outlet would get about a change. `session` describes the first target, if that is a session.
+/// Returns the messages that an outlet would get about a change. `session` describes the first
+/// target, if that is a session.
 #[must_use]
-pub fn foretell(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSummary) -> Vec<SignalRoute> {
+pub fn foretell(
+    outlet: &v1::Outlet,
+    change: &v1::Containment,
+    session: &v1::SessionSummary,
+) -> Vec<SignalRoute> {
     let main = change.targets.first().filter(|main| is_told(outlet, main));
     main.map_or_else(Vec::new, |main| {
-        signals(outlet, change, main, &SignalSubject::of(main, &session.agent_id, session.initiator.as_ref()))
+        signals(
+            outlet,
+            change,
+            main,
+            &SignalSubject::of(main, &session.agent_id, session.initiator.as_ref()),
+        )
     })
 }
 
@@ -217,27 +313,51 @@ pub enum SignalRoute {
 }
 
 /// Returns the signals for a change, in target order.
-fn signals(outlet: &v1::Outlet, change: &v1::Containment, main: &v1::Target, about: &SignalSubject) -> Vec<SignalRoute> {
+fn signals(
+    outlet: &v1::Outlet,
+    change: &v1::Containment,
+    main: &v1::Target,
+    about: &SignalSubject,
+) -> Vec<SignalRoute> {
     let form = match &outlet.kind {
-        Some(Kind::Webhook(_)) => return vec![SignalRoute::Here(about.signal(SignalKind::ContainmentChange, None))],
+        Some(Kind::Webhook(_)) => {
+            return vec![SignalRoute::Here(
+                about.signal(SignalKind::ContainmentChange, None),
+            )];
+        }
         // A release does not undo a revocation at an identity provider.
-        Some(Kind::SharedSignals(_)) if change.change() == ContainmentChange::Released => return Vec::new(),
+        Some(Kind::SharedSignals(_)) if change.change() == ContainmentChange::Released => {
+            return Vec::new();
+        }
         Some(Kind::SharedSignals(stream)) => stream.subject_form(),
         None => return Vec::new(),
     };
     let said = change.targets.iter().filter_map(|target| {
         let signal = about.signal(signal_kind(change.action(), target, main)?, Some(target));
-        Some(if is_addressable(form, target, main, about) { SignalRoute::Here(signal) } else { SignalRoute::Elsewhere(signal) })
+        Some(if is_addressable(form, target, main, about) {
+            SignalRoute::Here(signal)
+        } else {
+            SignalRoute::Elsewhere(signal)
+        })
     });
     said.collect()
 }
 
-/// Returns the signal kind for one target of a containment; `None` for targets unknown to identity providers.
-fn signal_kind(action: ContainmentAction, target: &v1::Target, main: &v1::Target) -> Option<SignalKind> {
+/// Returns the signal kind for one target of a containment; `None` for targets unknown to identity
+/// providers.
+fn signal_kind(
+    action: ContainmentAction,
+    target: &v1::Target,
+    main: &v1::Target,
+) -> Option<SignalKind> {
     match target.kind() {
-        // Also for a suspension: CAEP has no event for one, and a session that is not revoked would continue.
-        TargetKind::Session | TargetKind::Agent | TargetKind::Tenant => Some(SignalKind::SessionRevoked),
-        // An instance contained along with its session is covered by the signals for its credentials.
+        // Also for a suspension: CAEP has no event for one, and a session that is not revoked would
+        // continue.
+        TargetKind::Session | TargetKind::Agent | TargetKind::Tenant => {
+            Some(SignalKind::SessionRevoked)
+        }
+        // An instance contained along with its session is covered by the signals for its
+        // credentials.
         TargetKind::AgentInstance => (target == main).then_some(SignalKind::SessionRevoked),
         TargetKind::Credential => Some(match action {
             // Reversible: the credential stays, but loses all permissions.
@@ -253,14 +373,23 @@ fn signal_kind(action: ContainmentAction, target: &v1::Target, main: &v1::Target
     }
 }
 
-fn is_addressable(form: SubjectForm, target: &v1::Target, main: &v1::Target, about: &SignalSubject) -> bool {
+fn is_addressable(
+    form: SubjectForm,
+    target: &v1::Target,
+    main: &v1::Target,
+    about: &SignalSubject,
+) -> bool {
     match form {
         SubjectForm::Complex => true,
         SubjectForm::Simple | SubjectForm::Unspecified => match target.kind() {
             // Addressed by its own id when its principal is unknown.
             TargetKind::Credential => target == main || about.has_principal(),
             TargetKind::Session => about.has_principal(),
-            TargetKind::Agent | TargetKind::AgentInstance | TargetKind::Server | TargetKind::Tenant | TargetKind::Unspecified => false,
+            TargetKind::Agent
+            | TargetKind::AgentInstance
+            | TargetKind::Server
+            | TargetKind::Tenant
+            | TargetKind::Unspecified => false,
         },
     }
 }
@@ -273,12 +402,24 @@ pub(crate) fn deliver<S: Store>(
 ) -> Result<EntryIndex, ApplyError> {
     let it = &prepared.delivery;
     registry::check_node(writes, it.node_id, &it.public_key)?;
-    let Some(mut of) = outlet_rows::find(writes, &it.outlet_id)? else { return Err(outlet_rows::unknown(&it.outlet_id).into()) };
+    let Some(mut of) = outlet_rows::find(writes, &it.outlet_id)? else {
+        return Err(outlet_rows::unknown(&it.outlet_id).into());
+    };
     let at = key::outbox(&it.outlet_id, EntryIndex(it.entry_index), it.ordinal);
     let Some(mut waiting) = writes.read::<OutboxRow>(Table::Outbox, &at)? else {
-        return Err(Refusal::AlreadyDone { what: "message", name: it.jti.clone(), state: "settled" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "message",
+            name: it.jti.clone(),
+            state: "settled",
+        }
+        .into());
     };
-    let id = message_id(&ledger.log.origin, EntryIndex(it.entry_index), &it.outlet_id, it.ordinal);
+    let id = message_id(
+        &ledger.log.origin,
+        EntryIndex(it.entry_index),
+        &it.outlet_id,
+        it.ordinal,
+    );
     if it.jti != id || it.containment_id != waiting.containment_id {
         return Err(Refusal::Malformed("the delivery names another message").into());
     }
@@ -296,11 +437,21 @@ pub(crate) fn deliver<S: Store>(
     of.last_index = index.0;
     writes.put(Table::Outlets, key::text(&it.outlet_id), &of);
     if it.containment_id != 0 {
-        writes.put_bytes(Table::AfterContainment, key::after_containment(it.containment_id, index), Vec::new());
+        writes.put_bytes(
+            Table::AfterContainment,
+            key::after_containment(it.containment_id, index),
+            Vec::new(),
+        );
     }
-    writes.put_bytes(Table::Deliveries, key::delivery(&it.outlet_id, index), Vec::new());
+    writes.put_bytes(
+        Table::Deliveries,
+        key::delivery(&it.outlet_id, index),
+        Vec::new(),
+    );
     ledger.outlet_generation += 1;
-    Ok(ledger.log.append(writes, EntryDraft::of(Body::OutletDelivery(it.clone()))))
+    Ok(ledger
+        .log
+        .append(writes, EntryDraft::of(Body::OutletDelivery(it.clone()))))
 }
 
 /// Applies a delivery result to its outlet and, on escalation, to the escalation outlet.
@@ -318,13 +469,22 @@ fn settle<S: Store>(
             escalate(writes, delivery, outlet_row, waiting)?;
             return Ok(());
         }
-        DeliveryResult::Escalated => return escalate_late(ledger, writes, delivery, outlet_row, waiting),
+        DeliveryResult::Escalated => {
+            return escalate_late(ledger, writes, delivery, outlet_row, waiting);
+        }
         DeliveryResult::Paused => v1::OutletState::Paused,
         DeliveryResult::Disabled => v1::OutletState::Disabled,
-        DeliveryResult::Unspecified => return Err(Refusal::Malformed("the delivery has no result").into()),
+        DeliveryResult::Unspecified => {
+            return Err(Refusal::Malformed("the delivery has no result").into());
+        }
     };
     if outlet_row.state() != v1::OutletState::Active {
-        return Err(Refusal::AlreadyDone { what: "outlet", name: delivery.outlet_id.clone(), state: "paused or disabled" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "outlet",
+            name: delivery.outlet_id.clone(),
+            state: "paused or disabled",
+        }
+        .into());
     }
     outlet_row.set_state(state);
     outlet_row.state_by = ledger.log.next().0;
@@ -339,28 +499,48 @@ fn escalate_late<S: Store>(
     outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
 ) -> Result<(), ApplyError> {
-    let due = outlet_row.outlet.as_ref().and_then(|outlet| escalation_due(outlet, waiting));
+    let due = outlet_row
+        .outlet
+        .as_ref()
+        .and_then(|outlet| escalation_due(outlet, waiting));
     if waiting.escalated {
-        return Err(Refusal::AlreadyDone { what: "message", name: delivery.jti.clone(), state: "escalated" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "message",
+            name: delivery.jti.clone(),
+            state: "escalated",
+        }
+        .into());
     }
     if due.is_none_or(|due| due > ledger.log.now()) {
         return Err(Refusal::Malformed("the message is not due to be escalated").into());
     }
     match escalate(writes, delivery, outlet_row, waiting)? {
         Escalation::Passed => Ok(()),
-        Escalation::Nowhere => Err(Refusal::Malformed("the outlet has nowhere to escalate to").into()),
+        Escalation::Nowhere => {
+            Err(Refusal::Malformed("the outlet has nowhere to escalate to").into())
+        }
     }
 }
 
-/// Returns when an unacknowledged message escalates. `None` if there is no escalation outlet, for releases, and for messages about the
-/// stream itself.
+/// Returns when an unacknowledged message escalates. `None` if there is no escalation outlet, for
+/// releases, and for messages about the stream itself.
 pub(crate) fn escalation_due(outlet: &v1::Outlet, waiting: &OutboxRow) -> Option<UnixNanos> {
-    let is_about_stream =
-        waiting.signal.as_ref().is_some_and(|it| matches!(it.kind(), SignalKind::Verification | SignalKind::StreamEnabled));
-    if outlet.escalate_to.is_empty() || waiting.escalated || is_about_stream || waiting.change() == ContainmentChange::Released {
+    let is_about_stream = waiting.signal.as_ref().is_some_and(|it| {
+        matches!(
+            it.kind(),
+            SignalKind::Verification | SignalKind::StreamEnabled
+        )
+    });
+    if outlet.escalate_to.is_empty()
+        || waiting.escalated
+        || is_about_stream
+        || waiting.change() == ContainmentChange::Released
+    {
         return None;
     }
-    Some(UnixNanos(waiting.committed_unix_ns.saturating_add(u64::from(outlet.escalate_after_s) * 1_000_000_000)))
+    Some(UnixNanos(waiting.committed_unix_ns.saturating_add(
+        u64::from(outlet.escalate_after_s) * 1_000_000_000,
+    )))
 }
 
 /// Whether a message was forwarded to another outlet.
@@ -375,10 +555,20 @@ fn escalate<S: Store>(
     outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
 ) -> Result<Escalation, StoreFault> {
-    let Some(from) = outlet_row.outlet.as_ref().filter(|from| escalation_due(from, waiting).is_some()) else {
+    let Some(from) = outlet_row
+        .outlet
+        .as_ref()
+        .filter(|from| escalation_due(from, waiting).is_some())
+    else {
         return Ok(Escalation::Nowhere);
     };
-    let passed = forward(writes, from, EntryIndex(delivery.entry_index), delivery.ordinal, waiting)?;
+    let passed = forward(
+        writes,
+        from,
+        EntryIndex(delivery.entry_index),
+        delivery.ordinal,
+        waiting,
+    )?;
     waiting.escalated = matches!(passed, Escalation::Passed);
     Ok(passed)
 }
@@ -391,12 +581,29 @@ fn forward<S: Store>(
     ordinal: u32,
     waiting: &OutboxRow,
 ) -> Result<Escalation, StoreFault> {
-    let to = if from.escalate_to.is_empty() { None } else { outlet_rows::find(writes, &from.escalate_to)? };
-    let Some(mut to) = to.filter(|to| to.outlet.as_ref().is_some_and(|target| outlet_rows::can_take(target, from))) else {
+    let to = if from.escalate_to.is_empty() {
+        None
+    } else {
+        outlet_rows::find(writes, &from.escalate_to)?
+    };
+    let Some(mut to) = to.filter(|to| {
+        to.outlet
+            .as_ref()
+            .is_some_and(|target| outlet_rows::can_take(target, from))
+    }) else {
         return Ok(Escalation::Nowhere);
     };
-    if writes.bytes(Table::Outbox, &key::outbox(&from.escalate_to, index, ordinal))?.is_none() {
-        let passed = OutboxRow { escalated_from: from.outlet_id.clone(), ..waiting.clone() };
+    if writes
+        .bytes(
+            Table::Outbox,
+            &key::outbox(&from.escalate_to, index, ordinal),
+        )?
+        .is_none()
+    {
+        let passed = OutboxRow {
+            escalated_from: from.outlet_id.clone(),
+            ..waiting.clone()
+        };
         put(writes, &mut to, index, ordinal, &passed);
         writes.put(Table::Outlets, key::text(&from.escalate_to), &to);
     }

@@ -13,29 +13,45 @@ use crate::store::{Store, StoreFault, Table};
 use crate::writes::WriteSet;
 
 /// Returns one outlet, including uncommitted writes.
-pub(crate) fn find<S: Store>(writes: &WriteSet<'_, S>, id: &str) -> Result<Option<OutletRow>, StoreFault> {
+pub(crate) fn find<S: Store>(
+    writes: &WriteSet<'_, S>,
+    id: &str,
+) -> Result<Option<OutletRow>, StoreFault> {
     writes.read(Table::Outlets, &key::text(id))
 }
 
 /// Returns all outlets by id, including uncommitted writes.
-pub(crate) fn all<S: Store>(writes: &WriteSet<'_, S>) -> Result<BTreeMap<String, OutletRow>, StoreFault> {
+pub(crate) fn all<S: Store>(
+    writes: &WriteSet<'_, S>,
+) -> Result<BTreeMap<String, OutletRow>, StoreFault> {
     let rows = writes.whole(Table::Outlets, 2 * OUTLETS_MAX)?.into_iter();
     let rows = rows.map(|(key, value)| decode::<OutletRow>(Table::Outlets, &key, &value));
-    Ok(rows.collect::<Result<Vec<_>, _>>()?.into_iter().map(|row| (row.id().to_owned(), row)).collect())
+    Ok(rows
+        .collect::<Result<Vec<_>, _>>()?
+        .into_iter()
+        .map(|row| (row.id().to_owned(), row))
+        .collect())
 }
 
 /// Returns whether `target` may be sent what `from` could not deliver.
 pub(crate) fn can_take(target: &v1::Outlet, from: &v1::Outlet) -> bool {
     let can_say = match (&target.kind, &from.kind) {
         (Some(Kind::Webhook(_)), _) => true,
-        (Some(Kind::SharedSignals(target)), Some(Kind::SharedSignals(from))) => target.subject_form == from.subject_form,
+        (Some(Kind::SharedSignals(target)), Some(Kind::SharedSignals(from))) => {
+            target.subject_form == from.subject_form
+        }
         (Some(Kind::SharedSignals(_)), Some(Kind::Webhook(_)) | None) | (None, _) => false,
     };
-    can_say && target.escalations_only && (target.tenant_id == "*" || target.tenant_id == from.tenant_id)
+    can_say
+        && target.escalations_only
+        && (target.tenant_id == "*" || target.tenant_id == from.tenant_id)
 }
 
 pub(crate) fn unknown(id: &str) -> Refusal {
-    Refusal::UnknownSubject { what: "outlet", name: id.to_owned() }
+    Refusal::UnknownSubject {
+        what: "outlet",
+        name: id.to_owned(),
+    }
 }
 
 impl OutletRow {

@@ -36,16 +36,27 @@ impl<'a> Owner<'a> {
 }
 
 /// Returns the tenant of what a command refers to; `None` if there is no such thing.
-pub(crate) fn tenant_of_referent<S: Store>(writes: &WriteSet<'_, S>, referent: Referent<'_>) -> Result<Option<String>, StoreFault> {
+pub(crate) fn tenant_of_referent<S: Store>(
+    writes: &WriteSet<'_, S>,
+    referent: Referent<'_>,
+) -> Result<Option<String>, StoreFault> {
     Ok(match referent {
         Referent::Containment(id) => {
             let case: Option<CaseRow> = writes.read(Table::ContainmentCases, &id.to_be_bytes())?;
-            case.and_then(|case| case.targets.into_iter().next()).map(|target| target.tenant_id)
+            case.and_then(|case| case.targets.into_iter().next())
+                .map(|target| target.tenant_id)
         }
-        Referent::Hold(id) => writes.read::<HoldRow>(Table::Holds, &id.to_be_bytes())?.and_then(|hold| hold.target).map(|it| it.tenant_id),
-        Referent::Collector(id) => {
-            writes.read::<CollectorRow>(Table::Collectors, &key::text(id))?.and_then(|row| row.registration).map(|it| it.tenant_id)
-        }
-        Referent::Outlet(id) => writes.read::<OutletRow>(Table::Outlets, &key::text(id))?.and_then(|row| row.outlet).map(|it| it.tenant_id),
+        Referent::Hold(id) => writes
+            .read::<HoldRow>(Table::Holds, &id.to_be_bytes())?
+            .and_then(|hold| hold.target)
+            .map(|it| it.tenant_id),
+        Referent::Collector(id) => writes
+            .read::<CollectorRow>(Table::Collectors, &key::text(id))?
+            .and_then(|row| row.registration)
+            .map(|it| it.tenant_id),
+        Referent::Outlet(id) => writes
+            .read::<OutletRow>(Table::Outlets, &key::text(id))?
+            .and_then(|row| row.outlet)
+            .map(|it| it.tenant_id),
     })
 }

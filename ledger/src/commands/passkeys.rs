@@ -12,7 +12,8 @@ use crate::event::is_identifier;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::limits::{
-    CREDENTIAL_ID_BYTES_MAX, PASSKEY_COMMAND_LIFE_MAX_NS, PASSKEY_TENANTS_MAX, PASSKEYS_MAX, REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX,
+    CREDENTIAL_ID_BYTES_MAX, PASSKEY_COMMAND_LIFE_MAX_NS, PASSKEY_TENANTS_MAX, PASSKEYS_MAX,
+    REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX,
 };
 use crate::prepare::PreparedCommand;
 use crate::refusal::Refusal;
@@ -35,13 +36,15 @@ pub(crate) const VERSION: u32 = 3;
 const CREDENTIAL_ID_BYTES_MIN: usize = 16;
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// Returns the tenant for which a passkey must be enrolled to sign a command; `None` if no passkey may sign it.
+/// Returns the tenant for which a passkey must be enrolled to sign a command; `None` if no passkey
+/// may sign it.
 #[must_use]
 pub fn passkey_tenant(action: &Action) -> Option<&str> {
     let tenant = match action {
-        Action::ResolveApproval(_) | Action::WithdrawApproval(_) | Action::OpenIncident(_) | Action::AdvanceIncident(_) => {
-            action.tenant_id()?
-        }
+        Action::ResolveApproval(_)
+        | Action::WithdrawApproval(_)
+        | Action::OpenIncident(_)
+        | Action::AdvanceIncident(_) => action.tenant_id()?,
         Action::Contain(it) => &it.target.as_ref()?.tenant_id,
         _ => return None,
     };
@@ -56,20 +59,44 @@ pub(crate) fn check_signer<S: Store>(
     assertion: &v1::PasskeyAssertion,
 ) -> Result<(), ApplyError> {
     let Some(tenant) = passkey_tenant(&command.action) else {
-        return Err(Refusal::Malformed("a passkey only answers approvals, contains and handles incidents, in one tenant").into());
+        return Err(Refusal::Malformed(
+            "a passkey only answers approvals, contains and handles incidents, in one tenant",
+        )
+        .into());
     };
-    let enrolled = of(writes, &signer.operator_id)?.passkeys.into_iter().find(|it| credential_id(it) == assertion.credential_id);
-    let Some(v1::RegisterPasskey { passkey: Some(passkey), tenants, .. }) = enrolled else {
+    let enrolled = of(writes, &signer.operator_id)?
+        .passkeys
+        .into_iter()
+        .find(|it| credential_id(it) == assertion.credential_id);
+    let Some(v1::RegisterPasskey {
+        passkey: Some(passkey),
+        tenants,
+        ..
+    }) = enrolled
+    else {
         return Err(Refusal::UnknownOperator(signer.operator_id.clone()).into());
     };
-    if webauthn::check(&passkey, &signed::command(&command.signed), assertion, &signer.signature) == SignatureCheck::Forged {
+    if webauthn::check(
+        &passkey,
+        &signed::command(&command.signed),
+        assertion,
+        &signer.signature,
+    ) == SignatureCheck::Forged
+    {
         // Not `Forged`: from apply, that says that the leader proposed what it should have refused.
-        return Err(Refusal::Malformed("the passkey's signature is not valid for this command, or was not made on its signing page").into());
+        return Err(Refusal::Malformed(
+            "the passkey's signature is not valid for this command, or was not made on its \
+             signing page",
+        )
+        .into());
     }
     if tenants.iter().any(|it| it.tenant_id == tenant) {
         Ok(())
     } else {
-        Err(Refusal::OperatorLacksRole { operator: signer.operator_id.clone() }.into())
+        Err(Refusal::OperatorLacksRole {
+            operator: signer.operator_id.clone(),
+        }
+        .into())
     }
 }
 
@@ -79,27 +106,55 @@ pub(crate) fn check_expiry(now: UnixNanos, expires_unix_ns: u64) -> Result<(), R
     if life <= PASSKEY_COMMAND_LIFE_MAX_NS {
         return Ok(());
     }
-    let (actual, limit) = (life.div_ceil(SECOND_NS), PASSKEY_COMMAND_LIFE_MAX_NS / SECOND_NS);
-    Err(Refusal::TooLarge { what: "the validity of a passkey's command, in seconds by the ledger's clock,", actual, limit })
+    let (actual, limit) = (
+        life.div_ceil(SECOND_NS),
+        PASSKEY_COMMAND_LIFE_MAX_NS / SECOND_NS,
+    );
+    Err(Refusal::TooLarge {
+        what: "the validity of a passkey's command, in seconds by the ledger's clock,",
+        actual,
+        limit,
+    })
 }
 
 /// Returns the subjects of all passkeys of an operator: two devices are one person.
-pub(crate) fn subjects<S: Store>(writes: &WriteSet<'_, S>, operator: &str) -> Result<Vec<v1::PasskeyTenant>, StoreFault> {
-    Ok(of(writes, operator)?.passkeys.into_iter().flat_map(|it| it.tenants).collect())
+pub(crate) fn subjects<S: Store>(
+    writes: &WriteSet<'_, S>,
+    operator: &str,
+) -> Result<Vec<v1::PasskeyTenant>, StoreFault> {
+    Ok(of(writes, operator)?
+        .passkeys
+        .into_iter()
+        .flat_map(|it| it.tenants)
+        .collect())
 }
 
 /// Revokes all passkeys of an operator with entry `index`, and returns whether there were any.
-pub(crate) fn revoke_all<S: Store>(writes: &mut WriteSet<'_, S>, operator: &str, index: EntryIndex) -> Result<bool, StoreFault> {
+pub(crate) fn revoke_all<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    operator: &str,
+    index: EntryIndex,
+) -> Result<bool, StoreFault> {
     let row = of(writes, operator)?;
     let had_some = !row.passkeys.is_empty();
     if had_some {
-        writes.put(Table::Operators, key::passkeys(operator), &PasskeysRow { passkeys: Vec::new(), revoked_at: index.0, ..row });
+        writes.put(
+            Table::Operators,
+            key::passkeys(operator),
+            &PasskeysRow {
+                passkeys: Vec::new(),
+                revoked_at: index.0,
+                ..row
+            },
+        );
     }
     Ok(had_some)
 }
 
 /// Lists the passkeys that are not revoked, including uncommitted writes.
-pub(crate) fn all<S: Store>(writes: &WriteSet<'_, S>) -> Result<Vec<v1::RegisterPasskey>, StoreFault> {
+pub(crate) fn all<S: Store>(
+    writes: &WriteSet<'_, S>,
+) -> Result<Vec<v1::RegisterPasskey>, StoreFault> {
     let mut found = Vec::new();
     for (key, value) in writes.scan_prefix(Table::Operators, key::PASSKEYS, usize::MAX)? {
         found.extend(decode::<PasskeysRow>(Table::Operators, &key, &value)?.passkeys);
@@ -107,54 +162,108 @@ pub(crate) fn all<S: Store>(writes: &WriteSet<'_, S>) -> Result<Vec<v1::Register
     Ok(found)
 }
 
-fn register<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::RegisterPasskey) -> Result<(), ApplyError> {
+fn register<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::RegisterPasskey,
+) -> Result<(), ApplyError> {
     let (operator, passkey) = (&request.operator_id, check_registration(request)?);
     let owner = key::passkey_owner(&passkey.public_key);
-    if writes.bytes(Table::Operators, &owner)?.is_some_and(|known| known.as_slice() != operator.as_bytes()) {
+    if writes
+        .bytes(Table::Operators, &owner)?
+        .is_some_and(|known| known.as_slice() != operator.as_bytes())
+    {
         return Err(Refusal::KeyInUse(operator.clone()).into());
     }
     let mut passkeys = of(writes, operator)?.passkeys;
     passkeys.retain(|it| credential_id(it) != passkey.credential_id);
     // Revoking one of two credential ids would leave the key in force.
-    if passkeys.iter().filter_map(|it| it.passkey.as_ref()).any(|it| it.public_key == passkey.public_key) {
-        return Err(
-            Refusal::AlreadyDone { what: "passkey of", name: operator.clone(), state: "enrolled with another credential id" }.into()
-        );
+    if passkeys
+        .iter()
+        .filter_map(|it| it.passkey.as_ref())
+        .any(|it| it.public_key == passkey.public_key)
+    {
+        return Err(Refusal::AlreadyDone {
+            what: "passkey of",
+            name: operator.clone(),
+            state: "enrolled with another credential id",
+        }
+        .into());
     }
     passkeys.push(request.clone());
     if passkeys.len() > PASSKEYS_MAX {
-        return Err(
-            Refusal::TooLarge { what: "passkeys of one operator", actual: passkeys.len() as u64, limit: PASSKEYS_MAX as u64 }.into()
-        );
+        return Err(Refusal::TooLarge {
+            what: "passkeys of one operator",
+            actual: passkeys.len() as u64,
+            limit: PASSKEYS_MAX as u64,
+        }
+        .into());
     }
     writes.put_bytes(Table::Operators, owner, operator.as_bytes());
-    writes.put(Table::Operators, key::passkeys(operator), &PasskeysRow { operator_id: operator.clone(), passkeys, revoked_at: 0 });
+    writes.put(
+        Table::Operators,
+        key::passkeys(operator),
+        &PasskeysRow {
+            operator_id: operator.clone(),
+            passkeys,
+            revoked_at: 0,
+        },
+    );
     Ok(())
 }
 
 fn check_registration(request: &v1::RegisterPasskey) -> Result<&v1::Passkey, Refusal> {
-    let is_named = is_identifier(&request.operator_id) && request.operator_id.len() <= SIGNER_ID_BYTES_MAX;
-    let has_id = |it: &&v1::Passkey| (CREDENTIAL_ID_BYTES_MIN..=CREDENTIAL_ID_BYTES_MAX).contains(&it.credential_id.len());
+    let is_named =
+        is_identifier(&request.operator_id) && request.operator_id.len() <= SIGNER_ID_BYTES_MAX;
+    let has_id = |it: &&v1::Passkey| {
+        (CREDENTIAL_ID_BYTES_MIN..=CREDENTIAL_ID_BYTES_MAX).contains(&it.credential_id.len())
+    };
     let Some(passkey) = request.passkey.as_ref().filter(has_id).filter(|_| is_named) else {
-        return Err(Refusal::Malformed("the registration names no operator or no passkey"));
+        return Err(Refusal::Malformed(
+            "the registration names no operator or no passkey",
+        ));
     };
     if webauthn::relying_party(&passkey.page_origin).is_none() {
-        return Err(Refusal::Malformed("the signing page is no https origin with a host name, such as https://sign.example.com"));
+        return Err(Refusal::Malformed(
+            "the signing page is no https origin with a host name, such as \
+             https://sign.example.com",
+        ));
     }
-    let is_tenant = |it: &v1::PasskeyTenant| is_identifier(&it.tenant_id) && it.tenant_id != "*" && is_identifier(&it.subject);
-    if !(1..=PASSKEY_TENANTS_MAX).contains(&request.tenants.len()) || !request.tenants.iter().all(is_tenant) {
-        return Err(Refusal::Malformed("a passkey is for 1 to 64 named tenants, with the person's subject in each"));
+    let is_tenant = |it: &v1::PasskeyTenant| {
+        is_identifier(&it.tenant_id) && it.tenant_id != "*" && is_identifier(&it.subject)
+    };
+    if !(1..=PASSKEY_TENANTS_MAX).contains(&request.tenants.len())
+        || !request.tenants.iter().all(is_tenant)
+    {
+        return Err(Refusal::Malformed(
+            "a passkey is for 1 to 64 named tenants, with the person's subject in each",
+        ));
     }
-    webauthn::parse_key(&passkey.public_key).map(|_| passkey).ok_or_else(|| Refusal::WeakKey(request.operator_id.clone()))
+    webauthn::parse_key(&passkey.public_key)
+        .map(|_| passkey)
+        .ok_or_else(|| Refusal::WeakKey(request.operator_id.clone()))
 }
 
-fn revoke<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::RevokePasskey, index: EntryIndex) -> Result<(), ApplyError> {
+fn revoke<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::RevokePasskey,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
-        return Err(Refusal::Malformed("the command gives no reason, or one that is too long").into());
+        return Err(
+            Refusal::Malformed("the command gives no reason, or one that is too long").into(),
+        );
     }
     let mut row = of(writes, &request.operator_id)?;
-    let Some(position) = row.passkeys.iter().position(|it| credential_id(it) == request.credential_id) else {
-        return Err(Refusal::UnknownSubject { what: "this passkey of operator", name: request.operator_id.clone() }.into());
+    let Some(position) = row
+        .passkeys
+        .iter()
+        .position(|it| credential_id(it) == request.credential_id)
+    else {
+        return Err(Refusal::UnknownSubject {
+            what: "this passkey of operator",
+            name: request.operator_id.clone(),
+        }
+        .into());
     };
     row.passkeys.remove(position);
     row.revoked_at = if row.passkeys.is_empty() { index.0 } else { 0 };
@@ -163,9 +272,14 @@ fn revoke<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::RevokePasskey, i
 }
 
 fn of<S: Store>(writes: &WriteSet<'_, S>, operator: &str) -> Result<PasskeysRow, StoreFault> {
-    Ok(writes.read(Table::Operators, &key::passkeys(operator))?.unwrap_or_default())
+    Ok(writes
+        .read(Table::Operators, &key::passkeys(operator))?
+        .unwrap_or_default())
 }
 
 fn credential_id(registration: &v1::RegisterPasskey) -> &[u8] {
-    registration.passkey.as_ref().map_or(&[], |passkey| &passkey.credential_id)
+    registration
+        .passkey
+        .as_ref()
+        .map_or(&[], |passkey| &passkey.credential_id)
 }

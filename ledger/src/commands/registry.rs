@@ -56,13 +56,23 @@ fn register_collector<S: Store>(
 ) -> Result<(), ApplyError> {
     check_registration(registration)?;
     let key = key::text(&registration.collector_id);
-    let row = CollectorRow { registration: Some(registration.clone()), valid_from: index.0, revoked_at: None };
+    let row = CollectorRow {
+        registration: Some(registration.clone()),
+        valid_from: index.0,
+        revoked_at: None,
+    };
     if let Some(known) = writes.read::<CollectorRow>(Table::Collectors, &key)? {
         // A collector cannot change tenants, because its lanes and receipts belong to the tenant.
-        if known.registration.is_some_and(|known| known.tenant_id != registration.tenant_id) {
-            return Err(
-                Refusal::AlreadyDone { what: "collector", name: registration.collector_id.clone(), state: "another tenant's" }.into()
-            );
+        if known
+            .registration
+            .is_some_and(|known| known.tenant_id != registration.tenant_id)
+        {
+            return Err(Refusal::AlreadyDone {
+                what: "collector",
+                name: registration.collector_id.clone(),
+                state: "another tenant's",
+            }
+            .into());
         }
     }
     writes.put(Table::Collectors, key, &row);
@@ -70,24 +80,48 @@ fn register_collector<S: Store>(
 }
 
 fn check_registration(registration: &v1::RegisterCollector) -> Result<(), Refusal> {
-    let is_named = is_identifier(&registration.collector_id) && registration.collector_id.len() <= SIGNER_ID_BYTES_MAX;
-    if !is_named || !is_identifier(&registration.spiffe_id) || !is_identifier(&registration.tenant_id) || registration.tenant_id == "*" {
-        return Err(Refusal::Malformed("the registration names no collector, no identity or no tenant"));
+    let is_named = is_identifier(&registration.collector_id)
+        && registration.collector_id.len() <= SIGNER_ID_BYTES_MAX;
+    if !is_named
+        || !is_identifier(&registration.spiffe_id)
+        || !is_identifier(&registration.tenant_id)
+        || registration.tenant_id == "*"
+    {
+        return Err(Refusal::Malformed(
+            "the registration names no collector, no identity or no tenant",
+        ));
     }
     if registration.agents.is_empty()
         || registration.agents.len() > LISTED_MAX
         || !registration.agents.iter().all(|agent| is_identifier(agent))
     {
-        return Err(Refusal::Malformed("the registration names no agents, or too many"));
+        return Err(Refusal::Malformed(
+            "the registration names no agents, or too many",
+        ));
     }
-    let is_vantage = |number: &i32| v1::Vantage::try_from(*number).is_ok_and(|vantage| vantage != v1::Vantage::Unspecified);
-    if registration.vantages.is_empty() || registration.vantages.len() > LISTED_MAX || !registration.vantages.iter().all(is_vantage) {
-        return Err(Refusal::Malformed("the registration names no vantage, or an unknown one"));
+    let is_vantage = |number: &i32| {
+        v1::Vantage::try_from(*number).is_ok_and(|vantage| vantage != v1::Vantage::Unspecified)
+    };
+    if registration.vantages.is_empty()
+        || registration.vantages.len() > LISTED_MAX
+        || !registration.vantages.iter().all(is_vantage)
+    {
+        return Err(Refusal::Malformed(
+            "the registration names no vantage, or an unknown one",
+        ));
     }
-    if is_strong_key(&registration.public_key) { Ok(()) } else { Err(Refusal::WeakKey(registration.collector_id.clone())) }
+    if is_strong_key(&registration.public_key) {
+        Ok(())
+    } else {
+        Err(Refusal::WeakKey(registration.collector_id.clone()))
+    }
 }
 
-fn revoke_collector<S: Store>(writes: &mut WriteSet<'_, S>, id: &str, index: EntryIndex) -> Result<(), ApplyError> {
+fn revoke_collector<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    id: &str,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     let Some(mut row) = writes.read::<CollectorRow>(Table::Collectors, &key::text(id))? else {
         return Err(unknown("collector", id).into());
     };
@@ -105,27 +139,53 @@ fn register_agent<S: Store>(
     index: EntryIndex,
     now: UnixNanos,
 ) -> Result<(), ApplyError> {
-    if !is_identifier(&request.tenant_id) || !is_identifier(&request.agent_id) || request.revocation_paths.len() > LISTED_MAX {
+    if !is_identifier(&request.tenant_id)
+        || !is_identifier(&request.agent_id)
+        || request.revocation_paths.len() > LISTED_MAX
+    {
         return Err(Refusal::Malformed("the registration names no tenant or no agent").into());
     }
     let key = key::scoped(&request.tenant_id, &request.agent_id);
     let known = writes.read::<AgentRow>(Table::Agents, &key)?;
-    if known.as_ref().is_some_and(|row| row.state() == v1::AgentState::Decommissioned) {
+    if known
+        .as_ref()
+        .is_some_and(|row| row.state() == v1::AgentState::Decommissioned)
+    {
         return Err(already("agent", &request.agent_id, "decommissioned").into());
     }
-    // Re-registering changes an agent's details but not its state; the conditions for production still apply.
-    let state = known.as_ref().map_or(v1::AgentState::Unregistered, AgentRow::state);
-    let state = if state == v1::AgentState::Unregistered { v1::AgentState::Registered } else { state };
-    let seen = known.map_or((index.0, now.0), |row| (row.first_seen_index, row.first_seen_unix_ns));
-    let row = AgentRow { state: state.into(), first_seen_index: seen.0, first_seen_unix_ns: seen.1, registration: Some(request.clone()) };
+    // Re-registering changes an agent's details but not its state; the conditions for production
+    // still apply.
+    let state = known
+        .as_ref()
+        .map_or(v1::AgentState::Unregistered, AgentRow::state);
+    let state = if state == v1::AgentState::Unregistered {
+        v1::AgentState::Registered
+    } else {
+        state
+    };
+    let seen = known.map_or((index.0, now.0), |row| {
+        (row.first_seen_index, row.first_seen_unix_ns)
+    });
+    let row = AgentRow {
+        state: state.into(),
+        first_seen_index: seen.0,
+        first_seen_unix_ns: seen.1,
+        registration: Some(request.clone()),
+    };
     if state == v1::AgentState::Production && !row.is_owned() {
-        return Err(Refusal::NotOwned { agent: request.agent_id.clone() }.into());
+        return Err(Refusal::NotOwned {
+            agent: request.agent_id.clone(),
+        }
+        .into());
     }
     writes.put(Table::Agents, key, &row);
     Ok(())
 }
 
-fn revoke_agent<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::RevokeAgent) -> Result<(), ApplyError> {
+fn revoke_agent<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::RevokeAgent,
+) -> Result<(), ApplyError> {
     let key = key::scoped(&request.tenant_id, &request.agent_id);
     let Some(mut row) = writes.read::<AgentRow>(Table::Agents, &key)? else {
         return Err(unknown("agent", &request.agent_id).into());
@@ -138,65 +198,129 @@ fn revoke_agent<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::RevokeAgen
     Ok(())
 }
 
-fn declare_purpose<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::DeclarePurpose) -> Result<(), Refusal> {
-    if !is_identifier(&request.tenant_id) || !is_identifier(&request.purpose_id) || request.description.len() > REASON_BYTES_MAX {
-        return Err(Refusal::Malformed("the purpose has no tenant or no id, or is described at too great a length"));
+fn declare_purpose<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::DeclarePurpose,
+) -> Result<(), Refusal> {
+    if !is_identifier(&request.tenant_id)
+        || !is_identifier(&request.purpose_id)
+        || request.description.len() > REASON_BYTES_MAX
+    {
+        return Err(Refusal::Malformed(
+            "the purpose has no tenant or no id, or is described at too great a length",
+        ));
     }
-    let lists = [&request.allowed_tools, &request.allowed_resources, &request.regions];
-    if lists.iter().any(|list| list.len() > LISTED_MAX || list.iter().any(|one| one.is_empty() || one.chars().any(char::is_control))) {
-        return Err(Refusal::Malformed("the purpose lists nothing by name, or too much"));
+    let lists = [
+        &request.allowed_tools,
+        &request.allowed_resources,
+        &request.regions,
+    ];
+    if lists.iter().any(|list| {
+        list.len() > LISTED_MAX
+            || list
+                .iter()
+                .any(|one| one.is_empty() || one.chars().any(char::is_control))
+    }) {
+        return Err(Refusal::Malformed(
+            "the purpose lists nothing by name, or too much",
+        ));
     }
-    writes.put(Table::Purposes, key::scoped(&request.tenant_id, &request.purpose_id), request);
+    writes.put(
+        Table::Purposes,
+        key::scoped(&request.tenant_id, &request.purpose_id),
+        request,
+    );
     Ok(())
 }
 
-fn register_server<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::RegisterServer, now: UnixNanos) -> Result<(), ApplyError> {
+fn register_server<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::RegisterServer,
+    now: UnixNanos,
+) -> Result<(), ApplyError> {
     if !is_identifier(&request.tenant_id) || !is_identifier(&request.server_id) {
         return Err(Refusal::Malformed("the registration names no tenant or no server").into());
     }
     let key = key::scoped(&request.tenant_id, &request.server_id);
     let known = writes.read::<ServerRow>(Table::Servers, &key)?;
     let first_seen_unix_ns = known.map_or(now.0, |row| row.first_seen_unix_ns);
-    writes.put(Table::Servers, key, &ServerRow { registration: Some(request.clone()), first_seen_unix_ns });
+    writes.put(
+        Table::Servers,
+        key,
+        &ServerRow {
+            registration: Some(request.clone()),
+            first_seen_unix_ns,
+        },
+    );
     Ok(())
 }
 
-fn register_operator<S: Store>(writes: &mut WriteSet<'_, S>, operator_key: Option<&v1::OperatorKey>) -> Result<(), ApplyError> {
+fn register_operator<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    operator_key: Option<&v1::OperatorKey>,
+) -> Result<(), ApplyError> {
     let Some(operator_key) = operator_key.filter(|operator_key| {
-        is_identifier(&operator_key.operator_id) && operator_key.operator_id.len() <= SIGNER_ID_BYTES_MAX && !operator_key.roles.is_empty()
+        is_identifier(&operator_key.operator_id)
+            && operator_key.operator_id.len() <= SIGNER_ID_BYTES_MAX
+            && !operator_key.roles.is_empty()
     }) else {
         return Err(Refusal::Malformed("the registration names no operator or no role").into());
     };
     if !is_strong_key(&operator_key.public_key) {
         return Err(Refusal::WeakKey(operator_key.operator_id.clone()).into());
     }
-    for (_, key) in operators(writes)?.into_iter().filter(|(_, key)| key.operator_id != operator_key.operator_id) {
+    for (_, key) in operators(writes)?
+        .into_iter()
+        .filter(|(_, key)| key.operator_id != operator_key.operator_id)
+    {
         // Two names on one key would let one person sign for two.
         if key.public_key == operator_key.public_key {
             return Err(Refusal::KeyInUse(operator_key.operator_id.clone()).into());
         }
     }
     let registrar = v1::OperatorRole::Registrar.into();
-    let others =
-        operators(writes)?.iter().filter(|(_, key)| key.operator_id != operator_key.operator_id && key.roles.contains(&registrar)).count();
+    let others = operators(writes)?
+        .iter()
+        .filter(|(_, key)| {
+            key.operator_id != operator_key.operator_id && key.roles.contains(&registrar)
+        })
+        .count();
     if others + usize::from(operator_key.roles.contains(&registrar)) < 2 {
         return Err(Refusal::LastRegistrars.into());
     }
-    writes.put(Table::Operators, key::text(&operator_key.operator_id), &OperatorRow { key: Some(operator_key.clone()), revoked_at: None });
+    writes.put(
+        Table::Operators,
+        key::text(&operator_key.operator_id),
+        &OperatorRow {
+            key: Some(operator_key.clone()),
+            revoked_at: None,
+        },
+    );
     Ok(())
 }
 
-fn revoke_operator<S: Store>(writes: &mut WriteSet<'_, S>, id: &str, index: EntryIndex) -> Result<(), ApplyError> {
+fn revoke_operator<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    id: &str,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     let registrar = v1::OperatorRole::Registrar.into();
     // A longer id is nobody's, and its key would be that of another kind of row.
-    let known = if id.len() <= SIGNER_ID_BYTES_MAX { writes.read::<OperatorRow>(Table::Operators, &key::text(id))? } else { None };
+    let known = if id.len() <= SIGNER_ID_BYTES_MAX {
+        writes.read::<OperatorRow>(Table::Operators, &key::text(id))?
+    } else {
+        None
+    };
     let mut row = match known {
         Some(row) if row.revoked_at.is_none() => row,
         _ if passkeys::revoke_all(writes, id, index)? => return Ok(()),
         Some(_) => return Err(already("operator", id, "revoked").into()),
         None => return Err(unknown("operator", id).into()),
     };
-    let left = operators(writes)?.iter().filter(|(_, key)| key.operator_id != id && key.roles.contains(&registrar)).count();
+    let left = operators(writes)?
+        .iter()
+        .filter(|(_, key)| key.operator_id != id && key.roles.contains(&registrar))
+        .count();
     if left < 2 {
         return Err(Refusal::LastRegistrars.into());
     }
@@ -207,7 +331,9 @@ fn revoke_operator<S: Store>(writes: &mut WriteSet<'_, S>, id: &str, index: Entr
 }
 
 /// Lists the unrevoked signing keys of operators, including uncommitted writes.
-pub(crate) fn operators<S: Store>(writes: &WriteSet<'_, S>) -> Result<Vec<(Vec<u8>, v1::OperatorKey)>, StoreFault> {
+pub(crate) fn operators<S: Store>(
+    writes: &WriteSet<'_, S>,
+) -> Result<Vec<(Vec<u8>, v1::OperatorKey)>, StoreFault> {
     let mut found = Vec::new();
     for (key, value) in writes.scan_prefix(Table::Operators, key::SIGNING_KEYS, SMALL_TABLE_MAX)? {
         let row: OperatorRow = decode(Table::Operators, &key, &value)?;
@@ -225,30 +351,58 @@ fn is_of_console(role_grant: Option<&v1::RoleGrant>) -> bool {
 fn grant(role_grant: Option<&v1::RoleGrant>) -> Result<RowKey, Refusal> {
     let is_role = |role| v1::Role::try_from(role).is_ok_and(|role| role != v1::Role::Unspecified);
     match role_grant {
-        Some(role_grant) if is_identifier(&role_grant.spiffe_id) && is_identifier(&role_grant.tenant_id) && is_role(role_grant.role) => {
-            Ok(key::grant(&role_grant.spiffe_id, role_grant.role, &role_grant.tenant_id))
+        Some(role_grant)
+            if is_identifier(&role_grant.spiffe_id)
+                && is_identifier(&role_grant.tenant_id)
+                && is_role(role_grant.role) =>
+        {
+            Ok(key::grant(
+                &role_grant.spiffe_id,
+                role_grant.role,
+                &role_grant.tenant_id,
+            ))
         }
-        Some(_) | None => Err(Refusal::Malformed("the grant names no identity, role or tenant")),
+        Some(_) | None => Err(Refusal::Malformed(
+            "the grant names no identity, role or tenant",
+        )),
     }
 }
 
-fn grant_role<S: Store>(writes: &mut WriteSet<'_, S>, role_grant: Option<&v1::RoleGrant>) -> Result<(), Refusal> {
+fn grant_role<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    role_grant: Option<&v1::RoleGrant>,
+) -> Result<(), Refusal> {
     writes.put_bytes(Table::Grants, grant(role_grant)?, Vec::new());
     Ok(())
 }
 
-fn revoke_role<S: Store>(writes: &mut WriteSet<'_, S>, role_grant: Option<&v1::RoleGrant>) -> Result<(), ApplyError> {
+fn revoke_role<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    role_grant: Option<&v1::RoleGrant>,
+) -> Result<(), ApplyError> {
     let key = grant(role_grant)?;
     if writes.bytes(Table::Grants, &key)?.is_none() {
-        return Err(unknown("role grant of", role_grant.map_or("", |role_grant| &role_grant.spiffe_id)).into());
+        return Err(unknown(
+            "role grant of",
+            role_grant.map_or("", |role_grant| &role_grant.spiffe_id),
+        )
+        .into());
     }
     writes.remove(Table::Grants, key);
     Ok(())
 }
 
-fn register_node<S: Store>(writes: &mut WriteSet<'_, S>, node_key: Option<&v1::NodeKey>) -> Result<(), ApplyError> {
-    let Some(node_key) = node_key.filter(|node_key| is_key_name(&node_key.name) && node_key.node_id != 0) else {
-        return Err(Refusal::Malformed("the registration names no node, or by a name that no policy can have").into());
+fn register_node<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    node_key: Option<&v1::NodeKey>,
+) -> Result<(), ApplyError> {
+    let Some(node_key) =
+        node_key.filter(|node_key| is_key_name(&node_key.name) && node_key.node_id != 0)
+    else {
+        return Err(Refusal::Malformed(
+            "the registration names no node, or by a name that no policy can have",
+        )
+        .into());
     };
     if !is_strong_key(&node_key.public_key) {
         return Err(Refusal::WeakKey(node_key.name.clone()).into());
@@ -256,16 +410,29 @@ fn register_node<S: Store>(writes: &mut WriteSet<'_, S>, node_key: Option<&v1::N
     for (key, value) in writes.whole(Table::Nodes, SMALL_TABLE_MAX)? {
         let row: NodeRow = decode(Table::Nodes, &key, &value)?;
         if row.key.is_some_and(|known| {
-            known.node_id == node_key.node_id || known.name == node_key.name || known.public_key == node_key.public_key
+            known.node_id == node_key.node_id
+                || known.name == node_key.name
+                || known.public_key == node_key.public_key
         }) {
             return Err(Refusal::KeyInUse(node_key.name.clone()).into());
         }
     }
-    writes.put(Table::Nodes, node_key.node_id.to_be_bytes(), &NodeRow { key: Some(node_key.clone()), retired_at: None });
+    writes.put(
+        Table::Nodes,
+        node_key.node_id.to_be_bytes(),
+        &NodeRow {
+            key: Some(node_key.clone()),
+            retired_at: None,
+        },
+    );
     Ok(())
 }
 
-fn retire_node<S: Store>(writes: &mut WriteSet<'_, S>, node_id: u64, index: EntryIndex) -> Result<(), ApplyError> {
+fn retire_node<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    node_id: u64,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     let key = node_id.to_be_bytes().to_vec();
     let Some(mut row) = writes.read::<NodeRow>(Table::Nodes, &key)? else {
         return Err(unknown("node", &node_id.to_string()).into());
@@ -282,16 +449,33 @@ fn retire_node<S: Store>(writes: &mut WriteSet<'_, S>, node_id: u64, index: Entr
 }
 
 /// Replaces the registered nodes with `nodes`, as of entry `index`.
-pub(crate) fn replace_nodes<S: Store>(writes: &mut WriteSet<'_, S>, nodes: &[v1::NodeKey], index: EntryIndex) -> Result<(), ApplyError> {
+pub(crate) fn replace_nodes<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    nodes: &[v1::NodeKey],
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     let before = cosigners_now(writes)?;
-    nodes.iter().filter(|node| !before.contains(node)).try_for_each(|node| register_node(writes, Some(node)))?;
-    before.iter().filter(|node| !nodes.contains(node)).try_for_each(|node| retire_node(writes, node.node_id, index))
+    nodes
+        .iter()
+        .filter(|node| !before.contains(node))
+        .try_for_each(|node| register_node(writes, Some(node)))?;
+    before
+        .iter()
+        .filter(|node| !nodes.contains(node))
+        .try_for_each(|node| retire_node(writes, node.node_id, index))
 }
 
-/// Stores the last checkpoint of the node set that the command at `index` replaces. No digest covers it, because checkpoints are not
-/// entries.
-pub(crate) fn keep_checkpoint<S: Store>(writes: &mut WriteSet<'_, S>, index: EntryIndex) -> Result<(), StoreFault> {
-    if let Some(note) = writes.bytes(Table::Checkpoint, key::SINGLE)?.as_deref().map(<[u8]>::to_vec) {
+/// Stores the last checkpoint of the node set that the command at `index` replaces. No digest
+/// covers it, because checkpoints are not entries.
+pub(crate) fn keep_checkpoint<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    index: EntryIndex,
+) -> Result<(), StoreFault> {
+    if let Some(note) = writes
+        .bytes(Table::Checkpoint, key::SINGLE)?
+        .as_deref()
+        .map(<[u8]>::to_vec)
+    {
         writes.put_bytes(Table::Checkpoint, index.0.to_be_bytes(), note);
     }
     Ok(())
@@ -302,35 +486,60 @@ pub(crate) fn keep_checkpoint<S: Store>(writes: &mut WriteSet<'_, S>, index: Ent
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn cosigners(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
+    let range = KeyRange {
+        from: &[],
+        to: &key::prefix_end(&[]),
+    };
     let rows = store.scan(Table::Nodes, range, Direction::Ascending, SMALL_TABLE_MAX)?;
     not_retired(rows.into_iter().map(|row| (row.key, row.value)))
 }
 
 /// Like [`cosigners`], including uncommitted writes.
-pub(crate) fn cosigners_now<S: Store>(writes: &WriteSet<'_, S>) -> Result<Vec<v1::NodeKey>, StoreFault> {
+pub(crate) fn cosigners_now<S: Store>(
+    writes: &WriteSet<'_, S>,
+) -> Result<Vec<v1::NodeKey>, StoreFault> {
     not_retired(writes.whole(Table::Nodes, SMALL_TABLE_MAX)?.into_iter())
 }
 
 /// Checks that a key belongs to a registered, unretired node.
-pub(crate) fn check_node<S: Store>(writes: &WriteSet<'_, S>, node_id: u64, public_key: &[u8]) -> Result<(), ApplyError> {
+pub(crate) fn check_node<S: Store>(
+    writes: &WriteSet<'_, S>,
+    node_id: u64,
+    public_key: &[u8],
+) -> Result<(), ApplyError> {
     let row: Option<NodeRow> = writes.read(Table::Nodes, &node_id.to_be_bytes())?;
-    let key = row.filter(|row| row.retired_at.is_none()).and_then(|row| row.key);
+    let key = row
+        .filter(|row| row.retired_at.is_none())
+        .and_then(|row| row.key);
     match key {
         Some(key) if key.public_key == public_key => Ok(()),
         Some(_) | None => Err(Refusal::KeyNotRegistered(format!("node {node_id}")).into()),
     }
 }
 
-fn not_retired(rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<Vec<v1::NodeKey>, StoreFault> {
+fn not_retired(
+    rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
+) -> Result<Vec<v1::NodeKey>, StoreFault> {
     let rows = rows.map(|(key, value)| decode::<NodeRow>(Table::Nodes, &key, &value));
-    Ok(rows.collect::<Result<Vec<_>, _>>()?.into_iter().filter(|row| row.retired_at.is_none()).filter_map(|row| row.key).collect())
+    Ok(rows
+        .collect::<Result<Vec<_>, _>>()?
+        .into_iter()
+        .filter(|row| row.retired_at.is_none())
+        .filter_map(|row| row.key)
+        .collect())
 }
 
 fn unknown(what: &'static str, name: &str) -> Refusal {
-    Refusal::UnknownSubject { what, name: name.to_owned() }
+    Refusal::UnknownSubject {
+        what,
+        name: name.to_owned(),
+    }
 }
 
 fn already(what: &'static str, name: &str, state: &'static str) -> Refusal {
-    Refusal::AlreadyDone { what, name: name.to_owned(), state }
+    Refusal::AlreadyDone {
+        what,
+        name: name.to_owned(),
+        state,
+    }
 }

@@ -17,15 +17,32 @@ commands! { |ledger, writes, given|
         check(writes, it, given.now.0);
 }
 
-fn check<S: Store>(writes: &WriteSet<'_, S>, review: &v1::SignOffReview, now_unix_ns: u64) -> Result<(), ApplyError> {
-    if review.decision() == v1::ReviewDecision::Unspecified || review.reason.is_empty() || review.reason.len() > REASON_BYTES_MAX {
-        return Err(Refusal::Malformed("a sign-off needs a decision, and a reason of at most 1,024 bytes").into());
+fn check<S: Store>(
+    writes: &WriteSet<'_, S>,
+    review: &v1::SignOffReview,
+    now_unix_ns: u64,
+) -> Result<(), ApplyError> {
+    if review.decision() == v1::ReviewDecision::Unspecified
+        || review.reason.is_empty()
+        || review.reason.len() > REASON_BYTES_MAX
+    {
+        return Err(Refusal::Malformed(
+            "a sign-off needs a decision, and a reason of at most 1,024 bytes",
+        )
+        .into());
     }
     if review.from_unix_ns >= review.to_unix_ns.min(now_unix_ns) {
         return Err(Refusal::Malformed("the reviewed period is empty, or has not begun").into());
     }
-    match writes.read::<AgentRow>(Table::Agents, &key::scoped(&review.tenant_id, &review.agent_id))? {
+    match writes.read::<AgentRow>(
+        Table::Agents,
+        &key::scoped(&review.tenant_id, &review.agent_id),
+    )? {
         Some(_) => Ok(()),
-        None => Err(Refusal::UnknownSubject { what: "agent", name: review.agent_id.clone() }.into()),
+        None => Err(Refusal::UnknownSubject {
+            what: "agent",
+            name: review.agent_id.clone(),
+        }
+        .into()),
     }
 }

@@ -1,4 +1,5 @@
-//! Seals sessions: the seal is the last entry of its session, and its position is the number of entries before it.
+//! Seals sessions: the seal is the last entry of its session, and its position is the number of
+//! entries before it.
 
 use proofline_proto::v1;
 
@@ -20,13 +21,31 @@ commands! { |ledger, writes, given|
 }
 
 /// Seals a session by the command that becomes entry `index`.
-fn seal<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>, request: &v1::SealSession, index: EntryIndex) -> Result<(), ApplyError> {
+fn seal<S: Store>(
+    ledger: &mut Ledger,
+    writes: &WriteSet<'_, S>,
+    request: &v1::SealSession,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     // Not `grow`, which writes the head row: a replay never sees a refusal.
-    let Some(session) = ledger.sessions.find(writes, &key::scoped(&request.tenant_id, &request.session_id))? else {
-        return Err(Refusal::UnknownSubject { what: "session", name: request.session_id.clone() }.into());
+    let Some(session) = ledger.sessions.find(
+        writes,
+        &key::scoped(&request.tenant_id, &request.session_id),
+    )?
+    else {
+        return Err(Refusal::UnknownSubject {
+            what: "session",
+            name: request.session_id.clone(),
+        }
+        .into());
     };
     if session.is_sealed() {
-        return Err(Refusal::AlreadyDone { what: "session", name: request.session_id.clone(), state: "sealed" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "session",
+            name: request.session_id.clone(),
+            state: "sealed",
+        }
+        .into());
     }
     session.seal(index);
     Ok(())
@@ -38,6 +57,13 @@ pub(crate) fn in_session<'a, S: Store>(
     writes: &WriteSet<'_, S>,
     request: &'a v1::SealSession,
 ) -> Result<Option<InSession<'a>>, StoreFault> {
-    let session = sessions.grow(writes, &key::scoped(&request.tenant_id, &request.session_id))?;
-    Ok(session.map(|session| InSession { tenant: &request.tenant_id, id: &request.session_id, session }))
+    let session = sessions.grow(
+        writes,
+        &key::scoped(&request.tenant_id, &request.session_id),
+    )?;
+    Ok(session.map(|session| InSession {
+        tenant: &request.tenant_id,
+        id: &request.session_id,
+        session,
+    }))
 }

@@ -10,12 +10,20 @@ use crate::state::Ledger;
 use crate::store::Store;
 use crate::writes::WriteSet;
 
-/// A command's message. The dispatch is generated from the protobuf schema, so a command without a row does not compile.
-#[diagnostic::on_unimplemented(message = "the command `{Self}` has no row: declare it with `commands!`, beside its function")]
+/// A command's message. The dispatch is generated from the protobuf schema, so a command without a
+/// row does not compile.
+#[diagnostic::on_unimplemented(
+    message = "the command `{Self}` has no row: declare it with `commands!`, beside its function"
+)]
 pub(super) trait Command {
     fn spec(&self) -> CommandSpec<'_>;
 
-    fn carry_out<S: Store>(&self, ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, given: &CommandContext<'_>) -> Result<(), ApplyError>;
+    fn carry_out<S: Store>(
+        &self,
+        ledger: &mut Ledger,
+        writes: &mut WriteSet<'_, S>,
+        given: &CommandContext<'_>,
+    ) -> Result<(), ApplyError>;
 }
 
 /// The properties of a command that do not depend on state.
@@ -43,7 +51,8 @@ pub(super) struct CommandContext<'a> {
     pub(super) now: UnixNanos,
 }
 
-/// Whose signing authority a command changes. The entry is indexed under that, for lookups of a key's registrations.
+/// Whose signing authority a command changes. The entry is indexed under that, for lookups of a
+/// key's registrations.
 pub(super) enum SignerChange<'a> {
     NoSigner,
     Operators,
@@ -66,10 +75,12 @@ impl SignerChange<'_> {
     }
 }
 
-/// Declares commands. Each row gives the required number and role of signers, the first apply version that accepts the command (and any
-/// later field), its tenant, whose signing authority it changes, and its handler.
+/// Declares commands. Each row gives the required number and role of signers, the first apply
+/// version that accepts the command (and any later field), its tenant, whose signing authority it
+/// changes, and its handler.
 ///
-/// A new command is `from` the version that introduces it: earlier releases cannot read it, so it must not appear in a log before then.
+/// A new command is `from` the version that introduces it: earlier releases cannot read it, so it
+/// must not appear in a log before then.
 macro_rules! commands {
     (|$ledger:ident, $writes:ident, $given:ident| $(
         [$signers:literal $role:ident from $first:literal $(, $later:literal if $condition:expr)*]

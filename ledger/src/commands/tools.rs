@@ -24,18 +24,36 @@ const DIGEST_BYTES: usize = 32;
 /// Executes an operator's command to pin a tool definition.
 fn pin<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::PinTool) -> Result<(), ApplyError> {
     check(request)?;
-    let key = sets::named(writes, &request.tenant_id, &sets::joined(&request.server_id, &request.tool_name));
+    let key = sets::named(
+        writes,
+        &request.tenant_id,
+        &sets::joined(&request.server_id, &request.tool_name),
+    );
     let mut row = TrackedRow::<ToolRow>::read(writes, Table::ToolDefinitions, &key)?;
-    let mut pinned = if request.beside_others { row.now.good() } else { Vec::new() };
+    let mut pinned = if request.beside_others {
+        row.now.good()
+    } else {
+        Vec::new()
+    };
     if !pinned.contains(&request.definition_sha256) {
         pinned.push(request.definition_sha256.clone());
     }
     if pinned == row.now.pinned {
-        return Err(Refusal::AlreadyDone { what: "definition of tool", name: request.tool_name.clone(), state: "pinned" }.into());
+        return Err(Refusal::AlreadyDone {
+            what: "definition of tool",
+            name: request.tool_name.clone(),
+            state: "pinned",
+        }
+        .into());
     }
     if pinned.len() > TOOL_PINS_MAX {
         let (actual, limit) = (pinned.len() as u64, TOOL_PINS_MAX as u64);
-        return Err(Refusal::TooLarge { what: "pinned definitions of one tool", actual, limit }.into());
+        return Err(Refusal::TooLarge {
+            what: "pinned definitions of one tool",
+            actual,
+            limit,
+        }
+        .into());
     }
     row.now.pinned = pinned;
     row.now.call(&request.server_id, &request.tool_name);
@@ -46,17 +64,28 @@ fn pin<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::PinTool) -> Result<
 fn check(request: &v1::PinTool) -> Result<(), Refusal> {
     let is_server = request.server_id.is_empty() || is_identifier(&request.server_id);
     if !is_identifier(&request.tenant_id) || !is_server || !is_identifier(&request.tool_name) {
-        return Err(Refusal::Malformed("the pin names no tenant or no tool, or its server by no proper name"));
+        return Err(Refusal::Malformed(
+            "the pin names no tenant or no tool, or its server by no proper name",
+        ));
     }
     if request.definition_sha256.len() != DIGEST_BYTES {
-        return Err(Refusal::Malformed("the definition is named by its SHA-256, 32 bytes"));
+        return Err(Refusal::Malformed(
+            "the definition is named by its SHA-256, 32 bytes",
+        ));
     }
     let is_reason = !request.reason.is_empty() && request.reason.len() <= REASON_BYTES_MAX;
-    if is_reason { Ok(()) } else { Err(Refusal::Malformed("the pin gives no reason, or one that is too long")) }
+    if is_reason {
+        Ok(())
+    } else {
+        Err(Refusal::Malformed(
+            "the pin gives no reason, or one that is too long",
+        ))
+    }
 }
 
 impl ToolRow {
-    /// Returns whether a definition differs from the accepted ones. An absent definition is never drift.
+    /// Returns whether a definition differs from the accepted ones. An absent definition is never
+    /// drift.
     pub(crate) fn drifts(&self, definition: &[u8]) -> bool {
         let is_good = match self.pinned.as_slice() {
             [] => self.first.is_empty() || self.first == definition,
@@ -67,8 +96,16 @@ impl ToolRow {
 
     /// Returns the accepted definitions: the pinned ones, or else the first one seen.
     pub(crate) fn good(&self) -> Vec<Vec<u8>> {
-        let first = self.reported.as_ref().filter(|_| self.first.is_empty()).map_or(&self.first, |reported| &reported.first);
-        if self.pinned.is_empty() && !first.is_empty() { vec![first.clone()] } else { self.pinned.clone() }
+        let first = self
+            .reported
+            .as_ref()
+            .filter(|_| self.first.is_empty())
+            .map_or(&self.first, |reported| &reported.first);
+        if self.pinned.is_empty() && !first.is_empty() {
+            vec![first.clone()]
+        } else {
+            self.pinned.clone()
+        }
     }
 
     /// Records the tool's name.
@@ -82,11 +119,16 @@ impl ToolRow {
     /// Returns the summary for listings.
     pub(crate) fn summary(mut self) -> v1::ToolSummary {
         let mut reported_by = String::new();
-        if let Some(reported) =
-            self.reported.take().filter(|it| self.first.is_empty() || (self.drifts(&it.newest) && !self.drifts(&self.newest)))
-        {
-            self.first = if self.first.is_empty() { reported.first } else { self.first };
-            (self.newest, self.newest_unix_ns, reported_by) = (reported.newest, reported.unix_ns, reported.agent);
+        if let Some(reported) = self.reported.take().filter(|it| {
+            self.first.is_empty() || (self.drifts(&it.newest) && !self.drifts(&self.newest))
+        }) {
+            self.first = if self.first.is_empty() {
+                reported.first
+            } else {
+                self.first
+            };
+            (self.newest, self.newest_unix_ns, reported_by) =
+                (reported.newest, reported.unix_ns, reported.agent);
         }
         v1::ToolSummary {
             drift: self.drifts(&self.newest),

@@ -1,5 +1,5 @@
-//! Length limits for an event's repeated fields. Two encoded bytes can decode to hundreds of bytes in memory, so the limits prevent memory
-//! amplification.
+//! Length limits for an event's repeated fields. Two encoded bytes can decode to hundreds of bytes
+//! in memory, so the limits prevent memory amplification.
 
 use proofline_proto::v1;
 use v1::event::Body;
@@ -9,10 +9,19 @@ use crate::limits::EVENT_LIST_MAX;
 /// Returns whether no repeated field of the event has too many values.
 pub(super) fn are_short(event: &v1::Event) -> bool {
     is_short(&event.payloads)
-        && event.session.as_ref().is_none_or(|session| is_short(&session.aliases))
+        && event
+            .session
+            .as_ref()
+            .is_none_or(|session| is_short(&session.aliases))
         && event.attribution.as_ref().is_none_or(of_attribution)
-        && event.correlation.as_ref().is_none_or(|correlation| is_short(&correlation.tool_maps))
-        && event.provenance.as_ref().is_none_or(|provenance| is_short(&provenance.targets))
+        && event
+            .correlation
+            .as_ref()
+            .is_none_or(|correlation| is_short(&correlation.tool_maps))
+        && event
+            .provenance
+            .as_ref()
+            .is_none_or(|provenance| is_short(&provenance.targets))
         && event.body.as_ref().is_none_or(of_body)
 }
 
@@ -22,7 +31,10 @@ fn is_short<T>(list: &[T]) -> bool {
 
 fn of_attribution(attribution: &v1::Attribution) -> bool {
     is_short(&attribution.delegation)
-        && attribution.delegation.iter().all(|hop| is_short(&hop.scopes))
+        && attribution
+            .delegation
+            .iter()
+            .all(|hop| is_short(&hop.scopes))
         && of_credential(attribution.credential.as_ref())
 }
 
@@ -45,9 +57,13 @@ fn of_body(body: &Body) -> bool {
         Body::ActionOutcome(it) => is_short(&it.accesses) && it.accesses.iter().all(of_access),
         Body::DataAccess(it) => of_access(it),
         Body::McpConnected(it) => is_short(&it.capabilities),
-        Body::SubAgentSpawned(it) => is_short(&it.inherited_scopes) && of_credential(it.child_credential.as_ref()),
+        Body::SubAgentSpawned(it) => {
+            is_short(&it.inherited_scopes) && of_credential(it.child_credential.as_ref())
+        }
         Body::CredentialIssued(it) => of_credential(it.credential.as_ref()),
-        Body::CredentialUsed(it) => of_credential(it.credential.as_ref()) && it.target.as_ref().is_none_or(of_resource),
+        Body::CredentialUsed(it) => {
+            of_credential(it.credential.as_ref()) && it.target.as_ref().is_none_or(of_resource)
+        }
         Body::StepUpCleared(it) => is_short(&it.amr),
         Body::RunStarted(_)
         | Body::RunEnded(_)

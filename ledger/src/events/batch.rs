@@ -1,4 +1,5 @@
-//! Collector chains: each signed batch is applied exactly once and in sequence, despite retries, replays and forks.
+//! Collector chains: each signed batch is applied exactly once and in sequence, despite retries,
+//! replays and forks.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -33,7 +34,8 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::WriteSet;
 
-/// Applies a batch, or returns why it is refused. Idempotent: a retried batch gets its original receipt.
+/// Applies a batch, or returns why it is refused. Idempotent: a retried batch gets its original
+/// receipt.
 pub(crate) fn apply<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -49,7 +51,10 @@ pub(crate) fn apply<S: Store>(
         // Only a position other than the next one can already be occupied.
         return match held_position(writes, batch)? {
             Some(held) => repeated(ledger, writes, batch, &held),
-            None => Err(check_key(&collector, &batch.statement.public_key).err().unwrap_or(misplaced).into()),
+            None => Err(check_key(&collector, &batch.statement.public_key)
+                .err()
+                .unwrap_or(misplaced)
+                .into()),
         };
     }
     check_key(&collector, &batch.statement.public_key)?;
@@ -57,7 +62,14 @@ pub(crate) fn apply<S: Store>(
     let mut room = std::mem::take(&mut ledger.scratch.events);
     let contents = room.read(&batch.events, ledger.log.version);
     let quota = hour.admit(ledger, writes, contents)?;
-    let receipt = BatchApplier { batch, collector, quota, lane, lane_key }.take(ledger, writes, contents)?;
+    let receipt = BatchApplier {
+        batch,
+        collector,
+        quota,
+        lane,
+        lane_key,
+    }
+    .take(ledger, writes, contents)?;
     room.trim();
     ledger.scratch.events = room;
     Ok(receipt)
@@ -70,27 +82,46 @@ struct CollectorRegistration<'a> {
 
 impl<'a> CollectorRegistration<'a> {
     fn of(row: Option<&'a CollectorRow>) -> Option<Self> {
-        Some(Self { registration: row?.registration.as_ref()?, revoked_at: row?.revoked_at })
+        Some(Self {
+            registration: row?.registration.as_ref()?,
+            revoked_at: row?.revoked_at,
+        })
     }
 }
 
-fn collector<S: Store>(writes: &WriteSet<'_, S>, id: &str) -> Result<Option<Arc<CollectorRow>>, StoreFault> {
+fn collector<S: Store>(
+    writes: &WriteSet<'_, S>,
+    id: &str,
+) -> Result<Option<Arc<CollectorRow>>, StoreFault> {
     writes.shared(writes.find(Table::Collectors, &key::text(id))?)
 }
 
-fn held_position<S: Store>(writes: &WriteSet<'_, S>, batch: &PreparedBatch) -> Result<Option<StatementRow>, StoreFault> {
+fn held_position<S: Store>(
+    writes: &WriteSet<'_, S>,
+    batch: &PreparedBatch,
+) -> Result<Option<StatementRow>, StoreFault> {
     writes.read(Table::Statements, &statement_key(batch))
 }
 
 fn statement_key(batch: &PreparedBatch) -> RowKey {
-    key::statement(&batch.statement.collector_id, batch.lane, batch.epoch, batch.sequence)
+    key::statement(
+        &batch.statement.collector_id,
+        batch.lane,
+        batch.epoch,
+        batch.sequence,
+    )
 }
 
 fn check_key(collector: &CollectorRegistration<'_>, public_key: &[u8]) -> Result<(), Refusal> {
     let name = &collector.registration.collector_id;
     match collector.revoked_at {
-        Some(at) => Err(Refusal::CollectorRevoked { collector: name.clone(), at: EntryIndex(at) }),
-        None if collector.registration.public_key != public_key => Err(Refusal::KeyNotRegistered(name.clone())),
+        Some(at) => Err(Refusal::CollectorRevoked {
+            collector: name.clone(),
+            at: EntryIndex(at),
+        }),
+        None if collector.registration.public_key != public_key => {
+            Err(Refusal::KeyNotRegistered(name.clone()))
+        }
         None => Ok(()),
     }
 }
@@ -109,16 +140,26 @@ fn check_place(lane: &LaneRow, batch: &PreparedBatch) -> Result<(), Refusal> {
     let previous = last_digest(lane);
     let expected = Sequence(lane.sequence.saturating_add(1));
     if batch.sequence != expected {
-        return Err(Refusal::WrongSequence { sequence: batch.sequence, expected, previous });
+        return Err(Refusal::WrongSequence {
+            sequence: batch.sequence,
+            expected,
+            previous,
+        });
     }
     if batch.previous != previous {
-        return Err(Refusal::WrongPrevious { actual: batch.previous, expected: previous });
+        return Err(Refusal::WrongPrevious {
+            actual: batch.previous,
+            expected: previous,
+        });
     }
     Ok(())
 }
 
 fn last_digest(lane: &LaneRow) -> Hash {
-    lane.last.as_ref().and_then(|last| Hash::from_slice(&last.digest)).unwrap_or(Hash::ZERO)
+    lane.last
+        .as_ref()
+        .and_then(|last| Hash::from_slice(&last.digest))
+        .unwrap_or(Hash::ZERO)
 }
 
 /// The next event to record, with its exact bytes and its existing session.
@@ -151,24 +192,35 @@ impl BatchApplier<'_> {
         for (offset, (prepared, content)) in self.batch.events.iter().zip(contents).enumerate() {
             let judged = self.judge(ledger, writes, prepared, content)?;
             // A rejected event commits to no payloads, and its entry does not show their sizes.
-            self.quota.payload_bytes += judged.map_or(0, |admitted| quota::payload_bytes(admitted.event));
-            // Batch-level rows belong to the batch's last entry, so that they can be re-derived from entries alone.
+            self.quota.payload_bytes +=
+                judged.map_or(0, |admitted| quota::payload_bytes(admitted.event));
+            // Batch-level rows belong to the batch's last entry, so that they can be re-derived
+            // from entries alone.
             if offset == last {
                 self.close_batch(writes, first_index);
             }
             events.push(match judged {
                 Ok(admitted) => self.append(ledger, writes, offset, admitted)?,
-                Err(rejected) => self.reject(ledger, writes, offset, (prepared, content), rejected)?,
+                Err(rejected) => {
+                    self.reject(ledger, writes, offset, (prepared, content), rejected)?
+                }
             });
             ledger.complete_many(writes);
         }
         if self.batch.events.is_empty() {
             self.lane.closed = true;
             self.close_batch(writes, first_index);
-            let body = Body::LaneClosed(v1::LaneClosed { at: Some(self.place(0)) });
+            let body = Body::LaneClosed(v1::LaneClosed {
+                at: Some(self.place(0)),
+            });
             ledger.log.append(writes, EntryDraft::of(body));
         }
-        Ok(v1::AppendResponse { epoch: self.batch.epoch.0, sequence: self.batch.sequence.0, first_index: first_index.0, events })
+        Ok(v1::AppendResponse {
+            epoch: self.batch.epoch.0,
+            sequence: self.batch.sequence.0,
+            first_index: first_index.0,
+            events,
+        })
     }
 
     /// Decides whether an event is recorded or rejected, and opens its session.
@@ -191,26 +243,45 @@ impl BatchApplier<'_> {
         {
             return Ok(Err(EventRejection::impossible_loss()));
         }
-        let Some(claim) = SessionClaim::of(event) else { return Ok(Ok(AdmittedEvent { event, exact, session: None })) };
+        let Some(claim) = SessionClaim::of(event) else {
+            return Ok(Ok(AdmittedEvent {
+                event,
+                exact,
+                session: None,
+            }));
+        };
         if claim.agent.is_empty() && !self.may_write_for_agent_of(ledger, writes, claim)? {
             return Ok(Err(v1::RejectionReason::AgentOutOfScope.into()));
         }
         let before = ledger.log.next_session;
-        let mut next = NextSession { first_index: ledger.log.next(), ordinal: &mut ledger.log.next_session };
-        let entered = ledger.sessions.enter(writes, claim, &mut next)?.map(|slot| AdmittedEvent { event, exact, session: Some(slot) });
+        let mut next = NextSession {
+            first_index: ledger.log.next(),
+            ordinal: &mut ledger.log.next_session,
+        };
+        let entered = ledger
+            .sessions
+            .enter(writes, claim, &mut next)?
+            .map(|slot| AdmittedEvent {
+                event,
+                exact,
+                session: Some(slot),
+            });
         self.quota.sessions += ledger.log.next_session - before;
         Ok(entered.map_err(EventRejection::from))
     }
 
-    /// Returns whether an event without an agent may join its session, judged by the session's agent. A session without an agent, including
-    /// a new one, is open only to a collector scoped to all agents.
+    /// Returns whether an event without an agent may join its session, judged by the session's
+    /// agent. A session without an agent, including a new one, is open only to a collector scoped
+    /// to all agents.
     fn may_write_for_agent_of<S: Store>(
         &self,
         ledger: &mut Ledger,
         writes: &WriteSet<'_, S>,
         claim: SessionClaim<'_>,
     ) -> Result<bool, StoreFault> {
-        let session = ledger.sessions.find(writes, &key::scoped(claim.tenant, claim.id))?;
+        let session = ledger
+            .sessions
+            .find(writes, &key::scoped(claim.tenant, claim.id))?;
         let agent = session.map_or("", |session| session.agent());
         Ok(is_agent_in_scope(self.collector.registration, agent))
     }
@@ -222,7 +293,11 @@ impl BatchApplier<'_> {
         offset: usize,
         admitted: AdmittedEvent<'_>,
     ) -> Result<v1::EventReceipt, StoreFault> {
-        let AdmittedEvent { event, exact, session } = admitted;
+        let AdmittedEvent {
+            event,
+            exact,
+            session,
+        } = admitted;
         let agent = agent_of(ledger, admitted);
         let mut cover = containment::Coverage::default();
         if !event.history {
@@ -241,26 +316,65 @@ impl BatchApplier<'_> {
             kept.push((ledger.log.next(), (*observed.facts).clone()));
         }
         match loss_reports::of(event) {
-            Some(report) => loss_reports::record(ledger, writes, event, (&self.batch.statement.collector_id, report.log))?,
+            Some(report) => loss_reports::record(
+                ledger,
+                writes,
+                event,
+                (&self.batch.statement.collector_id, report.log),
+            )?,
             None => notices::enqueue(ledger, writes, event, &agent, &decision)?,
         }
         decision::note_agent(ledger, writes, observed.agent_row);
-        let contained = if cover.is_empty() { facts::DeniedByContainment::No } else { facts::DeniedByContainment::Yes };
+        let contained = if cover.is_empty() {
+            facts::DeniedByContainment::No
+        } else {
+            facts::DeniedByContainment::Yes
+        };
         let facts = observed.settle(ledger, writes, &decision, contained)?;
         containment::note_covered(writes, &cover, ledger.log.next());
         let grown = session.and_then(|slot| ledger.sessions.grow_at(slot));
-        let session = SessionClaim::of(event).zip(grown).map(|(claim, session)| InSession { tenant: claim.tenant, id: claim.id, session });
+        let session = SessionClaim::of(event)
+            .zip(grown)
+            .map(|(claim, session)| InSession {
+                tenant: claim.tenant,
+                id: claim.id,
+                session,
+            });
         let session_position = session.as_ref().map_or(0, |of| of.session.size());
-        let (statement, rule_set) = (&self.batch.statement, ledger.rules.as_ref().map(RuleSet::digest));
-        let recorded = EventEntry { event, exact, statement, offset: batch_offset(offset), decision: &decision, facts: &facts, rule_set };
+        let (statement, rule_set) = (
+            &self.batch.statement,
+            ledger.rules.as_ref().map(RuleSet::digest),
+        );
+        let recorded = EventEntry {
+            event,
+            exact,
+            statement,
+            offset: batch_offset(offset),
+            decision: &decision,
+            facts: &facts,
+            rule_set,
+        };
         ledger.log.append_event(writes, &recorded, session);
         ledger.scratch.facts = Some(facts);
-        let v1::Decision { verdict, findings, action_digest, .. } = decision;
-        Ok(v1::EventReceipt { verdict, session_position, rejection: 0, findings, action_digest, field: String::new() })
+        let v1::Decision {
+            verdict,
+            findings,
+            action_digest,
+            ..
+        } = decision;
+        Ok(v1::EventReceipt {
+            verdict,
+            session_position,
+            rejection: 0,
+            findings,
+            action_digest,
+            field: String::new(),
+        })
     }
 
-    /// Records an event's rejection and the reason. From apply version 2 on, the entry names the invalid field or the sealed session. A
-    /// seal does not stop an agent, so this shows what it did afterwards.
+    /// Records an event's rejection and the reason. From apply version 2 on, the entry names the
+    /// invalid field or the sealed session. A seal does not stop an agent, so this shows what it
+    /// did afterwards.
     fn reject<S: Store>(
         &self,
         ledger: &mut Ledger,
@@ -275,11 +389,17 @@ impl BatchApplier<'_> {
             event_leaf: prepared.leaf.0.to_vec(),
             event_bytes: prepared.bytes,
             reason: reason.into(),
-            field: if says_more { field.to_owned() } else { String::new() },
+            field: if says_more {
+                field.to_owned()
+            } else {
+                String::new()
+            },
             ..Default::default()
         };
         if says_more && reason == v1::RejectionReason::SessionSealed {
-            let session = content.as_ref().map_or(prepared.sealed_session.as_str(), session_id);
+            let session = content
+                .as_ref()
+                .map_or(prepared.sealed_session.as_str(), session_id);
             // Entries of earlier builds name none.
             if !session.is_empty() {
                 let tenant = &self.collector.registration.tenant_id;
@@ -288,10 +408,17 @@ impl BatchApplier<'_> {
             }
         }
         if ledger.log.version >= KINDS_VERSION {
-            body.tenant_id.clone_from(&self.collector.registration.tenant_id);
+            body.tenant_id
+                .clone_from(&self.collector.registration.tenant_id);
         }
-        let receipt = v1::EventReceipt { rejection: reason.into(), field: body.field.clone(), ..Default::default() };
-        ledger.log.append(writes, EntryDraft::of(Body::Rejection(body)));
+        let receipt = v1::EventReceipt {
+            rejection: reason.into(),
+            field: body.field.clone(),
+            ..Default::default()
+        };
+        ledger
+            .log
+            .append(writes, EntryDraft::of(Body::Rejection(body)));
         Ok(receipt)
     }
 
@@ -311,12 +438,25 @@ impl BatchApplier<'_> {
         let batch = self.batch;
         let digest = batch.digest.0.to_vec();
         self.lane.sequence = batch.sequence.0;
-        self.lane.last = Some(v1::LaneHead { epoch: batch.epoch.0, sequence: batch.sequence.0, digest: digest.clone() });
+        self.lane.last = Some(v1::LaneHead {
+            epoch: batch.epoch.0,
+            sequence: batch.sequence.0,
+            digest: digest.clone(),
+        });
         writes.put(Table::Lanes, &self.lane_key, &self.lane);
-        writes.put(Table::Quotas, key::text(&batch.statement.collector_id), &self.quota);
-        let row = StatementRow { statement: Some(batch.statement.clone()), digest, first_index: first_index.0 };
+        writes.put(
+            Table::Quotas,
+            key::text(&batch.statement.collector_id),
+            &self.quota,
+        );
+        let row = StatementRow {
+            statement: Some(batch.statement.clone()),
+            digest,
+            first_index: first_index.0,
+        };
         let key = statement_key(batch);
-        // Not digested: the signature is evidence outside the log, and the rest is derived from the entries.
+        // Not digested: the signature is evidence outside the log, and the rest is derived from the
+        // entries.
         writes.put(Table::Statements, key, &row);
     }
 }
@@ -325,7 +465,10 @@ fn batch_offset(offset: usize) -> u32 {
     u32::try_from(offset).unwrap_or(u32::MAX)
 }
 
-fn check_scope(registration: &v1::RegisterCollector, event: &v1::Event) -> Result<(), v1::RejectionReason> {
+fn check_scope(
+    registration: &v1::RegisterCollector,
+    event: &v1::Event,
+) -> Result<(), v1::RejectionReason> {
     if event.tenant_id != registration.tenant_id {
         return Err(v1::RejectionReason::TenantOutOfScope);
     }
@@ -336,44 +479,78 @@ fn check_scope(registration: &v1::RegisterCollector, event: &v1::Event) -> Resul
         return Err(v1::RejectionReason::HistoryOutOfScope);
     }
     let agent = named_agent(event);
-    if agent.is_empty() || is_agent_in_scope(registration, agent) { Ok(()) } else { Err(v1::RejectionReason::AgentOutOfScope) }
+    if agent.is_empty() || is_agent_in_scope(registration, agent) {
+        Ok(())
+    } else {
+        Err(v1::RejectionReason::AgentOutOfScope)
+    }
 }
 
-/// Returns the agent that an event is evaluated for: the event's (which matches the session's), or else the session's.
+/// Returns the agent that an event is evaluated for: the event's (which matches the session's), or
+/// else the session's.
 fn agent_of<'a>(ledger: &Ledger, admitted: AdmittedEvent<'a>) -> Cow<'a, str> {
     let named = named_agent(admitted.event);
-    let session = admitted.session.filter(|_| named.is_empty()).and_then(|slot| ledger.sessions.at(slot));
-    session.map_or(Cow::Borrowed(named), |session| Cow::Owned(session.agent().to_owned()))
+    let session = admitted
+        .session
+        .filter(|_| named.is_empty())
+        .and_then(|slot| ledger.sessions.at(slot));
+    session.map_or(Cow::Borrowed(named), |session| {
+        Cow::Owned(session.agent().to_owned())
+    })
 }
 
 fn named_agent(event: &v1::Event) -> &str {
-    event.attribution.as_ref().and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.agent_id)
+    event
+        .attribution
+        .as_ref()
+        .and_then(|it| it.agent.as_ref())
+        .map_or("", |agent| &agent.agent_id)
 }
 
 fn session_id(event: &v1::Event) -> &str {
-    event.session.as_ref().map_or("", |session| &session.session_id)
+    event
+        .session
+        .as_ref()
+        .map_or("", |session| &session.session_id)
 }
 
 fn is_agent_in_scope(registration: &v1::RegisterCollector, agent: &str) -> bool {
-    registration.agents.iter().any(|allowed| allowed == "*" || allowed == agent)
+    registration
+        .agents
+        .iter()
+        .any(|allowed| allowed == "*" || allowed == agent)
 }
 
-/// Handles a batch at an occupied position: a retry gets the original receipt, and a different batch is recorded as an equivocation.
+/// Handles a batch at an occupied position: a retry gets the original receipt, and a different
+/// batch is recorded as an equivocation.
 fn repeated<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
     batch: &PreparedBatch,
     held: &StatementRow,
 ) -> Result<v1::AppendResponse, ApplyError> {
-    let held_key = held.statement.as_ref().map(|statement| &statement.public_key);
+    let held_key = held
+        .statement
+        .as_ref()
+        .map(|statement| &statement.public_key);
     if held_key != Some(&batch.statement.public_key) {
         return Err(Refusal::KeyNotRegistered(batch.statement.collector_id.clone()).into());
     }
     if held.digest == batch.digest.0 {
-        return Ok(first_receipt(ledger, writes, batch, EntryIndex(held.first_index))?);
+        return Ok(first_receipt(
+            ledger,
+            writes,
+            batch,
+            EntryIndex(held.first_index),
+        )?);
     }
     let recorded = record_equivocation(ledger, writes, batch, held)?;
-    Err(Refusal::Equivocation { epoch: batch.epoch, sequence: batch.sequence, recorded }.into())
+    Err(Refusal::Equivocation {
+        epoch: batch.epoch,
+        sequence: batch.sequence,
+        recorded,
+    }
+    .into())
 }
 
 fn record_equivocation<S: Store>(
@@ -385,16 +562,30 @@ fn record_equivocation<S: Store>(
     let key = key::lane_epoch(&batch.statement.collector_id, batch.lane, batch.epoch);
     if let Some(recorded) = writes.bytes(Table::Equivocations, &key)? {
         let index = recorded.as_slice().try_into().map(u64::from_be_bytes);
-        return index.map(EntryIndex).map_err(|_| StoreFault::Damaged { table: Table::Equivocations, key: key.to_vec() });
+        return index.map(EntryIndex).map_err(|_| StoreFault::Damaged {
+            table: Table::Equivocations,
+            key: key.to_vec(),
+        });
     }
     let index = ledger.log.next();
     writes.put_bytes(Table::Equivocations, key, index.0.to_be_bytes());
-    let body = v1::Equivocation { second: Some(batch.statement.clone()), first_digest: held.digest.clone() };
+    let body = v1::Equivocation {
+        second: Some(batch.statement.clone()),
+        first_digest: held.digest.clone(),
+    };
     let tenant_id = match ledger.log.version {
-        KINDS_VERSION.. => tenant_of_referent(writes, Referent::Collector(&batch.statement.collector_id))?,
+        KINDS_VERSION.. => {
+            tenant_of_referent(writes, Referent::Collector(&batch.statement.collector_id))?
+        }
         _ => None,
     };
-    Ok(ledger.log.append(writes, EntryDraft { tenant_id, ..EntryDraft::of(Body::Equivocation(body)) }))
+    Ok(ledger.log.append(
+        writes,
+        EntryDraft {
+            tenant_id,
+            ..EntryDraft::of(Body::Equivocation(body))
+        },
+    ))
 }
 
 /// Re-derives a receipt from the batch's entries.
@@ -405,15 +596,23 @@ fn first_receipt<S: Store>(
     first: EntryIndex,
 ) -> Result<v1::AppendResponse, StoreFault> {
     let mut events = Vec::with_capacity(batch.events.len());
-    for index in (first.0..).take(batch.statement.event_count as usize).map(EntryIndex) {
+    for index in (first.0..)
+        .take(batch.statement.event_count as usize)
+        .map(EntryIndex)
+    {
         let receipt = ledger.log.core(writes, index)?.and_then(receipt_of);
         events.push(receipt.ok_or_else(|| damaged(index))?);
     }
-    Ok(v1::AppendResponse { epoch: batch.epoch.0, sequence: batch.sequence.0, first_index: first.0, events })
+    Ok(v1::AppendResponse {
+        epoch: batch.epoch.0,
+        sequence: batch.sequence.0,
+        first_index: first.0,
+        events,
+    })
 }
 
-/// Opens a lane: assigns the next epoch, which fences the previous one. Idempotent: a nonce among the lane's most recent gets its original
-/// response.
+/// Opens a lane: assigns the next epoch, which fences the previous one. Idempotent: a nonce among
+/// the lane's most recent gets its original response.
 pub(crate) fn open_lane<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -430,13 +629,33 @@ pub(crate) fn open_lane<S: Store>(
         return Ok(answer);
     }
     let quota = quota::reserve_opening(ledger, writes, collector.registration)?;
-    let last = lane.last.clone().unwrap_or_else(|| v1::LaneHead { digest: Hash::ZERO.0.to_vec(), ..Default::default() });
-    let answer = v1::OpenLaneResponse { epoch: lane.epoch + 1, last: Some(last) };
-    writes.put(Table::Lanes, lane_key, &LaneRow { epoch: answer.epoch, sequence: 0, closed: false, last: lane.last });
+    let last = lane.last.clone().unwrap_or_else(|| v1::LaneHead {
+        digest: Hash::ZERO.0.to_vec(),
+        ..Default::default()
+    });
+    let answer = v1::OpenLaneResponse {
+        epoch: lane.epoch + 1,
+        last: Some(last),
+    };
+    writes.put(
+        Table::Lanes,
+        lane_key,
+        &LaneRow {
+            epoch: answer.epoch,
+            sequence: 0,
+            closed: false,
+            last: lane.last,
+        },
+    );
     writes.put(Table::Quotas, key::text(open.collector()), &quota);
     remember_opening(writes, open, &answer);
-    let body = v1::LaneOpened { request: Some(open.request.clone()), epoch: answer.epoch };
-    ledger.log.append(writes, EntryDraft::of(Body::LaneOpened(body)));
+    let body = v1::LaneOpened {
+        request: Some(open.request.clone()),
+        epoch: answer.epoch,
+    };
+    ledger
+        .log
+        .append(writes, EntryDraft::of(Body::LaneOpened(body)));
     Ok(answer)
 }
 
@@ -457,9 +676,16 @@ fn original_response<S: Store>(
 }
 
 /// Stores the response with its nonce, evicting the oldest.
-fn remember_opening<S: Store>(writes: &mut WriteSet<'_, S>, open: &PreparedOpenLane, answer: &v1::OpenLaneResponse) {
+fn remember_opening<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    open: &PreparedOpenLane,
+    answer: &v1::OpenLaneResponse,
+) {
     let key = |epoch| key::lane_epoch(open.collector(), open.lane, Epoch(epoch));
-    let row = OpeningRow { nonce: open.request.nonce.clone(), answer: Some(answer.clone()) };
+    let row = OpeningRow {
+        nonce: open.request.nonce.clone(),
+        answer: Some(answer.clone()),
+    };
     writes.put(Table::LaneNonces, key(answer.epoch), &row);
     if let Some(old @ 1..) = answer.epoch.checked_sub(OPENINGS_KEPT) {
         writes.remove(Table::LaneNonces, key(old));

@@ -25,10 +25,16 @@ const CONTAINED: &str = "built-in/contained";
 const RECOVERY_UNCONFIRMED: &str = "built-in/recovery-unconfirmed";
 const LINEAGE_TOO_WIDE: &str = "built-in/lineage-too-wide";
 /// The findings with which the ledger denies an event by itself.
-pub(crate) const BUILT_IN_DENIALS: [&str; 5] = [AGENT_DECOMMISSIONED, AGENT_SUSPENDED, CONTAINED, RECOVERY_UNCONFIRMED, LINEAGE_TOO_WIDE];
+pub(crate) const BUILT_IN_DENIALS: [&str; 5] = [
+    AGENT_DECOMMISSIONED,
+    AGENT_SUSPENDED,
+    CONTAINED,
+    RECOVERY_UNCONFIRMED,
+    LINEAGE_TOO_WIDE,
+];
 
-/// Decides on the next event. `agent` is the event's or its session's; `cover` holds the containments that cover the event. A rule's
-/// containment applies from the very next event.
+/// Decides on the next event. `agent` is the event's or its session's; `cover` holds the
+/// containments that cover the event. A rule's containment applies from the very next event.
 pub(crate) fn decide<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -37,13 +43,33 @@ pub(crate) fn decide<S: Store>(
     cover: &Coverage,
     observed: &Observation<'_>,
 ) -> Result<v1::Decision, StoreFault> {
-    let mut deciding = DecisionBuilder { event, agent, index: ledger.log.next(), findings: Vec::new(), verdict: Verdict::Allow };
+    let mut deciding = DecisionBuilder {
+        event,
+        agent,
+        index: ledger.log.next(),
+        findings: Vec::new(),
+        verdict: Verdict::Allow,
+    };
     deciding.built_in(ledger, cover, observed);
-    let ruled = match observed.first.as_ref().and_then(|first| first.decision.as_ref()) {
-        Some(before) if observed.first.as_ref().is_some_and(|first| first.can_be_stopped) => {
+    let ruled = match observed
+        .first
+        .as_ref()
+        .and_then(|first| first.decision.as_ref())
+    {
+        Some(before)
+            if observed
+                .first
+                .as_ref()
+                .is_some_and(|first| first.can_be_stopped) =>
+        {
             deciding.as_before(before);
-            let is_new =
-                |it: &RuleMatch| it.consequence != Consequence::Alert && before.findings.iter().all(|known| known.rule_id != it.rule.id);
+            let is_new = |it: &RuleMatch| {
+                it.consequence != Consequence::Alert
+                    && before
+                        .findings
+                        .iter()
+                        .all(|known| known.rule_id != it.rule.id)
+            };
             deciding.by_rules(ledger, writes, observed, is_new)?
         }
         Some(before) => deciding.as_before(before),
@@ -52,7 +78,12 @@ pub(crate) fn decide<S: Store>(
     deciding.bound_findings();
     Ok(v1::Decision {
         // Nothing was asked, so history is neither a permission nor a denial.
-        verdict: if event.history { Verdict::Unspecified } else { deciding.verdict }.into(),
+        verdict: if event.history {
+            Verdict::Unspecified
+        } else {
+            deciding.verdict
+        }
+        .into(),
         findings: deciding.findings,
         // The log writes both into the entry.
         facts_digest: Vec::new(),
@@ -88,9 +119,12 @@ impl DecisionBuilder<'_> {
             Some(AgentState::Decommissioned) => self.deny(AGENT_DECOMMISSIONED, 0),
             Some(AgentState::Suspended) => self.deny(AGENT_SUSPENDED, 0),
             Some(AgentState::Unspecified | AgentState::Unregistered) => {
-                self.findings.push(built_in("built-in/agent-unregistered", v1::Severity::Low));
+                self.findings
+                    .push(built_in("built-in/agent-unregistered", v1::Severity::Low));
             }
-            Some(AgentState::Registered | AgentState::Approved | AgentState::Production) | None => (),
+            Some(AgentState::Registered | AgentState::Approved | AgentState::Production) | None => {
+                ()
+            }
         }
         if let Some(containment_id) = cover.first {
             self.deny(CONTAINED, containment_id);
@@ -102,19 +136,28 @@ impl DecisionBuilder<'_> {
             self.deny(LINEAGE_TOO_WIDE, 0);
         }
         if self.event.observed_unix_ns.abs_diff(ledger.log.now().0) > OBSERVED_GAP_MAX_NS {
-            self.findings.push(built_in("built-in/observed-time-gap", v1::Severity::Info));
+            self.findings
+                .push(built_in("built-in/observed-time-gap", v1::Severity::Info));
         }
         if loss_reports::of(self.event).is_some() {
-            self.findings.push(built_in(loss_reports::RULE, v1::Severity::High));
+            self.findings
+                .push(built_in(loss_reports::RULE, v1::Severity::High));
         } else if observed.facts.unattributed {
-            self.findings.push(built_in("built-in/unattributed", v1::Severity::Medium));
+            self.findings
+                .push(built_in("built-in/unattributed", v1::Severity::Medium));
         }
     }
 
-    /// Reuses the decision on the first report of the same call, so nothing is contained or approved twice. Built-in checks still apply.
+    /// Reuses the decision on the first report of the same call, so nothing is contained or
+    /// approved twice. Built-in checks still apply.
     fn as_before(&mut self, before: &v1::Decision) -> Option<Hash> {
         self.verdict = stronger(self.verdict, before.verdict());
-        let is_new = |it: &&v1::Finding| !self.findings.iter().any(|known| known.rule_id == it.rule_id);
+        let is_new = |it: &&v1::Finding| {
+            !self
+                .findings
+                .iter()
+                .any(|known| known.rule_id == it.rule_id)
+        };
         let again: Vec<_> = before.findings.iter().filter(is_new).cloned().collect();
         self.findings.extend(again);
         None
@@ -123,20 +166,34 @@ impl DecisionBuilder<'_> {
     /// Sorts the findings, keeping the most severe if they exceed the limit per entry.
     fn bound_findings(&mut self) {
         if self.findings.len() > FINDINGS_MAX {
-            self.findings.sort_by_key(|it| (std::cmp::Reverse(it.containment_id != 0), std::cmp::Reverse(it.severity)));
+            self.findings.sort_by_key(|it| {
+                (
+                    std::cmp::Reverse(it.containment_id != 0),
+                    std::cmp::Reverse(it.severity),
+                )
+            });
             self.findings.truncate(FINDINGS_MAX);
-            self.findings.push(built_in("built-in/more-findings", v1::Severity::High));
+            self.findings
+                .push(built_in("built-in/more-findings", v1::Severity::High));
         }
-        self.findings.sort_by(|one, other| one.rule_id.cmp(&other.rule_id));
+        self.findings
+            .sort_by(|one, other| one.rule_id.cmp(&other.rule_id));
     }
 
     fn deny(&mut self, rule: &str, containment_id: u64) {
-        debug_assert!(BUILT_IN_DENIALS.contains(&rule), "a search for denials would miss {rule}");
-        self.findings.push(v1::Finding { containment_id, ..built_in(rule, v1::Severity::Critical) });
+        debug_assert!(
+            BUILT_IN_DENIALS.contains(&rule),
+            "a search for denials would miss {rule}"
+        );
+        self.findings.push(v1::Finding {
+            containment_id,
+            ..built_in(rule, v1::Severity::Critical)
+        });
         self.verdict = Verdict::Deny;
     }
 
-    /// Evaluates the active rules, and applies the matches that count. Returns the action digest if the action needs an approval.
+    /// Evaluates the active rules, and applies the matches that count. Returns the action digest if
+    /// the action needs an approval.
     fn by_rules<S: Store>(
         &mut self,
         ledger: &mut Ledger,
@@ -144,10 +201,17 @@ impl DecisionBuilder<'_> {
         observed: &Observation<'_>,
         counts: impl Fn(&RuleMatch) -> bool,
     ) -> Result<Option<Hash>, StoreFault> {
-        let Some(rules) = &ledger.rules else { return Ok(None) };
+        let Some(rules) = &ledger.rules else {
+            return Ok(None);
+        };
         let mut to_approve = Vec::new();
         let mut spoke = false;
-        let fired: Vec<RuleMatch> = rules.fired(&observed.facts).iter().map(RuleMatch::of).filter(counts).collect();
+        let fired: Vec<RuleMatch> = rules
+            .fired(&observed.facts)
+            .iter()
+            .map(RuleMatch::of)
+            .filter(counts)
+            .collect();
         for it in fired {
             spoke = true;
             if it.rule.mode == Mode::Observe {
@@ -175,7 +239,8 @@ impl DecisionBuilder<'_> {
             if let Some(action) = it.consequence.containment()
                 && let Some(contain) = self.contained_by(&it.rule, action)
             {
-                finding.containment_id = containment::by_rule(ledger, writes, &contain, self.index)?;
+                finding.containment_id =
+                    containment::by_rule(ledger, writes, &contain, self.index)?;
             }
             self.findings.push(finding);
         }
@@ -200,9 +265,14 @@ impl DecisionBuilder<'_> {
             return Ok(None);
         }
         let now = ledger.log.now();
-        // An action that ended before it was recorded cannot be approved, so imports create no requests.
+        // An action that ended before it was recorded cannot be approved, so imports create no
+        // requests.
         let is_past = ledger.log.version >= 2 && age_ns(self.event, now) > APPROVAL_WAITS_NS;
-        let asked = if is_past { None } else { ApprovalRequest::of(writes, self.event, self.agent)? };
+        let asked = if is_past {
+            None
+        } else {
+            ApprovalRequest::of(writes, self.event, self.agent)?
+        };
         let ids: Vec<&str> = rules.iter().map(|(rule, _)| rule.as_str()).collect();
         match asked.as_ref().map(|asked| asked.status(now, &ids)) {
             Some(ApprovalStatus::Approved) if self.verdict == Verdict::Allow => {
@@ -222,7 +292,9 @@ impl DecisionBuilder<'_> {
             Some(ApprovalStatus::Denied) => self.verdict = Verdict::Deny,
             // Keep the approval for when nothing else blocks the action.
             Some(ApprovalStatus::Approved) => return Ok(None),
-            Some(ApprovalStatus::Open) | None => self.verdict = stronger(self.verdict, Verdict::RequireApproval),
+            Some(ApprovalStatus::Open) | None => {
+                self.verdict = stronger(self.verdict, Verdict::RequireApproval)
+            }
         }
         let digest = asked.as_ref().map(|asked| asked.digest);
         if let Some(asked) = asked.filter(|_| self.verdict == Verdict::RequireApproval) {
@@ -232,16 +304,23 @@ impl DecisionBuilder<'_> {
         Ok(digest.filter(|_| self.verdict == Verdict::RequireApproval))
     }
 
-    /// Returns a rule's containment. A self-reported event must not stop others, so only its session is contained.
+    /// Returns a rule's containment. A self-reported event must not stop others, so only its
+    /// session is contained.
     fn contained_by(&self, rule: &Rule, action: ContainmentAction) -> Option<v1::Contain> {
         let tenant = &self.event.tenant_id;
         let attribution = self.event.attribution.as_ref();
         let is_own_word = self.event.vantage() == v1::Vantage::SelfReported;
         let (kind, id) = match action {
-            ContainmentAction::RevokeCredential if !is_own_word => {
-                (TargetKind::Credential, attribution.and_then(|it| it.credential.as_ref()).map_or("", |it| &it.credential_id))
-            }
-            ContainmentAction::BlockServer if !is_own_word => (TargetKind::Server, target::server(self.event).unwrap_or_default()),
+            ContainmentAction::RevokeCredential if !is_own_word => (
+                TargetKind::Credential,
+                attribution
+                    .and_then(|it| it.credential.as_ref())
+                    .map_or("", |it| &it.credential_id),
+            ),
+            ContainmentAction::BlockServer if !is_own_word => (
+                TargetKind::Server,
+                target::server(self.event).unwrap_or_default(),
+            ),
             ContainmentAction::QuarantineAgent => (TargetKind::Agent, self.agent),
             ContainmentAction::SuspendSession
             | ContainmentAction::RevokeSession
@@ -250,14 +329,28 @@ impl DecisionBuilder<'_> {
             | ContainmentAction::HaltAgents
             | ContainmentAction::Unspecified => (TargetKind::Session, ""),
         };
-        let session = self.event.session.as_ref().map_or("", |it| it.session_id.as_str());
+        let session = self
+            .event
+            .session
+            .as_ref()
+            .map_or("", |it| it.session_id.as_str());
         let (kind, id, action) = match (kind, id, action) {
-            (TargetKind::Session, _, ContainmentAction::SuspendSession) => (TargetKind::Session, session, action),
+            (TargetKind::Session, _, ContainmentAction::SuspendSession) => {
+                (TargetKind::Session, session, action)
+            }
             // If the event does not name the target, fall back to its session.
-            (TargetKind::Session, ..) | (_, "", _) => (TargetKind::Session, session, ContainmentAction::RevokeSession),
+            (TargetKind::Session, ..) | (_, "", _) => (
+                TargetKind::Session,
+                session,
+                ContainmentAction::RevokeSession,
+            ),
             named => named,
         };
-        let target = v1::Target { kind: kind.into(), tenant_id: tenant.clone(), id: id.to_owned() };
+        let target = v1::Target {
+            kind: kind.into(),
+            tenant_id: tenant.clone(),
+            id: id.to_owned(),
+        };
         (!id.is_empty()).then(|| v1::Contain {
             target: Some(target),
             action: action.into(),
@@ -270,7 +363,11 @@ impl DecisionBuilder<'_> {
 
 impl RuleMatch {
     fn of(fired: &FiredRule<'_>) -> Self {
-        Self { rule: fired.rule.clone(), because: fired.because, consequence: fired.consequence() }
+        Self {
+            rule: fired.rule.clone(),
+            because: fired.because,
+            consequence: fired.consequence(),
+        }
     }
 
     fn kind(&self) -> FindingKind {
@@ -281,7 +378,12 @@ impl RuleMatch {
     }
 
     fn finding(&self, kind: FindingKind) -> v1::Finding {
-        v1::Finding { rule_id: self.rule.id.clone(), severity: self.rule.severity.into(), kind: kind.into(), containment_id: 0 }
+        v1::Finding {
+            rule_id: self.rule.id.clone(),
+            severity: self.rule.severity.into(),
+            kind: kind.into(),
+            containment_id: 0,
+        }
     }
 }
 
@@ -293,16 +395,31 @@ fn stronger(one: Verdict, other: Verdict) -> Verdict {
         Verdict::RequireApproval => 2,
         Verdict::Deny => 3,
     };
-    if strength(other) > strength(one) { other } else { one }
+    if strength(other) > strength(one) {
+        other
+    } else {
+        one
+    }
 }
 
 fn built_in(rule: &str, severity: v1::Severity) -> v1::Finding {
-    v1::Finding { rule_id: rule.to_owned(), severity: severity.into(), kind: FindingKind::BuiltIn.into(), containment_id: 0 }
+    v1::Finding {
+        rule_id: rule.to_owned(),
+        severity: severity.into(),
+        kind: FindingKind::BuiltIn.into(),
+        containment_id: 0,
+    }
 }
 
 /// Records an agent that is seen for the first time as UNREGISTERED.
-pub(crate) fn note_agent<S: Store>(ledger: &Ledger, writes: &mut WriteSet<'_, S>, agent: Option<RowHandle>) {
-    let Some(found) = agent.filter(|found| writes.see(*found, |_, row| row.is_none())) else { return };
+pub(crate) fn note_agent<S: Store>(
+    ledger: &Ledger,
+    writes: &mut WriteSet<'_, S>,
+    agent: Option<RowHandle>,
+) {
+    let Some(found) = agent.filter(|found| writes.see(*found, |_, row| row.is_none())) else {
+        return;
+    };
     let row = AgentRow {
         state: v1::AgentState::Unregistered.into(),
         first_seen_index: ledger.log.next().0,

@@ -1,7 +1,7 @@
 //! Loss reports: a collector's claim that an earlier log lost events which it had acknowledged.
 //!
-//! The claim is about the lane that signs it, and so about one tenant. The first report of a collector about a log is listed, and sends a
-//! notice.
+//! The claim is about the lane that signs it, and so about one tenant. The first report of a
+//! collector about a log is listed, and sends a notice.
 
 use proofline_proto::{logs, v1};
 use prost::Message as _;
@@ -25,15 +25,25 @@ pub(crate) fn of(event: &v1::Event) -> Option<&v1::LossReport> {
 }
 
 /// Returns whether a report is about a log that ended in a loss.
-pub(crate) fn is_possible<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, report: &v1::LossReport) -> Result<bool, StoreFault> {
+pub(crate) fn is_possible<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    report: &v1::LossReport,
+) -> Result<bool, StoreFault> {
     if report.log >= ledger.log.size().log() {
         return Ok(false);
     }
-    let successor = ledger.log.core(writes, EntryIndex(logs::first(report.log + 1)))?.and_then(|core| core.body);
-    Ok(matches!(successor, Some(Body::Genesis(genesis)) if genesis.predecessor.as_ref().is_some_and(|end| end.loss().is_some())))
+    let successor = ledger
+        .log
+        .core(writes, EntryIndex(logs::first(report.log + 1)))?
+        .and_then(|core| core.body);
+    Ok(
+        matches!(successor, Some(Body::Genesis(genesis)) if genesis.predecessor.as_ref().is_some_and(|end| end.loss().is_some())),
+    )
 }
 
-/// Lists the report in the next entry and notifies the tenant's webhooks, unless the collector has reported on that log before.
+/// Lists the report in the next entry and notifies the tenant's webhooks, unless the collector has
+/// reported on that log before.
 pub(crate) fn record<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -42,15 +52,34 @@ pub(crate) fn record<S: Store>(
 ) -> Result<(), StoreFault> {
     let (tenant, index) = (event.tenant_id.as_str(), ledger.log.next().0);
     let reporter = lists::session(tenant, collector_id);
-    let reported = ListPosition { list: ListKind::LossReporters, tenant: &reporter, state: ListState::Open, number: log.into() };
+    let reported = ListPosition {
+        list: ListKind::LossReporters,
+        tenant: &reporter,
+        state: ListState::Open,
+        number: log.into(),
+    };
     if writes.bytes(Table::Listed, &reported.key())?.is_some() {
         return Ok(());
     }
     reported.enter(writes, &index.to_be_bytes());
-    let row = v1::RecordedLossReport { log, tenant_id: tenant.to_owned(), collector_id: collector_id.to_owned(), index }.encode_to_vec();
-    for tenant in [tenant, "*"] {
-        ListPosition { list: ListKind::LossReports, tenant, state: ListState::Open, number: index }.enter(writes, &row);
+    let row = v1::RecordedLossReport {
+        log,
+        tenant_id: tenant.to_owned(),
+        collector_id: collector_id.to_owned(),
+        index,
     }
-    let description = format!("Collector {collector_id} reports that log {log} lost events which it had acknowledged");
+    .encode_to_vec();
+    for tenant in [tenant, "*"] {
+        ListPosition {
+            list: ListKind::LossReports,
+            tenant,
+            state: ListState::Open,
+            number: index,
+        }
+        .enter(writes, &row);
+    }
+    let description = format!(
+        "Collector {collector_id} reports that log {log} lost events which it had acknowledged"
+    );
     notices::enqueue_for_all(ledger, writes, event, RULE, &description)
 }

@@ -1,7 +1,7 @@
 //! Notices: webhook messages about decisions that need human attention.
 //!
-//! They report new approval requests, and findings at or above an outlet's severity. Events recorded long after they happened send no
-//! notice, and each rule is reported once per session.
+//! They report new approval requests, and findings at or above an outlet's severity. Events
+//! recorded long after they happened send no notice, and each rule is reported once per session.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -32,16 +32,24 @@ pub(crate) fn enqueue<S: Store>(
 ) -> Result<(), StoreFault> {
     let is_late = event.history || age_ns(event, ledger.log.now()) > OBSERVED_GAP_MAX_NS;
     // Notices exist from apply version 2 on. A call's findings are sent with its first report only.
-    if ledger.log.version < 2 || decision.findings.is_empty() || decision.same_call_as != 0 || is_late {
+    if ledger.log.version < 2
+        || decision.findings.is_empty()
+        || decision.same_call_as != 0
+        || is_late
+    {
         return Ok(());
     }
     let listeners = listeners(ledger, writes)?;
-    let listeners: Vec<&NoticeSubscriber> = listeners.iter().filter(|it| it.hears_of(&event.tenant_id)).collect();
+    let listeners: Vec<&NoticeSubscriber> = listeners
+        .iter()
+        .filter(|it| it.hears_of(&event.tenant_id))
+        .collect();
     if listeners.is_empty() {
         return Ok(());
     }
     let index = ledger.log.next();
-    let waits = listeners.iter().any(|it| it.approvals) && approvals::began_to_wait(writes, event, &decision.action_digest, index)?;
+    let waits = listeners.iter().any(|it| it.approvals)
+        && approvals::began_to_wait(writes, event, &decision.action_digest, index)?;
     let found = new_findings(writes, event, decision, &listeners)?;
     for listener in listeners {
         let (kind, finding) = match found.iter().find(|it| listener.wants(it)) {
@@ -55,7 +63,8 @@ pub(crate) fn enqueue<S: Store>(
     Ok(())
 }
 
-/// Enqueues a built-in finding of the next entry for every webhook of its tenant, whatever the webhook subscribes to.
+/// Enqueues a built-in finding of the next entry for every webhook of its tenant, whatever the
+/// webhook subscribes to.
 pub(crate) fn enqueue_for_all<S: Store>(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_, S>,
@@ -63,44 +72,87 @@ pub(crate) fn enqueue_for_all<S: Store>(
     rule_id: &str,
     description: &str,
 ) -> Result<(), StoreFault> {
-    let finding = v1::Finding { rule_id: rule_id.to_owned(), severity: v1::Severity::High.into(), ..Default::default() };
-    let signal = signal(ledger, writes, event, "", (SignalKind::Finding, Some(&finding)))?;
-    let signal = v1::Signal { rule_description: shortened(description), ..signal };
+    let finding = v1::Finding {
+        rule_id: rule_id.to_owned(),
+        severity: v1::Severity::High.into(),
+        ..Default::default()
+    };
+    let signal = signal(
+        ledger,
+        writes,
+        event,
+        "",
+        (SignalKind::Finding, Some(&finding)),
+    )?;
+    let signal = v1::Signal {
+        rule_description: shortened(description),
+        ..signal
+    };
     outbox::put_for_all_webhooks(ledger, writes, &event.tenant_id, &signal)
 }
 
-fn put<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, outlet_id: &str, signal: v1::Signal) -> Result<(), StoreFault> {
-    let waiting = OutboxRow { committed_unix_ns: ledger.log.now().0, signal: Some(signal), ..OutboxRow::default() };
-    let Some(mut row) = outlet_rows::find(writes, outlet_id)? else { return Ok(()) };
+fn put<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    outlet_id: &str,
+    signal: v1::Signal,
+) -> Result<(), StoreFault> {
+    let waiting = OutboxRow {
+        committed_unix_ns: ledger.log.now().0,
+        signal: Some(signal),
+        ..OutboxRow::default()
+    };
+    let Some(mut row) = outlet_rows::find(writes, outlet_id)? else {
+        return Ok(());
+    };
     outbox::put(writes, &mut row, ledger.log.next(), 0, &waiting);
     writes.put(Table::Outlets, key::text(outlet_id), &row);
     ledger.outlet_generation += 1;
     Ok(())
 }
 
-fn listeners<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>) -> Result<Arc<[NoticeSubscriber]>, StoreFault> {
+fn listeners<S: Store>(
+    ledger: &mut Ledger,
+    writes: &WriteSet<'_, S>,
+) -> Result<Arc<[NoticeSubscriber]>, StoreFault> {
     if let Some(known) = &ledger.listeners {
         return Ok(Arc::clone(known));
     }
-    let found: Arc<[NoticeSubscriber]> =
-        outlet_rows::all(writes)?.values().filter_map(|row| NoticeSubscriber::of(row.outlet.as_ref()?)).collect();
+    let found: Arc<[NoticeSubscriber]> = outlet_rows::all(writes)?
+        .values()
+        .filter_map(|row| NoticeSubscriber::of(row.outlet.as_ref()?))
+        .collect();
     ledger.listeners = Some(Arc::clone(&found));
     Ok(found)
 }
 
-/// Returns the subscribed findings that are new in the session, most severe first, and marks them as sent.
+/// Returns the subscribed findings that are new in the session, most severe first, and marks them
+/// as sent.
 fn new_findings<'a, S: Store>(
     writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
     decision: &'a v1::Decision,
     listeners: &[&NoticeSubscriber],
 ) -> Result<Vec<&'a v1::Finding>, StoreFault> {
-    let scope = key::scoped(&event.tenant_id, event.session.as_ref().map_or("", |it| &it.session_id));
+    let scope = key::scoped(
+        &event.tenant_id,
+        event.session.as_ref().map_or("", |it| &it.session_id),
+    );
     let mut found = Vec::new();
-    for finding in decision.findings.iter().filter(|it| is_notifiable(it) && listeners.iter().any(|listener| listener.wants(it))) {
+    for finding in decision
+        .findings
+        .iter()
+        .filter(|it| is_notifiable(it) && listeners.iter().any(|listener| listener.wants(it)))
+    {
         let member = writes.member(&finding.rule_id);
         if !sets::knows(writes, Set::SessionNotices, &scope, member)? {
-            sets::touch(writes, Set::SessionNotices, &scope, member, AccessScope::Here);
+            sets::touch(
+                writes,
+                Set::SessionNotices,
+                &scope,
+                member,
+                AccessScope::Here,
+            );
             found.push(finding);
         }
     }
@@ -108,14 +160,22 @@ fn new_findings<'a, S: Store>(
     Ok(found)
 }
 
-/// Observe-only findings and consumed approvals send no notice, and a containment has its own message.
+/// Observe-only findings and consumed approvals send no notice, and a containment has its own
+/// message.
 fn is_notifiable(finding: &v1::Finding) -> bool {
-    let is_loud = matches!(finding.kind(), FindingKind::Match | FindingKind::RuleError | FindingKind::BuiltIn);
+    let is_loud = matches!(
+        finding.kind(),
+        FindingKind::Match | FindingKind::RuleError | FindingKind::BuiltIn
+    );
     is_loud && finding.containment_id == 0
 }
 
 fn gravest(decision: &v1::Decision) -> Option<&v1::Finding> {
-    decision.findings.iter().filter(|it| is_notifiable(it)).min_by_key(|it| Reverse(it.severity))
+    decision
+        .findings
+        .iter()
+        .filter(|it| is_notifiable(it))
+        .min_by_key(|it| Reverse(it.severity))
 }
 
 fn signal<S: Store>(
@@ -125,26 +185,50 @@ fn signal<S: Store>(
     agent: &str,
     (kind, finding): (SignalKind, Option<&v1::Finding>),
 ) -> Result<v1::Signal, StoreFault> {
-    let session = event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
-    let main = v1::Target { kind: TargetKind::Session.into(), tenant_id: event.tenant_id.clone(), id: session };
+    let session = event
+        .session
+        .as_ref()
+        .map_or_else(String::new, |it| it.session_id.clone());
+    let main = v1::Target {
+        kind: TargetKind::Session.into(),
+        tenant_id: event.tenant_id.clone(),
+        id: session,
+    };
     let about = SignalSubject::new(ledger, writes, &main)?.signal(kind, None);
-    let initiator = event.attribution.as_ref().and_then(|it| it.initiator.as_ref()).filter(|_| about.principal_subject.is_empty());
+    let initiator = event
+        .attribution
+        .as_ref()
+        .and_then(|it| it.initiator.as_ref())
+        .filter(|_| about.principal_subject.is_empty());
     let (principal_issuer, principal_subject) = match initiator {
         Some(initiator) => (initiator.issuer.clone(), initiator.subject.clone()),
-        None => (about.principal_issuer.clone(), about.principal_subject.clone()),
+        None => (
+            about.principal_issuer.clone(),
+            about.principal_subject.clone(),
+        ),
     };
-    let rule = finding.and_then(|finding| ledger.rules.as_ref()?.rules().find(|rule| rule.id == finding.rule_id));
+    let rule = finding.and_then(|finding| {
+        ledger
+            .rules
+            .as_ref()?
+            .rules()
+            .find(|rule| rule.id == finding.rule_id)
+    });
     Ok(v1::Signal {
         principal_issuer,
         principal_subject,
         agent_id: agent.to_owned(),
         rule_id: finding.map(|it| it.rule_id.clone()).unwrap_or_default(),
         severity: finding.map(|it| it.severity).unwrap_or_default(),
-        rule_description: rule.map(|rule| shortened(&rule.description)).unwrap_or_default(),
+        rule_description: rule
+            .map(|rule| shortened(&rule.description))
+            .unwrap_or_default(),
         ..about
     })
 }
 
 fn shortened(text: &str) -> String {
-    text.get(..text.floor_char_boundary(REASON_BYTES_MAX)).unwrap_or_default().to_owned()
+    text.get(..text.floor_char_boundary(REASON_BYTES_MAX))
+        .unwrap_or_default()
+        .to_owned()
 }

@@ -1,8 +1,9 @@
 //! Rate limits: how much a collector may add to the log per hour of commit time.
 //!
-//! The quota counts events, new sessions, lane openings (one event each), and the bytes of committed payloads, which every node stores once
-//! uploaded. A closing batch and an equivocation occur at most once per epoch, so openings bound them. Commands need an operator and are
-//! not counted.
+//! The quota counts events, new sessions, lane openings (one event each), and the bytes of
+//! committed payloads, which every node stores once uploaded. A closing batch and an equivocation
+//! occur at most once per epoch, so openings bound them. Commands need an operator and are not
+//! counted.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,10 @@ use proofline_proto::v1;
 use crate::apply_error::ApplyError;
 use crate::event::ParsedEvent;
 use crate::key;
-use crate::limits::{EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
+use crate::limits::{
+    EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_PER_HOUR_DEFAULT,
+    SESSIONS_PER_HOUR_DEFAULT,
+};
 use crate::refusal::Refusal;
 use crate::row::QuotaRow;
 use crate::session::SessionClaim;
@@ -21,8 +25,8 @@ use crate::writes::WriteSet;
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
-/// Charges a batch of `events` to its collector's hourly quota. A batch that does not fit is refused whole, before it is decoded. Writes
-/// nothing: the row belongs to the caller's entry.
+/// Charges a batch of `events` to its collector's hourly quota. A batch that does not fit is
+/// refused whole, before it is decoded. Writes nothing: the row belongs to the caller's entry.
 pub(crate) fn reserve<S: Store>(
     ledger: &Ledger,
     writes: &WriteSet<'_, S>,
@@ -34,7 +38,8 @@ pub(crate) fn reserve<S: Store>(
     Ok(hour)
 }
 
-/// Charges a lane opening to its collector's hourly quota. It is an entry, and allows two more that are not counted.
+/// Charges a lane opening to its collector's hourly quota. It is an entry, and allows two more that
+/// are not counted.
 pub(crate) fn reserve_opening<S: Store>(
     ledger: &Ledger,
     writes: &WriteSet<'_, S>,
@@ -55,15 +60,31 @@ pub(crate) struct QuotaWindow {
 }
 
 impl QuotaWindow {
-    fn of<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, registration: &v1::RegisterCollector) -> Result<Self, StoreFault> {
+    fn of<S: Store>(
+        ledger: &Ledger,
+        writes: &WriteSet<'_, S>,
+        registration: &v1::RegisterCollector,
+    ) -> Result<Self, StoreFault> {
         let now = ledger.log.now().0;
         let hour = now / HOUR_NS;
-        let row: QuotaRow = writes.read(Table::Quotas, &key::text(&registration.collector_id))?.unwrap_or_default();
+        let row: QuotaRow = writes
+            .read(Table::Quotas, &key::text(&registration.collector_id))?
+            .unwrap_or_default();
         Ok(Self {
-            row: if row.hour == hour { row } else { QuotaRow { hour, ..QuotaRow::default() } },
+            row: if row.hour == hour {
+                row
+            } else {
+                QuotaRow {
+                    hour,
+                    ..QuotaRow::default()
+                }
+            },
             events_max: limit(registration.events_per_hour, EVENTS_PER_HOUR_DEFAULT),
             sessions_max: limit(registration.sessions_per_hour, SESSIONS_PER_HOUR_DEFAULT),
-            payload_bytes_max: limit(registration.payload_bytes_per_hour, PAYLOAD_BYTES_PER_HOUR_DEFAULT),
+            payload_bytes_max: limit(
+                registration.payload_bytes_per_hour,
+                PAYLOAD_BYTES_PER_HOUR_DEFAULT,
+            ),
             renews_in_s: ((hour + 1) * HOUR_NS - now).div_ceil(1_000_000_000),
         })
     }
@@ -82,7 +103,8 @@ impl QuotaWindow {
         batch: &[ParsedEvent],
     ) -> Result<QuotaRow, ApplyError> {
         self.check_payloads(batch)?;
-        // A batch opens at most one session per event, so look up sessions only if the quota might be exceeded.
+        // A batch opens at most one session per event, so look up sessions only if the quota might
+        // be exceeded.
         if self.row.sessions.saturating_add(batch.len() as u64) > self.sessions_max {
             self.check_sessions(new_sessions(ledger, writes, batch)?)?;
         }
@@ -92,7 +114,12 @@ impl QuotaWindow {
     /// Only checks the quota; payloads are charged when their events are recorded.
     fn check_payloads(&self, batch: &[ParsedEvent]) -> Result<(), Refusal> {
         let bytes = batch.iter().flatten().map(payload_bytes).sum();
-        self.check("bytes of payloads", self.row.payload_bytes, bytes, self.payload_bytes_max)
+        self.check(
+            "bytes of payloads",
+            self.row.payload_bytes,
+            bytes,
+            self.payload_bytes_max,
+        )
     }
 
     /// Only checks the quota; sessions are charged when they start.
@@ -102,9 +129,17 @@ impl QuotaWindow {
 
     fn check(&self, what: &'static str, used: u64, more: u64, limit: u64) -> Result<(), Refusal> {
         if more > limit {
-            Err(Refusal::BeyondQuota { what, actual: more, limit })
+            Err(Refusal::BeyondQuota {
+                what,
+                actual: more,
+                limit,
+            })
         } else if used.saturating_add(more) > limit {
-            Err(Refusal::QuotaExceeded { what, limit, retry_after_s: self.renews_in_s })
+            Err(Refusal::QuotaExceeded {
+                what,
+                limit,
+                retry_after_s: self.renews_in_s,
+            })
         } else {
             Ok(())
         }
@@ -115,16 +150,28 @@ fn limit(registered: u64, default: u64) -> u64 {
     if registered == 0 { default } else { registered }
 }
 
-/// Returns the uploadable bytes of an event's payloads. Content above the payload size limit is stored elsewhere and not counted.
+/// Returns the uploadable bytes of an event's payloads. Content above the payload size limit is
+/// stored elsewhere and not counted.
 pub(crate) fn payload_bytes(event: &v1::Event) -> u64 {
-    let sizes = event.payloads.iter().map(|commitment| commitment.size_bytes);
-    sizes.filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX as u64).sum()
+    let sizes = event
+        .payloads
+        .iter()
+        .map(|commitment| commitment.size_bytes);
+    sizes
+        .filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX as u64)
+        .sum()
 }
 
-fn new_sessions<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>, batch: &[ParsedEvent]) -> Result<u64, StoreFault> {
+fn new_sessions<S: Store>(
+    ledger: &mut Ledger,
+    writes: &WriteSet<'_, S>,
+    batch: &[ParsedEvent],
+) -> Result<u64, StoreFault> {
     let mut seen = BTreeSet::new();
     for event in batch.iter().flatten() {
-        let Some(claim) = SessionClaim::of(event) else { continue };
+        let Some(claim) = SessionClaim::of(event) else {
+            continue;
+        };
         let key = key::scoped(claim.tenant, claim.id);
         if !seen.contains(&key) && ledger.sessions.find(writes, &key)?.is_none() {
             seen.insert(key);

@@ -1,7 +1,8 @@
-//! Batch hashing under one context. With SIMD, BLAKE3 compresses up to sixteen inputs in little more than the time of one.
+//! Batch hashing under one context. With SIMD, BLAKE3 compresses up to sixteen inputs in little
+//! more than the time of one.
 //!
-//! Invariant: each result equals that of [`blake3::Hasher`] on the input alone. The library's batch API is unstable, so its version is
-//! pinned and a test compares the two.
+//! Invariant: each result equals that of [`blake3::Hasher`] on the input alone. The library's batch
+//! API is unstable, so its version is pinned and a test compares the two.
 
 use blake3::IncrementCounter;
 use blake3::hazmat::ContextKey;
@@ -31,7 +32,11 @@ pub(super) struct BatchHasher {
 
 impl BatchHasher {
     pub(super) fn new(key: &ContextKey) -> Self {
-        Self { key: *key, words: words_from_le_bytes_32(key), platform: Platform::detect() }
+        Self {
+            key: *key,
+            words: words_from_le_bytes_32(key),
+            platform: Platform::detect(),
+        }
     }
 
     /// Hashes one input, without the hasher's buffer and stack.
@@ -43,7 +48,13 @@ impl BatchHasher {
         let (blocks, rest) = input.split_at(blocks_before_last(input) * BLOCK);
         let (mut words, mut start) = (self.words, CHUNK_START);
         for block in blocks.as_chunks().0 {
-            self.platform.compress_in_place(&mut words, block, BLOCK_LENGTH, 0, DERIVE_KEY_MATERIAL | std::mem::take(&mut start));
+            self.platform.compress_in_place(
+                &mut words,
+                block,
+                BLOCK_LENGTH,
+                0,
+                DERIVE_KEY_MATERIAL | std::mem::take(&mut start),
+            );
         }
         self.last(words, rest, start)
     }
@@ -57,7 +68,13 @@ impl BatchHasher {
                 block[..32].copy_from_slice(&left.0);
                 block[32..].copy_from_slice(&right.0);
             }
-            hashes.extend(self.full(&blocks.each_ref(), pairs.len(), CHUNK_END | ROOT).iter().take(pairs.len()).copied().map(Hash));
+            hashes.extend(
+                self.full(&blocks.each_ref(), pairs.len(), CHUNK_END | ROOT)
+                    .iter()
+                    .take(pairs.len())
+                    .copied()
+                    .map(Hash),
+            );
         }
         hashes
     }
@@ -65,10 +82,13 @@ impl BatchHasher {
     /// Hashes inputs of any length.
     pub(super) fn texts(&self, inputs: &[impl AsRef<[u8]>]) -> Vec<Hash> {
         let mut hashes = vec![Hash::ZERO; inputs.len()];
-        let mut waiting: Vec<(&[u8], &mut Hash)> = inputs.iter().map(AsRef::as_ref).zip(&mut hashes).collect();
+        let mut waiting: Vec<(&[u8], &mut Hash)> =
+            inputs.iter().map(AsRef::as_ref).zip(&mut hashes).collect();
         // Inputs with the same number of blocks are batched together.
         waiting.sort_unstable_by_key(|(input, _)| blocks_before_last(input));
-        for alike in waiting.chunk_by_mut(|one, other| blocks_before_last(one.0) == blocks_before_last(other.0)) {
+        for alike in waiting
+            .chunk_by_mut(|one, other| blocks_before_last(one.0) == blocks_before_last(other.0))
+        {
             alike.chunks_mut(LANES).for_each(|lanes| self.alike(lanes));
         }
         hashes
@@ -89,16 +109,39 @@ impl BatchHasher {
 
     /// Hashes inputs whose last block starts after `N` bytes.
     fn behind<const N: usize>(&self, lanes: &mut [(&[u8], &mut Hash)]) {
-        let beginnings = std::array::from_fn(|lane| lanes.get(lane).and_then(|(input, _)| input.first_chunk()).unwrap_or(&[0; N]));
+        let beginnings = std::array::from_fn(|lane| {
+            lanes
+                .get(lane)
+                .and_then(|(input, _)| input.first_chunk())
+                .unwrap_or(&[0; N])
+        });
         for (begun, (input, hash)) in self.full(&beginnings, lanes.len(), 0).iter().zip(lanes) {
-            **hash = self.last(words_from_le_bytes_32(begun), input.get(N..).unwrap_or_default(), 0);
+            **hash = self.last(
+                words_from_le_bytes_32(begun),
+                input.get(N..).unwrap_or_default(),
+                0,
+            );
         }
     }
 
     /// Compresses the first `count` inputs.
-    fn full<const N: usize>(&self, inputs: &[&[u8; N]; LANES], count: usize, end: u8) -> [[u8; 32]; LANES] {
-        // The library has code for 16, 8 and 4 inputs. It would hash the remainder one by one, so idle lanes are cheaper.
-        let inputs = inputs.get(..if count > 1 { count.next_power_of_two().max(4) } else { count }).unwrap_or(inputs);
+    fn full<const N: usize>(
+        &self,
+        inputs: &[&[u8; N]; LANES],
+        count: usize,
+        end: u8,
+    ) -> [[u8; 32]; LANES] {
+        // The library has code for 16, 8 and 4 inputs. It would hash the remainder one by one, so
+        // idle lanes are cheaper.
+        let inputs = inputs
+            .get(
+                ..if count > 1 {
+                    count.next_power_of_two().max(4)
+                } else {
+                    count
+                },
+            )
+            .unwrap_or(inputs);
         let mut out = [[0; 32]; LANES];
         self.platform.hash_many(
             inputs,
@@ -116,9 +159,18 @@ impl BatchHasher {
     #[inline]
     fn last(&self, mut words: [u32; 8], rest: &[u8], start: u8) -> Hash {
         let mut block = [0; BLOCK];
-        block.iter_mut().zip(rest).for_each(|(place, byte)| *place = *byte);
+        block
+            .iter_mut()
+            .zip(rest)
+            .for_each(|(place, byte)| *place = *byte);
         let length = u8::try_from(rest.len()).unwrap_or_default();
-        self.platform.compress_in_place(&mut words, &block, length, 0, DERIVE_KEY_MATERIAL | start | CHUNK_END | ROOT);
+        self.platform.compress_in_place(
+            &mut words,
+            &block,
+            length,
+            0,
+            DERIVE_KEY_MATERIAL | start | CHUNK_END | ROOT,
+        );
         Hash(le_bytes_from_words_32(&words))
     }
 }
@@ -146,14 +198,32 @@ mod tests {
         let texts: Vec<_> = (0..=CHUNK + 2 * BLOCK).map(text).collect();
         let alone: Vec<_> = texts.iter().map(|text| keyed(&KEY, &[text])).collect();
         assert_eq!(BatchHasher::new(&KEY).texts(&texts), alone);
-        assert_eq!(texts.iter().map(|text| BatchHasher::new(&KEY).one(text)).collect::<Vec<_>>(), alone);
+        assert_eq!(
+            texts
+                .iter()
+                .map(|text| BatchHasher::new(&KEY).one(text))
+                .collect::<Vec<_>>(),
+            alone
+        );
     }
 
     #[test]
     fn leaves_and_nodes_side_by_side_are_those_of_the_tree() {
-        let leaves: Vec<_> = (0..100).map(|number| ContentHash::leaf(&text(300 + number))).collect();
-        assert_eq!(ContentHash::leaves(&(0..100).map(|number| text(300 + number)).collect::<Vec<_>>()), leaves);
-        let nodes: Vec<_> = leaves.chunks(2).map(|pair| keyed(&crate::hash::NODE, &[&pair[0].0, &pair[1].0])).collect();
+        let leaves: Vec<_> = (0..100)
+            .map(|number| ContentHash::leaf(&text(300 + number)))
+            .collect();
+        assert_eq!(
+            ContentHash::leaves(
+                &(0..100)
+                    .map(|number| text(300 + number))
+                    .collect::<Vec<_>>()
+            ),
+            leaves
+        );
+        let nodes: Vec<_> = leaves
+            .chunks(2)
+            .map(|pair| keyed(&crate::hash::NODE, &[&pair[0].0, &pair[1].0]))
+            .collect();
         assert_eq!(ContentHash::nodes(&leaves), nodes);
     }
 

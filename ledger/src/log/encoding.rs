@@ -1,6 +1,7 @@
 //! Encodes an entry once, with zeros in place of its two hashes.
 //!
-//! For an event, this module writes the fields directly and builds no `EntryCore`. A test compares the bytes with prost's.
+//! For an event, this module writes the fields directly and builds no `EntryCore`. A test compares
+//! the bytes with prost's.
 
 use std::ops::Range;
 
@@ -33,15 +34,27 @@ pub(super) struct Position<'a> {
 
 impl Position<'_> {
     pub(super) fn into_message(self) -> v1::SessionPosition {
-        let Self { tenant, session, position, continues } = self;
-        v1::SessionPosition { tenant_id: tenant.to_owned(), session_id: session.to_owned(), position, continues }
+        let Self {
+            tenant,
+            session,
+            position,
+            continues,
+        } = self;
+        v1::SessionPosition {
+            tenant_id: tenant.to_owned(),
+            session_id: session.to_owned(),
+            position,
+            continues,
+        }
     }
 
     fn write(&self, to: &mut Writer<'_>) {
         to.bytes(1, self.tenant.as_bytes());
         to.bytes(2, self.session.as_bytes());
         to.uint64(3, self.position);
-        self.continues.iter().for_each(|earlier| to.element(4, &earlier.encode_to_vec()));
+        self.continues
+            .iter()
+            .for_each(|earlier| to.element(4, &earlier.encode_to_vec()));
     }
 }
 
@@ -55,7 +68,10 @@ pub(super) struct EntryLayout {
 
 const HASH_BYTES: usize = size_of::<Hash>();
 
-#[allow(clippy::indexing_slicing, reason = "a layout is made only here, of bytes that are there")]
+#[allow(
+    clippy::indexing_slicing,
+    reason = "a layout is made only here, of bytes that are there"
+)]
 impl EntryLayout {
     pub(super) fn entry<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
         &bytes[self.entry.clone()]
@@ -66,11 +82,16 @@ impl EntryLayout {
     }
 
     pub(super) fn set_facts_digest(&self, bytes: &mut [u8], digest: &Hash) {
-        self.facts_digest.iter().for_each(|at| bytes[*at..at + HASH_BYTES].copy_from_slice(&digest.0));
+        self.facts_digest
+            .iter()
+            .for_each(|at| bytes[*at..at + HASH_BYTES].copy_from_slice(&digest.0));
     }
 
     pub(super) fn set_session_root(&self, bytes: &mut [u8], root: &Hash) {
-        debug_assert!(self.core.end < self.entry.end, "only the entry of a session has room for its root");
+        debug_assert!(
+            self.core.end < self.entry.end,
+            "only the entry of a session has room for its root"
+        );
         bytes[self.entry.end - HASH_BYTES..self.entry.end].copy_from_slice(&root.0);
     }
 }
@@ -93,7 +114,9 @@ pub(super) fn event(
     framed(out, recorded.exact.len(), session.is_some(), |to| {
         to.uint64(1, index.0);
         to.fixed64(2, now.0);
-        session.iter().for_each(|session| to.message(3, 0, |to| session.write(to)));
+        session
+            .iter()
+            .for_each(|session| to.message(3, 0, |to| session.write(to)));
         let behind_digest = to.message(4, 0, |to| decision(to, recorded));
         let decided = to.0.len();
         to.message(10, recorded.exact.len(), |to| {
@@ -104,8 +127,14 @@ pub(super) fn event(
     })
 }
 
-/// Writes the entry around a core. `core` returns how many of its bytes follow the facts digest, because its start may still shift.
-fn framed(out: &mut Vec<u8>, at_least: usize, has_session: bool, core: impl FnOnce(&mut Writer<'_>) -> Option<usize>) -> EntryLayout {
+/// Writes the entry around a core. `core` returns how many of its bytes follow the facts digest,
+/// because its start may still shift.
+fn framed(
+    out: &mut Vec<u8>,
+    at_least: usize,
+    has_session: bool,
+    core: impl FnOnce(&mut Writer<'_>) -> Option<usize>,
+) -> EntryLayout {
     let (begin, mut to) = (out.len(), Writer(out));
     let (behind_digest, length) = to.message(1, at_least, |to| {
         let begin = to.0.len();
@@ -115,13 +144,23 @@ fn framed(out: &mut Vec<u8>, at_least: usize, has_session: bool, core: impl FnOn
     if has_session {
         to.bytes(2, &Hash::ZERO.0);
     }
-    EntryLayout { entry: begin..out.len(), core: end - length..end, facts_digest: behind_digest.map(|behind| end - behind - HASH_BYTES) }
+    EntryLayout {
+        entry: begin..out.len(),
+        core: end - length..end,
+        facts_digest: behind_digest.map(|behind| end - behind - HASH_BYTES),
+    }
 }
 
 /// Returns how many bytes follow the digest of the facts.
 fn decision(to: &mut Writer<'_>, recorded: &EventEntry<'_>) -> usize {
     to.enumeration(1, recorded.decision.verdict);
-    for v1::Finding { rule_id, severity, kind, containment_id } in &recorded.decision.findings {
+    for v1::Finding {
+        rule_id,
+        severity,
+        kind,
+        containment_id,
+    } in &recorded.decision.findings
+    {
         to.message(2, 0, |to| {
             to.bytes(1, rule_id.as_bytes());
             to.enumeration(2, *severity);
@@ -131,7 +170,10 @@ fn decision(to: &mut Writer<'_>, recorded: &EventEntry<'_>) -> usize {
     }
     to.bytes(3, &Hash::ZERO.0);
     let digested = to.0.len();
-    recorded.rule_set.iter().for_each(|digest| to.bytes(4, &digest.0));
+    recorded
+        .rule_set
+        .iter()
+        .for_each(|digest| to.bytes(4, &digest.0));
     to.bytes(5, &recorded.decision.action_digest);
     to.uint64(6, recorded.decision.same_call_as);
     to.bytes(7, recorded.decision.purpose_id.as_bytes());
@@ -158,15 +200,29 @@ mod tests {
     const DIGEST: Hash = Hash([5; 32]);
     const ROOT: Hash = Hash([7; 32]);
 
-    /// Asserts that the bytes written after a prefix are the encoding of `core`, once its hashes are set.
+    /// Asserts that the bytes written after a prefix are the encoding of `core`, once its hashes
+    /// are set.
     fn compare(core: &v1::EntryCore, write: impl FnOnce(&mut Vec<u8>) -> EntryLayout) {
         let mut bytes = vec![9; 3];
         let layout = write(&mut bytes);
         layout.set_facts_digest(&mut bytes, &DIGEST);
-        core.session.iter().for_each(|_| layout.set_session_root(&mut bytes, &ROOT));
+        core.session
+            .iter()
+            .for_each(|_| layout.set_session_root(&mut bytes, &ROOT));
         assert_eq!(layout.core(&bytes), core.encode_to_vec());
-        let session_root = core.session.as_ref().map(|_| ROOT.0.to_vec()).unwrap_or_default();
-        assert_eq!(layout.entry(&bytes), v1::Entry { core: core.encode_to_vec().into(), session_root }.encode_to_vec());
+        let session_root = core
+            .session
+            .as_ref()
+            .map(|_| ROOT.0.to_vec())
+            .unwrap_or_default();
+        assert_eq!(
+            layout.entry(&bytes),
+            v1::Entry {
+                core: core.encode_to_vec().into(),
+                session_root
+            }
+            .encode_to_vec()
+        );
     }
 
     proptest! {

@@ -1,8 +1,10 @@
-//! Completeness proofs: which entries carry a key, and that no others do. Consists of per-key entry lists, one map over all lists,
-//! commitments to the map in the log, and self-verifying query results.
+//! Completeness proofs: which entries carry a key, and that no others do. Consists of per-key entry
+//! lists, one map over all lists, commitments to the map in the log, and self-verifying query
+//! results.
 //!
-//! It owns the tables of [`Table::OF_ONE_NODE`](crate::Table::OF_ONE_NODE), which each node builds locally. Invariant: rows and roots are
-//! derived from the entries alone. It does not decide when to commit or whom to trust.
+//! It owns the tables of [`Table::OF_ONE_NODE`](crate::Table::OF_ONE_NODE), which each node builds
+//! locally. Invariant: rows and roots are derived from the entries alone. It does not decide when
+//! to commit or whom to trust.
 
 mod commitment;
 mod counts;

@@ -1,4 +1,5 @@
-//! Paginated reads of the registry: sessions, agents, collectors, roles, and the commands that register keys.
+//! Paginated reads of the registry: sessions, agents, collectors, roles, and the commands that
+//! register keys.
 
 mod approval_wait;
 mod containment;
@@ -16,19 +17,26 @@ use crate::ids::{EntryIndex, Lane, TreeSize, UnixNanos};
 use crate::key::{self, RowKey};
 use crate::limits::LOOKED_AT_MAX;
 use crate::reads::session_proof::{SessionAt, covered};
-use crate::row::{self, AgentRow, CollectorRow, HeadRow, LaneRow, OperatorRow, PasskeysRow, QuotaRow, SessionRow, decode};
+use crate::row::{
+    self, AgentRow, CollectorRow, HeadRow, LaneRow, OperatorRow, PasskeysRow, QuotaRow, SessionRow,
+    decode,
+};
 use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 pub use crate::entry::{entries, entry};
 pub use approval_wait::over_by;
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
 pub use decisions::{
-    UnresolvedPage, UnresolvedQuery, active_rules, approvals, asked_in, carried_out, facts, hold, holds, incidents, operator_decision,
-    purposes, rejected, rule_bundle, rule_sets, servers, tools, unresolved,
+    UnresolvedPage, UnresolvedQuery, active_rules, approvals, asked_in, carried_out, facts, hold,
+    holds, incidents, operator_decision, purposes, rejected, rule_bundle, rule_sets, servers,
+    tools, unresolved,
 };
 pub use lanes::lane_events;
 pub use signatures::signatures;
-pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, loss_reports, registrar_keys, retired_nodes};
+pub use succession::{
+    command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, loss_reports,
+    registrar_keys, retired_nodes,
+};
 
 /// Entries read between checks of the byte limit.
 const ENTRIES_AT_ONCE: usize = 16;
@@ -39,7 +47,9 @@ const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn origin(store: &impl Store) -> Result<String, StoreFault> {
-    Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.unwrap_or_default().origin)
+    Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?
+        .unwrap_or_default()
+        .origin)
 }
 
 /// Returns the active apply version, 0 before genesis.
@@ -47,7 +57,9 @@ pub fn origin(store: &impl Store) -> Result<String, StoreFault> {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn apply_version(store: &impl Store) -> Result<u32, StoreFault> {
-    Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.unwrap_or_default().apply_version)
+    Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?
+        .unwrap_or_default()
+        .apply_version)
 }
 
 /// The head of a state: its size, root and digest.
@@ -67,12 +79,22 @@ pub struct Head {
 /// [`StoreFault`] when the store fails or the row is damaged.
 pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-    let damaged = || StoreFault::Damaged { table: Table::Head, key: Vec::new() };
+    let damaged = || StoreFault::Damaged {
+        table: Table::Head,
+        key: Vec::new(),
+    };
     let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
-    let tree = Frontier::<LogHash>::restore(TreeSize(head.size).leaves(), peaks).ok_or_else(damaged)?;
+    let tree =
+        Frontier::<LogHash>::restore(TreeSize(head.size).leaves(), peaks).ok_or_else(damaged)?;
     // Only an empty log has no state digest.
-    let state_digest = Hash::from_slice(&head.state_digest).or((head.size == 0).then_some(Hash::ZERO)).ok_or_else(damaged)?;
-    Ok(Head { size: TreeSize(head.size), root: tree.root(), state_digest })
+    let state_digest = Hash::from_slice(&head.state_digest)
+        .or((head.size == 0).then_some(Hash::ZERO))
+        .ok_or_else(damaged)?;
+    Ok(Head {
+        size: TreeSize(head.size),
+        root: tree.root(),
+        state_digest,
+    })
 }
 
 /// Returns an entry's commit time; `None` if the entry is missing.
@@ -81,7 +103,10 @@ pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
 /// [`StoreFault`] when the store fails.
 pub fn committed(store: &impl Store, index: EntryIndex) -> Result<Option<UnixNanos>, StoreFault> {
     let entry = entry(store, index)?;
-    Ok(entry.as_deref().and_then(entry::parse).map(|(_, core)| UnixNanos(core.committed_unix_ns)))
+    Ok(entry
+        .as_deref()
+        .and_then(entry::parse)
+        .map(|(_, core)| UnixNanos(core.committed_unix_ns)))
 }
 
 /// Returns the committed time of the newest entry.
@@ -89,11 +114,15 @@ pub fn committed(store: &impl Store, index: EntryIndex) -> Result<Option<UnixNan
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn last_committed(store: &impl Store) -> Result<UnixNanos, StoreFault> {
-    Ok(UnixNanos(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.unwrap_or_default().last_unix_ns))
+    Ok(UnixNanos(
+        row::read::<HeadRow>(store, Table::Head, key::SINGLE)?
+            .unwrap_or_default()
+            .last_unix_ns,
+    ))
 }
 
-/// Returns the exact bytes of the entries `from..to`, stopping at `limit` entries or after the entry that reaches `bytes`. Reads little
-/// more than it returns, however large the entries are.
+/// Returns the exact bytes of the entries `from..to`, stopping at `limit` entries or after the
+/// entry that reaches `bytes`. Reads little more than it returns, however large the entries are.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -129,47 +158,98 @@ pub fn checkpoint(store: &impl Store) -> Result<Option<Vec<u8>>, StoreFault> {
     store.get(Table::Checkpoint, key::SINGLE)
 }
 
-/// Returns the last checkpoint of each set of nodes that was replaced within `size` entries, oldest first.
+/// Returns the last checkpoint of each set of nodes that was replaced within `size` entries, oldest
+/// first.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn former_checkpoints(store: &impl Store, size: TreeSize) -> Result<Vec<v1::FormerCheckpoint>, StoreFault> {
+pub fn former_checkpoints(
+    store: &impl Store,
+    size: TreeSize,
+) -> Result<Vec<v1::FormerCheckpoint>, StoreFault> {
     // Only a loss leaves a row after the last entry.
     let end = size.0.saturating_add(u64::from(size >= head(store)?.size));
-    let range = KeyRange { from: &0_u64.to_be_bytes(), to: &end.to_be_bytes() };
-    let former = |Row { key, value }| {
-        let index = <[u8; 8]>::try_from(key).map_err(|key| StoreFault::Damaged { table: Table::Checkpoint, key })?;
-        Ok(v1::FormerCheckpoint { command_index: u64::from_be_bytes(index), checkpoint: value })
+    let range = KeyRange {
+        from: &0_u64.to_be_bytes(),
+        to: &end.to_be_bytes(),
     };
-    store.scan(Table::Checkpoint, range, Direction::Ascending, LOOKED_AT_MAX)?.into_iter().map(former).collect()
+    let former = |Row { key, value }| {
+        let index = <[u8; 8]>::try_from(key).map_err(|key| StoreFault::Damaged {
+            table: Table::Checkpoint,
+            key,
+        })?;
+        Ok(v1::FormerCheckpoint {
+            command_index: u64::from_be_bytes(index),
+            checkpoint: value,
+        })
+    };
+    store
+        .scan(
+            Table::Checkpoint,
+            range,
+            Direction::Ascending,
+            LOOKED_AT_MAX,
+        )?
+        .into_iter()
+        .map(former)
+        .collect()
 }
 
 /// Returns the head of a lane; epoch 0 when it was never opened.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn collector_head(store: &impl Store, collector: &str, lane: Lane) -> Result<v1::GetCollectorHeadResponse, StoreFault> {
-    let row: LaneRow = row::read(store, Table::Lanes, &key::lane(collector, lane))?.unwrap_or_default();
+pub fn collector_head(
+    store: &impl Store,
+    collector: &str,
+    lane: Lane,
+) -> Result<v1::GetCollectorHeadResponse, StoreFault> {
+    let row: LaneRow =
+        row::read(store, Table::Lanes, &key::lane(collector, lane))?.unwrap_or_default();
     let apply_version = apply_version(store)?;
-    Ok(v1::GetCollectorHeadResponse { epoch: row.epoch, last: row.last, closed: row.closed, apply_version, ..Default::default() })
+    Ok(v1::GetCollectorHeadResponse {
+        epoch: row.epoch,
+        last: row.last,
+        closed: row.closed,
+        apply_version,
+        ..Default::default()
+    })
 }
 
 /// Returns the payload bytes that a collector has used of its quota in the hour of `now`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn payload_bytes_used(store: &impl Store, collector: &str, now: UnixNanos) -> Result<u64, StoreFault> {
+pub fn payload_bytes_used(
+    store: &impl Store,
+    collector: &str,
+    now: UnixNanos,
+) -> Result<u64, StoreFault> {
     let row = row::read::<QuotaRow>(store, Table::Quotas, &key::text(collector))?;
-    Ok(row.filter(|row| row.hour >= now.0 / HOUR_NS).map_or(0, |row| row.payload_bytes))
+    Ok(row
+        .filter(|row| row.hour >= now.0 / HOUR_NS)
+        .map_or(0, |row| row.payload_bytes))
 }
 
 /// Returns the initiator and parent that a session is bound to.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn session_binding(store: &impl Store, tenant: &str, session: &str) -> Result<v1::GetSessionBindingResponse, StoreFault> {
-    let bound = |row: SessionRow| v1::GetSessionBindingResponse { known: true, initiator: row.initiator, parent_session_id: row.parent };
-    Ok(row::read(store, Table::Sessions, &key::scoped(tenant, session))?.map(bound).unwrap_or_default())
+pub fn session_binding(
+    store: &impl Store,
+    tenant: &str,
+    session: &str,
+) -> Result<v1::GetSessionBindingResponse, StoreFault> {
+    let bound = |row: SessionRow| v1::GetSessionBindingResponse {
+        known: true,
+        initiator: row.initiator,
+        parent_session_id: row.parent,
+    };
+    Ok(
+        row::read(store, Table::Sessions, &key::scoped(tenant, session))?
+            .map(bound)
+            .unwrap_or_default(),
+    )
 }
 
 /// Returns a collector's registration.
@@ -181,38 +261,94 @@ pub fn collector(store: &impl Store, id: &str) -> Result<Option<v1::CollectorSum
 }
 
 fn collector_summary(row: CollectorRow) -> v1::CollectorSummary {
-    v1::CollectorSummary { registration: row.registration, valid_from_index: row.valid_from, revoked_at_index: row.revoked_at.unwrap_or(0) }
+    v1::CollectorSummary {
+        registration: row.registration,
+        valid_from_index: row.valid_from,
+        revoked_at_index: row.revoked_at.unwrap_or(0),
+    }
 }
 
 /// Lists collectors after the cursor `after`, in key order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn collectors(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v1::CollectorSummary>, StoreFault> {
-    let from = if after.is_empty() { RowKey::new() } else { next_key(key::text(after)) };
-    let rows = store.scan(Table::Collectors, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, limit)?;
-    rows.iter().map(|row| decode(Table::Collectors, &row.key, &row.value).map(collector_summary)).collect()
+pub fn collectors(
+    store: &impl Store,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<v1::CollectorSummary>, StoreFault> {
+    let from = if after.is_empty() {
+        RowKey::new()
+    } else {
+        next_key(key::text(after))
+    };
+    let rows = store.scan(
+        Table::Collectors,
+        KeyRange {
+            from: &from,
+            to: &key::prefix_end(&[]),
+        },
+        Direction::Ascending,
+        limit,
+    )?;
+    rows.iter()
+        .map(|row| decode(Table::Collectors, &row.key, &row.value).map(collector_summary))
+        .collect()
 }
 
 /// Lists operators, including revoked ones, after the cursor `after`, in key order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn operators(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v1::OperatorSummary>, StoreFault> {
-    let from = if after.is_empty() { RowKey::new() } else { next_key(key::text(after)) };
-    let scan =
-        |from: &[u8], prefix| store.scan(Table::Operators, KeyRange { from, to: &key::prefix_end(prefix) }, Direction::Ascending, limit);
+pub fn operators(
+    store: &impl Store,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<v1::OperatorSummary>, StoreFault> {
+    let from = if after.is_empty() {
+        RowKey::new()
+    } else {
+        next_key(key::text(after))
+    };
+    let scan = |from: &[u8], prefix| {
+        store.scan(
+            Table::Operators,
+            KeyRange {
+                from,
+                to: &key::prefix_end(prefix),
+            },
+            Direction::Ascending,
+            limit,
+        )
+    };
     let mut found = std::collections::BTreeMap::new();
     for row in scan(&from, key::SIGNING_KEYS)? {
-        let OperatorRow { key: operator, revoked_at } = decode(Table::Operators, &row.key, &row.value)?;
-        found.insert(row.key, v1::OperatorSummary { operator, revoked_at_index: revoked_at.unwrap_or(0), passkeys: Vec::new() });
+        let OperatorRow {
+            key: operator,
+            revoked_at,
+        } = decode(Table::Operators, &row.key, &row.value)?;
+        found.insert(
+            row.key,
+            v1::OperatorSummary {
+                operator,
+                revoked_at_index: revoked_at.unwrap_or(0),
+                passkeys: Vec::new(),
+            },
+        );
     }
     for row in scan(&key::join(&[key::PASSKEYS, &from]), key::PASSKEYS)? {
-        let PasskeysRow { operator_id, passkeys, revoked_at } = decode(Table::Operators, &row.key, &row.value)?;
+        let PasskeysRow {
+            operator_id,
+            passkeys,
+            revoked_at,
+        } = decode(Table::Operators, &row.key, &row.value)?;
         let summary = found.entry(key::text(&operator_id).to_vec()).or_default();
         // A revoked key does not hide the passkeys that were enrolled after it.
         if summary.operator.is_none() || (summary.revoked_at_index != 0 && !passkeys.is_empty()) {
-            summary.operator = Some(v1::OperatorKey { operator_id, ..Default::default() });
+            summary.operator = Some(v1::OperatorKey {
+                operator_id,
+                ..Default::default()
+            });
             summary.revoked_at_index = revoked_at;
         }
         summary.passkeys = passkeys;
@@ -220,24 +356,53 @@ pub fn operators(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v1
     Ok(found.into_values().take(limit).collect())
 }
 
-/// Lists the role grants of client certificates after the cursor `after`, and returns the next cursor.
+/// Lists the role grants of client certificates after the cursor `after`, and returns the next
+/// cursor.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails or a row is damaged.
-pub fn grants(store: &impl Store, after: &[u8], limit: usize) -> Result<(Vec<v1::RoleGrant>, Vec<u8>), StoreFault> {
-    let from = if after.is_empty() { RowKey::new() } else { next_key(after.into()) };
-    let rows = store.scan(Table::Grants, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, limit)?;
-    let next = if rows.len() == limit { rows.last().map(|row| row.key.clone()).unwrap_or_default() } else { Vec::new() };
+pub fn grants(
+    store: &impl Store,
+    after: &[u8],
+    limit: usize,
+) -> Result<(Vec<v1::RoleGrant>, Vec<u8>), StoreFault> {
+    let from = if after.is_empty() {
+        RowKey::new()
+    } else {
+        next_key(after.into())
+    };
+    let rows = store.scan(
+        Table::Grants,
+        KeyRange {
+            from: &from,
+            to: &key::prefix_end(&[]),
+        },
+        Direction::Ascending,
+        limit,
+    )?;
+    let next = if rows.len() == limit {
+        rows.last().map(|row| row.key.clone()).unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     let grant = |row: &Row| {
-        let damaged = || StoreFault::Damaged { table: Table::Grants, key: row.key.clone() };
+        let damaged = || StoreFault::Damaged {
+            table: Table::Grants,
+            key: row.key.clone(),
+        };
         let (spiffe_id, role, tenant_id) = key::parse_grant(&row.key).ok_or_else(damaged)?;
-        Ok(v1::RoleGrant { spiffe_id, role, tenant_id })
+        Ok(v1::RoleGrant {
+            spiffe_id,
+            role,
+            tenant_id,
+        })
     };
     Ok((rows.iter().map(grant).collect::<Result<_, _>>()?, next))
 }
 
-/// Lists a tenant's agents in one state, or in any if `state` is unspecified, and returns the next cursor. Scans at most [`LOOKED_AT_MAX`]
-/// agents, so a page may be short or empty without being the last.
+/// Lists a tenant's agents in one state, or in any if `state` is unspecified, and returns the next
+/// cursor. Scans at most [`LOOKED_AT_MAX`] agents, so a page may be short or empty without being
+/// the last.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -249,7 +414,10 @@ pub fn agents(
     limit: usize,
 ) -> Result<(Vec<v1::AgentSummary>, String), StoreFault> {
     let mut found = Vec::new();
-    let range = KeyRange { from: &page_start(tenant, after), to: &key::prefix_end(&key::text(tenant)) };
+    let range = KeyRange {
+        from: &page_start(tenant, after),
+        to: &key::prefix_end(&key::text(tenant)),
+    };
     let in_any = state == v1::AgentState::Unspecified;
     let looked_at = if in_any { limit } else { LOOKED_AT_MAX };
     let rows = store.scan(Table::Agents, range, Direction::Ascending, looked_at)?;
@@ -262,7 +430,10 @@ pub fn agents(
             return Ok((found, scoped_id(tenant, row)));
         }
     }
-    let next = rows.last().filter(|_| rows.len() >= looked_at).map_or_else(String::new, |row| scoped_id(tenant, row));
+    let next = rows
+        .last()
+        .filter(|_| rows.len() >= looked_at)
+        .map_or_else(String::new, |row| scoped_id(tenant, row));
     Ok((found, next))
 }
 
@@ -286,19 +457,39 @@ fn agent_summary(tenant: &str, row: &Row) -> Result<v1::AgentSummary, StoreFault
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn sessions(store: &impl Store, tenant: &str, after: &str, limit: usize, size: TreeSize) -> Result<Vec<SessionAt>, StoreFault> {
+pub fn sessions(
+    store: &impl Store,
+    tenant: &str,
+    after: &str,
+    limit: usize,
+    size: TreeSize,
+) -> Result<Vec<SessionAt>, StoreFault> {
     let behind = key::prefix_end(&key::text(tenant));
     let mut from = page_start(tenant, after);
     let mut found = Vec::new();
     while found.len() < limit {
-        let range = KeyRange { from: &from, to: &behind };
-        let rows = store.scan(Table::Sessions, range, Direction::Ascending, limit - found.len())?;
+        let range = KeyRange {
+            from: &from,
+            to: &behind,
+        };
+        let rows = store.scan(
+            Table::Sessions,
+            range,
+            Direction::Ascending,
+            limit - found.len(),
+        )?;
         let Some(last) = rows.last() else { break };
         from = next_key(RowKey::from_slice(&last.key));
         for row in &rows {
             let binding: SessionRow = decode(Table::Sessions, &row.key, &row.value)?;
             // Sessions that the size does not cover yet do not shorten the page.
-            found.extend(covered(store, binding, tenant, &scoped_id(tenant, row), size)?);
+            found.extend(covered(
+                store,
+                binding,
+                tenant,
+                &scoped_id(tenant, row),
+                size,
+            )?);
         }
     }
     Ok(found)
@@ -308,13 +499,24 @@ pub fn sessions(store: &impl Store, tenant: &str, after: &str, limit: usize, siz
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn collectors_of(store: &impl Store, tenant: &str, after: &str, limit: usize) -> Result<Vec<v1::CollectorSummary>, StoreFault> {
+pub fn collectors_of(
+    store: &impl Store,
+    tenant: &str,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<v1::CollectorSummary>, StoreFault> {
     let (mut found, mut after) = (Vec::new(), after.to_owned());
     while found.len() < limit {
         let page = collectors(store, &after, LOOKED_AT_MAX)?;
-        let Some(last) = page.last().and_then(|it| it.registration.as_ref()) else { break };
+        let Some(last) = page.last().and_then(|it| it.registration.as_ref()) else {
+            break;
+        };
         after.clone_from(&last.collector_id);
-        found.extend(page.into_iter().filter(|it| it.registration.as_ref().is_some_and(|of| of.tenant_id == tenant)));
+        found.extend(page.into_iter().filter(|it| {
+            it.registration
+                .as_ref()
+                .is_some_and(|of| of.tenant_id == tenant)
+        }));
     }
     found.truncate(limit);
     Ok(found)
@@ -324,9 +526,17 @@ pub fn collectors_of(store: &impl Store, tenant: &str, after: &str, limit: usize
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn holds_role(store: &impl Store, spiffe_id: &str, role: v1::Role, tenant: &str) -> Result<RoleHeld, StoreFault> {
+pub fn holds_role(
+    store: &impl Store,
+    spiffe_id: &str,
+    role: v1::Role,
+    tenant: &str,
+) -> Result<RoleHeld, StoreFault> {
     for scope in [tenant, "*"] {
-        if store.get(Table::Grants, &key::grant(spiffe_id, role.into(), scope))?.is_some() {
+        if store
+            .get(Table::Grants, &key::grant(spiffe_id, role.into(), scope))?
+            .is_some()
+        {
             return Ok(RoleHeld::Yes);
         }
     }
@@ -337,11 +547,22 @@ pub fn holds_role(store: &impl Store, spiffe_id: &str, role: v1::Role, tenant: &
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn holds_role_anywhere(store: &impl Store, spiffe_id: &str, role: v1::Role) -> Result<RoleHeld, StoreFault> {
+pub fn holds_role_anywhere(
+    store: &impl Store,
+    spiffe_id: &str,
+    role: v1::Role,
+) -> Result<RoleHeld, StoreFault> {
     let grants = key::grants(spiffe_id, role.into());
-    let range = KeyRange { from: &grants, to: &key::prefix_end(&grants) };
+    let range = KeyRange {
+        from: &grants,
+        to: &key::prefix_end(&grants),
+    };
     let found = store.scan(Table::Grants, range, Direction::Ascending, 1)?;
-    Ok(if found.is_empty() { RoleHeld::No } else { RoleHeld::Yes })
+    Ok(if found.is_empty() {
+        RoleHeld::No
+    } else {
+        RoleHeld::Yes
+    })
 }
 
 /// Whether a role is held.
@@ -353,12 +574,16 @@ pub enum RoleHeld {
     No,
 }
 
-/// Returns the indexes of the entries that establish a collector's keys in the tree of `size`: genesis, then commands on operators, nodes
-/// and the collector itself.
+/// Returns the indexes of the entries that establish a collector's keys in the tree of `size`:
+/// genesis, then commands on operators, nodes and the collector itself.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn registrations(store: &impl Store, collector: &str, size: TreeSize) -> Result<Vec<EntryIndex>, StoreFault> {
+pub fn registrations(
+    store: &impl Store,
+    collector: &str,
+    size: TreeSize,
+) -> Result<Vec<EntryIndex>, StoreFault> {
     registrations_with_passkeys(store, collector, &[], size)
 }
 
@@ -373,32 +598,60 @@ pub fn registrations_with_passkeys(
     size: TreeSize,
 ) -> Result<Vec<EntryIndex>, StoreFault> {
     let mut found = std::collections::BTreeSet::from([EntryIndex(size.start().0)]);
-    let passkeys = operators.iter().map(|operator| format!("passkeys/{operator}"));
-    for subject in ["operator".to_owned(), "node".to_owned(), format!("collector/{collector}")].into_iter().chain(passkeys) {
+    let passkeys = operators
+        .iter()
+        .map(|operator| format!("passkeys/{operator}"));
+    for subject in [
+        "operator".to_owned(),
+        "node".to_owned(),
+        format!("collector/{collector}"),
+    ]
+    .into_iter()
+    .chain(passkeys)
+    {
         let prefix = key::text(&subject);
-        let range = KeyRange { from: &prefix, to: &key::prefix_end(&prefix) };
+        let range = KeyRange {
+            from: &prefix,
+            to: &key::prefix_end(&prefix),
+        };
         for row in store.scan(Table::Commands, range, Direction::Ascending, usize::MAX)? {
-            found.extend(row.key.last_chunk().map(|index| EntryIndex(u64::from_be_bytes(*index))).filter(|index| size.contains(*index)));
+            found.extend(
+                row.key
+                    .last_chunk()
+                    .map(|index| EntryIndex(u64::from_be_bytes(*index)))
+                    .filter(|index| size.contains(*index)),
+            );
         }
     }
     Ok(found.into_iter().collect())
 }
 
-/// Returns the indexes of every command that changed who may sign: collectors, operators and nodes, in log order.
+/// Returns the indexes of every command that changed who may sign: collectors, operators and nodes,
+/// in log order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn registry_commands(store: &impl Store) -> Result<Vec<EntryIndex>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
+    let range = KeyRange {
+        from: &[],
+        to: &key::prefix_end(&[]),
+    };
     let rows = store.scan(Table::Commands, range, Direction::Ascending, usize::MAX)?;
-    let mut found: Vec<EntryIndex> =
-        rows.iter().filter_map(|row| row.key.last_chunk()).map(|index| EntryIndex(u64::from_be_bytes(*index))).collect();
+    let mut found: Vec<EntryIndex> = rows
+        .iter()
+        .filter_map(|row| row.key.last_chunk())
+        .map(|index| EntryIndex(u64::from_be_bytes(*index)))
+        .collect();
     found.sort_unstable();
     Ok(found)
 }
 
 fn page_start(tenant: &str, after: &str) -> RowKey {
-    if after.is_empty() { key::text(tenant) } else { next_key(key::scoped(tenant, after)) }
+    if after.is_empty() {
+        key::text(tenant)
+    } else {
+        next_key(key::scoped(tenant, after))
+    }
 }
 
 fn next_key(mut key: RowKey) -> RowKey {
@@ -426,9 +679,32 @@ mod tests {
     fn a_truncated_state_digest_is_a_fault() {
         let mut store = MapStore::default();
         assert!(head(&store).is_ok());
-        let row = HeadRow { size: 1, peaks: vec![1; 32], state_digest: vec![2; 31], ..HeadRow::default() };
-        store.commit(Changes { rows: vec![Change { table: Table::Head, key: Vec::new(), value: Some(row.encode_to_vec()) }] });
-        assert!(matches!(head(&store), Err(StoreFault::Damaged { table: Table::Head, .. })));
-        assert!(matches!(crate::log::Log::open(&store), Err(StoreFault::Damaged { table: Table::Head, .. })));
+        let row = HeadRow {
+            size: 1,
+            peaks: vec![1; 32],
+            state_digest: vec![2; 31],
+            ..HeadRow::default()
+        };
+        store.commit(Changes {
+            rows: vec![Change {
+                table: Table::Head,
+                key: Vec::new(),
+                value: Some(row.encode_to_vec()),
+            }],
+        });
+        assert!(matches!(
+            head(&store),
+            Err(StoreFault::Damaged {
+                table: Table::Head,
+                ..
+            })
+        ));
+        assert!(matches!(
+            crate::log::Log::open(&store),
+            Err(StoreFault::Damaged {
+                table: Table::Head,
+                ..
+            })
+        ));
     }
 }

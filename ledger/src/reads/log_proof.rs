@@ -1,7 +1,8 @@
 //! Reads the log tree from its tiles: roots, paths and tiles at any past size.
 //!
-//! A full level-0 tile is one row, the hashes of higher levels are a row each, and the tile that is not full is hashed
-//! from its entries: so a proof reads a handful of rows, and an append adds a 256th of a row.
+//! A full level-0 tile is one row, the hashes of higher levels are a row each, and the tile that is
+//! not full is hashed from its entries: so a proof reads a handful of rows, and an append adds a
+//! 256th of a row.
 
 use std::collections::HashMap;
 
@@ -36,22 +37,41 @@ impl LeafRange {
         self.end - self.begin
     }
 
-    /// Splits at the largest power of two below the count: RFC 6962 section 2.1. Only for two leaves and more.
+    /// Splits at the largest power of two below the count: RFC 6962 section 2.1. Only for two
+    /// leaves and more.
     fn split(self) -> (Self, Self) {
         let middle = self.begin + (1 << (self.count() - 1).ilog2());
-        (Self { end: middle, ..self }, Self { begin: middle, ..self })
+        (
+            Self {
+                end: middle,
+                ..self
+            },
+            Self {
+                begin: middle,
+                ..self
+            },
+        )
     }
 }
 
 impl<'a, S: Store> LogTree<'a, S> {
-    /// Opens the tree over the first `size` entries of `store`. The caller must ensure that they exist.
+    /// Opens the tree over the first `size` entries of `store`. The caller must ensure that they
+    /// exist.
     pub fn new(store: &'a S, size: TreeSize) -> Self {
-        Self { store, first: size.start().0, size: size.leaves(), tiles: HashMap::new() }
+        Self {
+            store,
+            first: size.start().0,
+            size: size.leaves(),
+            tiles: HashMap::new(),
+        }
     }
 
     /// Returns an entry's leaf position; `None` beyond the size, or for an entry of another log.
     fn leaf_position(&self, index: EntryIndex) -> Option<u64> {
-        index.0.checked_sub(self.first).filter(|place| *place < self.size)
+        index
+            .0
+            .checked_sub(self.first)
+            .filter(|place| *place < self.size)
     }
 
     /// Returns the root: RFC 6962 section 2.1.
@@ -59,7 +79,14 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// [`StoreFault`] when the store fails or lacks rows below this size.
     pub fn root(&mut self) -> Result<Hash, StoreFault> {
-        if self.size == 0 { Ok(LogHash::empty()) } else { self.subtree(LeafRange { begin: 0, end: self.size }) }
+        if self.size == 0 {
+            Ok(LogHash::empty())
+        } else {
+            self.subtree(LeafRange {
+                begin: 0,
+                end: self.size,
+            })
+        }
     }
 
     /// Returns the hash of one leaf, or `None` beyond the size.
@@ -67,20 +94,32 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn leaf(&mut self, index: EntryIndex) -> Result<Option<Hash>, StoreFault> {
-        self.leaf_position(index).map(|place| self.full_subtree(0, place)).transpose()
+        self.leaf_position(index)
+            .map(|place| self.full_subtree(0, place))
+            .transpose()
     }
 
-    /// Returns the inclusion path of an entry, leaf side first (RFC 6962 section 2.1.1), or `None` beyond the size.
+    /// Returns the inclusion path of an entry, leaf side first (RFC 6962 section 2.1.1), or `None`
+    /// beyond the size.
     ///
     /// # Errors
     /// As [`Self::root`].
     pub fn inclusion_path(&mut self, index: EntryIndex) -> Result<Option<Vec<Hash>>, StoreFault> {
-        let Some(place) = self.leaf_position(index) else { return Ok(None) };
+        let Some(place) = self.leaf_position(index) else {
+            return Ok(None);
+        };
         let mut path = Vec::new();
-        let mut leaves = LeafRange { begin: 0, end: self.size };
+        let mut leaves = LeafRange {
+            begin: 0,
+            end: self.size,
+        };
         while leaves.count() > 1 {
             let (left, right) = leaves.split();
-            let (here, there) = if place < left.end { (left, right) } else { (right, left) };
+            let (here, there) = if place < left.end {
+                (left, right)
+            } else {
+                (right, left)
+            };
             path.push(self.subtree(there)?);
             leaves = here;
         }
@@ -88,17 +127,26 @@ impl<'a, S: Store> LogTree<'a, S> {
         Ok(Some(path))
     }
 
-    /// Returns the set proof for the listed leaves; empty if none is listed. `indexes` must be strictly ascending and below the size.
+    /// Returns the set proof for the listed leaves; empty if none is listed. `indexes` must be
+    /// strictly ascending and below the size.
     ///
     /// # Errors
     /// As [`Self::root`].
     pub fn set_path(&mut self, indexes: &[EntryIndex]) -> Result<Vec<Hash>, StoreFault> {
-        let listed: Vec<u64> = indexes.iter().filter_map(|index| self.leaf_position(*index)).collect();
-        set_proof(self.size, &listed, &mut |of: Subtree| self.subtree(LeafRange { begin: of.first, end: of.first + of.count }))
+        let listed: Vec<u64> = indexes
+            .iter()
+            .filter_map(|index| self.leaf_position(*index))
+            .collect();
+        set_proof(self.size, &listed, &mut |of: Subtree| {
+            self.subtree(LeafRange {
+                begin: of.first,
+                end: of.first + of.count,
+            })
+        })
     }
 
-    /// Returns the proof that the tree of `first` leaves is a prefix of this one (RFC 6962 section 2.1.2), or `None` when
-    /// `first` is 0 or greater than the size.
+    /// Returns the proof that the tree of `first` leaves is a prefix of this one (RFC 6962 section
+    /// 2.1.2), or `None` when `first` is 0 or greater than the size.
     ///
     /// # Errors
     /// As [`Self::root`].
@@ -108,10 +156,17 @@ impl<'a, S: Store> LogTree<'a, S> {
             return Ok(None);
         }
         let mut path = Vec::new();
-        let mut leaves = LeafRange { begin: 0, end: self.size };
+        let mut leaves = LeafRange {
+            begin: 0,
+            end: self.size,
+        };
         while leaves.end != first {
             let (left, right) = leaves.split();
-            let (here, there) = if first <= left.end { (left, right) } else { (right, left) };
+            let (here, there) = if first <= left.end {
+                (left, right)
+            } else {
+                (right, left)
+            };
             path.push(self.subtree(there)?);
             leaves = here;
         }
@@ -123,7 +178,8 @@ impl<'a, S: Store> LogTree<'a, S> {
         Ok(Some(path))
     }
 
-    /// Returns the hashes of a tile as far as they are complete at this size: at most 256, none beyond the edge.
+    /// Returns the hashes of a tile as far as they are complete at this size: at most 256, none
+    /// beyond the edge.
     ///
     /// # Errors
     /// As [`Self::root`].
@@ -137,29 +193,56 @@ impl<'a, S: Store> LogTree<'a, S> {
 
     fn load(&self, level: u8, number: u64) -> Result<Vec<Hash>, StoreFault> {
         let complete = self.size.checked_shr(u32::from(level) * 8).unwrap_or(0);
-        let Some(from) = number.checked_mul(TILE_HASHES).filter(|from| *from < complete) else { return Ok(Vec::new()) };
+        let Some(from) = number
+            .checked_mul(TILE_HASHES)
+            .filter(|from| *from < complete)
+        else {
+            return Ok(Vec::new());
+        };
         let to = complete.min(from + TILE_HASHES);
         let tile = match level {
             0 => self.load_leaves(number, from, to)?,
             _ => self.load_nodes(level, from, to)?,
         };
-        let damaged = || StoreFault::Damaged { table: Table::LogTiles, key: key::log_hash(level, number).to_vec() };
-        if tile.len() as u64 == to - from { Ok(tile) } else { Err(damaged()) }
+        let damaged = || StoreFault::Damaged {
+            table: Table::LogTiles,
+            key: key::log_hash(level, number).to_vec(),
+        };
+        if tile.len() as u64 == to - from {
+            Ok(tile)
+        } else {
+            Err(damaged())
+        }
     }
 
     fn load_leaves(&self, number: u64, from: u64, to: u64) -> Result<Vec<Hash>, StoreFault> {
         if to - from == TILE_HASHES {
-            let tile = self.store.get(Table::LogTiles, &number.to_be_bytes())?.unwrap_or_default();
+            let tile = self
+                .store
+                .get(Table::LogTiles, &number.to_be_bytes())?
+                .unwrap_or_default();
             return Ok(row::split(&tile).unwrap_or_default());
         }
-        leaf_hashes(self.store, EntryIndex(self.first + from), EntryIndex(self.first + to))
+        leaf_hashes(
+            self.store,
+            EntryIndex(self.first + from),
+            EntryIndex(self.first + to),
+        )
     }
 
     fn load_nodes(&self, level: u8, from: u64, to: u64) -> Result<Vec<Hash>, StoreFault> {
-        let range = KeyRange { from: &key::log_hash(level, from), to: &key::log_hash(level, to) };
+        let range = KeyRange {
+            from: &key::log_hash(level, from),
+            to: &key::log_hash(level, to),
+        };
         let limit = usize::try_from(to - from).unwrap_or(usize::MAX);
-        let rows = self.store.scan(Table::LogHashes, range, Direction::Ascending, limit)?;
-        Ok(rows.iter().filter_map(|row| Hash::from_slice(&row.value)).collect())
+        let rows = self
+            .store
+            .scan(Table::LogHashes, range, Direction::Ascending, limit)?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| Hash::from_slice(&row.value))
+            .collect())
     }
 
     fn subtree(&mut self, leaves: LeafRange) -> Result<Hash, StoreFault> {
@@ -179,7 +262,10 @@ impl<'a, S: Store> LogTree<'a, S> {
         let tile = self.tile(level, first / TILE_HASHES)?;
         let from = usize::try_from(first % TILE_HASHES).unwrap_or(usize::MAX);
         let hashes = tile.get(from..from + (1 << within)).unwrap_or_default();
-        fold(hashes).ok_or_else(|| StoreFault::Damaged { table: Table::LogTiles, key: key::log_hash(level, first / TILE_HASHES).to_vec() })
+        fold(hashes).ok_or_else(|| StoreFault::Damaged {
+            table: Table::LogTiles,
+            key: key::log_hash(level, first / TILE_HASHES).to_vec(),
+        })
     }
 }
 

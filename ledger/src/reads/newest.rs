@@ -1,5 +1,5 @@
-//! Sessions by a filter, the newest first. Their ordinals are in the order of their first entries. The lists of keys name the candidates
-//! where they can, and otherwise every session is one.
+//! Sessions by a filter, the newest first. Their ordinals are in the order of their first entries.
+//! The lists of keys name the candidates where they can, and otherwise every session is one.
 
 mod candidates;
 
@@ -36,18 +36,47 @@ pub fn find_sessions(
     size: TreeSize,
 ) -> Result<v1::FindSessionsResponse, StoreFault> {
     let filter = request.filter.clone().unwrap_or_default();
-    let keys = [(Dimension::Tool, &filter.tool), (Dimension::Resource, &filter.resource)];
-    let keys: Vec<_> =
-        keys.iter().filter(|(_, value)| !value.is_empty()).map(|(of, value)| map_key(*of, &request.tenant_id, value)).collect();
-    let size = if keys.is_empty() { size } else { size.min(KeyIndex::open(store)?.size()) };
-    let lists = keys.into_iter().map(|key| KeyList::open(store, key)).collect::<Result<Vec<_>, _>>()?;
-    let mut page = v1::FindSessionsResponse { size: size.0, ..Default::default() };
+    let keys = [
+        (Dimension::Tool, &filter.tool),
+        (Dimension::Resource, &filter.resource),
+    ];
+    let keys: Vec<_> = keys
+        .iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(of, value)| map_key(*of, &request.tenant_id, value))
+        .collect();
+    let size = if keys.is_empty() {
+        size
+    } else {
+        size.min(KeyIndex::open(store)?.size())
+    };
+    let lists = keys
+        .into_iter()
+        .map(|key| KeyList::open(store, key))
+        .collect::<Result<Vec<_>, _>>()?;
+    let mut page = v1::FindSessionsResponse {
+        size: size.0,
+        ..Default::default()
+    };
     if lists.iter().any(|list| list.count() == 0) {
         return Ok(page);
     }
-    let mut search = Search { store, tenant: &request.tenant_id, filter: &filter, lists, size, read: 0 };
-    let mut before = if request.before == 0 { u64::MAX } else { request.before };
-    if let Some(mut candidates) = Candidates::open(store, &request.tenant_id, &filter, before, size)? {
+    let mut search = Search {
+        store,
+        tenant: &request.tenant_id,
+        filter: &filter,
+        lists,
+        size,
+        read: 0,
+    };
+    let mut before = if request.before == 0 {
+        u64::MAX
+    } else {
+        request.before
+    };
+    if let Some(mut candidates) =
+        Candidates::open(store, &request.tenant_id, &filter, before, size)?
+    {
         loop {
             let session = match candidates.next()? {
                 Candidate::Session(session) => session,
@@ -57,13 +86,28 @@ pub fn find_sessions(
             before = session.binding.ordinal;
             page.sessions.extend(search.check(&session)?);
             if page.sessions.len() >= limit || search.read >= READ_MAX {
-                return Ok(v1::FindSessionsResponse { next_before: before, ..page });
+                return Ok(v1::FindSessionsResponse {
+                    next_before: before,
+                    ..page
+                });
             }
         }
     }
-    let range = KeyRange { from: &0_u64.to_be_bytes(), to: &before.to_be_bytes() };
-    for (looked_at, row) in (1..).zip(store.scan(Table::SessionHeads, range, Direction::Descending, LOOKED_AT_MAX)?) {
-        page.sessions.extend(search.look_at(&decode(Table::SessionHeads, &row.key, &row.value)?)?);
+    let range = KeyRange {
+        from: &0_u64.to_be_bytes(),
+        to: &before.to_be_bytes(),
+    };
+    for (looked_at, row) in (1..).zip(store.scan(
+        Table::SessionHeads,
+        range,
+        Direction::Descending,
+        LOOKED_AT_MAX,
+    )?) {
+        page.sessions.extend(search.look_at(&decode(
+            Table::SessionHeads,
+            &row.key,
+            &row.value,
+        )?)?);
         if page.sessions.len() >= limit || search.read >= READ_MAX || looked_at == LOOKED_AT_MAX {
             page.next_before = row.key.last_chunk().copied().map_or(0, u64::from_be_bytes);
             break;
@@ -82,19 +126,31 @@ struct Search<'a, S> {
 }
 
 impl<S: Store> Search<'_, S> {
-    fn look_at(&mut self, head: &SessionHeadRow) -> Result<Option<v1::SessionOverview>, StoreFault> {
+    fn look_at(
+        &mut self,
+        head: &SessionHeadRow,
+    ) -> Result<Option<v1::SessionOverview>, StoreFault> {
         if head.last_index < self.size.start().0 {
             return Ok(None);
         }
-        let place = self.entry(EntryIndex(head.last_index))?.core.session.filter(|it| it.tenant_id == self.tenant);
+        let place = self
+            .entry(EntryIndex(head.last_index))?
+            .core
+            .session
+            .filter(|it| it.tenant_id == self.tenant);
         let Some(place) = place else { return Ok(None) };
-        session_at(self.store, self.tenant, &place.session_id, self.size)?.map_or(Ok(None), |session| self.check(&session))
+        session_at(self.store, self.tenant, &place.session_id, self.size)?
+            .map_or(Ok(None), |session| self.check(&session))
     }
 
     /// Tests the cheap conditions first.
     fn check(&mut self, session: &SessionAt) -> Result<Option<v1::SessionOverview>, StoreFault> {
         let (filter, summary) = (self.filter, session.summary());
-        let is_of_person = filter.subjects.is_empty() || summary.initiator.as_ref().is_some_and(|it| filter.subjects.contains(&it.subject));
+        let is_of_person = filter.subjects.is_empty()
+            || summary
+                .initiator
+                .as_ref()
+                .is_some_and(|it| filter.subjects.contains(&it.subject));
         if !is_of_person || !(filter.agent_id.is_empty() || filter.agent_id == summary.agent_id) {
             return Ok(None);
         }
@@ -107,30 +163,60 @@ impl<S: Store> Search<'_, S> {
                 return Ok(None);
             }
         }
-        let first = indexes(self.store, session, 0, 1)?.next().unwrap_or(session.last);
-        let (first_unix_ns, last_unix_ns) = (happened(&self.entry(first)?), happened(&self.entry(session.last)?));
-        if last_unix_ns < filter.from_unix_ns || (filter.to_unix_ns != 0 && first_unix_ns >= filter.to_unix_ns) {
+        let first = indexes(self.store, session, 0, 1)?
+            .next()
+            .unwrap_or(session.last);
+        let (first_unix_ns, last_unix_ns) = (
+            happened(&self.entry(first)?),
+            happened(&self.entry(session.last)?),
+        );
+        if last_unix_ns < filter.from_unix_ns
+            || (filter.to_unix_ns != 0 && first_unix_ns >= filter.to_unix_ns)
+        {
             return Ok(None);
         }
         let store = self.store;
-        let has_verdict = |index| Ok(self.entry(index)?.core.decision.is_some_and(|it| it.verdict == filter.verdict));
+        let has_verdict = |index| {
+            Ok(self
+                .entry(index)?
+                .core
+                .decision
+                .is_some_and(|it| it.verdict == filter.verdict))
+        };
         if filter.verdict != 0 && !any(store, session, has_verdict)? {
             return Ok(None);
         }
-        Ok(Some(v1::SessionOverview { session: Some(summary), first_unix_ns, last_unix_ns, ..self.overview(session)? }))
+        Ok(Some(v1::SessionOverview {
+            session: Some(summary),
+            first_unix_ns,
+            last_unix_ns,
+            ..self.overview(session)?
+        }))
     }
 
     fn overview(&mut self, session: &SessionAt) -> Result<v1::SessionOverview, StoreFault> {
         let resumes = session.size.saturating_sub(LAST_ENTRIES).max(FIRST_ENTRIES);
-        let mut found = v1::SessionOverview { partial: resumes > FIRST_ENTRIES, ..Default::default() };
+        let mut found = v1::SessionOverview {
+            partial: resumes > FIRST_ENTRIES,
+            ..Default::default()
+        };
         let (mut open, mut vantages) = (BTreeSet::new(), BTreeSet::new());
-        for (from, count) in [(0, FIRST_ENTRIES), (resumes, LAST_ENTRIES)].into_iter().filter(|(from, _)| *from < session.size) {
+        for (from, count) in [(0, FIRST_ENTRIES), (resumes, LAST_ENTRIES)]
+            .into_iter()
+            .filter(|(from, _)| *from < session.size)
+        {
             if found.partial {
                 // Their outcomes may be among the entries that are skipped.
                 open.clear();
             }
             for index in indexes(self.store, session, from, count)? {
-                let ParsedEntry { core, event: Some(event) } = self.entry(index)? else { continue };
+                let ParsedEntry {
+                    core,
+                    event: Some(event),
+                } = self.entry(index)?
+                else {
+                    continue;
+                };
                 let decision = core.decision.unwrap_or_default();
                 vantages.insert(event.vantage);
                 if found.purpose.is_empty() {
@@ -139,7 +225,9 @@ impl<S: Store> Search<'_, S> {
                 match event.body {
                     Some(Body::ActionIntent(_)) if decision.same_call_as != 0 => {}
                     Some(Body::ActionIntent(_)) if event.history => {}
-                    Some(Body::ActionIntent(_)) if decision.verdict() != Verdict::Allow => found.refused += 1,
+                    Some(Body::ActionIntent(_)) if decision.verdict() != Verdict::Allow => {
+                        found.refused += 1
+                    }
                     Some(Body::ActionIntent(_)) => drop(open.insert(event.event_id)),
                     Some(Body::ActionOutcome(it)) => drop(open.remove(&it.intent_event_id)),
                     Some(Body::RunStarted(_)) => found.outcome = 0,
@@ -148,21 +236,45 @@ impl<S: Store> Search<'_, S> {
                 }
             }
         }
-        Ok(v1::SessionOverview { unresolved: open.len() as u64, vantages: vantages.into_iter().collect(), ..found })
+        Ok(v1::SessionOverview {
+            unresolved: open.len() as u64,
+            vantages: vantages.into_iter().collect(),
+            ..found
+        })
     }
 
     fn entry(&mut self, index: EntryIndex) -> Result<ParsedEntry, StoreFault> {
         self.read += 1;
-        let found = entry::entry(self.store, index)?.and_then(|exact| ParsedEntry::parse(exact.into()));
-        found.ok_or_else(|| StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() })
+        let found =
+            entry::entry(self.store, index)?.and_then(|exact| ParsedEntry::parse(exact.into()));
+        found.ok_or_else(|| StoreFault::Damaged {
+            table: Table::Entries,
+            key: key::entry(index).to_vec(),
+        })
     }
 }
 
-fn indexes(store: &impl Store, session: &SessionAt, from: u64, count: u64) -> Result<impl Iterator<Item = EntryIndex>, StoreFault> {
-    Ok(session_entries(store, session, Position(from), usize::try_from(count).unwrap_or(usize::MAX))?.into_iter().map(|(index, _)| index))
+fn indexes(
+    store: &impl Store,
+    session: &SessionAt,
+    from: u64,
+    count: u64,
+) -> Result<impl Iterator<Item = EntryIndex>, StoreFault> {
+    Ok(session_entries(
+        store,
+        session,
+        Position(from),
+        usize::try_from(count).unwrap_or(usize::MAX),
+    )?
+    .into_iter()
+    .map(|(index, _)| index))
 }
 
-fn any(store: &impl Store, session: &SessionAt, mut is_it: impl FnMut(EntryIndex) -> Result<bool, StoreFault>) -> Result<bool, StoreFault> {
+fn any(
+    store: &impl Store,
+    session: &SessionAt,
+    mut is_it: impl FnMut(EntryIndex) -> Result<bool, StoreFault>,
+) -> Result<bool, StoreFault> {
     for from in (0..session.size).step_by(LOOKED_AT_MAX) {
         for index in indexes(store, session, from, LOOKED_AT_MAX as u64)? {
             if is_it(index)? {
@@ -174,7 +286,12 @@ fn any(store: &impl Store, session: &SessionAt, mut is_it: impl FnMut(EntryIndex
 }
 
 fn happened(carrier: &ParsedEntry) -> u64 {
-    carrier.event.as_ref().map_or(carrier.core.committed_unix_ns, |event| event.observed_unix_ns)
+    carrier
+        .event
+        .as_ref()
+        .map_or(carrier.core.committed_unix_ns, |event| {
+            event.observed_unix_ns
+        })
 }
 
 fn purpose(event: &v1::Event) -> &str {

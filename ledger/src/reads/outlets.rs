@@ -61,9 +61,14 @@ pub struct QueuedMessage {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn all(store: &impl Store) -> Result<Vec<OutletAt>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
+    let range = KeyRange {
+        from: &[],
+        to: &key::prefix_end(&[]),
+    };
     let rows = store.scan(Table::Outlets, range, Direction::Ascending, 2 * OUTLETS_MAX)?;
-    rows.iter().map(|row| decode::<OutletRow>(Table::Outlets, &row.key, &row.value).map(standing)).collect()
+    rows.iter()
+        .map(|row| decode::<OutletRow>(Table::Outlets, &row.key, &row.value).map(standing))
+        .collect()
 }
 
 fn standing(row: OutletRow) -> OutletAt {
@@ -92,12 +97,18 @@ pub fn waiting(
     limit: usize,
 ) -> Result<Vec<QueuedMessage>, StoreFault> {
     let prefix = key::text(&outlet.outlet_id);
-    let range = KeyRange { from: &prefix, to: &key::prefix_end(&prefix) };
+    let range = KeyRange {
+        from: &prefix,
+        to: &key::prefix_end(&prefix),
+    };
     let rows = store.scan(Table::Outbox, range, direction, limit)?;
     rows.iter()
         .map(|row| {
             let waiting: OutboxRow = decode(Table::Outbox, &row.key, &row.value)?;
-            let damaged = || StoreFault::Damaged { table: Table::Outbox, key: row.key.clone() };
+            let damaged = || StoreFault::Damaged {
+                table: Table::Outbox,
+                key: row.key.clone(),
+            };
             let (entry, ordinal) = key::parse_outbox(&row.key).ok_or_else(damaged)?;
             Ok(QueuedMessage {
                 jti: message_id(origin, entry, &outlet.outlet_id, ordinal),
@@ -118,23 +129,57 @@ pub fn waiting(
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn deliveries_of_outlet(store: &impl Store, outlet: &str, after: EntryIndex, limit: usize) -> Result<Vec<EntryIndex>, StoreFault> {
+pub fn deliveries_of_outlet(
+    store: &impl Store,
+    outlet: &str,
+    after: EntryIndex,
+    limit: usize,
+) -> Result<Vec<EntryIndex>, StoreFault> {
     let prefix = key::text(outlet);
     let from = key::delivery(outlet, EntryIndex(after.0.saturating_add(1)));
-    indexes(store, Table::Deliveries, KeyRange { from: &from, to: &key::prefix_end(&prefix) }, limit)
+    indexes(
+        store,
+        Table::Deliveries,
+        KeyRange {
+            from: &from,
+            to: &key::prefix_end(&prefix),
+        },
+        limit,
+    )
 }
 
-/// Returns the entries that followed a containment, after `after`: events that it covered, and deliveries.
+/// Returns the entries that followed a containment, after `after`: events that it covered, and
+/// deliveries.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn after_containment(store: &impl Store, id: u64, after: EntryIndex, limit: usize) -> Result<Vec<EntryIndex>, StoreFault> {
+pub fn after_containment(
+    store: &impl Store,
+    id: u64,
+    after: EntryIndex,
+    limit: usize,
+) -> Result<Vec<EntryIndex>, StoreFault> {
     let from = key::after_containment(id, EntryIndex(after.0.saturating_add(1)));
-    indexes(store, Table::AfterContainment, KeyRange { from: &from, to: &key::prefix_end(&id.to_be_bytes()) }, limit)
+    indexes(
+        store,
+        Table::AfterContainment,
+        KeyRange {
+            from: &from,
+            to: &key::prefix_end(&id.to_be_bytes()),
+        },
+        limit,
+    )
 }
 
-fn indexes(store: &impl Store, table: Table, range: KeyRange<'_>, limit: usize) -> Result<Vec<EntryIndex>, StoreFault> {
-    let rows = store.scan(table, range, Direction::Ascending, limit)?.into_iter();
+fn indexes(
+    store: &impl Store,
+    table: Table,
+    range: KeyRange<'_>,
+    limit: usize,
+) -> Result<Vec<EntryIndex>, StoreFault> {
+    let rows = store
+        .scan(table, range, Direction::Ascending, limit)?
+        .into_iter();
     let index = |key: Vec<u8>| match key.last_chunk() {
         Some(index) => Ok(EntryIndex(u64::from_be_bytes(*index))),
         None => Err(StoreFault::Damaged { table, key }),
@@ -146,8 +191,14 @@ fn indexes(store: &impl Store, table: Table, range: KeyRange<'_>, limit: usize) 
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn containment(store: &impl Store, id: u64) -> Result<Option<v1::ContainmentSummary>, StoreFault> {
-    Ok(row::read::<CaseRow>(store, Table::ContainmentCases, &id.to_be_bytes())?.map(|case| case.summary(id)))
+pub fn containment(
+    store: &impl Store,
+    id: u64,
+) -> Result<Option<v1::ContainmentSummary>, StoreFault> {
+    Ok(
+        row::read::<CaseRow>(store, Table::ContainmentCases, &id.to_be_bytes())?
+            .map(|case| case.summary(id)),
+    )
 }
 
 /// Returns the core of an entry.
@@ -155,9 +206,16 @@ pub fn containment(store: &impl Store, id: u64) -> Result<Option<v1::Containment
 /// # Errors
 /// [`StoreFault`] when the store fails, or the entry cannot be read.
 pub fn core(store: &impl Store, index: EntryIndex) -> Result<Option<v1::EntryCore>, StoreFault> {
-    let Some(exact) = store.get(Table::Entries, &key::entry(index))? else { return Ok(None) };
-    let damaged = || StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() };
-    entry::parse(&exact).map(|(_, core)| Some(core)).ok_or_else(damaged)
+    let Some(exact) = store.get(Table::Entries, &key::entry(index))? else {
+        return Ok(None);
+    };
+    let damaged = || StoreFault::Damaged {
+        table: Table::Entries,
+        key: key::entry(index).to_vec(),
+    };
+    entry::parse(&exact)
+        .map(|(_, core)| Some(core))
+        .ok_or_else(damaged)
 }
 
 // The name in earlier releases.

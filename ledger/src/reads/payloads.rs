@@ -66,11 +66,16 @@ pub enum WrongPayload {
 }
 
 impl CommittedPayload {
-    /// Finds the commitment with a digest in an event; `None` if the entry is not an event or has no such commitment.
+    /// Finds the commitment with a digest in an event; `None` if the entry is not an event or has
+    /// no such commitment.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
-    pub fn find(store: &impl Store, index: EntryIndex, digest: &[u8]) -> Result<Option<Self>, StoreFault> {
+    pub fn find(
+        store: &impl Store,
+        index: EntryIndex,
+        digest: &[u8],
+    ) -> Result<Option<Self>, StoreFault> {
         let entry = listing::entry(store, index)?;
         Ok(entry.and_then(|entry| Self::of(&entry, digest)))
     }
@@ -78,27 +83,49 @@ impl CommittedPayload {
     /// Like [`Self::find`], in the exact bytes of an entry.
     #[must_use]
     pub fn of(entry: &[u8], digest: &[u8]) -> Option<Self> {
-        Self::all_of(entry, |_, commitment| commitment.digest == digest).into_iter().next()
+        Self::all_of(entry, |_, commitment| commitment.digest == digest)
+            .into_iter()
+            .next()
     }
 
     /// Returns the wanted commitments in the exact bytes of an entry.
     #[must_use]
-    pub fn all_of(entry: &[u8], is_wanted: impl Fn(&v1::Event, &v1::Commitment) -> bool) -> Vec<Self> {
-        let Some((_, core)) = entry::parse(entry) else { return Vec::new() };
-        let Some(Body::Event(recorded)) = core.body else { return Vec::new() };
-        let Ok(event) = v1::Event::decode(recorded.event) else { return Vec::new() };
+    pub fn all_of(
+        entry: &[u8],
+        is_wanted: impl Fn(&v1::Event, &v1::Commitment) -> bool,
+    ) -> Vec<Self> {
+        let Some((_, core)) = entry::parse(entry) else {
+            return Vec::new();
+        };
+        let Some(Body::Event(recorded)) = core.body else {
+            return Vec::new();
+        };
+        let Ok(event) = v1::Event::decode(recorded.event) else {
+            return Vec::new();
+        };
         let payload = |commitment: &v1::Commitment| Self {
             index: EntryIndex(core.index),
             committed: UnixNanos(core.committed_unix_ns),
-            collector: recorded.at.as_ref().map_or_else(String::new, |at| at.collector_id.clone()),
+            collector: recorded
+                .at
+                .as_ref()
+                .map_or_else(String::new, |at| at.collector_id.clone()),
             tenant: event.tenant_id.clone(),
             subject: Subject::of(&event, commitment),
             commitment: commitment.clone(),
             event: event.clone(),
-            verdict: core.decision.as_ref().map_or(v1::Verdict::Unspecified, v1::Decision::verdict),
+            verdict: core
+                .decision
+                .as_ref()
+                .map_or(v1::Verdict::Unspecified, v1::Decision::verdict),
             entry: entry.to_vec(),
         };
-        event.payloads.iter().filter(|commitment| is_wanted(&event, commitment)).map(payload).collect()
+        event
+            .payloads
+            .iter()
+            .filter(|commitment| is_wanted(&event, commitment))
+            .map(payload)
+            .collect()
     }
 
     /// Returns the exact bytes of the entry.
@@ -119,28 +146,50 @@ impl CommittedPayload {
         self.verdict
     }
 
-    /// Returns the tool that its event calls, or reports the outcome of; `None` for other events, and if the intent is unknown.
+    /// Returns the tool that its event calls, or reports the outcome of; `None` for other events,
+    /// and if the intent is unknown.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
     pub fn tool(&self, store: &impl Store) -> Result<Option<v1::Tool>, StoreFault> {
-        let tool_of = |body| if let Some(v1::event::Body::ActionIntent(intent)) = body { intent.tool } else { None };
-        let Some(v1::event::Body::ActionOutcome(outcome)) = &self.event.body else { return Ok(tool_of(self.event.body.clone())) };
-        let session = self.event.session.as_ref().map_or("", |session| &session.session_id);
+        let tool_of = |body| {
+            if let Some(v1::event::Body::ActionIntent(intent)) = body {
+                intent.tool
+            } else {
+                None
+            }
+        };
+        let Some(v1::event::Body::ActionOutcome(outcome)) = &self.event.body else {
+            return Ok(tool_of(self.event.body.clone()));
+        };
+        let session = self
+            .event
+            .session
+            .as_ref()
+            .map_or("", |session| &session.session_id);
         for allowed in [IntentAllowed::Yes, IntentAllowed::No] {
-            let key = sets::intent(&facts_tenant(&self.event), session, &outcome.intent_event_id, allowed);
+            let key = sets::intent(
+                &facts_tenant(&self.event),
+                session,
+                &outcome.intent_event_id,
+                allowed,
+            );
             if let Some(index) = store.get(Table::Intents, &key)? {
-                let intent = store.get(Table::Entries, &index)?.and_then(|entry| ParsedEntry::parse(entry.into())?.event);
+                let intent = store
+                    .get(Table::Entries, &index)?
+                    .and_then(|entry| ParsedEntry::parse(entry.into())?.event);
                 return Ok(intent.and_then(|event| tool_of(event.body)));
             }
         }
         Ok(None)
     }
 
-    /// Returns whether its collector dropped it for good. A dropped payload may still be uploaded for an approver.
+    /// Returns whether its collector dropped it for good. A dropped payload may still be uploaded
+    /// for an approver.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
-        self.verdict != v1::Verdict::RequireApproval && content::DroppedPayload::of(&self.commitment).is_some()
+        self.verdict != v1::Verdict::RequireApproval
+            && content::DroppedPayload::of(&self.commitment).is_some()
     }
 
     /// Returns whether its event names more owners than holds are tracked for.
@@ -153,13 +202,32 @@ impl CommittedPayload {
     #[must_use]
     pub fn scopes(&self) -> Vec<ErasureScope> {
         let tenant = || self.tenant.clone();
-        let mut scopes: Vec<_> = self.subject.clone().map(ErasureScope::Subject).into_iter().collect();
-        scopes.push(ErasureScope::Entry { tenant: tenant(), index: self.index });
+        let mut scopes: Vec<_> = self
+            .subject
+            .clone()
+            .map(ErasureScope::Subject)
+            .into_iter()
+            .collect();
+        scopes.push(ErasureScope::Entry {
+            tenant: tenant(),
+            index: self.index,
+        });
         if let Some(v1::SessionRef { session_id, .. }) = &self.event.session {
-            scopes.push(ErasureScope::Session { tenant: tenant(), session: session_id.clone() });
-            scopes.push(ErasureScope::Content { tenant: tenant(), session: session_id.clone(), digest: self.commitment.digest.clone() });
+            scopes.push(ErasureScope::Session {
+                tenant: tenant(),
+                session: session_id.clone(),
+            });
+            scopes.push(ErasureScope::Content {
+                tenant: tenant(),
+                session: session_id.clone(),
+                digest: self.commitment.digest.clone(),
+            });
         }
-        scopes.extend(Subject::owners(&self.event, std::slice::from_ref(&self.commitment)).into_iter().map(ErasureScope::Owner));
+        scopes.extend(
+            Subject::owners(&self.event, std::slice::from_ref(&self.commitment))
+                .into_iter()
+                .map(ErasureScope::Owner),
+        );
         scopes
     }
 
@@ -168,13 +236,23 @@ impl CommittedPayload {
     /// # Errors
     /// [`WrongPayload`].
     pub fn check(&self, salt: &[u8], content: &[u8]) -> Result<(), WrongPayload> {
-        let (actual, committed) = (content.len() as u64, content::content_bytes(&self.commitment));
+        let (actual, committed) = (
+            content.len() as u64,
+            content::content_bytes(&self.commitment),
+        );
         if actual != committed {
             return Err(WrongPayload::Size { actual, committed });
         }
-        let salt: &[u8; 32] = salt.try_into().map_err(|_| WrongPayload::Salt(salt.len()))?;
-        let is_promised = blake3::keyed_hash(salt, content).as_bytes()[..] == self.commitment.digest[..];
-        if is_promised { Ok(()) } else { Err(WrongPayload::Digest) }
+        let salt: &[u8; 32] = salt
+            .try_into()
+            .map_err(|_| WrongPayload::Salt(salt.len()))?;
+        let is_promised =
+            blake3::keyed_hash(salt, content).as_bytes()[..] == self.commitment.digest[..];
+        if is_promised {
+            Ok(())
+        } else {
+            Err(WrongPayload::Digest)
+        }
     }
 
     /// Returns an active hold that covers it.
@@ -193,31 +271,45 @@ impl CommittedPayload {
     pub fn erased_by(&self, store: &impl Store) -> Result<Option<ScopeErasure>, StoreFault> {
         let mut covering = Vec::new();
         for scope in self.scopes() {
-            covering.extend(scope_erasure(store, scope)?.filter(|erasure| erasure.entries.contains(&self.index.0)));
+            covering.extend(
+                scope_erasure(store, scope)?
+                    .filter(|erasure| erasure.entries.contains(&self.index.0)),
+            );
         }
         Ok(covering.into_iter().min_by_key(|erasure| erasure.index))
     }
 
-    /// Like [`Self::erased_by`], with the payload's own data subject. `None` for a payload without one, which is never stored.
+    /// Like [`Self::erased_by`], with the payload's own data subject. `None` for a payload without
+    /// one, which is never stored.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
     pub fn erased(&self, store: &impl Store) -> Result<Option<Erasure>, StoreFault> {
         let found = self.erased_by(store)?.zip(self.subject.clone());
-        Ok(found.map(|(by, subject)| Erasure { ordinal: 0, index: by.index, committed: by.committed, subject }))
+        Ok(found.map(|(by, subject)| Erasure {
+            ordinal: 0,
+            index: by.index,
+            committed: by.committed,
+            subject,
+        }))
     }
 
-    /// Returns the time from which its retention counts: that of its entry, or that of the repair if the entry is misdated.
+    /// Returns the time from which its retention counts: that of its entry, or that of the repair
+    /// if the entry is misdated.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
     pub fn retained_from(&self, store: &impl Store) -> Result<UnixNanos, StoreFault> {
         let head: row::HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-        let misdated = v1::MisdatedStretch::of_log(proofline_proto::logs::log_of(self.index.0), head.misdated);
-        Ok(misdated.map_or(self.committed, |stretch| UnixNanos(stretch.latest(self.committed.0))))
+        let misdated =
+            v1::MisdatedStretch::of_log(proofline_proto::logs::log_of(self.index.0), head.misdated);
+        Ok(misdated.map_or(self.committed, |stretch| {
+            UnixNanos(stretch.latest(self.committed.0))
+        }))
     }
 
-    /// Returns its retention status. It may be deleted once it is past retention and no hold covers it.
+    /// Returns its retention status. It may be deleted once it is past retention and no hold covers
+    /// it.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
@@ -229,8 +321,14 @@ impl CommittedPayload {
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
-    pub fn standing_at(&self, store: &impl Store, now: UnixNanos) -> Result<RetentionStatus, StoreFault> {
-        let Some(retention) = retention(store, &self.tenant)? else { return Ok(RetentionStatus::InTime) };
+    pub fn standing_at(
+        &self,
+        store: &impl Store,
+        now: UnixNanos,
+    ) -> Result<RetentionStatus, StoreFault> {
+        let Some(retention) = retention(store, &self.tenant)? else {
+            return Ok(RetentionStatus::InTime);
+        };
         if self.retained_from(store)? >= retention.cutoff(now) {
             return Ok(RetentionStatus::InTime);
         }
@@ -238,7 +336,9 @@ impl CommittedPayload {
         if listing::is_unconfirmed(store)? {
             return Ok(RetentionStatus::InTime);
         }
-        Ok(self.held(store)?.map_or(RetentionStatus::Past, |_| RetentionStatus::Held))
+        Ok(self
+            .held(store)?
+            .map_or(RetentionStatus::Past, |_| RetentionStatus::Held))
     }
 }
 
@@ -268,8 +368,17 @@ pub struct Erasure {
 
 impl Erasure {
     fn of(ordinal: u64, row: ErasureRow) -> Self {
-        let subject = Subject { tenant: row.tenant_id, issuer: row.issuer, subject: row.subject };
-        Self { ordinal, index: EntryIndex(row.index), committed: UnixNanos(row.at_unix_ns), subject }
+        let subject = Subject {
+            tenant: row.tenant_id,
+            issuer: row.issuer,
+            subject: row.subject,
+        };
+        Self {
+            ordinal,
+            index: EntryIndex(row.index),
+            committed: UnixNanos(row.at_unix_ns),
+            subject,
+        }
     }
 }
 
@@ -278,20 +387,31 @@ impl Erasure {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn erasure(store: &impl Store, subject: &Subject) -> Result<Option<Erasure>, StoreFault> {
-    Ok(row::read::<ErasureRow>(store, Table::Erasures, &subject.key())?.map(|row| Erasure::of(0, row)))
+    Ok(
+        row::read::<ErasureRow>(store, Table::Erasures, &subject.key())?
+            .map(|row| Erasure::of(0, row)),
+    )
 }
 
 /// Returns the erasures of subjects after the ordinal `after`, in log order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn erasures(store: &impl Store, mut after: u64, limit: usize) -> Result<Vec<Erasure>, StoreFault> {
+pub fn erasures(
+    store: &impl Store,
+    mut after: u64,
+    limit: usize,
+) -> Result<Vec<Erasure>, StoreFault> {
     let mut found = Vec::new();
     while found.len() < limit {
         let page = erasure_log(store, after, limit - found.len())?;
         let Some((last, _)) = page.last() else { break };
         after = *last;
-        found.extend(page.into_iter().filter(|(_, row)| row.payloads.is_none()).map(|(ordinal, row)| Erasure::of(ordinal, row)));
+        found.extend(
+            page.into_iter()
+                .filter(|(_, row)| row.payloads.is_none())
+                .map(|(ordinal, row)| Erasure::of(ordinal, row)),
+        );
     }
     Ok(found)
 }
@@ -300,7 +420,11 @@ pub fn erasures(store: &impl Store, mut after: u64, limit: usize) -> Result<Vec<
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn erasures_of_tenant(store: &impl Store, tenant: &str, after: u64) -> Result<v1::ListErasuresResponse, StoreFault> {
+pub fn erasures_of_tenant(
+    store: &impl Store,
+    tenant: &str,
+    after: u64,
+) -> Result<v1::ListErasuresResponse, StoreFault> {
     let page = erasure_log(store, after, 1_000)?;
     let next_after = page.last().map_or(after, |(ordinal, _)| *ordinal);
     let summary = |(_, row): (u64, ErasureRow)| {
@@ -308,9 +432,16 @@ pub fn erasures_of_tenant(store: &impl Store, tenant: &str, after: u64) -> Resul
             Some(command) => (command.tenant_id, command.session_ids),
             None => (row.tenant_id, Vec::new()),
         };
-        (tenant_id == tenant).then_some(v1::ErasureSummary { committed_unix_ns: row.at_unix_ns, subject: row.subject, session_ids })
+        (tenant_id == tenant).then_some(v1::ErasureSummary {
+            committed_unix_ns: row.at_unix_ns,
+            subject: row.subject,
+            session_ids,
+        })
     };
-    Ok(v1::ListErasuresResponse { erasures: page.into_iter().filter_map(summary).collect(), next_after })
+    Ok(v1::ListErasuresResponse {
+        erasures: page.into_iter().filter_map(summary).collect(),
+        next_after,
+    })
 }
 
 /// The erasure of one scope.
@@ -330,7 +461,12 @@ pub struct ScopeErasure {
 impl ScopeErasure {
     fn of(scope: ErasureScope, row: &ErasureRow) -> Self {
         let index = EntryIndex(row.index);
-        Self { entries: scope.covered(index, row.owners_from.unwrap_or(0)), scope, index, committed: UnixNanos(row.at_unix_ns) }
+        Self {
+            entries: scope.covered(index, row.owners_from.unwrap_or(0)),
+            scope,
+            index,
+            committed: UnixNanos(row.at_unix_ns),
+        }
     }
 }
 
@@ -338,34 +474,64 @@ impl ScopeErasure {
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn scope_erasure(store: &impl Store, scope: ErasureScope) -> Result<Option<ScopeErasure>, StoreFault> {
-    Ok(row::read::<ErasureRow>(store, Table::Erasures, &scope.key())?.map(|row| ScopeErasure::of(scope, &row)))
+pub fn scope_erasure(
+    store: &impl Store,
+    scope: ErasureScope,
+) -> Result<Option<ScopeErasure>, StoreFault> {
+    Ok(
+        row::read::<ErasureRow>(store, Table::Erasures, &scope.key())?
+            .map(|row| ScopeErasure::of(scope, &row)),
+    )
 }
 
-/// Returns the erasure commands of every kind after the ordinal `after`, in log order: each one's ordinal, and the scopes that it erased.
+/// Returns the erasure commands of every kind after the ordinal `after`, in log order: each one's
+/// ordinal, and the scopes that it erased.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn scope_erasures(store: &impl Store, after: u64, limit: usize) -> Result<Vec<(u64, Vec<ScopeErasure>)>, StoreFault> {
+pub fn scope_erasures(
+    store: &impl Store,
+    after: u64,
+    limit: usize,
+) -> Result<Vec<(u64, Vec<ScopeErasure>)>, StoreFault> {
     let erased = |row: ErasureRow| {
         let subject = || Erasure::of(0, row.clone()).subject;
         let scopes = match (&row.payloads, row.owners_from) {
             (Some(command), _) => ErasureScope::of_command(command),
-            (None, Some(_)) => vec![ErasureScope::Subject(subject()), ErasureScope::Owner(subject())],
+            (None, Some(_)) => vec![
+                ErasureScope::Subject(subject()),
+                ErasureScope::Owner(subject()),
+            ],
             (None, None) => vec![ErasureScope::Subject(subject())],
         };
-        scopes.into_iter().map(|scope| ScopeErasure::of(scope, &row)).collect()
+        scopes
+            .into_iter()
+            .map(|scope| ScopeErasure::of(scope, &row))
+            .collect()
     };
-    Ok(erasure_log(store, after, limit)?.into_iter().map(|(ordinal, row)| (ordinal, erased(row))).collect())
+    Ok(erasure_log(store, after, limit)?
+        .into_iter()
+        .map(|(ordinal, row)| (ordinal, erased(row)))
+        .collect())
 }
 
-fn erasure_log(store: &impl Store, after: u64, limit: usize) -> Result<Vec<(u64, ErasureRow)>, StoreFault> {
-    let range = KeyRange { from: &after.saturating_add(1).to_be_bytes(), to: &key::prefix_end(&[]) };
+fn erasure_log(
+    store: &impl Store,
+    after: u64,
+    limit: usize,
+) -> Result<Vec<(u64, ErasureRow)>, StoreFault> {
+    let range = KeyRange {
+        from: &after.saturating_add(1).to_be_bytes(),
+        to: &key::prefix_end(&[]),
+    };
     let rows = store.scan(Table::ErasureLog, range, Direction::Ascending, limit)?;
     rows.iter()
         .map(|row| {
             let ordinal = row.key.as_slice().try_into().map(u64::from_be_bytes);
-            let ordinal = ordinal.map_err(|_| StoreFault::Damaged { table: Table::ErasureLog, key: row.key.clone() })?;
+            let ordinal = ordinal.map_err(|_| StoreFault::Damaged {
+                table: Table::ErasureLog,
+                key: row.key.clone(),
+            })?;
             Ok((ordinal, decode(Table::ErasureLog, &row.key, &row.value)?))
         })
         .collect()
@@ -383,18 +549,27 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Returns the time before which payloads are past retention, counted from the latest commit time.
+    /// Returns the time before which payloads are past retention, counted from the latest commit
+    /// time.
     #[must_use]
     pub fn cutoff(&self, now: UnixNanos) -> UnixNanos {
-        UnixNanos(now.0.saturating_sub(u64::from(self.days).saturating_mul(DAY_NS)))
+        UnixNanos(
+            now.0
+                .saturating_sub(u64::from(self.days).saturating_mul(DAY_NS)),
+        )
     }
 
     fn of(row: RetentionRow) -> Self {
-        Self { tenant: row.tenant_id, days: row.days, set_by: EntryIndex(row.set_by) }
+        Self {
+            tenant: row.tenant_id,
+            days: row.days,
+            set_by: EntryIndex(row.set_by),
+        }
     }
 }
 
-/// Returns the retention of a tenant; `None` while nothing is set, and then nothing is deleted by age.
+/// Returns the retention of a tenant; `None` while nothing is set, and then nothing is deleted by
+/// age.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -406,21 +581,57 @@ pub fn retention(store: &impl Store, tenant: &str) -> Result<Option<Retention>, 
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn retentions(store: &impl Store, after: &str, limit: usize) -> Result<Vec<Retention>, StoreFault> {
-    let from = if after.is_empty() { Vec::new() } else { [&key::text(after)[..], &[0]].concat() };
-    let rows = store.scan(Table::Retention, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, limit)?;
-    rows.iter().map(|row| Ok(Retention::of(decode(Table::Retention, &row.key, &row.value)?))).collect()
+pub fn retentions(
+    store: &impl Store,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<Retention>, StoreFault> {
+    let from = if after.is_empty() {
+        Vec::new()
+    } else {
+        [&key::text(after)[..], &[0]].concat()
+    };
+    let rows = store.scan(
+        Table::Retention,
+        KeyRange {
+            from: &from,
+            to: &key::prefix_end(&[]),
+        },
+        Direction::Ascending,
+        limit,
+    )?;
+    rows.iter()
+        .map(|row| {
+            Ok(Retention::of(decode(
+                Table::Retention,
+                &row.key,
+                &row.value,
+            )?))
+        })
+        .collect()
 }
 
 /// Returns the active holds within a tenant and the global ones, at most `limit` of each.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn holds(store: &impl Store, tenant: &str, limit: usize) -> Result<Vec<v1::HoldSummary>, StoreFault> {
+pub fn holds(
+    store: &impl Store,
+    tenant: &str,
+    limit: usize,
+) -> Result<Vec<v1::HoldSummary>, StoreFault> {
     let mut found = Vec::new();
     for tenant in ["*", tenant] {
         let from = key::text(tenant);
-        let rows = store.scan(Table::HeldTargets, KeyRange { from: &from, to: &key::prefix_end(&from) }, Direction::Ascending, limit)?;
+        let rows = store.scan(
+            Table::HeldTargets,
+            KeyRange {
+                from: &from,
+                to: &key::prefix_end(&from),
+            },
+            Direction::Ascending,
+            limit,
+        )?;
         for id in rows.iter().filter_map(|row| row.key.last_chunk::<8>()) {
             let row: HoldRow = row::read(store, Table::Holds, id)?.unwrap_or_default();
             found.push(row.summary(u64::from_be_bytes(*id)));

@@ -18,13 +18,22 @@ use crate::store::{Store, StoreFault, Table};
 /// Most entries that one lookup reads.
 const ENTRIES_MAX: u64 = 500_000;
 
-/// Returns a session and its descendants: the sessions that name it as their parent or that it spawned, and theirs. `None` if they are more
-/// than one erasure can name, or have more than 500,000 entries.
+/// Returns a session and its descendants: the sessions that name it as their parent or that it
+/// spawned, and theirs. `None` if they are more than one erasure can name, or have more than
+/// 500,000 entries.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn with_sub_agents(store: &impl Store, tenant: &str, session: &str) -> Result<Option<BTreeSet<String>>, StoreFault> {
-    let (mut found, mut queue, mut entries) = (BTreeSet::from([session.to_owned()]), vec![session.to_owned()], 0);
+pub fn with_sub_agents(
+    store: &impl Store,
+    tenant: &str,
+    session: &str,
+) -> Result<Option<BTreeSet<String>>, StoreFault> {
+    let (mut found, mut queue, mut entries) = (
+        BTreeSet::from([session.to_owned()]),
+        vec![session.to_owned()],
+        0,
+    );
     while let Some(parent) = queue.pop() {
         let mut candidates = BTreeSet::new();
         for dimension in [Dimension::ParentSession, Dimension::Session] {
@@ -35,8 +44,9 @@ pub fn with_sub_agents(store: &impl Store, tenant: &str, session: &str) -> Resul
             }
             for position in 0..list.count() {
                 let index = EntryIndex(list.index(position)?);
-                let parsed =
-                    entry::entry(store, index)?.and_then(|entry| ParsedEntry::parse(entry.into())).ok_or_else(|| damaged(index))?;
+                let parsed = entry::entry(store, index)?
+                    .and_then(|entry| ParsedEntry::parse(entry.into()))
+                    .ok_or_else(|| damaged(index))?;
                 let Some(event) = parsed.event else { continue };
                 candidates.extend(event.session.map(|session| session.session_id));
                 if let Some(v1::event::Body::SubAgentSpawned(spawned)) = event.body {
@@ -56,9 +66,19 @@ pub fn with_sub_agents(store: &impl Store, tenant: &str, session: &str) -> Resul
     Ok(Some(found))
 }
 
-fn is_child(store: &impl Store, tenant: &str, child: &str, parent: &str) -> Result<bool, StoreFault> {
+fn is_child(
+    store: &impl Store,
+    tenant: &str,
+    child: &str,
+    parent: &str,
+) -> Result<bool, StoreFault> {
     let key = key::scoped(tenant, child);
-    let Some(session) = row::read::<SessionRow>(store, Table::Sessions, &key)? else { return Ok(false) };
+    let Some(session) = row::read::<SessionRow>(store, Table::Sessions, &key)? else {
+        return Ok(false);
+    };
     let spawns = row::read::<SpawnsRow>(store, Table::Spawns, &key)?.unwrap_or_default();
-    Ok(session.parent == parent || spawns.above(Some(&session.agent_id)).any(|spawner| spawner == parent))
+    Ok(session.parent == parent
+        || spawns
+            .above(Some(&session.agent_id))
+            .any(|spawner| spawner == parent))
 }

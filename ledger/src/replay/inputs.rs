@@ -23,9 +23,24 @@ impl ReplayEntry {
     /// Parses the exact bytes of an entry. The replay reports one that cannot be read.
     #[must_use]
     pub fn parse(exact: Bytes) -> Self {
-        let v1::EntryCore { committed_unix_ns, body, .. } = entry::parse(&exact).map(|(_, core)| core).unwrap_or_default();
-        let event = if let Some(Body::Event(recorded)) = &body { Some(PreparedEvent::new(recorded.event.clone())) } else { None };
-        Self { exact, time: UnixNanos(committed_unix_ns), body, event }
+        let v1::EntryCore {
+            committed_unix_ns,
+            body,
+            ..
+        } = entry::parse(&exact)
+            .map(|(_, core)| core)
+            .unwrap_or_default();
+        let event = if let Some(Body::Event(recorded)) = &body {
+            Some(PreparedEvent::new(recorded.event.clone()))
+        } else {
+            None
+        };
+        Self {
+            exact,
+            time: UnixNanos(committed_unix_ns),
+            body,
+            event,
+        }
     }
 }
 
@@ -41,13 +56,18 @@ pub(super) struct Signature {
 pub struct CheckedSignatures(pub(super) Vec<Signature>);
 
 impl CheckedSignatures {
-    /// Verifies statements of the log `origin`. The replay checks one again if it fails here, or differs from what its entries give.
+    /// Verifies statements of the log `origin`. The replay checks one again if it fails here, or
+    /// differs from what its entries give.
     #[must_use]
     pub fn check(statements: Vec<v1::BatchStatement>, origin: &str) -> Self {
         let origin = Arc::<str>::from(origin);
         let check = |statement: v1::BatchStatement| {
-            let is_valid = PreparedBatch::with_statement(statement.clone(), Vec::new(), &origin).is_ok();
-            Signature { statement, verified_for: is_valid.then(|| Arc::clone(&origin)) }
+            let is_valid =
+                PreparedBatch::with_statement(statement.clone(), Vec::new(), &origin).is_ok();
+            Signature {
+                statement,
+                verified_for: is_valid.then(|| Arc::clone(&origin)),
+            }
         };
         Self(statements.into_iter().map(check).collect())
     }

@@ -42,13 +42,19 @@ impl Consequence {
     ];
 
     fn parse(text: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(name, _)| *name == text).map(|(_, it)| *it)
+        Self::ALL
+            .iter()
+            .find(|(name, _)| *name == text)
+            .map(|(_, it)| *it)
     }
 
     /// Returns the name that the annotation has.
     #[must_use]
     pub fn name(self) -> &'static str {
-        Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
+        Self::ALL
+            .iter()
+            .find(|(_, it)| *it == self)
+            .map_or("", |(name, _)| name)
     }
 
     pub(crate) fn denies(self) -> bool {
@@ -86,7 +92,8 @@ pub struct Rule {
     pub consequence: Consequence,
     /// `@severity`.
     pub severity: v1::Severity,
-    /// `@on_error`. By default, an error in a critical rule has the rule's own consequence, and an error in any other rule alerts.
+    /// `@on_error`. By default, an error in a critical rule has the rule's own consequence, and an
+    /// error in any other rule alerts.
     pub on_error: Consequence,
     /// `@mode`.
     pub mode: Mode,
@@ -94,7 +101,8 @@ pub struct Rule {
     pub asi: String,
     /// `@description`.
     pub description: String,
-    /// `@with_identities`: containing a session also contains the credentials and agent instances that it uses.
+    /// `@with_identities`: containing a session also contains the credentials and agent instances
+    /// that it uses.
     pub with_identities: bool,
 }
 
@@ -103,7 +111,18 @@ impl Rule {
     pub(super) fn read(policy: &Policy) -> Result<Self, Vec<RuleFault>> {
         let mut faults = Vec::new();
         for (name, _) in policy.annotations() {
-            if !["id", "containment", "severity", "on_error", "asi", "mode", "description", "with_identities"].contains(&name) {
+            if ![
+                "id",
+                "containment",
+                "severity",
+                "on_error",
+                "asi",
+                "mode",
+                "description",
+                "with_identities",
+            ]
+            .contains(&name)
+            {
                 faults.push(RuleFault::UnknownAnnotation(name.to_owned()));
             }
         }
@@ -116,7 +135,11 @@ impl Rule {
             let text = policy.annotation(name)?;
             let parsed = Consequence::parse(text);
             if parsed.is_none() {
-                faults.push(RuleFault::BadValue { name, value: text.to_owned(), allowed: Self::consequences() });
+                faults.push(RuleFault::BadValue {
+                    name,
+                    value: text.to_owned(),
+                    allowed: Self::consequences(),
+                });
             }
             Some(parsed.unwrap_or(Consequence::Alert))
         };
@@ -129,7 +152,11 @@ impl Rule {
             None | Some("enforce") => Mode::Enforce,
             Some("observe") => Mode::Observe,
             Some(other) => {
-                faults.push(RuleFault::BadValue { name: "mode", value: other.to_owned(), allowed: "enforce, observe".to_owned() });
+                faults.push(RuleFault::BadValue {
+                    name: "mode",
+                    value: other.to_owned(),
+                    allowed: "enforce, observe".to_owned(),
+                });
                 Mode::Enforce
             }
         };
@@ -137,7 +164,11 @@ impl Rule {
             None | Some("false") => false,
             Some("true") => true,
             Some(other) => {
-                faults.push(RuleFault::BadValue { name: "with_identities", value: other.to_owned(), allowed: "true, false".to_owned() });
+                faults.push(RuleFault::BadValue {
+                    name: "with_identities",
+                    value: other.to_owned(),
+                    allowed: "true, false".to_owned(),
+                });
                 false
             }
         };
@@ -145,10 +176,23 @@ impl Rule {
             return Err(faults);
         }
         let consequence = consequence.unwrap_or(Consequence::Alert);
-        let by_default = if severity == v1::Severity::Critical { consequence } else { Consequence::Alert };
+        let by_default = if severity == v1::Severity::Critical {
+            consequence
+        } else {
+            Consequence::Alert
+        };
         let text = |name| policy.annotation(name).unwrap_or_default().to_owned();
         let on_error = on_error.unwrap_or(by_default);
-        Ok(Self { id, consequence, severity, on_error, mode, asi: text("asi"), description: text("description"), with_identities })
+        Ok(Self {
+            id,
+            consequence,
+            severity,
+            on_error,
+            mode,
+            asi: text("asi"),
+            description: text("description"),
+            with_identities,
+        })
     }
 
     fn consequences() -> String {
@@ -165,7 +209,11 @@ fn severity(policy: &Policy, faults: &mut Vec<RuleFault>) -> v1::Severity {
         Some("critical") => v1::Severity::Critical,
         Some(other) => {
             let allowed = "info, low, medium, high, critical".to_owned();
-            faults.push(RuleFault::BadValue { name: "severity", value: other.to_owned(), allowed });
+            faults.push(RuleFault::BadValue {
+                name: "severity",
+                value: other.to_owned(),
+                allowed,
+            });
             v1::Severity::Unspecified
         }
         None => {

@@ -1,4 +1,5 @@
-//! The attributes available to rules, each read from the fact of the same name, and the schema derived from them.
+//! The attributes available to rules, each read from the fact of the same name, and the schema
+//! derived from them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -44,18 +45,21 @@ impl std::fmt::Debug for Attribute {
 }
 
 impl Attribute {
-    /// Reads the attribute. One that is absent reads as zero: validation ensures that no rule looks at it.
+    /// Reads the attribute. One that is absent reads as zero: validation ensures that no rule looks
+    /// at it.
     #[inline]
     pub(super) fn read<'a>(&self, facts: &'a Facts) -> AttributeValue<'a> {
         match self.read {
             Accessor::Bool(read) => AttributeValue::Bool(read(facts)),
-            Accessor::Long(read) => AttributeValue::Long(i64::try_from(read(facts).min(COUNT_MAX)).unwrap_or(i64::MAX)),
+            Accessor::Long(read) => {
+                AttributeValue::Long(i64::try_from(read(facts).min(COUNT_MAX)).unwrap_or(i64::MAX))
+            }
             Accessor::Text(read) => AttributeValue::Text(read(facts)),
             Accessor::Set(read) => AttributeValue::Set(read(facts)),
             Accessor::OptionalBool(read) => AttributeValue::Bool(read(facts).unwrap_or(false)),
-            Accessor::OptionalLong(read) => {
-                AttributeValue::Long(i64::try_from(read(facts).unwrap_or(0).min(COUNT_MAX)).unwrap_or(i64::MAX))
-            }
+            Accessor::OptionalLong(read) => AttributeValue::Long(
+                i64::try_from(read(facts).unwrap_or(0).min(COUNT_MAX)).unwrap_or(i64::MAX),
+            ),
         }
     }
 
@@ -78,7 +82,10 @@ impl Attribute {
             AttributeValue::Bool(it) => RestrictedExpression::new_bool(it),
             AttributeValue::Long(it) => RestrictedExpression::new_long(it),
             AttributeValue::Text(it) => RestrictedExpression::new_string(it.to_owned()),
-            AttributeValue::Set(it) => RestrictedExpression::new_set(it.iter().map(|one| RestrictedExpression::new_string(one.clone()))),
+            AttributeValue::Set(it) => RestrictedExpression::new_set(
+                it.iter()
+                    .map(|one| RestrictedExpression::new_string(one.clone())),
+            ),
         }
     }
 
@@ -134,21 +141,35 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
 /// The schema of apply version 3, in Cedar's own notation.
 pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter()));
 
-/// The schema without the optional attributes, as earlier versions have it. It is part of the digest of every rule set, so a set keeps its
-/// digest across an upgrade.
-pub(crate) static BASE_SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter().filter(|it| !it.is_optional())));
+/// The schema without the optional attributes, as earlier versions have it. It is part of the
+/// digest of every rule set, so a set keeps its digest across an upgrade.
+pub(crate) static BASE_SCHEMA: LazyLock<String> =
+    LazyLock::new(|| schema(ATTRIBUTES.iter().filter(|it| !it.is_optional())));
 
 fn schema<'a>(attributes: impl Iterator<Item = &'a Attribute>) -> String {
     let sorted: BTreeMap<&str, &Attribute> = attributes.map(|it| (it.name, it)).collect();
     let mut schema = String::from("entity Agent;\nentity Session;\ntype Facts = {\n");
     for (name, attribute) in sorted {
         // Writing to a string does not fail.
-        let _ = writeln!(schema, "  {name}{}: {},", if attribute.is_optional() { "?" } else { "" }, attribute.cedar_type());
+        let _ = writeln!(
+            schema,
+            "  {name}{}: {},",
+            if attribute.is_optional() { "?" } else { "" },
+            attribute.cedar_type()
+        );
     }
     schema.push_str("};\naction intent;\naction report;\n");
     for (action, intent) in ACTIONS {
-        let group = if intent == Intent::Yes { "intent" } else { "report" };
-        let _ = writeln!(schema, "action {action} in [{group}] appliesTo {{ principal: [Agent], resource: [Session], context: Facts }};");
+        let group = if intent == Intent::Yes {
+            "intent"
+        } else {
+            "report"
+        };
+        let _ = writeln!(
+            schema,
+            "action {action} in [{group}] appliesTo {{ principal: [Agent], resource: [Session], \
+             context: Facts }};"
+        );
     }
     schema
 }

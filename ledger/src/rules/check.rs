@@ -1,10 +1,14 @@
-//! Validates a rule set before activation. An invalid set is refused whole, with the location and reason of every fault.
+//! Validates a rule set before activation. An invalid set is refused whole, with the location and
+//! reason of every fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr as _;
 use std::sync::LazyLock;
 
-use cedar_policy::{ActionConstraint, Effect, Entities, EntityTypeName, EntityUid, Policy, PolicySet, Schema, ValidationMode, Validator};
+use cedar_policy::{
+    ActionConstraint, Effect, Entities, EntityTypeName, EntityUid, Policy, PolicySet, Schema,
+    ValidationMode, Validator,
+};
 use miette::Diagnostic;
 
 use super::annotations::Rule;
@@ -12,7 +16,9 @@ use super::attributes::{ATTRIBUTES, BASE_SCHEMA, SCHEMA};
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use super::policy_id;
 use super::statement::statements;
-use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX};
+use crate::limits::{
+    BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX,
+};
 
 /// The parts of a validated rule set.
 #[derive(Debug)]
@@ -33,14 +39,18 @@ struct CedarEnvironment {
     permit: Policy,
 }
 
-static FRAME: LazyLock<Result<CedarEnvironment, String>> = LazyLock::new(|| CedarEnvironment::new().map_err(|error| error.to_string()));
+static FRAME: LazyLock<Result<CedarEnvironment, String>> =
+    LazyLock::new(|| CedarEnvironment::new().map_err(|error| error.to_string()));
 
 impl CedarEnvironment {
     fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let (schema, _) = Schema::from_cedarschema_str(&SCHEMA)?;
         let (base_schema, _) = Schema::from_cedarschema_str(&BASE_SCHEMA)?;
         let groups = schema.action_entities()?;
-        let permit = Policy::parse(Some(policy_id("built-in/permit")), "permit(principal, action, resource);")?;
+        let permit = Policy::parse(
+            Some(policy_id("built-in/permit")),
+            "permit(principal, action, resource);",
+        )?;
         Ok(Self {
             schema,
             base_schema,
@@ -53,17 +63,28 @@ impl CedarEnvironment {
 }
 
 fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
-    vec![RuleProblem { line: 0, column: 0, rule: String::new(), fault }]
+    vec![RuleProblem {
+        line: 0,
+        column: 0,
+        rule: String::new(),
+        fault,
+    }]
 }
 
 fn frame() -> Result<&'static CedarEnvironment, Vec<RuleProblem>> {
-    FRAME.as_ref().map_err(|error| of_set(RuleFault::Schema(error.clone())))
+    FRAME
+        .as_ref()
+        .map_err(|error| of_set(RuleFault::Schema(error.clone())))
 }
 
 /// Reads a text and checks everything that can be checked without facts.
 pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
     let frame = frame()?;
-    let (bytes_max, rules_max) = if version >= 3 { (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX) } else { (RULES_BYTES_MAX, RULES_MAX) };
+    let (bytes_max, rules_max) = if version >= 3 {
+        (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX)
+    } else {
+        (RULES_BYTES_MAX, RULES_MAX)
+    };
     if text.len() > bytes_max {
         return Err(of_set(RuleFault::TooLong(text.len())));
     }
@@ -71,8 +92,12 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
     if let Some(problem) = statements.iter().find_map(|it| it.too_large(text)) {
         return Err(vec![problem]);
     }
-    let set = PolicySet::from_str(text)
-        .map_err(|errors| errors.iter().map(|error| problem(text, "", error, RuleFault::Syntax)).collect::<Vec<_>>())?;
+    let set = PolicySet::from_str(text).map_err(|errors| {
+        errors
+            .iter()
+            .map(|error| problem(text, "", error, RuleFault::Syntax))
+            .collect::<Vec<_>>()
+    })?;
     if set.templates().next().is_some() {
         return Err(of_set(RuleFault::Template));
     }
@@ -99,20 +124,40 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
             Err(of_annotations) => faults.extend(of_annotations),
         }
         let (line, column) = line_and_column(text, start);
-        problems.extend(faults.into_iter().map(|fault| RuleProblem { line, column, rule: id.clone(), fault }));
+        problems.extend(faults.into_iter().map(|fault| RuleProblem {
+            line,
+            column,
+            rule: id.clone(),
+            fault,
+        }));
     }
     if problems.is_empty() {
-        problems = against_schema(if version >= 3 { &frame.schema } else { &frame.base_schema }, text, &found);
+        problems = against_schema(
+            if version >= 3 {
+                &frame.schema
+            } else {
+                &frame.base_schema
+            },
+            text,
+            &found,
+        );
     }
     problems.sort_by_key(|it| (it.line, it.column, it.fault.to_string()));
     if !problems.is_empty() {
         return Err(problems);
     }
-    Ok(CheckedRules { policies: found, groups: frame.groups.clone(), agent: frame.agent.clone(), session: frame.session.clone() })
+    Ok(CheckedRules {
+        policies: found,
+        groups: frame.groups.clone(),
+        agent: frame.agent.clone(),
+        session: frame.session.clone(),
+    })
 }
 
 fn number(id: &str) -> usize {
-    id.strip_prefix("policy").and_then(|number| number.parse().ok()).unwrap_or(usize::MAX)
+    id.strip_prefix("policy")
+        .and_then(|number| number.parse().ok())
+        .unwrap_or(usize::MAX)
 }
 
 fn of_policy(policy: &Policy) -> Vec<RuleFault> {
@@ -132,7 +177,8 @@ fn of_policy(policy: &Policy) -> Vec<RuleFault> {
     faults
 }
 
-/// Returns how deep the expressions of a policy nest: in Cedar's JSON each level is an operator and its operands.
+/// Returns how deep the expressions of a policy nest: in Cedar's JSON each level is an operator and
+/// its operands.
 fn depth(json: &serde_json::Value) -> usize {
     fn levels(value: &serde_json::Value) -> usize {
         match value {
@@ -141,8 +187,17 @@ fn depth(json: &serde_json::Value) -> usize {
             _ => 0,
         }
     }
-    let conditions = json.get("conditions").and_then(|it| it.as_array()).map_or(&[][..], Vec::as_slice);
-    conditions.iter().filter_map(|it| it.get("body")).map(levels).max().unwrap_or(0).div_ceil(2)
+    let conditions = json
+        .get("conditions")
+        .and_then(|it| it.as_array())
+        .map_or(&[][..], Vec::as_slice);
+    conditions
+        .iter()
+        .filter_map(|it| it.get("body"))
+        .map(levels)
+        .max()
+        .unwrap_or(0)
+        .div_ceil(2)
 }
 
 fn against_schema(schema: &Schema, text: &str, found: &[(Policy, Rule)]) -> Vec<RuleProblem> {
@@ -159,24 +214,41 @@ fn against_schema(schema: &Schema, text: &str, found: &[(Policy, Rule)]) -> Vec<
 }
 
 /// Converts a Cedar diagnostic into a problem with its location.
-fn problem(text: &str, rule: &str, error: &(impl Diagnostic + ?Sized), fault: impl FnOnce(String) -> RuleFault) -> RuleProblem {
+fn problem(
+    text: &str,
+    rule: &str,
+    error: &(impl Diagnostic + ?Sized),
+    fault: impl FnOnce(String) -> RuleFault,
+) -> RuleProblem {
     let label = error.labels().and_then(|mut labels| labels.next());
     let (line, column) = label.map_or((0, 0), |label| line_and_column(text, label.offset()));
     let said = error.to_string();
     // The rule is named already.
-    let said = said.strip_prefix(&format!("for policy `{rule}`, ")).unwrap_or(&said);
-    let help = error.help().map(|help| format!(" ({help})")).unwrap_or_default();
-    RuleProblem { line, column, rule: rule.to_owned(), fault: fault(format!("{said}{help}")) }
+    let said = said
+        .strip_prefix(&format!("for policy `{rule}`, "))
+        .unwrap_or(&said);
+    let help = error
+        .help()
+        .map(|help| format!(" ({help})"))
+        .unwrap_or_default();
+    RuleProblem {
+        line,
+        column,
+        rule: rule.to_owned(),
+        fault: fault(format!("{said}{help}")),
+    }
 }
 
 impl CheckedRules {
     pub(super) fn action(&self, name: &str) -> Result<EntityUid, Vec<RuleProblem>> {
-        EntityUid::from_str(&format!("Action::\"{name}\"")).map_err(|error| of_set(RuleFault::Schema(error.to_string())))
+        EntityUid::from_str(&format!("Action::\"{name}\""))
+            .map_err(|error| of_set(RuleFault::Schema(error.to_string())))
     }
 
     /// Puts a policy beside the permit that lets everything else through.
     pub(super) fn with_permit(&self, policy: &Policy) -> Result<PolicySet, Vec<RuleProblem>> {
-        PolicySet::from_policies([policy.clone(), frame()?.permit.clone()]).map_err(|error| of_set(RuleFault::Syntax(error.to_string())))
+        PolicySet::from_policies([policy.clone(), frame()?.permit.clone()])
+            .map_err(|error| of_set(RuleFault::Syntax(error.to_string())))
     }
 }
 
@@ -190,26 +262,33 @@ pub(super) fn applies(policy: &Policy, action: &EntityUid, groups: &Entities) ->
     }
 }
 
-/// Returns the attributes of the context that a policy reads; all of them where it uses the context as a whole.
+/// Returns the attributes of the context that a policy reads; all of them where it uses the context
+/// as a whole.
 pub(super) fn attributes_read(policy: &Policy) -> BTreeSet<&'static str> {
     let mut read = BTreeSet::new();
     match policy.to_json() {
         Ok(json) => collect(&json, &mut read),
         Err(_) => return ATTRIBUTES.iter().map(|it| it.name).collect(),
     }
-    let by_name: BTreeMap<&str, &'static str> = ATTRIBUTES.iter().map(|it| (it.name, it.name)).collect();
+    let by_name: BTreeMap<&str, &'static str> =
+        ATTRIBUTES.iter().map(|it| (it.name, it.name)).collect();
     if read.contains("") {
         return by_name.into_values().collect();
     }
-    read.iter().filter_map(|name| by_name.get(name.as_str()).copied()).collect()
+    read.iter()
+        .filter_map(|name| by_name.get(name.as_str()).copied())
+        .collect()
 }
 
-/// Collects `context.NAME` and `context has NAME`; the empty name stands for the context without one.
+/// Collects `context.NAME` and `context has NAME`; the empty name stands for the context without
+/// one.
 fn collect(json: &serde_json::Value, read: &mut BTreeSet<String>) {
     match json {
         serde_json::Value::Object(fields) => {
-            if let (Some(left), Some(attribute)) = (fields.get("left"), fields.get("attr").and_then(|it| it.as_str()))
-                && is_context(left)
+            if let (Some(left), Some(attribute)) = (
+                fields.get("left"),
+                fields.get("attr").and_then(|it| it.as_str()),
+            ) && is_context(left)
             {
                 read.insert(attribute.to_owned());
             } else if is_context(json) {

@@ -2,7 +2,9 @@
 
 use thiserror::Error;
 
-use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, RULE_BYTES_MAX, RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX};
+use crate::limits::{
+    BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, RULE_BYTES_MAX, RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX,
+};
 
 /// What is wrong with a rule set, and where.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -54,7 +56,10 @@ pub enum RuleFault {
     #[error("`@{0}` is missing")]
     MissingAnnotation(&'static str),
     /// An unknown annotation.
-    #[error("`@{0}` is not an annotation of rules; these are id, containment, severity, on_error, asi, mode, description, with_identities")]
+    #[error(
+        "`@{0}` is not an annotation of rules; these are id, containment, severity, on_error, \
+         asi, mode, description, with_identities"
+    )]
     UnknownAnnotation(String),
     /// An annotation has an invalid value.
     #[error("`@{name}({value:?})` must be one of: {allowed}")]
@@ -76,15 +81,24 @@ pub enum RuleFault {
     #[error("the rule has {0} bytes, and the limit is {RULE_BYTES_MAX}")]
     RuleTooLong(usize),
     /// There are too many rules.
-    #[error("the set has {0} rules, and the limit is {RULES_MAX}, or {BUNDLE_RULES_MAX} from apply version 3 on")]
+    #[error(
+        "the set has {0} rules, and the limit is {RULES_MAX}, or {BUNDLE_RULES_MAX} from apply \
+         version 3 on"
+    )]
     TooMany(usize),
     /// The text is too long.
-    #[error("the set has {0} bytes, and the limit is {RULES_BYTES_MAX}, or {BUNDLE_BYTES_MAX} from apply version 3 on")]
+    #[error(
+        "the set has {0} bytes, and the limit is {RULES_BYTES_MAX}, or {BUNDLE_BYTES_MAX} from \
+         apply version 3 on"
+    )]
     TooLong(usize),
 }
 
 pub(super) fn line_and_column(text: &str, offset: usize) -> (usize, usize) {
     let before = text.get(..offset).unwrap_or(text);
     let line_start = before.rfind('\n').map_or(0, |at| at + 1);
-    (before.matches('\n').count() + 1, before.len() - line_start + 1)
+    (
+        before.matches('\n').count() + 1,
+        before.len() - line_start + 1,
+    )
 }

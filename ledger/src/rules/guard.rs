@@ -1,8 +1,9 @@
 //! A cheap prefilter that rules out non-matching rules without calling the engine.
 //!
-//! A guard is the part of a rule's conditions that can be decided without the engine: comparisons of facts with constants, and their
-//! connectives. It rules a match out only if the engine would find the conditions false without an error. Operands are evaluated in the
-//! engine's order, and anything unsupported or fallible is left to the engine.
+//! A guard is the part of a rule's conditions that can be decided without the engine: comparisons
+//! of facts with constants, and their connectives. It rules a match out only if the engine would
+//! find the conditions false without an error. Operands are evaluated in the engine's order, and
+//! anything unsupported or fallible is left to the engine.
 
 use cedar_policy::Policy;
 use proofline_proto::v1::Facts;
@@ -56,10 +57,19 @@ enum Operand {
 impl Guard {
     /// Reads the conditions of a policy.
     pub(super) fn of(policy: &Policy) -> Self {
-        let mut guard = Self { steps: Vec::new(), first: Next::Engine };
+        let mut guard = Self {
+            steps: Vec::new(),
+            first: Next::Engine,
+        };
         let json = policy.to_json().unwrap_or_default();
         // Built in reverse, because a step refers to its successors.
-        for condition in json.get("conditions").and_then(Json::as_array).into_iter().flatten().rev() {
+        for condition in json
+            .get("conditions")
+            .and_then(Json::as_array)
+            .into_iter()
+            .flatten()
+            .rev()
+        {
             guard.first = match condition.get("kind").and_then(Json::as_str) {
                 Some("when") => guard.add(condition.get("body"), guard.first, Next::RuledOut),
                 Some("unless") => guard.add(condition.get("body"), Next::RuledOut, guard.first),
@@ -71,14 +81,28 @@ impl Guard {
 
     /// Adds the steps of an expression, and returns the first. Short-circuits as the engine does.
     fn add(&mut self, json: Option<&Json>, if_true: Next, if_false: Next) -> Next {
-        let Some(json) = json else { return Next::Engine };
-        let Some((operator, of)) = json.as_object().filter(|it| it.len() == 1).and_then(|it| it.iter().next()) else { return Next::Engine };
+        let Some(json) = json else {
+            return Next::Engine;
+        };
+        let Some((operator, of)) = json
+            .as_object()
+            .filter(|it| it.len() == 1)
+            .and_then(|it| it.iter().next())
+        else {
+            return Next::Engine;
+        };
         let (left, right) = (of.get("left"), of.get("right"));
-        let compare = |test: fn(Operand, Operand) -> Test| Some(test(Operand::read(left?)?, Operand::read(right?)?));
+        let compare = |test: fn(Operand, Operand) -> Test| {
+            Some(test(Operand::read(left?)?, Operand::read(right?)?))
+        };
         let test = match operator.as_str() {
             "&&" | "||" => {
                 let right = self.add(right, if_true, if_false);
-                return if operator == "&&" { self.add(left, right, if_false) } else { self.add(left, if_true, right) };
+                return if operator == "&&" {
+                    self.add(left, right, if_false)
+                } else {
+                    self.add(left, if_true, right)
+                };
             }
             "!" => return self.add(of.get("arg"), if_false, if_true),
             "==" | "!=" => compare(Test::Equal),
@@ -90,9 +114,19 @@ impl Guard {
             "has" => attribute(of).map(Test::Has),
             _ => Operand::read(json).map(Test::Flag),
         };
-        let Some(test) = test else { return Next::Engine };
-        let (if_true, if_false) = if operator == "!=" { (if_false, if_true) } else { (if_true, if_false) };
-        self.steps.push(Step { test, if_true, if_false });
+        let Some(test) = test else {
+            return Next::Engine;
+        };
+        let (if_true, if_false) = if operator == "!=" {
+            (if_false, if_true)
+        } else {
+            (if_true, if_false)
+        };
+        self.steps.push(Step {
+            test,
+            if_true,
+            if_false,
+        });
         Next::Step(self.steps.len() - 1)
     }
 
@@ -103,7 +137,9 @@ impl Guard {
         while let Next::Step(at) = next
             && let Some(step) = self.steps.get(at)
         {
-            next = step.test.holds(facts).map_or(Next::Engine, |holds| if holds { step.if_true } else { step.if_false });
+            next = step.test.holds(facts).map_or(Next::Engine, |holds| {
+                if holds { step.if_true } else { step.if_false }
+            });
         }
         !matches!(next, Next::RuledOut)
     }
@@ -134,7 +170,9 @@ impl Test {
                 _ => None,
             },
             Self::Contains(set, member) => match (set.value(facts), member.value(facts)) {
-                (AttributeValue::Set(set), AttributeValue::Text(member)) => Some(set.iter().any(|it| it == member)),
+                (AttributeValue::Set(set), AttributeValue::Text(member)) => {
+                    Some(set.iter().any(|it| it == member))
+                }
                 _ => None,
             },
         }
@@ -153,7 +191,10 @@ impl Operand {
                 Json::Null | Json::Array(_) | Json::Object(_) => None,
             },
             "Set" => {
-                let texts = of.as_array()?.iter().map(|it| Some(it.get("Value")?.as_str()?.to_owned()));
+                let texts = of
+                    .as_array()?
+                    .iter()
+                    .map(|it| Some(it.get("Value")?.as_str()?.to_owned()));
                 texts.collect::<Option<_>>().map(Self::Texts)
             }
             _ => None,
@@ -189,7 +230,8 @@ mod tests {
     use super::super::RuleSet;
     use super::*;
 
-    /// Rules that could mislead a guard: errors before and after a false condition, every kind of operator, and some unsupported ones.
+    /// Rules that could mislead a guard: errors before and after a false condition, every kind of
+    /// operator, and some unsupported ones.
     const TRAPS: &str = r#"
         @id("errs-first") @containment("deny") @severity("low") forbid(principal, action, resource)
             when { context.session_calls * 9223372036854775807 * 2 > 0 && context.tainted };
@@ -212,14 +254,27 @@ mod tests {
     fn message(values: &[u8]) -> Facts {
         let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
         let facts = pool.get_message_by_name("proofline.v1.Facts").unwrap();
-        let texts = ["", "a", "b", "production", "resource_delete", "model_call", "profile", "mcp"];
+        let texts = [
+            "",
+            "a",
+            "b",
+            "production",
+            "resource_delete",
+            "model_call",
+            "profile",
+            "mcp",
+        ];
         let numbers = [0, 1, 2, 3, 6, 22, 1_000, u64::MAX];
         let mut message = DynamicMessage::new(facts.clone());
         for (field, value) in facts.fields().zip(values.iter().cycle()) {
             let at = usize::from(*value) % 8;
-            let text = |at: usize| Value::String(texts.get(at % 8).copied().unwrap_or_default().to_owned());
+            let text = |at: usize| {
+                Value::String(texts.get(at % 8).copied().unwrap_or_default().to_owned())
+            };
             let value = match field.kind() {
-                Kind::String if field.is_list() => Value::List((0..at % 3).map(|more| text(at + more)).collect()),
+                Kind::String if field.is_list() => {
+                    Value::List((0..at % 3).map(|more| text(at + more)).collect())
+                }
                 Kind::String => text(at),
                 Kind::Bool => Value::Bool(at % 2 == 0),
                 Kind::Uint64 => Value::U64(numbers.get(at).copied().unwrap_or_default()),
@@ -254,7 +309,14 @@ mod tests {
         let rules = RuleSet::parse(include_str!("../../../client/rules/proofline.cedar")).unwrap();
         let quiet = super::super::unremarkable("tool_call");
         let of = rules.by_action.get("tool_call").unwrap();
-        let asked: Vec<_> = rules.of_action(of).filter(|it| it.guard.may_match(&quiet)).map(|it| it.id.as_str()).collect();
-        assert!(asked.is_empty(), "the engine is asked about an event of which nothing is to be said: {asked:?}");
+        let asked: Vec<_> = rules
+            .of_action(of)
+            .filter(|it| it.guard.may_match(&quiet))
+            .map(|it| it.id.as_str())
+            .collect();
+        assert!(
+            asked.is_empty(),
+            "the engine is asked about an event of which nothing is to be said: {asked:?}"
+        );
     }
 }

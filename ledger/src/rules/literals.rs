@@ -1,4 +1,5 @@
-//! Finds comparisons that can never hold, because no event has the text that they name. They are warnings: such a rule is still valid.
+//! Finds comparisons that can never hold, because no event has the text that they name. They are
+//! warnings: such a rule is still valid.
 
 use proofline_proto::v1;
 use serde_json::Value as Json;
@@ -29,17 +30,29 @@ impl RuleSet {
     pub fn impossible_literals(&self) -> Vec<ImpossibleLiteral> {
         let mut found = Vec::new();
         for candidate in &self.candidates {
-            let policies: Vec<_> =
-                super::on_deep_stack(|| candidate.policies.policies().filter_map(|policy| policy.to_json().ok()).collect());
+            let policies: Vec<_> = super::on_deep_stack(|| {
+                candidate
+                    .policies
+                    .policies()
+                    .filter_map(|policy| policy.to_json().ok())
+                    .collect()
+            });
             let mut pending: Vec<&Json> = policies.iter().collect();
             while let Some(json) = pending.pop() {
                 pending.extend(json.as_array().into_iter().flatten().rev());
                 for (operator, operands) in json.as_object().into_iter().flatten() {
                     pending.push(operands);
-                    found.extend(comparisons(operator, operands).into_iter().filter_map(|(fact, literal)| {
-                        let hint = hint(fact, literal)?;
-                        Some(ImpossibleLiteral { rule: candidate.id.clone(), fact: fact.to_owned(), literal: literal.to_owned(), hint })
-                    }));
+                    found.extend(comparisons(operator, operands).into_iter().filter_map(
+                        |(fact, literal)| {
+                            let hint = hint(fact, literal)?;
+                            Some(ImpossibleLiteral {
+                                rule: candidate.id.clone(),
+                                fact: fact.to_owned(),
+                                literal: literal.to_owned(),
+                                hint,
+                            })
+                        },
+                    ));
                 }
             }
         }
@@ -50,15 +63,35 @@ impl RuleSet {
 /// Returns each fact that an operator compares with a text, on either side.
 fn comparisons<'a>(operator: &str, operands: &'a Json) -> Vec<(&'a str, &'a str)> {
     let sides = operands.get("left").zip(operands.get("right"));
-    let Some((left, right)) = sides.filter(|_| ["==", "!=", "contains", "containsAll", "containsAny"].contains(&operator)) else {
+    let Some((left, right)) = sides
+        .filter(|_| ["==", "!=", "contains", "containsAll", "containsAny"].contains(&operator))
+    else {
         return Vec::new();
     };
     let pairs = |(one, other): (&'a Json, &'a Json)| {
-        let fact = one.get(".").filter(|of| of.pointer("/left/Var").is_some_and(|name| name == "context"))?.get("attr")?.as_str()?;
-        let elements = other.get("Set").and_then(Json::as_array).map_or(std::slice::from_ref(other), Vec::as_slice);
-        Some(elements.iter().filter_map(move |element| Some((fact, element.get("Value")?.as_str()?))))
+        let fact = one
+            .get(".")
+            .filter(|of| {
+                of.pointer("/left/Var")
+                    .is_some_and(|name| name == "context")
+            })?
+            .get("attr")?
+            .as_str()?;
+        let elements = other
+            .get("Set")
+            .and_then(Json::as_array)
+            .map_or(std::slice::from_ref(other), Vec::as_slice);
+        Some(
+            elements
+                .iter()
+                .filter_map(move |element| Some((fact, element.get("Value")?.as_str()?))),
+        )
     };
-    [(left, right), (right, left)].into_iter().filter_map(pairs).flatten().collect()
+    [(left, right), (right, left)]
+        .into_iter()
+        .filter_map(pairs)
+        .flatten()
+        .collect()
 }
 
 /// `None` if the fact can have this value.
@@ -73,16 +106,30 @@ fn hint(fact: &str, literal: &str) -> Option<String> {
         "server" | "session_tool_names" | "tool" => {
             let name = literal.strip_prefix("mcp__")?;
             let (server, tool) = name.split_once("__").unwrap_or((name, "NAME"));
-            return Some(format!("an agent's name for a tool is recorded in two parts: the server is {server:?}, and the tool {tool:?}"));
+            return Some(format!(
+                "an agent's name for a tool is recorded in two parts: the server is {server:?}, \
+                 and the tool {tool:?}"
+            ));
         }
         _ => return None,
     };
-    let listed = || values.iter().filter(|value| !value.is_empty()).copied().collect::<Vec<_>>().join(", ");
-    (!literal.is_empty() && !values.contains(&literal)).then(|| format!("its values are {}", listed()))
+    let listed = || {
+        values
+            .iter()
+            .filter(|value| !value.is_empty())
+            .copied()
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    (!literal.is_empty() && !values.contains(&literal))
+        .then(|| format!("its values are {}", listed()))
 }
 
 fn names<T: TryFrom<i32>>(name: fn(T) -> &'static str) -> Vec<&'static str> {
-    let mut names: Vec<_> = ENUM_NUMBERS.filter_map(|number| T::try_from(number).ok()).map(name).collect();
+    let mut names: Vec<_> = ENUM_NUMBERS
+        .filter_map(|number| T::try_from(number).ok())
+        .map(name)
+        .collect();
     names.dedup();
     names
 }
@@ -93,20 +140,41 @@ mod tests {
     use super::*;
 
     fn literals(condition: &str) -> Vec<String> {
-        let rule =
-            format!(r#"@id("a") @containment("deny") @severity("high") forbid(principal, action, resource) when {{ {condition} }};"#);
-        RuleSet::parse(&rule).unwrap().impossible_literals().into_iter().map(|found| found.literal).collect()
+        let rule = format!(
+            r#"@id("a") @containment("deny") @severity("high") forbid(principal, action, resource) when {{ {condition} }};"#
+        );
+        RuleSet::parse(&rule)
+            .unwrap()
+            .impossible_literals()
+            .into_iter()
+            .map(|found| found.literal)
+            .collect()
     }
 
     #[test]
     fn a_text_that_no_event_has_is_found_in_every_form_of_comparison() {
         let cases = [
             (r#"context.environment == "Production""#, "Production"),
-            (r#"context.writes && !("prod" != context.environment)"#, "prod"),
-            (r#"if context.writes then ["payment", "delete"].contains(context.action) else false"#, "delete"),
-            (r#"context.tool == "mcp__db__drop_table""#, "mcp__db__drop_table"),
-            (r#"context.session_tool_names.containsAny(["read", "mcp__db__query"])"#, "mcp__db__query"),
-            (r#"context.vantage == "gateway-observed""#, "gateway-observed"),
+            (
+                r#"context.writes && !("prod" != context.environment)"#,
+                "prod",
+            ),
+            (
+                r#"if context.writes then ["payment", "delete"].contains(context.action) else false"#,
+                "delete",
+            ),
+            (
+                r#"context.tool == "mcp__db__drop_table""#,
+                "mcp__db__drop_table",
+            ),
+            (
+                r#"context.session_tool_names.containsAny(["read", "mcp__db__query"])"#,
+                "mcp__db__query",
+            ),
+            (
+                r#"context.vantage == "gateway-observed""#,
+                "gateway-observed",
+            ),
         ];
         for (condition, literal) in cases {
             assert_eq!(literals(condition), [literal], "{condition}");

@@ -1,4 +1,5 @@
-//! Splits a text into statements without parsing it, to reject input that would need unbounded stack.
+//! Splits a text into statements without parsing it, to reject input that would need unbounded
+//! stack.
 
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use crate::limits::{RULE_BYTES_MAX, RULE_DEPTH_MAX};
@@ -17,17 +18,25 @@ pub(super) struct Statement {
 }
 
 impl Statement {
-    /// Reports a statement that is too large to parse. Each expression level uses at most two brackets: its own, and one around it.
+    /// Reports a statement that is too large to parse. Each expression level uses at most two
+    /// brackets: its own, and one around it.
     pub(super) fn too_large(&self, text: &str) -> Option<RuleProblem> {
         let fault = if self.nesting > 2 * RULE_DEPTH_MAX {
-            RuleFault::TooDeep { depth: self.nesting }
+            RuleFault::TooDeep {
+                depth: self.nesting,
+            }
         } else if self.bytes > RULE_BYTES_MAX {
             RuleFault::RuleTooLong(self.bytes)
         } else {
             return None;
         };
         let (line, column) = line_and_column(text, self.start);
-        Some(RuleProblem { line, column, rule: String::new(), fault })
+        Some(RuleProblem {
+            line,
+            column,
+            rule: String::new(),
+            fault,
+        })
     }
 }
 
@@ -39,7 +48,10 @@ pub(super) fn statements(text: &str) -> Vec<Statement> {
     while let Some(rest) = text.as_bytes().get(at..).filter(|rest| !rest.is_empty()) {
         let step = match rest {
             [b'/', b'/', ..] => {
-                at += rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
+                at += rest
+                    .iter()
+                    .position(|byte| *byte == b'\n')
+                    .unwrap_or(rest.len());
                 continue;
             }
             [b'"', ..] => string(rest),
@@ -47,7 +59,13 @@ pub(super) fn statements(text: &str) -> Vec<Statement> {
         };
         let first = rest.first().copied().unwrap_or_default();
         if open.is_some() || !first.is_ascii_whitespace() {
-            let (statement, depth) = open.get_or_insert((Statement { start: at, ..Statement::default() }, 0));
+            let (statement, depth) = open.get_or_insert((
+                Statement {
+                    start: at,
+                    ..Statement::default()
+                },
+                0,
+            ));
             statement.bytes += step;
             statement.end = at + step;
             match first {

@@ -25,7 +25,9 @@ impl<'a> SessionClaim<'a> {
             tenant: &event.tenant_id,
             id: &session.session_id,
             parent: &session.parent_session_id,
-            agent: attribution.and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.agent_id),
+            agent: attribution
+                .and_then(|it| it.agent.as_ref())
+                .map_or("", |agent| &agent.agent_id),
             initiator: attribution.and_then(|it| it.initiator.as_ref()),
         })
     }
@@ -37,14 +39,23 @@ pub(super) enum BindingChange {
 }
 
 impl OpenSession {
-    /// Checks a claim against the session's binding. An agent or initiator that the first entry omitted is bound by the first entry that
-    /// names it; the parent is bound only by the first entry.
-    pub(super) fn admit(&mut self, claim: SessionClaim<'_>) -> Result<BindingChange, v1::RejectionReason> {
+    /// Checks a claim against the session's binding. An agent or initiator that the first entry
+    /// omitted is bound by the first entry that names it; the parent is bound only by the first
+    /// entry.
+    pub(super) fn admit(
+        &mut self,
+        claim: SessionClaim<'_>,
+    ) -> Result<BindingChange, v1::RejectionReason> {
         if self.is_sealed() {
             return Err(v1::RejectionReason::SessionSealed);
         }
-        let is_other_agent = !claim.agent.is_empty() && !self.binding.agent_id.is_empty() && claim.agent != self.binding.agent_id;
-        let is_other_initiator = claim.initiator.zip(self.binding.initiator.as_ref()).is_some_and(|(one, other)| !is_same(one, other));
+        let is_other_agent = !claim.agent.is_empty()
+            && !self.binding.agent_id.is_empty()
+            && claim.agent != self.binding.agent_id;
+        let is_other_initiator = claim
+            .initiator
+            .zip(self.binding.initiator.as_ref())
+            .is_some_and(|(one, other)| !is_same(one, other));
         let is_other_parent = !claim.parent.is_empty() && claim.parent != self.binding.parent;
         if is_other_agent || is_other_initiator || is_other_parent {
             return Err(v1::RejectionReason::SessionMismatch);

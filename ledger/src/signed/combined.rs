@@ -1,16 +1,19 @@
-//! The equation of `ed25519_dalek::verify_batch`, with one term for each key instead of one for each of its signatures.
+//! The equation of `ed25519_dalek::verify_batch`, with one term for each key instead of one for
+//! each of its signatures.
 //!
 //! ```text
 //! sum of z·R  +  sum of (z·k)·A  =  (sum of z·S)·B
 //! ```
-//! The coefficients `z` are the library's. They decide whether a signature with a part of small order passes, and nodes of all
-//! releases must agree on that too. A test compares the two.
+//! The coefficients `z` are the library's. They decide whether a signature with a part of small
+//! order passes, and nodes of all releases must agree on that too. A test compares the two.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
 
 use curve25519_dalek::traits::{IsIdentity as _, VartimeMultiscalarMul as _};
-use curve25519_dalek::{EdwardsPoint, Scalar, constants::ED25519_BASEPOINT_POINT, edwards::CompressedEdwardsY};
+use curve25519_dalek::{
+    EdwardsPoint, Scalar, constants::ED25519_BASEPOINT_POINT, edwards::CompressedEdwardsY,
+};
 use ed25519_dalek::{Signature, VerifyingKey};
 use sha2::{Digest as _, Sha512};
 use strobe_rs::{SecParam, Strobe};
@@ -24,13 +27,34 @@ thread_local! {
 /// Returns whether the equation holds. The three lists run in parallel.
 pub(super) fn holds(messages: &[&[u8]], signatures: &[Signature], keys: &[VerifyingKey]) -> bool {
     let hash = |((message, signature), key): ((&&[u8], &Signature), &VerifyingKey)| {
-        Sha512::new().chain_update(signature.r_bytes()).chain_update(key).chain_update(message).finalize().into()
+        Sha512::new()
+            .chain_update(signature.r_bytes())
+            .chain_update(key)
+            .chain_update(message)
+            .finalize()
+            .into()
     };
-    let hashes: Vec<[u8; 64]> = messages.iter().zip(signatures).zip(keys).map(hash).collect();
-    let (mut terms, mut of_keys, mut of_base) = (Vec::with_capacity(keys.len() + 2), HashMap::new(), Scalar::ZERO);
-    for (((signature, key), hash), z) in signatures.iter().zip(keys).zip(&hashes).zip(coefficients(&hashes, signatures)) {
+    let hashes: Vec<[u8; 64]> = messages
+        .iter()
+        .zip(signatures)
+        .zip(keys)
+        .map(hash)
+        .collect();
+    let (mut terms, mut of_keys, mut of_base) = (
+        Vec::with_capacity(keys.len() + 2),
+        HashMap::new(),
+        Scalar::ZERO,
+    );
+    for (((signature, key), hash), z) in signatures
+        .iter()
+        .zip(keys)
+        .zip(&hashes)
+        .zip(coefficients(&hashes, signatures))
+    {
         let s = Scalar::from_canonical_bytes(*signature.s_bytes()).into_option();
-        let (Some(r), Some(s)) = (CompressedEdwardsY(*signature.r_bytes()).decompress(), s) else { return false };
+        let (Some(r), Some(s)) = (CompressedEdwardsY(*signature.r_bytes()).decompress(), s) else {
+            return false;
+        };
         of_base -= z * s;
         terms.push((z, r));
         let share = z * Scalar::from_bytes_mod_order_wide(hash);
@@ -41,30 +65,43 @@ pub(super) fn holds(messages: &[&[u8]], signatures: &[Signature], keys: &[Verify
         }
     }
     terms.push((of_base, ED25519_BASEPOINT_POINT));
-    EdwardsPoint::vartime_multiscalar_mul(terms.iter().map(|it| &it.0), terms.iter().map(|it| &it.1)).is_identity()
+    EdwardsPoint::vartime_multiscalar_mul(
+        terms.iter().map(|it| &it.0),
+        terms.iter().map(|it| &it.1),
+    )
+    .is_identity()
 }
 
-/// Scalars add up modulo the prime order, which changes the product for any other key. Finding out costs as much as a check.
+/// Scalars add up modulo the prime order, which changes the product for any other key. Finding out
+/// costs as much as a check.
 fn has_prime_order(key: &VerifyingKey) -> bool {
     PRIME_ORDER.with_borrow_mut(|known| {
         if known.len() >= KEYS_MAX {
             known.clear();
         }
-        *known.entry(*key).or_insert_with(|| key.to_edwards().is_torsion_free())
+        *known
+            .entry(*key)
+            .or_insert_with(|| key.to_edwards().is_torsion_free())
     })
 }
 
-/// Draws 128 bits for each signature from a Merlin transcript of all of them, so that no signer can choose its coefficient.
+/// Draws 128 bits for each signature from a Merlin transcript of all of them, so that no signer can
+/// choose its coefficient.
 fn coefficients(hashes: &[[u8; 64]], signatures: &[Signature]) -> impl Iterator<Item = Scalar> {
     let mut strobe = Strobe::new(b"Merlin v1.0", SecParam::B128);
     let mut absorb = |label: &str, bytes: &[u8]| {
         strobe.meta_ad(label.as_bytes(), false);
-        strobe.meta_ad(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes(), true);
+        strobe.meta_ad(
+            &u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes(),
+            true,
+        );
         strobe.ad(bytes, false);
     };
     absorb("dom-sep", b"ed25519 batch verification");
     hashes.iter().for_each(|hash| absorb("hram", hash));
-    signatures.iter().for_each(|signature| absorb("sig.s", signature.s_bytes()));
+    signatures
+        .iter()
+        .for_each(|signature| absorb("sig.s", signature.s_bytes()));
     strobe.meta_ad(b"rng", false);
     strobe.key(&[0; 32], false);
     std::iter::repeat_with(move || {
@@ -82,15 +119,27 @@ mod tests {
 
     use super::*;
 
-    /// Six signatures of the empty message by two keys. `torsions` go into the first key and into the first signature.
+    /// Six signatures of the empty message by two keys. `torsions` go into the first key and into
+    /// the first signature.
     fn signed(seed: u32, torsions: (usize, usize)) -> (Vec<Signature>, Vec<VerifyingKey>) {
-        let point = |of: &Scalar, torsion: usize| EdwardsPoint::mul_base(of) + EIGHT_TORSION[torsion];
+        let point =
+            |of: &Scalar, torsion: usize| EdwardsPoint::mul_base(of) + EIGHT_TORSION[torsion];
         let sign = |n: u32| {
             let (secret, nonce) = (Scalar::from(n % 2 + 7), Scalar::from(seed * 6 + n + 1));
-            let key = VerifyingKey::from(point(&secret, if n.is_multiple_of(2) { torsions.0 } else { 0 }));
-            let r = point(&nonce, if n == 0 { torsions.1 } else { 0 }).compress().0;
-            let k = Scalar::from_bytes_mod_order_wide(&Sha512::digest([r, key.to_bytes()].concat()).into());
-            (Signature::from_components(r, (nonce + k * secret).to_bytes()), key)
+            let key = VerifyingKey::from(point(
+                &secret,
+                if n.is_multiple_of(2) { torsions.0 } else { 0 },
+            ));
+            let r = point(&nonce, if n == 0 { torsions.1 } else { 0 })
+                .compress()
+                .0;
+            let k = Scalar::from_bytes_mod_order_wide(
+                &Sha512::digest([r, key.to_bytes()].concat()).into(),
+            );
+            (
+                Signature::from_components(r, (nonce + k * secret).to_bytes()),
+                key,
+            )
         };
         (0..6).map(sign).unzip()
     }
@@ -98,13 +147,21 @@ mod tests {
     /// Asserts that the library agrees, and returns the verdict.
     fn compared((signatures, keys): &(Vec<Signature>, Vec<VerifyingKey>)) -> bool {
         let verdict = holds(&[&[][..]; 6], signatures, keys);
-        assert_eq!(verdict, ed25519_dalek::verify_batch(&[&[][..]; 6], signatures, keys).is_ok(), "{signatures:?}");
+        assert_eq!(
+            verdict,
+            ed25519_dalek::verify_batch(&[&[][..]; 6], signatures, keys).is_ok(),
+            "{signatures:?}"
+        );
         verdict
     }
 
     #[test]
     fn points_of_small_order_pass_exactly_where_they_pass_in_the_library() {
-        let passed = |torsions| (0..64).filter(|seed| compared(&signed(*seed, torsions))).count();
+        let passed = |torsions| {
+            (0..64)
+                .filter(|seed| compared(&signed(*seed, torsions)))
+                .count()
+        };
         assert_eq!(passed((0, 0)), 64);
         for torsions in [(0, 1), (0, 4), (1, 0), (4, 0), (2, 3)] {
             assert!((1..64).contains(&passed(torsions)), "{torsions:?}");

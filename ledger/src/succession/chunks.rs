@@ -1,7 +1,9 @@
-//! Incrementally hashes the inherited tables while the log runs, so that ending it only needs to hash the latest changes.
+//! Incrementally hashes the inherited tables while the log runs, so that ending it only needs to
+//! hash the latest changes.
 //!
-//! The rows of each table, in the order of their keys, are cut into chunks. A chunk begins with the table, and at each row whose key has a
-//! BLAKE3 hash that begins with a zero byte. So the chunks depend on the rows alone, and a changed row touches at most two of them.
+//! The rows of each table, in the order of their keys, are cut into chunks. A chunk begins with the
+//! table, and at each row whose key has a BLAKE3 hash that begins with a zero byte. So the chunks
+//! depend on the rows alone, and a changed row touches at most two of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -9,7 +11,9 @@ use std::ops::Bound;
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash};
 use crate::key;
-use crate::store::{CALLS, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited};
+use crate::store::{
+    CALLS, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited,
+};
 
 const ROWS_AT_ONCE: usize = 128;
 
@@ -29,23 +33,44 @@ pub struct ChunkHasher {
 
 impl Default for ChunkHasher {
     fn default() -> Self {
-        let stale: BTreeSet<TableKey> =
-            Table::ALL.into_iter().filter(|table| table.is_inherited()).map(|table| (table, Vec::new())).collect();
-        let chunks = stale.iter().map(|start| (start.clone(), (Hash::ZERO, 0))).collect();
-        Self { chunks, stale, reached: (Table::Head, Vec::new()), is_warm: false }
+        let stale: BTreeSet<TableKey> = Table::ALL
+            .into_iter()
+            .filter(|table| table.is_inherited())
+            .map(|table| (table, Vec::new()))
+            .collect();
+        let chunks = stale
+            .iter()
+            .map(|start| (start.clone(), (Hash::ZERO, 0)))
+            .collect();
+        Self {
+            chunks,
+            stale,
+            reached: (Table::Head, Vec::new()),
+            is_warm: false,
+        }
     }
 }
 
 impl ChunkHasher {
-    /// Marks the chunks of changed rows as stale. Must be called with every change committed to the store.
+    /// Marks the chunks of changed rows as stale. Must be called with every change committed to the
+    /// store.
     pub fn note(&mut self, changes: &Changes) {
-        for row in changes.rows.iter().filter(|row| is_inherited(row.table, &row.key)) {
+        for row in changes
+            .rows
+            .iter()
+            .filter(|row| is_inherited(row.table, &row.key))
+        {
             self.touch((row.table, row.key.clone()));
         }
     }
 
     fn touch(&mut self, row: TableKey) {
-        self.stale.extend(self.chunks.range(..=row).next_back().map(|(start, _)| start.clone()));
+        self.stale.extend(
+            self.chunks
+                .range(..=row)
+                .next_back()
+                .map(|(start, _)| start.clone()),
+        );
     }
 
     /// Returns how many chunks are left to hash; `None` until each was hashed once.
@@ -60,9 +85,14 @@ impl ChunkHasher {
     /// [`StoreFault`] when the store fails.
     pub fn advance(&mut self, store: &impl Store, chunks: usize) -> Result<(), StoreFault> {
         for _ in 0..chunks {
-            let ahead = self.stale.range((Bound::Excluded(&self.reached), Bound::Unbounded)).next();
+            let ahead = self
+                .stale
+                .range((Bound::Excluded(&self.reached), Bound::Unbounded))
+                .next();
             self.is_warm |= ahead.is_none();
-            let Some(start) = ahead.or(self.stale.first()).cloned() else { break };
+            let Some(start) = ahead.or(self.stale.first()).cloned() else {
+                break;
+            };
             self.hash(store, &start)?;
             self.reached = start;
         }
@@ -73,7 +103,10 @@ impl ChunkHasher {
         let (table, first) = start;
         let (rows, next) = chunk(store, start)?;
         self.stale.remove(start);
-        if let Some(next) = next.map(|key| (*table, key)).filter(|next| !self.chunks.contains_key(next)) {
+        if let Some(next) = next
+            .map(|key| (*table, key))
+            .filter(|next| !self.chunks.contains_key(next))
+        {
             self.chunks.insert(next.clone(), (Hash::ZERO, 0));
             self.stale.insert(next);
         }
@@ -83,20 +116,44 @@ impl ChunkHasher {
             self.touch(start.clone());
             return Ok(());
         }
-        let leaves = leaves(rows.iter().map(|row| (*table, &row.key[..], &row.value[..])));
-        self.chunks.insert(start.clone(), (root(leaves), rows.len() as u64));
+        let leaves = leaves(
+            rows.iter()
+                .map(|row| (*table, &row.key[..], &row.value[..])),
+        );
+        self.chunks
+            .insert(start.clone(), (root(leaves), rows.len() as u64));
         Ok(())
     }
 }
 
 /// Reads the rows of a chunk, and the key at which the next one starts.
-pub(super) fn chunk(store: &impl Store, (table, first): &TableKey) -> Result<(Vec<Row>, Option<Vec<u8>>), StoreFault> {
+pub(super) fn chunk(
+    store: &impl Store,
+    (table, first): &TableKey,
+) -> Result<(Vec<Row>, Option<Vec<u8>>), StoreFault> {
     let (mut rows, mut from) = (Vec::new(), first.clone());
     loop {
-        let page = store.scan(*table, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
-        let Some(last) = page.last() else { return Ok((rows, None)) };
-        from = if is_inherited(*table, &last.key) { [&last.key[..], &[0]].concat() } else { CALLS.1.to.to_vec() };
-        for row in page.into_iter().filter(|row| is_inherited(*table, &row.key)) {
+        let page = store.scan(
+            *table,
+            KeyRange {
+                from: &from,
+                to: &key::prefix_end(&[]),
+            },
+            Direction::Ascending,
+            ROWS_AT_ONCE,
+        )?;
+        let Some(last) = page.last() else {
+            return Ok((rows, None));
+        };
+        from = if is_inherited(*table, &last.key) {
+            [&last.key[..], &[0]].concat()
+        } else {
+            CALLS.1.to.to_vec()
+        };
+        for row in page
+            .into_iter()
+            .filter(|row| is_inherited(*table, &row.key))
+        {
             if row.key != *first && matches!(blake3::hash(&row.key).as_bytes(), [0, ..]) {
                 return Ok((rows, Some(row.key)));
             }
@@ -135,10 +192,22 @@ mod tests {
                 let mut drawn = [0; 4];
                 random.fill(&mut drawn);
                 let [set, member, value, table] = drawn;
-                let table = if table < 128 { Table::Members } else { Table::Outbox };
-                Change { table, key: vec![set % 16, member], value: (value > 100).then(|| vec![value]) }
+                let table = if table < 128 {
+                    Table::Members
+                } else {
+                    Table::Outbox
+                };
+                Change {
+                    table,
+                    key: vec![set % 16, member],
+                    value: (value > 100).then(|| vec![value]),
+                }
             };
-            let changes = Changes { rows: (0..if round % 10 == 0 { 3_000 } else { 30 }).map(change).collect() };
+            let changes = Changes {
+                rows: (0..if round % 10 == 0 { 3_000 } else { 30 })
+                    .map(change)
+                    .collect(),
+            };
             following.note(&changes);
             store.commit(changes);
             following.advance(&store, round % 9)?;
@@ -148,7 +217,10 @@ mod tests {
             assert_eq!(followed.chunks, fresh.chunks, "round {round}");
             assert_eq!(fresh.behind(), Some(0));
         }
-        assert!(following.chunks.len() > ChunkHasher::default().chunks.len() + 8, "the tables were cut");
+        assert!(
+            following.chunks.len() > ChunkHasher::default().chunks.len() + 8,
+            "the tables were cut"
+        );
         Ok(())
     }
 }

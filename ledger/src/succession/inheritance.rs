@@ -1,7 +1,8 @@
 //! The tree over all rows that a log leaves to its successor.
 //!
-//! Its leaves are the roots of the non-empty [chunks](super::chunks), then the [picked](super::picked) rows, each ordered by table number
-//! and key. Like each chunk, it has the shape of RFC 6962.
+//! Its leaves are the roots of the non-empty [chunks](super::chunks), then the
+//! [picked](super::picked) rows, each ordered by table number and key. Like each chunk, it has the
+//! shape of RFC 6962.
 
 use proofline_proto::v1;
 
@@ -29,11 +30,20 @@ impl Inheritance {
         let picked: Vec<_> = picked::rows(store)?.into_iter().collect();
         let rows = tally.chunks.values().map(|(_, rows)| rows).sum::<u64>() + picked.len() as u64;
         let filled = tally.chunks.into_iter().filter(|(_, (_, rows))| *rows > 0);
-        let (chunks, mut leaves): (Vec<_>, Vec<_>) = filled.map(|(start, (root, _))| (start, root)).unzip();
+        let (chunks, mut leaves): (Vec<_>, Vec<_>) =
+            filled.map(|(start, (root, _))| (start, root)).unzip();
         for some in picked.chunks(1_024) {
-            leaves.extend(chunks::leaves(some.iter().map(|((table, key), value)| (*table, &key[..], &value[..]))));
+            leaves.extend(chunks::leaves(
+                some.iter()
+                    .map(|((table, key), value)| (*table, &key[..], &value[..])),
+            ));
         }
-        Ok(Self { chunks, picked, leaves, rows })
+        Ok(Self {
+            chunks,
+            picked,
+            leaves,
+            rows,
+        })
     }
 
     /// Returns the root that the successor's genesis names.
@@ -52,22 +62,55 @@ impl Inheritance {
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
-    pub fn prove(&self, store: &impl Store, table: Table, from: &[u8], limit: usize) -> Result<Vec<v1::InheritedRow>, StoreFault> {
+    pub fn prove(
+        &self,
+        store: &impl Store,
+        table: Table,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<v1::InheritedRow>, StoreFault> {
         let (top, first) = (Levels::over(self.leaves.clone()), (table, from.to_vec()));
-        let row = |key: Vec<u8>, value: Vec<u8>| v1::InheritedRow { table: table.name().to_owned(), key, value, ..Default::default() };
+        let row = |key: Vec<u8>, value: Vec<u8>| v1::InheritedRow {
+            table: table.name().to_owned(),
+            key,
+            value,
+            ..Default::default()
+        };
         let mut found = Vec::new();
-        let skipped = self.chunks.partition_point(|start| *start <= first).saturating_sub(1);
-        for (at, start) in self.chunks.iter().enumerate().skip(skipped).filter(|(_, start)| start.0 == table) {
+        let skipped = self
+            .chunks
+            .partition_point(|start| *start <= first)
+            .saturating_sub(1);
+        for (at, start) in self
+            .chunks
+            .iter()
+            .enumerate()
+            .skip(skipped)
+            .filter(|(_, start)| start.0 == table)
+        {
             let (rows, _) = chunks::chunk(store, start)?;
-            let chunk = Levels::over(chunks::leaves(rows.iter().map(|it| (table, &it.key[..], &it.value[..]))));
-            let wanted = rows.into_iter().enumerate().filter(|(_, it)| it.key[..] >= *from);
-            found.extend(wanted.map(|(place, it)| top.climb(at, chunk.climb(place, row(it.key, it.value)))));
+            let chunk = Levels::over(chunks::leaves(
+                rows.iter().map(|it| (table, &it.key[..], &it.value[..])),
+            ));
+            let wanted = rows
+                .into_iter()
+                .enumerate()
+                .filter(|(_, it)| it.key[..] >= *from);
+            found.extend(
+                wanted.map(|(place, it)| top.climb(at, chunk.climb(place, row(it.key, it.value)))),
+            );
             if found.len() >= limit {
                 break;
             }
         }
-        let picked = (self.chunks.len()..).zip(&self.picked).filter(|(_, (place, _))| place.0 == table && *place >= first);
-        found.extend(picked.take(limit).map(|(at, ((_, key), value))| top.climb(at, row(key.clone(), value.clone()))));
+        let picked = (self.chunks.len()..)
+            .zip(&self.picked)
+            .filter(|(_, (place, _))| place.0 == table && *place >= first);
+        found.extend(
+            picked
+                .take(limit)
+                .map(|(at, ((_, key), value))| top.climb(at, row(key.clone(), value.clone()))),
+        );
         found.sort_unstable_by(|one, other| one.key.cmp(&other.key));
         found.truncate(limit);
         Ok(found)
@@ -75,7 +118,11 @@ impl Inheritance {
 
     /// Returns the rows to copy. The successor writes its own head, with the counters.
     pub(super) fn into_picked(self) -> impl Iterator<Item = Change> {
-        let rows = self.picked.into_iter().map(|((table, key), value)| Change { table, key, value: Some(value) });
+        let rows = self.picked.into_iter().map(|((table, key), value)| Change {
+            table,
+            key,
+            value: Some(value),
+        });
         rows.filter(|row| row.table != Table::Head)
     }
 }
@@ -85,8 +132,14 @@ struct Levels(Vec<Vec<Hash>>);
 
 impl Levels {
     fn over(leaves: Vec<Hash>) -> Self {
-        let join = |pair: &[Hash]| pair.iter().copied().reduce(|left, right| ContentHash::node(&left, &right));
-        let above = |level: &Vec<Hash>| (level.len() > 1).then(|| level.chunks(2).filter_map(join).collect());
+        let join = |pair: &[Hash]| {
+            pair.iter()
+                .copied()
+                .reduce(|left, right| ContentHash::node(&left, &right))
+        };
+        let above = |level: &Vec<Hash>| {
+            (level.len() > 1).then(|| level.chunks(2).filter_map(join).collect())
+        };
         Self(std::iter::successors(Some(leaves), above).collect())
     }
 

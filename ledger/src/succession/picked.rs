@@ -19,38 +19,90 @@ use crate::store::{Store, StoreFault, Table};
 
 type Rows = BTreeMap<TableKey, Vec<u8>>;
 
-/// Returns the counters, the proof of each last entry that names a successor, and the approval waits that have ended.
+/// Returns the counters, the proof of each last entry that names a successor, and the approval
+/// waits that have ended.
 pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-    let HeadRow { size, next_session, contained, containments, holds, erasures, unconfirmed, misdated, .. } = head;
-    let counters = HeadRow { next_session, contained, containments, holds, erasures, unconfirmed, misdated, ..HeadRow::default() };
-    let mut rows = Rows::from([((Table::Head, key::SINGLE.to_vec()), counters.encode_to_vec())]);
+    let HeadRow {
+        size,
+        next_session,
+        contained,
+        containments,
+        holds,
+        erasures,
+        unconfirmed,
+        misdated,
+        ..
+    } = head;
+    let counters = HeadRow {
+        next_session,
+        contained,
+        containments,
+        holds,
+        erasures,
+        unconfirmed,
+        misdated,
+        ..HeadRow::default()
+    };
+    let mut rows = Rows::from([(
+        (Table::Head, key::SINGLE.to_vec()),
+        counters.encode_to_vec(),
+    )]);
 
     let (size, index) = (TreeSize(size), EntryIndex(size.saturating_sub(1)));
     for key in (0..size.log()).map(key::last_entry) {
-        rows.extend(store.get(Table::Checkpoint, &key)?.map(|proven| ((Table::Checkpoint, key.to_vec()), proven)));
+        rows.extend(
+            store
+                .get(Table::Checkpoint, &key)?
+                .map(|proven| ((Table::Checkpoint, key.to_vec()), proven)),
+        );
     }
     let entry = entry::entry(store, index)?.ok_or_else(|| damaged(index))?;
     let (_, last) = entry::parse(&entry).ok_or_else(|| damaged(index))?;
     if matches!(last.body, Some(v1::entry_core::Body::LogEnded(_))) {
-        let path = LogTree::new(store, size).inclusion_path(index)?.unwrap_or_default();
-        let proven = v1::ProvenEntry { index: index.0, entry, log_path: path.iter().map(|hash| hash.0.to_vec()).collect() };
-        rows.insert((Table::Checkpoint, key::last_entry(size.log()).to_vec()), proven.encode_to_vec());
+        let path = LogTree::new(store, size)
+            .inclusion_path(index)?
+            .unwrap_or_default();
+        let proven = v1::ProvenEntry {
+            index: index.0,
+            entry,
+            log_path: path.iter().map(|hash| hash.0.to_vec()).collect(),
+        };
+        rows.insert(
+            (Table::Checkpoint, key::last_entry(size.log()).to_vec()),
+            proven.encode_to_vec(),
+        );
     }
     waits_over(store, last.committed_unix_ns, &mut rows)?;
     Ok(rows)
 }
 
-/// Whether an agent still waits for an approval is derived from its session's entries, which are not inherited, so the result is stored.
+/// Whether an agent still waits for an approval is derived from its session's entries, which are
+/// not inherited, so the result is stored.
 fn waits_over(store: &impl Store, now: u64, rows: &mut Rows) -> Result<(), StoreFault> {
     each_row(store, Table::Approvals, |found| {
-        let asked = row::decode::<ApprovalRow>(Table::Approvals, &found.key, &found.value)?.summary();
-        let place =
-            lists::ListPosition { list: ListKind::Over, tenant: &asked.tenant_id, state: ListState::Closed, number: asked.intent_index }
-                .key();
-        if now.saturating_sub(asked.asked_unix_ns) <= APPROVAL_WAITS_NS && store.get(Table::Listed, &place)?.is_none() {
-            let over = listing::over_by(store, &v1::Approval { observed_unix_ns: asked.asked_unix_ns, ..asked })?;
-            rows.extend(over.map(|over| ((Table::Listed, place.to_vec()), key::entry(over).to_vec())));
+        let asked =
+            row::decode::<ApprovalRow>(Table::Approvals, &found.key, &found.value)?.summary();
+        let place = lists::ListPosition {
+            list: ListKind::Over,
+            tenant: &asked.tenant_id,
+            state: ListState::Closed,
+            number: asked.intent_index,
+        }
+        .key();
+        if now.saturating_sub(asked.asked_unix_ns) <= APPROVAL_WAITS_NS
+            && store.get(Table::Listed, &place)?.is_none()
+        {
+            let over = listing::over_by(
+                store,
+                &v1::Approval {
+                    observed_unix_ns: asked.asked_unix_ns,
+                    ..asked
+                },
+            )?;
+            rows.extend(
+                over.map(|over| ((Table::Listed, place.to_vec()), key::entry(over).to_vec())),
+            );
         }
         Ok(())
     })

@@ -1,6 +1,7 @@
 //! Garbage collection of earlier logs' unreferenced entries and their index rows.
 //!
-//! Invariant: no decision depends on whether such a row still exists. References to an old entry can end, but new ones are never created.
+//! Invariant: no decision depends on whether such a row still exists. References to an old entry
+//! can end, but new ones are never created.
 
 use proofline_proto::{logs, v1::entry_core::Body};
 use prost::Message as _;
@@ -13,7 +14,13 @@ use crate::row::{self, ApprovalRow, HeadRow};
 use crate::store::{CALLS, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited};
 
 /// Tables whose keys end with the index of an entry that their readers need.
-const REFERRING: [Table; 5] = [Table::Commands, Table::ContainmentLog, Table::Unresolved, Table::AfterContainment, Table::Deliveries];
+const REFERRING: [Table; 5] = [
+    Table::Commands,
+    Table::ContainmentLog,
+    Table::Unresolved,
+    Table::AfterContainment,
+    Table::Deliveries,
+];
 const ROWS_AT_ONCE: usize = 4_096;
 
 /// Decides which rows a store may drop. It stays valid as the state advances.
@@ -33,25 +40,41 @@ impl Sweep {
     /// # Errors
     /// [`StoreFault`] when the store fails.
     pub fn of(store: &impl Store) -> Result<Self, StoreFault> {
-        let HeadRow { kept_from, .. } = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
+        let HeadRow { kept_from, .. } =
+            row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
         let mut referred: Vec<u64> = (0..=logs::log_of(kept_from)).map(logs::first).collect();
-        for table in REFERRING.into_iter().chain([Table::Outbox, Table::Approvals]) {
+        for table in REFERRING
+            .into_iter()
+            .chain([Table::Outbox, Table::Approvals])
+        {
             each_row(store, table, |found| {
                 let index = match table {
                     Table::Outbox => key::parse_outbox(&found.key).map(|(index, _)| index.0),
-                    Table::Approvals => Some(row::decode::<ApprovalRow>(table, &found.key, &found.value)?.intent_index),
+                    Table::Approvals => Some(
+                        row::decode::<ApprovalRow>(table, &found.key, &found.value)?.intent_index,
+                    ),
                     _ => found.key.last_chunk().copied().map(u64::from_be_bytes),
                 };
-                let further = match index.filter(|_| matches!(table, Table::ContainmentLog | Table::Deliveries)) {
+                let further = match index
+                    .filter(|_| matches!(table, Table::ContainmentLog | Table::Deliveries))
+                {
                     Some(index) => named_by(store, EntryIndex(index))?,
                     None => None,
                 };
-                referred.extend(index.into_iter().chain(further).filter(|index| *index < kept_from));
+                referred.extend(
+                    index
+                        .into_iter()
+                        .chain(further)
+                        .filter(|index| *index < kept_from),
+                );
                 Ok(())
             })?;
         }
         referred.sort_unstable();
-        Ok(Self { kept_from, referred })
+        Ok(Self {
+            kept_from,
+            referred,
+        })
     }
 
     /// Returns the key range in which a table has rows to drop.
@@ -67,25 +90,36 @@ impl Sweep {
     /// Returns whether a row may be dropped. An unreadable row is kept.
     #[must_use]
     pub fn drops(&self, table: Table, key: &[u8], value: &[u8]) -> bool {
-        let is_gone = |index: u64| index < self.kept_from && self.referred.binary_search(&index).is_err();
+        let is_gone =
+            |index: u64| index < self.kept_from && self.referred.binary_search(&index).is_err();
         match table {
             Table::Entries => key.try_into().map(u64::from_be_bytes).is_ok_and(is_gone),
             Table::Intents => value.try_into().map(u64::from_be_bytes).is_ok_and(is_gone),
-            _ => table == CALLS.0 && !is_inherited(table, key) && CallsRow::decode(value).is_ok_and(|row| row.firsts().all(is_gone)),
+            _ => {
+                table == CALLS.0
+                    && !is_inherited(table, key)
+                    && CallsRow::decode(value).is_ok_and(|row| row.firsts().all(is_gone))
+            }
         }
     }
 }
 
 /// Returns the cause of a containment, or the entry that a delivery reported.
 fn named_by(store: &impl Store, index: EntryIndex) -> Result<Option<u64>, StoreFault> {
-    Ok(match outlets::core(store, index)?.and_then(|core| core.body) {
-        Some(Body::Containment(change)) => Some(change.cause_index),
-        Some(Body::OutletDelivery(delivery)) => Some(delivery.entry_index),
-        _ => None,
-    })
+    Ok(
+        match outlets::core(store, index)?.and_then(|core| core.body) {
+            Some(Body::Containment(change)) => Some(change.cause_index),
+            Some(Body::OutletDelivery(delivery)) => Some(delivery.entry_index),
+            _ => None,
+        },
+    )
 }
 
-pub(super) fn each_row(store: &impl Store, table: Table, see: impl FnMut(&Row) -> Result<(), StoreFault>) -> Result<(), StoreFault> {
+pub(super) fn each_row(
+    store: &impl Store,
+    table: Table,
+    see: impl FnMut(&Row) -> Result<(), StoreFault>,
+) -> Result<(), StoreFault> {
     each_row_under(store, table, &[], see)
 }
 
@@ -97,8 +131,18 @@ pub(super) fn each_row_under(
 ) -> Result<(), StoreFault> {
     let mut from = prefix.to_vec();
     loop {
-        let page = store.scan(table, KeyRange { from: &from, to: &key::prefix_end(prefix) }, Direction::Ascending, ROWS_AT_ONCE)?;
-        let Some(last) = page.last() else { return Ok(()) };
+        let page = store.scan(
+            table,
+            KeyRange {
+                from: &from,
+                to: &key::prefix_end(prefix),
+            },
+            Direction::Ascending,
+            ROWS_AT_ONCE,
+        )?;
+        let Some(last) = page.last() else {
+            return Ok(());
+        };
         from = [&last.key[..], &[0]].concat();
         page.iter().try_for_each(&mut see)?;
     }

@@ -14,38 +14,77 @@ use crate::sets::Set;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::WriteSet;
 
-pub(super) fn redate_rows<S: Store>(writes: &mut WriteSet<'_, S>, stretch: v1::MisdatedStretch) -> Result<(), StoreFault> {
-    let v1::MisdatedStretch { after_unix_ns, until_unix_ns: now, .. } = stretch;
+pub(super) fn redate_rows<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    stretch: v1::MisdatedStretch,
+) -> Result<(), StoreFault> {
+    let v1::MisdatedStretch {
+        after_unix_ns,
+        until_unix_ns: now,
+        ..
+    } = stretch;
 
     // Every approval ends: an older one had expired under the false time, and must not return.
-    rewrite(writes, Table::Approvals, &[], |approval: &mut ApprovalRow| {
-        approval.expires_unix_ns = approval.expires_unix_ns.min(now);
-        if approval.asked_unix_ns > after_unix_ns || approval.verdict() == v1::Verdict::Unspecified {
-            approval.asked_unix_ns = approval.asked_unix_ns.min(now.saturating_sub(APPROVAL_WAITS_NS + 1));
-        }
-    })?;
-    rewrite(writes, Table::Members, &[Set::AgentApprovals as u8], |scope: &mut CoveredRow| {
-        scope.until_unix_ns = scope.until_unix_ns.min(now);
-    })?;
+    rewrite(
+        writes,
+        Table::Approvals,
+        &[],
+        |approval: &mut ApprovalRow| {
+            approval.expires_unix_ns = approval.expires_unix_ns.min(now);
+            if approval.asked_unix_ns > after_unix_ns
+                || approval.verdict() == v1::Verdict::Unspecified
+            {
+                approval.asked_unix_ns = approval
+                    .asked_unix_ns
+                    .min(now.saturating_sub(APPROVAL_WAITS_NS + 1));
+            }
+        },
+    )?;
+    rewrite(
+        writes,
+        Table::Members,
+        &[Set::AgentApprovals as u8],
+        |scope: &mut CoveredRow| {
+            scope.until_unix_ns = scope.until_unix_ns.min(now);
+        },
+    )?;
 
-    rewrite(writes, Table::SessionTraits, &[], |session: &mut SessionTraits| {
-        if session.stepped_up_unix_ns > after_unix_ns {
-            session.stepped_up_unix_ns = 0;
-            session.step_up_acr.clear();
-        }
-        for time in session.denied_unix_ns.iter_mut().chain(&mut session.spawned_unix_ns) {
-            *time = stretch.latest(*time);
-        }
-    })?;
+    rewrite(
+        writes,
+        Table::SessionTraits,
+        &[],
+        |session: &mut SessionTraits| {
+            if session.stepped_up_unix_ns > after_unix_ns {
+                session.stepped_up_unix_ns = 0;
+                session.step_up_acr.clear();
+            }
+            for time in session
+                .denied_unix_ns
+                .iter_mut()
+                .chain(&mut session.spawned_unix_ns)
+            {
+                *time = stretch.latest(*time);
+            }
+        },
+    )?;
 
     // A credential is as old as it can be. 0 would mean that it was never seen.
-    rewrite(writes, Table::CredentialsSeen, &[], |credential: &mut CredentialRow| {
-        credential.first_seen_unix_ns = credential.first_seen_unix_ns.min(after_unix_ns.max(1));
-    })?;
+    rewrite(
+        writes,
+        Table::CredentialsSeen,
+        &[],
+        |credential: &mut CredentialRow| {
+            credential.first_seen_unix_ns = credential.first_seen_unix_ns.min(after_unix_ns.max(1));
+        },
+    )?;
 
     // Escalations and the list of calls without an outcome count from these times.
-    rewrite(writes, Table::Outbox, &[], |message: &mut OutboxRow| message.committed_unix_ns = message.committed_unix_ns.min(now))?;
-    rewrite(writes, Table::Outlets, &[], |outlet: &mut OutletRow| outlet.active_since_unix_ns = outlet.active_since_unix_ns.min(now))?;
+    rewrite(writes, Table::Outbox, &[], |message: &mut OutboxRow| {
+        message.committed_unix_ns = message.committed_unix_ns.min(now)
+    })?;
+    rewrite(writes, Table::Outlets, &[], |outlet: &mut OutletRow| {
+        outlet.active_since_unix_ns = outlet.active_since_unix_ns.min(now)
+    })?;
     each_row_under(writes.store(), Table::Unresolved, &[], |intent| {
         if intent.value[..] > now.to_be_bytes()[..] {
             writes.put_bytes(Table::Unresolved, &intent.key, now.to_be_bytes());

@@ -1,4 +1,5 @@
-//! The cache that persists between applies: the last apply's writes, frequently read rows, and name digests.
+//! The cache that persists between applies: the last apply's writes, frequently read rows, and name
+//! digests.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -38,7 +39,10 @@ pub(super) struct Rows {
     decoded_bytes: usize,
 }
 
-#[allow(clippy::indexing_slicing, reason = "an apply begins with one place for each table")]
+#[allow(
+    clippy::indexing_slicing,
+    reason = "an apply begins with one place for each table"
+)]
 impl RowCache {
     #[inline]
     pub(super) fn of(&self, table: Table) -> &Rows {
@@ -52,12 +56,24 @@ impl RowCache {
 
     /// Clears the last apply's write list, and bounds the cache.
     pub(super) fn begin(&mut self) {
-        let held = Table::ALL.into_iter().zip(&self.tables).filter(|(table, _)| table.is_cached());
-        if self.is_open || held.map(|(_, rows)| rows.map.bytes() + rows.decoded_bytes).sum::<usize>() > CACHE_BYTES_MAX {
+        let held = Table::ALL
+            .into_iter()
+            .zip(&self.tables)
+            .filter(|(table, _)| table.is_cached());
+        if self.is_open
+            || held
+                .map(|(_, rows)| rows.map.bytes() + rows.decoded_bytes)
+                .sum::<usize>()
+                > CACHE_BYTES_MAX
+        {
             self.tables.clear();
         }
         self.tables.resize_with(Table::ALL.len(), Rows::default);
-        for (table, rows) in Table::ALL.into_iter().zip(&mut self.tables).filter(|(_, rows)| !rows.map.is_empty()) {
+        for (table, rows) in Table::ALL
+            .into_iter()
+            .zip(&mut self.tables)
+            .filter(|(_, rows)| !rows.map.is_empty())
+        {
             rows.written.clear();
             if !table.is_cached() {
                 rows.map.clear();
@@ -67,11 +83,13 @@ impl RowCache {
     }
 
     pub(super) fn finish(&mut self) {
-        for Rows { map, written, .. } in self.tables.iter_mut().filter(|rows| rows.written.len() > 1) {
+        for Rows { map, written, .. } in
+            self.tables.iter_mut().filter(|rows| rows.written.len() > 1)
+        {
             written.sort_unstable();
             written.dedup();
-            // In key order, a store's memtable inserts each row next to the previous one. This sort exploits the runs in which most keys
-            // arrive.
+            // In key order, a store's memtable inserts each row next to the previous one. This sort
+            // exploits the runs in which most keys arrive.
             written.sort_by_key(|place| map.key(*place));
         }
         self.is_open = false;
@@ -86,7 +104,9 @@ impl RowCache {
 
 impl Rows {
     pub(super) fn written(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
-        self.written.iter().map(|place| (self.map.key(*place), self.map.value(*place)))
+        self.written
+            .iter()
+            .map(|place| (self.map.key(*place), self.map.value(*place)))
     }
 
     #[inline]
@@ -105,12 +125,14 @@ impl Rows {
     }
 
     pub(super) fn keep_decoded<T: Any + Send + Sync>(&mut self, row_id: RowId, row: Arc<T>) {
-        self.decoded_bytes += DECODED_BYTES.0 + DECODED_BYTES.1 * self.map.value(row_id).map_or(0, <[u8]>::len);
+        self.decoded_bytes +=
+            DECODED_BYTES.0 + DECODED_BYTES.1 * self.map.value(row_id).map_or(0, <[u8]>::len);
         self.decoded.insert(row_id, row);
     }
 }
 
-/// Caches the digests of recent names. The same few tools, resources and servers recur, and a lookup costs a tenth of a digest.
+/// Caches the digests of recent names. The same few tools, resources and servers recur, and a
+/// lookup costs a tenth of a digest.
 #[derive(Debug, Default)]
 pub(super) struct NameDigestCache(HashMap<Box<str>, Member>);
 

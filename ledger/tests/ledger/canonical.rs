@@ -1,10 +1,13 @@
-//! The fast reader of events and the fast writer of facts agree with prost, on every field that the contract has.
+//! The fast reader of events and the fast writer of facts agree with prost, on every field that the
+//! contract has.
 
 use proofline_proto::{canonical::Refill as _, v1};
 use proptest::prelude::*;
 use proptest::test_runner::TestRng;
 use prost::Message as _;
-use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value,
+};
 
 fn descriptor(name: &str) -> MessageDescriptor {
     static POOL: std::sync::LazyLock<DescriptorPool> =
@@ -22,7 +25,9 @@ fn value(rng: &mut TestRng, field: &FieldDescriptor) -> Value {
         Kind::String => Value::String(text),
         Kind::Bytes => Value::Bytes(text.into()),
         Kind::Bool => Value::Bool(pick(rng, &[false, true])),
-        Kind::Uint64 | Kind::Fixed64 => Value::U64(pick(rng, &[0, 1, 127, 128, 1 << 35, 1 << 63, u64::MAX])),
+        Kind::Uint64 | Kind::Fixed64 => {
+            Value::U64(pick(rng, &[0, 1, 127, 128, 1 << 35, 1 << 63, u64::MAX]))
+        }
         Kind::Uint32 => Value::U32(pick(rng, &[0, 1, 127, 128, u32::MAX])),
         Kind::Enum(_) => Value::EnumNumber(pick(rng, &[0, 1, 2, -1, i32::MAX, i32::MIN])),
         Kind::Message(inner) => Value::Message(message(rng, inner)),
@@ -33,9 +38,17 @@ fn value(rng: &mut TestRng, field: &FieldDescriptor) -> Value {
 /// Fills about half of the fields, and one member of a oneof.
 fn message(rng: &mut TestRng, of: MessageDescriptor) -> DynamicMessage {
     let mut made = DynamicMessage::new(of.clone());
-    let members: Vec<_> = of.oneofs().map(|it| pick(rng, &it.fields().collect::<Vec<_>>())).collect();
-    for field in of.fields().filter(|field| field.containing_oneof().is_none() || members.contains(field)) {
-        let mut values: Vec<Value> = (0..pick(rng, &[0, 0, 1, 2, 3])).map(|_| value(rng, &field)).collect();
+    let members: Vec<_> = of
+        .oneofs()
+        .map(|it| pick(rng, &it.fields().collect::<Vec<_>>()))
+        .collect();
+    for field in of
+        .fields()
+        .filter(|field| field.containing_oneof().is_none() || members.contains(field))
+    {
+        let mut values: Vec<Value> = (0..pick(rng, &[0, 0, 1, 2, 3]))
+            .map(|_| value(rng, &field))
+            .collect();
         match values.pop() {
             Some(_) if field.is_list() => made.set_field(&field, Value::List(values)),
             Some(one) => made.set_field(&field, one),
@@ -46,13 +59,25 @@ fn message(rng: &mut TestRng, of: MessageDescriptor) -> DynamicMessage {
 }
 
 fn encoded<T: prost::Message + Default>(name: &'static str) -> impl Strategy<Value = Vec<u8>> {
-    Just(()).prop_perturb(move |(), mut rng| message(&mut rng, descriptor(name)).transcode_to::<T>().unwrap().encode_to_vec())
+    Just(()).prop_perturb(move |(), mut rng| {
+        message(&mut rng, descriptor(name))
+            .transcode_to::<T>()
+            .unwrap()
+            .encode_to_vec()
+    })
 }
 
-/// Asserts that `room` takes exactly what prost decodes and encodes to the same bytes, and returns whether it did.
+/// Asserts that `room` takes exactly what prost decodes and encodes to the same bytes, and returns
+/// whether it did.
 fn compare(room: &mut v1::Event, bytes: &[u8]) -> bool {
-    let expected = v1::Event::decode(bytes).ok().filter(|event| event.encode_to_vec() == bytes);
-    assert_eq!(room.refill(bytes).map(|()| &*room), expected.as_ref(), "{bytes:02x?}");
+    let expected = v1::Event::decode(bytes)
+        .ok()
+        .filter(|event| event.encode_to_vec() == bytes);
+    assert_eq!(
+        room.refill(bytes).map(|()| &*room),
+        expected.as_ref(),
+        "{bytes:02x?}"
+    );
     expected.is_some()
 }
 
@@ -93,8 +118,17 @@ fn each_other_encoding_of_a_value_is_refused() {
     let ten = |first: u8, last: u8| [&[0x20, first][..], &[0xff; 8], &[last]].concat();
     let hints = |flag: u8| vec![0xb2, 0x02, 4, 0x22, 2, 0x08, flag];
     let size = |last: u8| [&[0x42, 11, 0x20][..], &[0xff; 9], &[last]].concat();
-    for canonical in [vec![0x20, 1], ten(0xff, 1), hints(1), size(1), vec![0x2a, 0]] {
-        assert!(compare(&mut v1::Event::default(), &canonical), "{canonical:02x?}");
+    for canonical in [
+        vec![0x20, 1],
+        ten(0xff, 1),
+        hints(1),
+        size(1),
+        vec![0x2a, 0],
+    ] {
+        assert!(
+            compare(&mut v1::Event::default(), &canonical),
+            "{canonical:02x?}"
+        );
     }
     for (why, other) in [
         ("a default number", vec![0x20, 0]),
@@ -104,7 +138,10 @@ fn each_other_encoding_of_a_value_is_refused() {
         ("a long value", vec![0x20, 0x81, 0]),
         ("a long key", vec![0xa0, 0, 1]),
         ("a long length", vec![0x12, 0x81, 0, b'a']),
-        ("a negative number in 32 bits", vec![0x20, 0xff, 0xff, 0xff, 0xff, 0x0f]),
+        (
+            "a negative number in 32 bits",
+            vec![0x20, 0xff, 0xff, 0xff, 0xff, 0x0f],
+        ),
         ("more than 64 bits", size(3)),
         ("a flag of 2", hints(2)),
         ("another order", vec![0x20, 1, 0x12, 1, b'a']),

@@ -7,7 +7,8 @@ use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, Messa
 const NAME_COLUMNS: usize = 19;
 const COLUMNS: usize = 150;
 
-/// The types of an event in the notation of the page, each once, in the order in which they are met.
+/// The types of an event in the notation of the page, each once, in the order in which they are
+/// met.
 #[derive(Default)]
 struct Types {
     seen: BTreeSet<String>,
@@ -32,7 +33,9 @@ impl Types {
         for field in fields {
             match field.kind() {
                 Kind::Message(inner) => self.meet(inner),
-                Kind::Enum(of) if self.seen.insert(of.full_name().to_owned()) => self.enums.push(of),
+                Kind::Enum(of) if self.seen.insert(of.full_name().to_owned()) => {
+                    self.enums.push(of)
+                }
                 _ => {}
             }
         }
@@ -42,12 +45,32 @@ impl Types {
         let messages = self.messages.iter().map(|message| {
             let mut fields: Vec<FieldDescriptor> = message.fields().collect();
             fields.sort_by_key(FieldDescriptor::number);
-            laid_out(message.name(), fields.iter().map(|field| format!("{} {}: {}", field.number(), field.name(), type_of(field))))
+            laid_out(
+                message.name(),
+                fields.iter().map(|field| {
+                    format!("{} {}: {}", field.number(), field.name(), type_of(field))
+                }),
+            )
         });
         let enums = self.enums.iter().map(|of| {
-            let prefix = of.values().next().unwrap().name().trim_end_matches("UNSPECIFIED").to_owned();
+            let prefix = of
+                .values()
+                .next()
+                .unwrap()
+                .name()
+                .trim_end_matches("UNSPECIFIED")
+                .to_owned();
             let values = of.values().filter(|value| value.number() != 0);
-            laid_out(of.name(), values.map(|value| format!("{} {}", value.number(), value.name().trim_start_matches(&prefix))))
+            laid_out(
+                of.name(),
+                values.map(|value| {
+                    format!(
+                        "{} {}",
+                        value.number(),
+                        value.name().trim_start_matches(&prefix)
+                    )
+                }),
+            )
         });
         messages.chain(enums).collect()
     }
@@ -65,7 +88,11 @@ fn type_of(field: &FieldDescriptor) -> String {
         Kind::String => "string".to_owned(),
         other => panic!("the page has no notation for {other:?}"),
     };
-    if field.is_list() { format!("repeated {name}") } else { name }
+    if field.is_list() {
+        format!("repeated {name}")
+    } else {
+        name
+    }
 }
 
 fn laid_out(name: &str, parts: impl Iterator<Item = String>) -> String {
@@ -76,7 +103,11 @@ fn laid_out(name: &str, parts: impl Iterator<Item = String>) -> String {
             lines.push(" ".repeat(NAME_COLUMNS));
         }
         let last = lines.last_mut().unwrap();
-        let gap = if last.len() == NAME_COLUMNS { " " } else { "   " };
+        let gap = if last.len() == NAME_COLUMNS {
+            " "
+        } else {
+            "   "
+        };
         last.push_str(gap);
         last.push_str(&part);
     }
@@ -84,7 +115,10 @@ fn laid_out(name: &str, parts: impl Iterator<Item = String>) -> String {
 }
 
 fn page() -> String {
-    std::fs::read_to_string(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../docs/reference/formats.md").unwrap()
+    std::fs::read_to_string(
+        std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../docs/reference/formats.md",
+    )
+    .unwrap()
 }
 
 #[test]
@@ -92,24 +126,41 @@ fn the_page_on_formats_lists_every_field_of_an_event() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
     let lines = Types::of(pool.get_message_by_name("proofline.v1.Event").unwrap()).lines();
     let page = page();
-    assert!(page.contains(&format!("```\n{lines}```")), "docs/reference/formats.md, section 6.4, should list:\n```\n{lines}```");
+    assert!(
+        page.contains(&format!("```\n{lines}```")),
+        "docs/reference/formats.md, section 6.4, should list:\n```\n{lines}```"
+    );
 }
 
-/// Returns what the page lists behind the name of a message: the rest of its line, and the indented lines below.
+/// Returns what the page lists behind the name of a message: the rest of its line, and the indented
+/// lines below.
 fn listed<'a>(page: &'a str, message: &str) -> Vec<&'a str> {
-    let (_, listed) =
-        page.split_once(&format!("\n{message} ")).unwrap_or_else(|| panic!("docs/reference/formats.md does not list {message}"));
+    let (_, listed) = page
+        .split_once(&format!("\n{message} "))
+        .unwrap_or_else(|| panic!("docs/reference/formats.md does not list {message}"));
     let mut lines = listed.lines();
     let first = lines.next();
-    first.into_iter().chain(lines.take_while(|line| line.starts_with(' '))).collect()
+    first
+        .into_iter()
+        .chain(lines.take_while(|line| line.starts_with(' ')))
+        .collect()
 }
 
 #[test]
 fn the_page_on_formats_lists_every_command_and_its_fields() {
-    let (pool, page) = (DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap(), page());
+    let (pool, page) = (
+        DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap(),
+        page(),
+    );
     let commands = listed(&page, "Command").join("   ") + "   ";
-    for command in pool.get_message_by_name("proofline.v1.Command").unwrap().fields() {
-        let Kind::Message(message) = command.kind() else { panic!("{} is no message", command.name()) };
+    for command in pool
+        .get_message_by_name("proofline.v1.Command")
+        .unwrap()
+        .fields()
+    {
+        let Kind::Message(message) = command.kind() else {
+            panic!("{} is no message", command.name())
+        };
         let name = message.name();
         assert!(
             commands.contains(&format!(" {} {name}   ", command.number())),
@@ -118,7 +169,10 @@ fn the_page_on_formats_lists_every_command_and_its_fields() {
         let fields = listed(&page, name).join("   ");
         for field in message.fields() {
             let entry = format!("{} {}: ", field.number(), field.name());
-            assert!(fields.contains(&entry), "docs/reference/formats.md, section 6, lacks {entry:?} in {name}");
+            assert!(
+                fields.contains(&entry),
+                "docs/reference/formats.md, section 6, lacks {entry:?} in {name}"
+            );
         }
     }
 }

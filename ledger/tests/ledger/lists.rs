@@ -1,10 +1,13 @@
-//! Every repeated field of an event is bounded: the contract's own description says which there are.
+//! Every repeated field of an event is bounded: the contract's own description says which there
+//! are.
 
 use proofline_ledger::limits::{APPLY_VERSION, EVENT_LIST_MAX};
 use proofline_proto::v1;
 use prost::Message;
 use prost::bytes::Bytes;
-use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value,
+};
 
 use crate::world::*;
 
@@ -16,7 +19,11 @@ fn repeated(of: &MessageDescriptor) -> Vec<Vec<FieldDescriptor>> {
             found.push(vec![field.clone()]);
         }
         if let Kind::Message(inner) = field.kind() {
-            found.extend(repeated(&inner).into_iter().map(|rest| [vec![field.clone()], rest].concat()));
+            found.extend(
+                repeated(&inner)
+                    .into_iter()
+                    .map(|rest| [vec![field.clone()], rest].concat()),
+            );
         }
     }
     found
@@ -44,7 +51,9 @@ fn fill(message_at: &mut DynamicMessage, way: &[FieldDescriptor], count: usize) 
         fill(&mut inner, rest, count);
         message_at.set_field(field, Value::List(vec![Value::Message(inner)]));
     } else {
-        let known = message_at.has_field(field).then(|| message_at.get_field(field).into_owned());
+        let known = message_at
+            .has_field(field)
+            .then(|| message_at.get_field(field).into_owned());
         let mut inner = match known {
             Some(Value::Message(inner)) => inner,
             Some(other) => panic!("{other:?} is no message"),
@@ -57,27 +66,56 @@ fn fill(message_at: &mut DynamicMessage, way: &[FieldDescriptor], count: usize) 
 
 fn event_with(way: &[FieldDescriptor], count: usize) -> Bytes {
     let mut dynamic = DynamicMessage::new(way[0].parent_message().clone());
-    dynamic.merge(event("s", "a").encode_to_vec().as_slice()).unwrap();
+    dynamic
+        .merge(event("s", "a").encode_to_vec().as_slice())
+        .unwrap();
     fill(&mut dynamic, way, count);
     // In the one encoding that the ledger takes.
-    v1::Event::decode(dynamic.encode_to_vec().as_slice()).unwrap().encode_to_vec().into()
+    v1::Event::decode(dynamic.encode_to_vec().as_slice())
+        .unwrap()
+        .encode_to_vec()
+        .into()
 }
 
 #[test]
 fn no_repeated_field_of_an_event_takes_more_values_than_the_limit() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
     let ways = repeated(&pool.get_message_by_name("proofline.v1.Event").unwrap());
-    assert!(ways.len() > 15, "the contract has more lists than {}", ways.len());
+    assert!(
+        ways.len() > 15,
+        "the contract has more lists than {}",
+        ways.len()
+    );
     let (mut world, mut collector) = World::with_collector();
     // Earlier versions do not know every field.
-    let raise = v1::RaiseApplyVersion { to: APPLY_VERSION, reason: String::new() };
-    world.command(&[ALICE, BOB], v1::command::Action::RaiseApplyVersion(raise)).unwrap();
+    let raise = v1::RaiseApplyVersion {
+        to: APPLY_VERSION,
+        reason: String::new(),
+    };
+    world
+        .command(&[ALICE, BOB], v1::command::Action::RaiseApplyVersion(raise))
+        .unwrap();
     for way in ways {
-        let name = way.iter().map(|field| field.name()).collect::<Vec<_>>().join(".");
+        let name = way
+            .iter()
+            .map(|field| field.name())
+            .collect::<Vec<_>>()
+            .join(".");
         let events = [EVENT_LIST_MAX, EVENT_LIST_MAX + 1].map(|count| event_with(&way, count));
         let receipt = collector.append_bytes(&mut world, events.to_vec()).unwrap();
-        let [most, more] = rejections(&receipt)[..] else { panic!("two events, {receipt:?}") };
-        assert_ne!(most, v1::RejectionReason::TooManyValues, "{EVENT_LIST_MAX} values of {name}");
-        assert_eq!(more, v1::RejectionReason::TooManyValues, "{} values of {name}", EVENT_LIST_MAX + 1);
+        let [most, more] = rejections(&receipt)[..] else {
+            panic!("two events, {receipt:?}")
+        };
+        assert_ne!(
+            most,
+            v1::RejectionReason::TooManyValues,
+            "{EVENT_LIST_MAX} values of {name}"
+        );
+        assert_eq!(
+            more,
+            v1::RejectionReason::TooManyValues,
+            "{} values of {name}",
+            EVENT_LIST_MAX + 1
+        );
     }
 }

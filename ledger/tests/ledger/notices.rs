@@ -9,17 +9,34 @@ use v1::{Severity, SignalKind, SubjectForm};
 use crate::deciding::{activate, rule};
 use crate::outlets::{register, stream, webhook};
 use crate::second_version::begun;
-use crate::world::{ALICE, BOB, Collector, HOUR_NS, ORIGIN, RESPONDER, SECOND_NS, TENANT, World, event};
+use crate::world::{
+    ALICE, BOB, Collector, HOUR_NS, ORIGIN, RESPONDER, SECOND_NS, TENANT, World, event,
+};
 
 const REGISTRARS: &[(&str, u8)] = &[ALICE, BOB];
 
-/// A world with a rule that asks for approvals, one that alerts and one that is tried out, and outlets that hear of them.
+/// A world with a rule that asks for approvals, one that alerts and one that is tried out, and
+/// outlets that hear of them.
 fn listening(outlets: Vec<v1::Outlet>) -> (World, Collector) {
     let (mut world, collector) = begun();
-    let tried = rule("tried", "alert", "context.tool == \"look\"").replacen("forbid", "@mode(\"observe\") forbid", 1);
-    let described =
-        rule("pay", "require_approval", "context.tool == \"pay\"").replacen("forbid", "@description(\"Money leaves\") forbid", 1);
-    activate(&mut world, &format!("{described}{}{tried}", rule("read", "alert", "context.tool == \"read\""))).unwrap();
+    let tried = rule("tried", "alert", "context.tool == \"look\"").replacen(
+        "forbid",
+        "@mode(\"observe\") forbid",
+        1,
+    );
+    let described = rule("pay", "require_approval", "context.tool == \"pay\"").replacen(
+        "forbid",
+        "@description(\"Money leaves\") forbid",
+        1,
+    );
+    activate(
+        &mut world,
+        &format!(
+            "{described}{}{tried}",
+            rule("read", "alert", "context.tool == \"read\"")
+        ),
+    )
+    .unwrap();
     for outlet in outlets {
         world.command(REGISTRARS, register(outlet)).unwrap();
     }
@@ -27,15 +44,27 @@ fn listening(outlets: Vec<v1::Outlet>) -> (World, Collector) {
 }
 
 fn on_call() -> v1::Outlet {
-    v1::Outlet { approvals: true, findings_from: Severity::High.into(), ..webhook("on-call") }
+    v1::Outlet {
+        approvals: true,
+        findings_from: Severity::High.into(),
+        ..webhook("on-call")
+    }
 }
 
 fn call(world: &mut World, collector: &mut Collector, session: &str, tool: &str) -> u64 {
     call_at(world, collector, (session, tool), world.now)
 }
 
-fn call_at(world: &mut World, collector: &mut Collector, (session, tool): (&str, &str), observed_unix_ns: u64) -> u64 {
-    let mut event = v1::Event { observed_unix_ns, ..event(session, "agent-1") };
+fn call_at(
+    world: &mut World,
+    collector: &mut Collector,
+    (session, tool): (&str, &str),
+    observed_unix_ns: u64,
+) -> u64 {
+    let mut event = v1::Event {
+        observed_unix_ns,
+        ..event(session, "agent-1")
+    };
     if let Some(Body::ActionIntent(intent)) = &mut event.body {
         intent.tool.as_mut().unwrap().name = tool.to_owned();
         intent.action_digest = vec![8; 32];
@@ -45,15 +74,29 @@ fn call_at(world: &mut World, collector: &mut Collector, (session, tool): (&str,
 
 /// Kind, entry and rule of what waits for an outlet.
 fn said(world: &World, id: &str) -> Vec<(SignalKind, u64, String)> {
-    let at = outlets::all(&world.store).unwrap().into_iter().find(|it| it.outlet.outlet_id == id).unwrap();
-    let waiting = outlets::waiting(&world.store, ORIGIN, &at.outlet, Direction::Ascending, 100).unwrap();
-    waiting.into_iter().map(|it| (it.signal.kind(), it.entry.0, it.signal.rule_id)).collect()
+    let at = outlets::all(&world.store)
+        .unwrap()
+        .into_iter()
+        .find(|it| it.outlet.outlet_id == id)
+        .unwrap();
+    let waiting =
+        outlets::waiting(&world.store, ORIGIN, &at.outlet, Direction::Ascending, 100).unwrap();
+    waiting
+        .into_iter()
+        .map(|it| (it.signal.kind(), it.entry.0, it.signal.rule_id))
+        .collect()
 }
 
 fn check_replay(world: &World) {
     let mut replay = Replay::new().unwrap();
-    world.entries().into_iter().for_each(|entry| replay.push(entry.into()).unwrap());
-    assert_eq!(replay.finish().unwrap().0.state_digest(), world.ledger.state_digest());
+    world
+        .entries()
+        .into_iter()
+        .for_each(|entry| replay.push(entry.into()).unwrap());
+    assert_eq!(
+        replay.finish().unwrap().0.state_digest(),
+        world.ledger.state_digest()
+    );
 }
 
 #[test]
@@ -65,13 +108,35 @@ fn people_hear_of_an_approval_that_waits_and_of_a_grave_finding_once_in_a_sessio
     call(&mut world, &mut collector, "s-1", "read");
     call(&mut world, &mut collector, "s-1", "look");
     let other = call(&mut world, &mut collector, "s-2", "read");
-    let expected = [(SignalKind::ApprovalWaits, paid, "pay"), (SignalKind::Finding, read, "read"), (SignalKind::Finding, other, "read")];
-    assert_eq!(said(&world, "on-call"), expected.map(|(kind, entry, rule)| (kind, entry, rule.to_owned())));
-    assert!(said(&world, "gateway").is_empty(), "it asked for containments alone");
+    let expected = [
+        (SignalKind::ApprovalWaits, paid, "pay"),
+        (SignalKind::Finding, read, "read"),
+        (SignalKind::Finding, other, "read"),
+    ];
+    assert_eq!(
+        said(&world, "on-call"),
+        expected.map(|(kind, entry, rule)| (kind, entry, rule.to_owned()))
+    );
+    assert!(
+        said(&world, "gateway").is_empty(),
+        "it asked for containments alone"
+    );
 
-    let at = outlets::all(&world.store).unwrap().into_iter().find(|it| it.outlet.outlet_id == "on-call").unwrap();
-    let first = outlets::waiting(&world.store, ORIGIN, &at.outlet, Direction::Ascending, 1).unwrap().remove(0).signal;
-    let told = [&first.rule_description, &first.session_id, &first.agent_id, &first.principal_subject];
+    let at = outlets::all(&world.store)
+        .unwrap()
+        .into_iter()
+        .find(|it| it.outlet.outlet_id == "on-call")
+        .unwrap();
+    let first = outlets::waiting(&world.store, ORIGIN, &at.outlet, Direction::Ascending, 1)
+        .unwrap()
+        .remove(0)
+        .signal;
+    let told = [
+        &first.rule_description,
+        &first.session_id,
+        &first.agent_id,
+        &first.principal_subject,
+    ];
     assert_eq!(told, ["Money leaves", "s-1", "agent-1", "u-1"]);
     check_replay(&world);
 
@@ -88,7 +153,12 @@ fn what_happened_long_before_it_was_recorded_wakes_nobody() {
     call_at(&mut world, &mut collector, ("s-1", "pay"), last_month);
     call_at(&mut world, &mut collector, ("s-1", "read"), last_month);
     assert!(said(&world, "on-call").is_empty());
-    assert!(listing::approvals(&world.store, TENANT, ListFilter::Open, EntryIndex(0), 10).unwrap().is_empty(), "and asks nothing");
+    assert!(
+        listing::approvals(&world.store, TENANT, ListFilter::Open, EntryIndex(0), 10)
+            .unwrap()
+            .is_empty(),
+        "and asks nothing"
+    );
     call(&mut world, &mut collector, "s-1", "read");
     call(&mut world, &mut collector, "s-1", "pay");
     assert_eq!(said(&world, "on-call").len(), 2, "what happens now does");
@@ -97,15 +167,30 @@ fn what_happened_long_before_it_was_recorded_wakes_nobody() {
 #[test]
 fn only_a_webhook_of_its_own_says_what_waits_or_was_found() {
     let (mut world, _) = begun();
-    let last = v1::Outlet { escalations_only: true, ..on_call() };
-    let idp = v1::Outlet { approvals: true, ..stream("idp", SubjectForm::Simple) };
+    let last = v1::Outlet {
+        escalations_only: true,
+        ..on_call()
+    };
+    let idp = v1::Outlet {
+        approvals: true,
+        ..stream("idp", SubjectForm::Simple)
+    };
     for outlet in [last, idp] {
-        assert!(matches!(world.command(REGISTRARS, register(outlet)).unwrap_err(), Refusal::Malformed(_)));
+        assert!(matches!(
+            world.command(REGISTRARS, register(outlet)).unwrap_err(),
+            Refusal::Malformed(_)
+        ));
     }
     world.command(REGISTRARS, register(on_call())).unwrap();
     let (mut first, _) = World::with_collector();
     let refusal = first.command(REGISTRARS, register(on_call())).unwrap_err();
-    assert_eq!(refusal, Refusal::LaterVersion { needed: 2, in_force: 1 });
+    assert_eq!(
+        refusal,
+        Refusal::LaterVersion {
+            needed: 2,
+            in_force: 1
+        }
+    );
 }
 
 #[test]
@@ -126,7 +211,13 @@ fn a_request_for_an_approval_lapses_after_a_day_and_is_asked_anew() {
     };
     world.now += 25 * HOUR_NS;
     let late = answer(&world, asked);
-    assert!(matches!(world.command(&[RESPONDER], late).unwrap_err(), Refusal::AlreadyDone { state: "lapsed", .. }));
+    assert!(matches!(
+        world.command(&[RESPONDER], late).unwrap_err(),
+        Refusal::AlreadyDone {
+            state: "lapsed",
+            ..
+        }
+    ));
     let anew = call(&mut world, &mut collector, "s-1", "pay");
     assert_eq!(said(&world, "on-call").len(), 2, "somebody is asked again");
     let timely = answer(&world, anew);

@@ -31,8 +31,16 @@ struct Device {
 
 impl Device {
     fn new(operator: &str, seed: u16) -> Self {
-        let client_data = format!(r#"{{"type":"webauthn.get","challenge":"CHALLENGE","origin":"{PAGE}","crossOrigin":false}}"#);
-        Self { operator: operator.to_owned(), seed, host: "sign.example.com", flags: 0x1d, client_data }
+        let client_data = format!(
+            r#"{{"type":"webauthn.get","challenge":"CHALLENGE","origin":"{PAGE}","crossOrigin":false}}"#
+        );
+        Self {
+            operator: operator.to_owned(),
+            seed,
+            host: "sign.example.com",
+            flags: 0x1d,
+            client_data,
+        }
     }
 
     fn key(&self) -> SigningKey {
@@ -44,11 +52,23 @@ impl Device {
     }
 
     fn enrolment(&self, subject: &str) -> v1::RegisterPasskey {
-        let public_key = self.key().verifying_key().to_sec1_point(true).as_bytes().to_vec();
+        let public_key = self
+            .key()
+            .verifying_key()
+            .to_sec1_point(true)
+            .as_bytes()
+            .to_vec();
         v1::RegisterPasskey {
             operator_id: self.operator.clone(),
-            passkey: Some(v1::Passkey { credential_id: self.credential_id(), public_key, page_origin: PAGE.to_owned() }),
-            tenants: vec![v1::PasskeyTenant { tenant_id: TENANT.to_owned(), subject: subject.to_owned() }],
+            passkey: Some(v1::Passkey {
+                credential_id: self.credential_id(),
+                public_key,
+                page_origin: PAGE.to_owned(),
+            }),
+            tenants: vec![v1::PasskeyTenant {
+                tenant_id: TENANT.to_owned(),
+                subject: subject.to_owned(),
+            }],
         }
     }
 
@@ -58,20 +78,33 @@ impl Device {
 
     fn signature(&self, command: &v1::SignedCommand) -> v1::CommandSignature {
         let challenge = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(signed::command(command)));
-        let client_data_json = self.client_data.replace("CHALLENGE", &challenge).into_bytes();
-        let authenticator_data = [&Sha256::digest(self.host)[..], &[self.flags, 0, 0, 0, 0]].concat();
-        let signature: Signature = self.key().sign(&[&authenticator_data[..], &Sha256::digest(&client_data_json)].concat());
+        let client_data_json = self
+            .client_data
+            .replace("CHALLENGE", &challenge)
+            .into_bytes();
+        let authenticator_data =
+            [&Sha256::digest(self.host)[..], &[self.flags, 0, 0, 0, 0]].concat();
+        let signature: Signature = self
+            .key()
+            .sign(&[&authenticator_data[..], &Sha256::digest(&client_data_json)].concat());
         v1::CommandSignature {
             operator_id: self.operator.clone(),
             public_key: Vec::new(),
             signature: signature.normalize_s().to_vec(),
-            passkey: Some(v1::PasskeyAssertion { credential_id: self.credential_id(), authenticator_data, client_data_json }),
+            passkey: Some(v1::PasskeyAssertion {
+                credential_id: self.credential_id(),
+                authenticator_data,
+                client_data_json,
+            }),
         }
     }
 
     fn signed(&self, world: &mut World, action: Action) -> v1::SignedCommand {
         let unsigned = world.signed_command(&[], action);
-        v1::SignedCommand { signatures: vec![self.signature(&unsigned)], ..unsigned }
+        v1::SignedCommand {
+            signatures: vec![self.signature(&unsigned)],
+            ..unsigned
+        }
     }
 
     fn command(&self, world: &mut World, action: Action) -> Result<u64, Refusal> {
@@ -85,7 +118,15 @@ fn enrol(world: &mut World, enrolment: v1::RegisterPasskey) -> Result<u64, Refus
 }
 
 fn raise(world: &mut World, to: u32) {
-    world.command(&[ALICE, BOB], Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: String::new() })).unwrap();
+    world
+        .command(
+            &[ALICE, BOB],
+            Action::RaiseApplyVersion(v1::RaiseApplyVersion {
+                to,
+                reason: String::new(),
+            }),
+        )
+        .unwrap();
 }
 
 /// A call for `u-1` that waits, and Dana's phone.
@@ -98,34 +139,60 @@ fn enrolled() -> (World, Collector, Action, Device) {
 }
 
 fn contain(action: ContainmentAction, kind: TargetKind, tenant: &str, id: &str) -> Action {
-    let target = Some(v1::Target { kind: kind.into(), tenant_id: tenant.to_owned(), id: id.to_owned() });
-    Action::Contain(v1::Contain { target, action: action.into(), reason: "odd".to_owned(), ..Default::default() })
+    let target = Some(v1::Target {
+        kind: kind.into(),
+        tenant_id: tenant.to_owned(),
+        id: id.to_owned(),
+    });
+    Action::Contain(v1::Contain {
+        target,
+        action: action.into(),
+        reason: "odd".to_owned(),
+        ..Default::default()
+    })
 }
 
 fn suspend(session: &str) -> Action {
-    contain(ContainmentAction::SuspendSession, TargetKind::Session, TENANT, session)
+    contain(
+        ContainmentAction::SuspendSession,
+        TargetKind::Session,
+        TENANT,
+        session,
+    )
 }
 
 fn revoke(operator: &str) -> Action {
-    Action::RevokeOperator(v1::RevokeOperator { operator_id: operator.to_owned(), reason: "left".to_owned() })
+    Action::RevokeOperator(v1::RevokeOperator {
+        operator_id: operator.to_owned(),
+        reason: "left".to_owned(),
+    })
 }
 
 fn forged() -> Result<u64, Refusal> {
-    Err(Refusal::Malformed("the passkey's signature is not valid for this command, or was not made on its signing page"))
+    Err(Refusal::Malformed(
+        "the passkey's signature is not valid for this command, or was not made on its signing \
+         page",
+    ))
 }
 
 fn unknown(operator: &str) -> Result<u64, Refusal> {
     Err(Refusal::UnknownOperator(operator.to_owned()))
 }
 
-/// Follows the newest log as the verifier does, which must accept every command that the ledger did.
+/// Follows the newest log as the verifier does, which must accept every command that the ledger
+/// did.
 fn verify_commands(world: &World) {
     registry_after(&world.entries());
 }
 
 fn registry_after(log: &[Vec<u8>]) -> Registry {
-    let entries: Vec<_> = log.iter().map(|exact| LogEntry::parse(exact).unwrap()).collect();
-    let Body::Genesis(genesis) = &entries[0].body else { panic!() };
+    let entries: Vec<_> = log
+        .iter()
+        .map(|exact| LogEntry::parse(exact).unwrap())
+        .collect();
+    let Body::Genesis(genesis) = &entries[0].body else {
+        panic!()
+    };
     let mut registry = Registry::begin(genesis);
     for entry in &entries {
         match &entry.body {
@@ -141,14 +208,46 @@ fn registry_after(log: &[Vec<u8>]) -> Registry {
 fn a_passkey_approves_contains_and_handles_an_incident() {
     let (mut world, mut collector, approve, phone) = enrolled();
     phone.command(&mut world, approve).unwrap();
-    assert_eq!(collector.append(&mut world, vec![with_tool("s-1", "pay")]).unwrap().events[0].verdict(), v1::Verdict::Allow);
-    phone.command(&mut world, contain(ContainmentAction::HaltAgents, TargetKind::Tenant, TENANT, "")).unwrap();
+    assert_eq!(
+        collector
+            .append(&mut world, vec![with_tool("s-1", "pay")])
+            .unwrap()
+            .events[0]
+            .verdict(),
+        v1::Verdict::Allow
+    );
+    phone
+        .command(
+            &mut world,
+            contain(
+                ContainmentAction::HaltAgents,
+                TargetKind::Tenant,
+                TENANT,
+                "",
+            ),
+        )
+        .unwrap();
     let (tenant_id, incident_id) = (TENANT.to_owned(), "i-1".to_owned());
     let stage = v1::IncidentStage::Contained.into();
-    let advance = v1::AdvanceIncident { tenant_id: tenant_id.clone(), incident_id: incident_id.clone(), stage, ..Default::default() };
-    let open = v1::OpenIncident { tenant_id, incident_id, title: "odd".to_owned(), containment_ids: vec![1], severity: 0 };
-    phone.command(&mut world, Action::OpenIncident(open)).unwrap();
-    phone.command(&mut world, Action::AdvanceIncident(advance)).unwrap();
+    let advance = v1::AdvanceIncident {
+        tenant_id: tenant_id.clone(),
+        incident_id: incident_id.clone(),
+        stage,
+        ..Default::default()
+    };
+    let open = v1::OpenIncident {
+        tenant_id,
+        incident_id,
+        title: "odd".to_owned(),
+        containment_ids: vec![1],
+        severity: 0,
+    };
+    phone
+        .command(&mut world, Action::OpenIncident(open))
+        .unwrap();
+    phone
+        .command(&mut world, Action::AdvanceIncident(advance))
+        .unwrap();
     replayed(&world);
     verify_commands(&world);
 }
@@ -156,9 +255,20 @@ fn a_passkey_approves_contains_and_handles_an_incident() {
 #[test]
 fn client_data_may_end_after_the_origin_or_go_on_after_cross_origin() {
     let (mut world, _, _, phone) = enrolled();
-    for (session, end) in [("a", "}"), ("b", r#","crossOrigin":false,"other_keys_can_be_added_here":"x"}"#)] {
+    for (session, end) in [
+        ("a", "}"),
+        (
+            "b",
+            r#","crossOrigin":false,"other_keys_can_be_added_here":"x"}"#,
+        ),
+    ] {
         let client_data = phone.client_data.replace(r#","crossOrigin":false}"#, end);
-        Device { client_data, ..phone.clone() }.command(&mut world, suspend(session)).unwrap();
+        Device {
+            client_data,
+            ..phone.clone()
+        }
+        .command(&mut world, suspend(session))
+        .unwrap();
     }
     verify_commands(&world);
 }
@@ -168,11 +278,31 @@ fn a_replayed_assertion_is_refused() {
     let (mut world, _, _, phone) = enrolled();
     let command = phone.signed(&mut world, suspend("s"));
     let at = EntryIndex(world.submit(command.clone()).unwrap());
-    assert_eq!(world.submit(command.clone()), Err(Refusal::CommandReplayed { at }));
-    assert_eq!(world.submit(v1::SignedCommand { nonce: vec![9; 16], ..command.clone() }), forged());
-    assert_eq!(world.submit(v1::SignedCommand { expires_unix_ns: command.expires_unix_ns + 1, ..command.clone() }), forged());
+    assert_eq!(
+        world.submit(command.clone()),
+        Err(Refusal::CommandReplayed { at })
+    );
+    assert_eq!(
+        world.submit(v1::SignedCommand {
+            nonce: vec![9; 16],
+            ..command.clone()
+        }),
+        forged()
+    );
+    assert_eq!(
+        world.submit(v1::SignedCommand {
+            expires_unix_ns: command.expires_unix_ns + 1,
+            ..command.clone()
+        }),
+        forged()
+    );
     world.now = command.expires_unix_ns;
-    phone.command(&mut world, suspend("a command that clears the expired nonce")).unwrap();
+    phone
+        .command(
+            &mut world,
+            suspend("a command that clears the expired nonce"),
+        )
+        .unwrap();
     assert_eq!(world.submit(command), Err(Refusal::CommandExpired));
 }
 
@@ -180,16 +310,41 @@ fn a_replayed_assertion_is_refused() {
 fn an_assertion_for_another_command_or_log_is_refused() {
     let (mut world, _, approve, phone) = enrolled();
     let command = phone.signed(&mut world, suspend("s"));
-    let swapped = v1::Command { action: Some(approve) }.encode_to_vec();
-    assert_eq!(world.submit(v1::SignedCommand { command: swapped, ..command.clone() }), forged());
-    let elsewhere = phone.signature(&v1::SignedCommand { origin: "other.test/log".to_owned(), ..command.clone() });
-    assert_eq!(world.submit(v1::SignedCommand { signatures: vec![elsewhere], ..command }), forged());
+    let swapped = v1::Command {
+        action: Some(approve),
+    }
+    .encode_to_vec();
+    assert_eq!(
+        world.submit(v1::SignedCommand {
+            command: swapped,
+            ..command.clone()
+        }),
+        forged()
+    );
+    let elsewhere = phone.signature(&v1::SignedCommand {
+        origin: "other.test/log".to_owned(),
+        ..command.clone()
+    });
+    assert_eq!(
+        world.submit(v1::SignedCommand {
+            signatures: vec![elsewhere],
+            ..command
+        }),
+        forged()
+    );
 }
 
 #[test]
 fn an_assertion_of_another_host_origin_frame_or_ceremony_is_refused() {
     let (mut world, _, approve, phone) = enrolled();
-    assert_eq!(Device { host: "example.com", ..phone.clone() }.command(&mut world, approve.clone()), forged());
+    assert_eq!(
+        Device {
+            host: "example.com",
+            ..phone.clone()
+        }
+        .command(&mut world, approve.clone()),
+        forged()
+    );
     for (right, wrong) in [
         (PAGE, "https://console.example.com"),
         (PAGE, "https://sign.example.com.evil.test"),
@@ -197,8 +352,15 @@ fn an_assertion_of_another_host_origin_frame_or_ceremony_is_refused() {
         ("false", "true"),
         ("webauthn.get", "webauthn.create"),
     ] {
-        let device = Device { client_data: phone.client_data.replace(right, wrong), ..phone.clone() };
-        assert_eq!(device.command(&mut world, approve.clone()), forged(), "{wrong}");
+        let device = Device {
+            client_data: phone.client_data.replace(right, wrong),
+            ..phone.clone()
+        };
+        assert_eq!(
+            device.command(&mut world, approve.clone()),
+            forged(),
+            "{wrong}"
+        );
     }
 }
 
@@ -206,7 +368,15 @@ fn an_assertion_of_another_host_origin_frame_or_ceremony_is_refused() {
 fn an_assertion_without_presence_or_verification_is_refused() {
     let (mut world, _, approve, phone) = enrolled();
     for flags in [0x19, 0x1c] {
-        assert_eq!(Device { flags, ..phone.clone() }.command(&mut world, approve.clone()), forged(), "{flags:#x}");
+        assert_eq!(
+            Device {
+                flags,
+                ..phone.clone()
+            }
+            .command(&mut world, approve.clone()),
+            forged(),
+            "{flags:#x}"
+        );
     }
 }
 
@@ -216,7 +386,10 @@ fn a_high_s_or_another_key_is_refused() {
     let mut command = phone.signed(&mut world, approve);
     let low = Signature::from_slice(&command.signatures[0].signature).unwrap();
     let of_stranger = Device::new("dana", 2).signature(&command).signature;
-    for signature in [Signature::from_scalars(low.r(), -low.s()).unwrap().to_vec(), of_stranger] {
+    for signature in [
+        Signature::from_scalars(low.r(), -low.s()).unwrap().to_vec(),
+        of_stranger,
+    ] {
         command.signatures[0].signature = signature;
         assert_eq!(world.submit(command.clone()), forged());
     }
@@ -227,12 +400,35 @@ fn a_high_s_or_another_key_is_refused() {
 #[test]
 fn a_passkey_signs_only_for_its_tenants() {
     let (mut world, _, _, phone) = enrolled();
-    let other = contain(ContainmentAction::SuspendSession, TargetKind::Session, "globex", "s");
-    assert_eq!(phone.command(&mut world, other.clone()), Err(Refusal::OperatorLacksRole { operator: "dana".to_owned() }));
-    let tenants = vec![v1::PasskeyTenant { tenant_id: "globex".to_owned(), subject: "u-dana".to_owned() }];
-    enrol(&mut world, v1::RegisterPasskey { tenants, ..phone.enrolment("") }).unwrap();
+    let other = contain(
+        ContainmentAction::SuspendSession,
+        TargetKind::Session,
+        "globex",
+        "s",
+    );
+    assert_eq!(
+        phone.command(&mut world, other.clone()),
+        Err(Refusal::OperatorLacksRole {
+            operator: "dana".to_owned()
+        })
+    );
+    let tenants = vec![v1::PasskeyTenant {
+        tenant_id: "globex".to_owned(),
+        subject: "u-dana".to_owned(),
+    }];
+    enrol(
+        &mut world,
+        v1::RegisterPasskey {
+            tenants,
+            ..phone.enrolment("")
+        },
+    )
+    .unwrap();
     phone.command(&mut world, other).unwrap();
-    assert!(matches!(phone.command(&mut world, suspend("s")), Err(Refusal::OperatorLacksRole { .. })));
+    assert!(matches!(
+        phone.command(&mut world, suspend("s")),
+        Err(Refusal::OperatorLacksRole { .. })
+    ));
     verify_commands(&world);
 }
 
@@ -240,18 +436,31 @@ fn a_passkey_signs_only_for_its_tenants() {
 fn a_passkey_neither_releases_nor_halts_all_tenants_nor_registers_even_for_a_registrar() {
     let (mut world, _, _, _) = enrolled();
     world.command(&[RESPONDER], suspend("s")).unwrap();
-    let seal = v1::SealSession { tenant_id: TENANT.to_owned(), session_id: "s-1".to_owned(), reason: "done".to_owned() };
+    let seal = v1::SealSession {
+        tenant_id: TENANT.to_owned(),
+        session_id: "s-1".to_owned(),
+        reason: "done".to_owned(),
+    };
     for (seed, operator) in [(2, "alice"), (3, "rita")] {
         let phone = Device::new(operator, seed);
         phone.enrol(&mut world, operator);
         for action in [
-            Action::Release(v1::Release { containment_id: 1, reason: "fine".to_owned(), ..Default::default() }),
+            Action::Release(v1::Release {
+                containment_id: 1,
+                reason: "fine".to_owned(),
+                ..Default::default()
+            }),
             contain(ContainmentAction::HaltAgents, TargetKind::Tenant, "*", ""),
             Action::SealSession(seal.clone()),
             Collector::new("new", 60).registration(),
         ] {
             let refusal = phone.command(&mut world, action).unwrap_err();
-            assert!(refusal.to_string().contains("a passkey only answers approvals"), "{refusal}");
+            assert!(
+                refusal
+                    .to_string()
+                    .contains("a passkey only answers approvals"),
+                "{refusal}"
+            );
         }
     }
 }
@@ -262,14 +471,30 @@ fn two_devices_never_count_as_two_signers() {
     let laptop = Device::new("dana", 2);
     laptop.enrol(&mut world, "u-dana");
     laptop.command(&mut world, suspend("s")).unwrap();
-    let release = Action::Release(v1::Release { containment_id: 1, reason: "fine".to_owned(), ..Default::default() });
+    let release = Action::Release(v1::Release {
+        containment_id: 1,
+        reason: "fine".to_owned(),
+        ..Default::default()
+    });
     let with_key = world.signed_command(&[RESPONDER], release);
     for first in [laptop.signature(&with_key), with_key.signatures[0].clone()] {
-        let both = v1::SignedCommand { signatures: vec![first, phone.signature(&with_key)], ..with_key.clone() };
-        assert!(matches!(world.submit(both), Err(Refusal::TooLarge { actual: 2, limit: 1, .. })));
+        let both = v1::SignedCommand {
+            signatures: vec![first, phone.signature(&with_key)],
+            ..with_key.clone()
+        };
+        assert!(matches!(
+            world.submit(both),
+            Err(Refusal::TooLarge {
+                actual: 2,
+                limit: 1,
+                ..
+            })
+        ));
     }
     let listed = listing::operators(&world.store, "", 100).unwrap();
-    let of_dana = listed.iter().filter(|it| it.operator.as_ref().unwrap().operator_id == "dana");
+    let of_dana = listed
+        .iter()
+        .filter(|it| it.operator.as_ref().unwrap().operator_id == "dana");
     assert_eq!(of_dana.map(|it| it.passkeys.len()).collect::<Vec<_>>(), [2]);
 }
 
@@ -277,10 +502,23 @@ fn two_devices_never_count_as_two_signers() {
 fn a_command_may_live_five_minutes_and_no_longer() {
     let (mut world, _, approve, phone) = enrolled();
     let mut living = |life_ns| {
-        let unsigned = v1::SignedCommand { expires_unix_ns: world.now + life_ns, ..world.signed_command(&[], approve.clone()) };
-        world.submit(v1::SignedCommand { signatures: vec![phone.signature(&unsigned)], ..unsigned })
+        let unsigned = v1::SignedCommand {
+            expires_unix_ns: world.now + life_ns,
+            ..world.signed_command(&[], approve.clone())
+        };
+        world.submit(v1::SignedCommand {
+            signatures: vec![phone.signature(&unsigned)],
+            ..unsigned
+        })
     };
-    assert!(matches!(living(300 * SECOND_NS + 1), Err(Refusal::TooLarge { actual: 301, limit: 300, .. })));
+    assert!(matches!(
+        living(300 * SECOND_NS + 1),
+        Err(Refusal::TooLarge {
+            actual: 301,
+            limit: 300,
+            ..
+        })
+    ));
     living(300 * SECOND_NS).unwrap();
     verify_commands(&world);
 }
@@ -288,15 +526,40 @@ fn a_command_may_live_five_minutes_and_no_longer() {
 #[test]
 fn nobody_approves_their_own_call_with_any_of_their_keys() {
     let (mut world, _, approve, _) = enrolled();
-    let own = |operator: &str| Err(Refusal::ApproverIsRequester { operator: operator.to_owned() });
+    let own = |operator: &str| {
+        Err(Refusal::ApproverIsRequester {
+            operator: operator.to_owned(),
+        })
+    };
     let [by_subject, second_device, by_id, by_key] =
-        [("uma", 2), ("uma", 3), ("u-1", 4), ("kim", 5)].map(|(operator, seed)| Device::new(operator, seed));
+        [("uma", 2), ("uma", 3), ("u-1", 4), ("kim", 5)]
+            .map(|(operator, seed)| Device::new(operator, seed));
     let roles = vec![v1::OperatorRole::Responder.into()];
-    let kim = v1::OperatorKey { operator_id: "kim".to_owned(), public_key: public(&key(77)), roles, subject: "u-1".to_owned() };
-    world.command(&[ALICE, BOB], Action::RegisterOperator(v1::RegisterOperator { operator: Some(kim) })).unwrap();
-    for (device, subject) in [(by_subject, "u-1"), (second_device, "other"), (by_id, "other"), (by_key, "other")] {
+    let kim = v1::OperatorKey {
+        operator_id: "kim".to_owned(),
+        public_key: public(&key(77)),
+        roles,
+        subject: "u-1".to_owned(),
+    };
+    world
+        .command(
+            &[ALICE, BOB],
+            Action::RegisterOperator(v1::RegisterOperator {
+                operator: Some(kim),
+            }),
+        )
+        .unwrap();
+    for (device, subject) in [
+        (by_subject, "u-1"),
+        (second_device, "other"),
+        (by_id, "other"),
+        (by_key, "other"),
+    ] {
         device.enrol(&mut world, subject);
-        assert_eq!(device.command(&mut world, approve.clone()), own(&device.operator));
+        assert_eq!(
+            device.command(&mut world, approve.clone()),
+            own(&device.operator)
+        );
     }
     Device::new("rita", 6).enrol(&mut world, "u-1");
     assert_eq!(world.command(&[RESPONDER], approve), own("rita"));
@@ -308,17 +571,31 @@ fn revoking_a_person_ends_their_passkeys_for_good() {
     let of_rita = Device::new("rita", 2);
     of_rita.enrol(&mut world, "u-rita");
     for device in [&phone, &of_rita] {
-        let at = world.command(&[ALICE, BOB], revoke(&device.operator)).unwrap();
-        assert_eq!(device.command(&mut world, suspend("s")), unknown(&device.operator));
+        let at = world
+            .command(&[ALICE, BOB], revoke(&device.operator))
+            .unwrap();
+        assert_eq!(
+            device.command(&mut world, suspend("s")),
+            unknown(&device.operator)
+        );
         let listed = listing::operators(&world.store, "", 100).unwrap();
-        assert!(listed.iter().any(|it| it.revoked_at_index == at && it.passkeys.is_empty()));
+        assert!(
+            listed
+                .iter()
+                .any(|it| it.revoked_at_index == at && it.passkeys.is_empty())
+        );
     }
     let new_phone = Device::new("rita", 3);
     new_phone.enrol(&mut world, "u-rita");
     assert_eq!(of_rita.command(&mut world, suspend("s")), unknown("rita"));
     assert_eq!(world.command(&[RESPONDER], suspend("s")), unknown("rita"));
     new_phone.command(&mut world, suspend("s")).unwrap();
-    assert!(listing::operators(&world.store, "", 100).unwrap().iter().any(|it| it.revoked_at_index == 0 && it.passkeys.len() == 1));
+    assert!(
+        listing::operators(&world.store, "", 100)
+            .unwrap()
+            .iter()
+            .any(|it| it.revoked_at_index == 0 && it.passkeys.len() == 1)
+    );
     verify_commands(&world);
 }
 
@@ -327,9 +604,18 @@ fn a_lost_device_is_revoked_alone() {
     let (mut world, _, _, phone) = enrolled();
     let laptop = Device::new("dana", 2);
     laptop.enrol(&mut world, "u-dana");
-    let lost = v1::RevokePasskey { operator_id: "dana".to_owned(), credential_id: phone.credential_id(), reason: "lost".to_owned() };
-    world.command(&[ALICE, BOB], Action::RevokePasskey(lost.clone())).unwrap();
-    assert!(matches!(world.command(&[ALICE, BOB], Action::RevokePasskey(lost)), Err(Refusal::UnknownSubject { .. })));
+    let lost = v1::RevokePasskey {
+        operator_id: "dana".to_owned(),
+        credential_id: phone.credential_id(),
+        reason: "lost".to_owned(),
+    };
+    world
+        .command(&[ALICE, BOB], Action::RevokePasskey(lost.clone()))
+        .unwrap();
+    assert!(matches!(
+        world.command(&[ALICE, BOB], Action::RevokePasskey(lost)),
+        Err(Refusal::UnknownSubject { .. })
+    ));
     assert_eq!(phone.command(&mut world, suspend("s")), unknown("dana"));
     laptop.command(&mut world, suspend("s")).unwrap();
     verify_commands(&world);
@@ -339,32 +625,72 @@ fn a_lost_device_is_revoked_alone() {
 fn an_enrolment_takes_two_registrars_named_tenants_and_a_key_of_its_own() {
     let (mut world, _, _, phone) = enrolled();
     let good = Device::new("erin", 2).enrolment("u-erin");
-    assert_eq!(world.command(&[ALICE], Action::RegisterPasskey(good.clone())), Err(Refusal::SecondOperatorNeeded));
-    let taken = v1::RegisterPasskey { operator_id: "erin".to_owned(), ..phone.enrolment("u-erin") };
-    assert_eq!(enrol(&mut world, taken), Err(Refusal::KeyInUse("erin".to_owned())));
+    assert_eq!(
+        world.command(&[ALICE], Action::RegisterPasskey(good.clone())),
+        Err(Refusal::SecondOperatorNeeded)
+    );
+    let taken = v1::RegisterPasskey {
+        operator_id: "erin".to_owned(),
+        ..phone.enrolment("u-erin")
+    };
+    assert_eq!(
+        enrol(&mut world, taken),
+        Err(Refusal::KeyInUse("erin".to_owned()))
+    );
     let mut refusal = |alter: &dyn Fn(&mut v1::RegisterPasskey)| {
         let mut altered = good.clone();
         alter(&mut altered);
         enrol(&mut world, altered).unwrap_err()
     };
-    assert!(matches!(refusal(&|it| it.tenants.clear()), Refusal::Malformed(_)));
-    assert!(matches!(refusal(&|it| it.tenants[0].tenant_id = "*".to_owned()), Refusal::Malformed(_)));
-    assert!(matches!(refusal(&|it| it.tenants[0].subject.clear()), Refusal::Malformed(_)));
-    assert!(matches!(refusal(&|it| it.passkey.as_mut().unwrap().public_key[0] = 5), Refusal::WeakKey(_)));
-    for page in
-        ["http://sign.example.com", "https://sign.example.com/", "https://Sign.example.com", "https://a.test:443", "https://10.0.0.1"]
-    {
-        assert!(matches!(refusal(&|it| it.passkey.as_mut().unwrap().page_origin = page.to_owned()), Refusal::Malformed(_)), "{page}");
+    assert!(matches!(
+        refusal(&|it| it.tenants.clear()),
+        Refusal::Malformed(_)
+    ));
+    assert!(matches!(
+        refusal(&|it| it.tenants[0].tenant_id = "*".to_owned()),
+        Refusal::Malformed(_)
+    ));
+    assert!(matches!(
+        refusal(&|it| it.tenants[0].subject.clear()),
+        Refusal::Malformed(_)
+    ));
+    assert!(matches!(
+        refusal(&|it| it.passkey.as_mut().unwrap().public_key[0] = 5),
+        Refusal::WeakKey(_)
+    ));
+    for page in [
+        "http://sign.example.com",
+        "https://sign.example.com/",
+        "https://Sign.example.com",
+        "https://a.test:443",
+        "https://10.0.0.1",
+    ] {
+        assert!(
+            matches!(
+                refusal(&|it| it.passkey.as_mut().unwrap().page_origin = page.to_owned()),
+                Refusal::Malformed(_)
+            ),
+            "{page}"
+        );
     }
     (3..10).for_each(|seed| Device::new("dana", seed).enrol(&mut world, "u-dana"));
-    assert!(matches!(enrol(&mut world, Device::new("dana", 10).enrolment("u-dana")), Err(Refusal::TooLarge { limit: 8, .. })));
+    assert!(matches!(
+        enrol(&mut world, Device::new("dana", 10).enrolment("u-dana")),
+        Err(Refusal::TooLarge { limit: 8, .. })
+    ));
 }
 
 #[test]
 fn version_2_asks_for_the_upgrade_and_drops_an_assertion_beside_a_key() {
     let mut world = World::new();
     raise(&mut world, 2);
-    let (phone, later) = (Device::new("dana", 1), Err(Refusal::LaterVersion { needed: 3, in_force: 2 }));
+    let (phone, later) = (
+        Device::new("dana", 1),
+        Err(Refusal::LaterVersion {
+            needed: 3,
+            in_force: 2,
+        }),
+    );
     assert_eq!(enrol(&mut world, phone.enrolment("u-dana")), later);
     assert_eq!(phone.command(&mut world, suspend("s")), later);
     let plain = world.signed_command(&[RESPONDER], suspend("s"));
@@ -377,26 +703,44 @@ fn version_2_asks_for_the_upgrade_and_drops_an_assertion_beside_a_key() {
 #[test]
 fn every_webhook_of_the_tenant_announces_a_command_of_a_passkey() {
     let (mut world, _, approve, phone) = enrolled();
-    let of = |id: &str, tenant: &str| v1::Outlet { tenant_id: tenant.to_owned(), ..webhook(id) };
-    for outlet in [of("own", TENANT), of("all", "*"), of("other", "globex"), stream("idp", v1::SubjectForm::Simple)] {
+    let of = |id: &str, tenant: &str| v1::Outlet {
+        tenant_id: tenant.to_owned(),
+        ..webhook(id)
+    };
+    for outlet in [
+        of("own", TENANT),
+        of("all", "*"),
+        of("other", "globex"),
+        stream("idp", v1::SubjectForm::Simple),
+    ] {
         world.command(&[ALICE, BOB], register(outlet)).unwrap();
     }
     let index = phone.command(&mut world, approve).unwrap();
     world.command(&[RESPONDER], suspend("s")).unwrap();
     let mut announced = Vec::new();
     for it in outlets::all(&world.store).unwrap() {
-        let waiting = outlets::waiting(&world.store, ORIGIN, &it.outlet, Direction::Ascending, 10).unwrap();
-        let of_passkeys = waiting.iter().filter(|message| message.signal.kind() == v1::SignalKind::PasskeyCommand);
+        let waiting =
+            outlets::waiting(&world.store, ORIGIN, &it.outlet, Direction::Ascending, 10).unwrap();
+        let of_passkeys = waiting
+            .iter()
+            .filter(|message| message.signal.kind() == v1::SignalKind::PasskeyCommand);
         announced.extend(of_passkeys.map(|message| (it.outlet.outlet_id.clone(), message.entry.0)));
     }
-    assert_eq!(announced, [("all".to_owned(), index), ("own".to_owned(), index)]);
+    assert_eq!(
+        announced,
+        [("all".to_owned(), index), ("own".to_owned(), index)]
+    );
 }
 
 #[test]
 fn a_thousand_people_do_not_keep_a_log_from_ending_and_sign_in_the_next() {
     let (mut world, _, approve, phone) = enrolled();
-    let people: Vec<_> = (2..1_002).map(|seed| Device::new(&format!("person-{seed}"), seed)).collect();
-    people.iter().for_each(|device| device.enrol(&mut world, &device.operator));
+    let people: Vec<_> = (2..1_002)
+        .map(|seed| Device::new(&format!("person-{seed}"), seed))
+        .collect();
+    people
+        .iter()
+        .for_each(|device| device.enrol(&mut world, &device.operator));
     world.command(&[ALICE, BOB], revoke("dana")).unwrap();
     let ending = succession::end(&mut world);
     let earlier = world.entries();
@@ -405,11 +749,31 @@ fn a_thousand_people_do_not_keep_a_log_from_ending_and_sign_in_the_next() {
     assert_eq!(phone.command(&mut world, approve.clone()), unknown("dana"));
     people[700].command(&mut world, approve).unwrap();
     verify_commands(&world);
-    let next = registry_after(&earlier).succeed(&listing::genesis(&world.store, 1).unwrap().unwrap()).unwrap();
-    let kept = |operator| next.passkeys(operator, proofline_verifier::EntryIndex(world.ledger.tree_size().0));
-    assert_eq!((kept("person-2"), kept("dana")), (&[people[0].enrolment("person-2")][..], &[][..]));
-    let needed = listing::registrations_with_passkeys(&world.store, "", &[people[700].operator.clone()], world.ledger.tree_size()).unwrap();
-    assert_eq!(needed.len(), 2, "evidence holds the genesis and one person's passkey");
+    let next = registry_after(&earlier)
+        .succeed(&listing::genesis(&world.store, 1).unwrap().unwrap())
+        .unwrap();
+    let kept = |operator| {
+        next.passkeys(
+            operator,
+            proofline_verifier::EntryIndex(world.ledger.tree_size().0),
+        )
+    };
+    assert_eq!(
+        (kept("person-2"), kept("dana")),
+        (&[people[0].enrolment("person-2")][..], &[][..])
+    );
+    let needed = listing::registrations_with_passkeys(
+        &world.store,
+        "",
+        &[people[700].operator.clone()],
+        world.ledger.tree_size(),
+    )
+    .unwrap();
+    assert_eq!(
+        needed.len(),
+        2,
+        "evidence holds the genesis and one person's passkey"
+    );
 
     let (mut listed, mut after) = (0, String::new());
     while let page @ [.., last] = &listing::operators(&world.store, &after, 3).unwrap()[..] {
@@ -419,21 +783,49 @@ fn a_thousand_people_do_not_keep_a_log_from_ending_and_sign_in_the_next() {
     assert_eq!(listed, genesis().operators.len() + 1 + people.len());
 
     let mut replay = Replay::new().unwrap();
-    earlier.into_iter().chain(world.entries()).for_each(|entry| replay.push(entry.into()).unwrap());
-    assert_eq!(replay.finish().unwrap().0.state_digest(), world.ledger.state_digest());
+    earlier
+        .into_iter()
+        .chain(world.entries())
+        .for_each(|entry| replay.push(entry.into()).unwrap());
+    assert_eq!(
+        replay.finish().unwrap().0.state_digest(),
+        world.ledger.state_digest()
+    );
 }
 
 #[test]
 fn a_recovery_repeats_the_lost_changes_of_passkeys() {
     let (mut world, _, _, phone) = enrolled();
     let laptop = Device::new("dana", 2);
-    let lost = v1::RevokePasskey { operator_id: "dana".to_owned(), credential_id: phone.credential_id(), reason: "lost".to_owned() };
-    let changes = [Action::RegisterPasskey(laptop.enrolment("u-dana")), Action::RevokePasskey(lost)];
-    let later_commands = changes.map(|action| world.signed_command(&[ALICE, BOB], action)).to_vec();
+    let lost = v1::RevokePasskey {
+        operator_id: "dana".to_owned(),
+        credential_id: phone.credential_id(),
+        reason: "lost".to_owned(),
+    };
+    let changes = [
+        Action::RegisterPasskey(laptop.enrolment("u-dana")),
+        Action::RevokePasskey(lost),
+    ];
+    let later_commands = changes
+        .map(|action| world.signed_command(&[ALICE, BOB], action))
+        .to_vec();
     let (said, root) = (commitment(&world), world.ledger.log_root().0.to_vec());
-    let loss = v1::Loss { size: said.size, root, map_root: said.map_root, nodes: genesis().nodes, later_commands, ..Default::default() };
-    let order = Action::EndLog(v1::EndLog { loss: Some(Box::new(loss)), ..succession::order(&world, 100) });
-    let ending = LogEnd { order: world.signed_command(&[ALICE, BOB], order), checkpoint: succession::last_note(&world) };
+    let loss = v1::Loss {
+        size: said.size,
+        root,
+        map_root: said.map_root,
+        nodes: genesis().nodes,
+        later_commands,
+        ..Default::default()
+    };
+    let order = Action::EndLog(v1::EndLog {
+        loss: Some(Box::new(loss)),
+        ..succession::order(&world, 100)
+    });
+    let ending = LogEnd {
+        order: world.signed_command(&[ALICE, BOB], order),
+        checkpoint: succession::last_note(&world),
+    };
     succession::succeed(&mut world, ending).unwrap();
     assert_eq!(phone.command(&mut world, suspend("s")), unknown("dana"));
     laptop.command(&mut world, suspend("s")).unwrap();

@@ -1,5 +1,5 @@
-//! A scenario's entries, rows and digests are pinned. A difference here would split a cluster during an upgrade, and a log from its own
-//! replay.
+//! A scenario's entries, rows and digests are pinned. A difference here would split a cluster
+//! during an upgrade, and a log from its own replay.
 
 use proofline_proto::v1;
 use proptest::strategy::{Strategy as _, ValueTree as _};
@@ -15,7 +15,11 @@ const STEPS: usize = 600;
 /// Entries, root of the log and digest of the state.
 fn left(world: &World) -> (u64, String, String) {
     let ledger = &world.ledger;
-    (ledger.tree_size().0, hex(&ledger.log_root().0), hex(&ledger.state_digest().0))
+    (
+        ledger.tree_size().0,
+        hex(&ledger.log_root().0),
+        hex(&ledger.state_digest().0),
+    )
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -32,8 +36,17 @@ fn told(number: u8, session: Option<&str>) -> v1::Event {
         classification: i32::from(number % 5),
         ..Default::default()
     };
-    let read = v1::DataAccess { resource: Some(resource), verb: v1::ActionVerb::ResourceRead.into(), records: 3, ..Default::default() };
-    let mut event = if let Some(session) = session { event(session, "agent-1") } else { unattributed("") };
+    let read = v1::DataAccess {
+        resource: Some(resource),
+        verb: v1::ActionVerb::ResourceRead.into(),
+        records: 3,
+        ..Default::default()
+    };
+    let mut event = if let Some(session) = session {
+        event(session, "agent-1")
+    } else {
+        unattributed("")
+    };
     if session.is_none() {
         event.session = None;
     }
@@ -46,16 +59,29 @@ fn told(number: u8, session: Option<&str>) -> v1::Event {
             ..Default::default()
         });
     }
-    v1::Event { event_id: vec![number; 16], body: Some(Body::DataAccess(read)), ..event }
+    v1::Event {
+        event_id: vec![number; 16],
+        body: Some(Body::DataAccess(read)),
+        ..event
+    }
 }
 
 /// Tells the story under an apply version.
 fn story(version: u32) -> (u64, String, String) {
-    let steps = proptest::collection::vec(step(), STEPS).new_tree(&mut TestRunner::deterministic()).unwrap().current();
+    let steps = proptest::collection::vec(step(), STEPS)
+        .new_tree(&mut TestRunner::deterministic())
+        .unwrap()
+        .current();
     let mut script = Script::new();
     if version > 1 {
-        let raise = v1::RaiseApplyVersion { to: version, reason: String::new() };
-        script.world.command(&[ALICE, BOB], v1::command::Action::RaiseApplyVersion(raise)).unwrap();
+        let raise = v1::RaiseApplyVersion {
+            to: version,
+            reason: String::new(),
+        };
+        script
+            .world
+            .command(&[ALICE, BOB], v1::command::Action::RaiseApplyVersion(raise))
+            .unwrap();
     }
     steps.iter().for_each(|step| script.carry_out(step));
     let mut world = script.world;
@@ -65,15 +91,28 @@ fn story(version: u32) -> (u64, String, String) {
     // A name that is longer than keys that are built in place.
     let long = "s".repeat(250);
     for round in 0..4 {
-        let events = [Some("told-1"), None, Some(long.as_str()), Some("told-2"), None];
-        let events = events.into_iter().enumerate().map(|(place, session)| told(round * 5 + place as u8, session));
+        let events = [
+            Some("told-1"),
+            None,
+            Some(long.as_str()),
+            Some("told-2"),
+            None,
+        ];
+        let events = events
+            .into_iter()
+            .enumerate()
+            .map(|(place, session)| told(round * 5 + place as u8, session));
         let receipt = collector.append(&mut world, events.collect()).unwrap();
-        assert!(receipt.events.iter().all(|event| event.rejection == 0), "{receipt:?}");
+        assert!(
+            receipt.events.iter().all(|event| event.rejection == 0),
+            "{receipt:?}"
+        );
     }
     left(&world)
 }
 
-// After changing the scenario, take these values from the previous commit. Any other change to them needs a new apply version.
+// After changing the scenario, take these values from the previous commit. Any other change to them
+// needs a new apply version.
 
 #[test]
 fn a_story_leaves_what_it_always_left() {

@@ -1,5 +1,8 @@
 use proofline_ledger::listing::{self, UnresolvedQuery};
-use proofline_ledger::{Direction, Divergence, EntryIndex, KeyIndex, Ledger, ListFilter, MapStore, RecentKeys, Replay, TreeSize};
+use proofline_ledger::{
+    Direction, Divergence, EntryIndex, KeyIndex, Ledger, ListFilter, MapStore, RecentKeys, Replay,
+    TreeSize,
+};
 use proofline_proto::{peer, v1};
 use proptest::prelude::*;
 use prost::Message;
@@ -42,10 +45,30 @@ pub enum Step {
 
 #[derive(Clone, Debug)]
 pub enum Shape {
-    Good { session: u8, agent: u8, parent: Option<u8>, credential: Option<u8> },
-    Spawn { session: u8, agent: u8, child: u8, of: u8 },
-    Act { session: u8, agent: u8, parent: Option<u8>, act: u8, resource: u8 },
-    Payload { session: u8, agent: u8, of: u8 },
+    Good {
+        session: u8,
+        agent: u8,
+        parent: Option<u8>,
+        credential: Option<u8>,
+    },
+    Spawn {
+        session: u8,
+        agent: u8,
+        child: u8,
+        of: u8,
+    },
+    Act {
+        session: u8,
+        agent: u8,
+        parent: Option<u8>,
+        act: u8,
+        resource: u8,
+    },
+    Payload {
+        session: u8,
+        agent: u8,
+        of: u8,
+    },
     Foreign,
     Unattributed,
     Garbage(Vec<u8>),
@@ -129,12 +152,20 @@ fn body(act: u8, resource: u8) -> v1::event::Body {
         system: format!("x{}", resource % 3),
         kind: v1::ResourceKind::Record.into(),
         classification: i32::from(resource % 5),
-        tags: vec![if resource == 7 { "untrusted".to_owned() } else { format!("owner:u-{}", resource % 2) }],
+        tags: vec![if resource == 7 {
+            "untrusted".to_owned()
+        } else {
+            format!("owner:u-{}", resource % 2)
+        }],
         ..Default::default()
     };
     let intent = |verb: v1::ActionVerb| v1::ActionIntent {
         verb: verb.into(),
-        tool: Some(v1::Tool { name: format!("t{act}"), server_id: "m".to_owned(), ..Default::default() }),
+        tool: Some(v1::Tool {
+            name: format!("t{act}"),
+            server_id: "m".to_owned(),
+            ..Default::default()
+        }),
         resources: vec![touched.clone()],
         action_digest: vec![resource; 32],
         egress: v1::Egress::External.into(),
@@ -147,7 +178,12 @@ fn body(act: u8, resource: u8) -> v1::event::Body {
         2 => Body::ActionIntent(intent(v1::ActionVerb::ResourceWrite)),
         3 | 4 => Body::ActionOutcome(v1::ActionOutcome {
             intent_event_id: vec![resource; 16],
-            status: if act == 3 { v1::OutcomeStatus::Succeeded } else { v1::OutcomeStatus::Failed }.into(),
+            status: if act == 3 {
+                v1::OutcomeStatus::Succeeded
+            } else {
+                v1::OutcomeStatus::Failed
+            }
+            .into(),
             records: u64::MAX,
             ..Default::default()
         }),
@@ -157,7 +193,11 @@ fn body(act: u8, resource: u8) -> v1::event::Body {
             verb: i32::from(resource % 6),
             records: 1,
         }),
-        6 => Body::ModelCall(v1::ModelCall { finish_reasons: vec!["stop".to_owned()], input_tokens: u64::MAX, ..Default::default() }),
+        6 => Body::ModelCall(v1::ModelCall {
+            finish_reasons: vec!["stop".to_owned()],
+            input_tokens: u64::MAX,
+            ..Default::default()
+        }),
         7 => Body::ToolDefined(v1::ToolDefined {
             server_id: "m".to_owned(),
             name: "t".to_owned(),
@@ -175,30 +215,60 @@ fn body(act: u8, resource: u8) -> v1::event::Body {
 
 fn bytes(shape: &Shape) -> prost::bytes::Bytes {
     match shape {
-        Shape::Act { session, agent, parent, act, resource } => {
+        Shape::Act {
+            session,
+            agent,
+            parent,
+            act,
+            resource,
+        } => {
             let mut event = event(&format!("s{session}"), &format!("a{agent}"));
             event.event_id = vec![*resource; 16];
             event.body = Some(body(*act, *resource));
-            let shown =
-                v1::Credential { credential_id: format!("c{}", resource % 3), scopes: vec![format!("p{act}")], ..Default::default() };
+            let shown = v1::Credential {
+                credential_id: format!("c{}", resource % 3),
+                scopes: vec![format!("p{act}")],
+                ..Default::default()
+            };
             event.attribution.as_mut().unwrap().credential = Some(shown);
-            event.attribution.as_mut().unwrap().purpose_id = if resource % 2 == 0 { String::new() } else { format!("u{}", resource % 3) };
+            event.attribution.as_mut().unwrap().purpose_id = if resource % 2 == 0 {
+                String::new()
+            } else {
+                format!("u{}", resource % 3)
+            };
             if let Some(parent) = parent {
                 event.session.as_mut().unwrap().parent_session_id = format!("s{parent}");
             }
             event.encode_to_vec().into()
         }
-        Shape::Spawn { session, agent, child, of } => {
+        Shape::Spawn {
+            session,
+            agent,
+            child,
+            of,
+        } => {
             let mut event = event(&format!("s{session}"), &format!("a{agent}"));
             let (child_session_id, child_agent_id) = (format!("s{child}"), format!("a{of}"));
-            let spawned = v1::SubAgentSpawned { child_session_id, child_agent_id, ..Default::default() };
+            let spawned = v1::SubAgentSpawned {
+                child_session_id,
+                child_agent_id,
+                ..Default::default()
+            };
             event.body = Some(v1::event::Body::SubAgentSpawned(spawned));
             event.encode_to_vec().into()
         }
-        Shape::Good { session, agent, parent, credential } => {
+        Shape::Good {
+            session,
+            agent,
+            parent,
+            credential,
+        } => {
             let mut event = event(&format!("s{session}"), &format!("a{agent}"));
             if let Some(credential) = credential {
-                let shown = v1::Credential { credential_id: format!("c{credential}"), ..Default::default() };
+                let shown = v1::Credential {
+                    credential_id: format!("c{credential}"),
+                    ..Default::default()
+                };
                 event.attribution.as_mut().unwrap().credential = Some(shown);
             }
             if let Some(parent) = parent {
@@ -208,11 +278,27 @@ fn bytes(shape: &Shape) -> prost::bytes::Bytes {
         }
         Shape::Payload { session, agent, of } => {
             // The fourth is the session's initiator.
-            let key_ref = if *of == 3 { String::new() } else { format!("subject:https://idp.test p-{of}") };
-            crate::forgetting::with_payload(&format!("s{session}"), &format!("a{agent}"), &key_ref).encode_to_vec().into()
+            let key_ref = if *of == 3 {
+                String::new()
+            } else {
+                format!("subject:https://idp.test p-{of}")
+            };
+            crate::forgetting::with_payload(&format!("s{session}"), &format!("a{agent}"), &key_ref)
+                .encode_to_vec()
+                .into()
         }
-        Shape::Foreign => v1::Event { tenant_id: "other".to_owned(), ..event("s", "a") }.encode_to_vec().into(),
-        Shape::Unattributed => v1::Event { attribution: None, ..event("s", "a") }.encode_to_vec().into(),
+        Shape::Foreign => v1::Event {
+            tenant_id: "other".to_owned(),
+            ..event("s", "a")
+        }
+        .encode_to_vec()
+        .into(),
+        Shape::Unattributed => v1::Event {
+            attribution: None,
+            ..event("s", "a")
+        }
+        .encode_to_vec()
+        .into(),
         Shape::Garbage(bytes) => bytes.clone().into(),
     }
 }
@@ -239,10 +325,24 @@ impl Script {
         let collector = Collector::new("gateway-1", 50);
         let mut log = vec![(world.now, peer::item::Item::Genesis(genesis()))];
         world.apply(log[0].1.clone());
-        log.push((world.now, peer::item::Item::Command(world.signed_command(&[ALICE], collector.registration()))));
+        log.push((
+            world.now,
+            peer::item::Item::Command(world.signed_command(&[ALICE], collector.registration())),
+        ));
         world.apply(log[1].1.clone());
-        let lanes = (0..3).map(|lane| Collector { lane, nonce: lane as u8 * 80, ..collector.clone() }).collect();
-        let mut script = Self { world, lanes, sent: vec![None; 3], log };
+        let lanes = (0..3)
+            .map(|lane| Collector {
+                lane,
+                nonce: lane as u8 * 80,
+                ..collector.clone()
+            })
+            .collect();
+        let mut script = Self {
+            world,
+            lanes,
+            sent: vec![None; 3],
+            log,
+        };
         (0..3).for_each(|lane| script.open(lane));
         script
     }
@@ -253,15 +353,27 @@ impl Script {
     }
 
     fn contain(&mut self, action: v1::ContainmentAction, kind: v1::TargetKind, id: String) {
-        let target = Some(v1::Target { kind: kind.into(), tenant_id: TENANT.to_owned(), id });
+        let target = Some(v1::Target {
+            kind: kind.into(),
+            tenant_id: TENANT.to_owned(),
+            id,
+        });
         let reason = "a test".to_owned();
-        let contain = v1::Contain { target, action: action.into(), reason, incident_id: String::new(), ..Default::default() };
+        let contain = v1::Contain {
+            target,
+            action: action.into(),
+            reason,
+            incident_id: String::new(),
+            ..Default::default()
+        };
         self.command(&[RESPONDER], v1::command::Action::Contain(contain));
     }
 
     fn open(&mut self, lane: usize) {
         let request = self.lanes[lane].open_request();
-        if let proofline_ledger::Outcome::Opened(opened) = self.submit(peer::item::Item::OpenLane(request)) {
+        if let proofline_ledger::Outcome::Opened(opened) =
+            self.submit(peer::item::Item::OpenLane(request))
+        {
             self.lanes[lane].epoch = opened.epoch;
             self.lanes[lane].sequence = 0;
         }
@@ -269,7 +381,9 @@ impl Script {
 
     fn send(&mut self, lane: usize, events: Vec<prost::bytes::Bytes>) {
         let batch = self.lanes[lane].batch(events);
-        if let proofline_ledger::Outcome::Appended(_) = self.submit(peer::item::Item::Batch(batch.clone())) {
+        if let proofline_ledger::Outcome::Appended(_) =
+            self.submit(peer::item::Item::Batch(batch.clone()))
+        {
             self.lanes[lane].advance(&batch);
             self.sent[lane] = Some(batch);
         }
@@ -288,46 +402,90 @@ impl Script {
             Step::Fork { lane } => {
                 if let Some(batch) = self.sent[*lane].clone() {
                     let previous = proofline_ledger::Hash::from_slice(&batch.previous).unwrap();
-                    let fork = self.lanes[*lane].batch_at(batch.epoch, batch.sequence, previous, vec![vec![0xaa].into()]);
+                    let fork = self.lanes[*lane].batch_at(
+                        batch.epoch,
+                        batch.sequence,
+                        previous,
+                        vec![vec![0xaa].into()],
+                    );
                     self.submit(peer::item::Item::Batch(fork));
                 }
             }
             Step::RegisterAgent(agent) => self.command(&[ALICE], agent_action(*agent)),
             Step::RevokeAgent(agent) => {
-                let revoke = v1::RevokeAgent { tenant_id: TENANT.to_owned(), agent_id: format!("a{agent}"), reason: String::new() };
+                let revoke = v1::RevokeAgent {
+                    tenant_id: TENANT.to_owned(),
+                    agent_id: format!("a{agent}"),
+                    reason: String::new(),
+                };
                 self.command(&[ALICE], v1::command::Action::RevokeAgent(revoke));
             }
             Step::Seal(session) => {
                 let session_id = format!("s{session}");
-                let seal = v1::SealSession { tenant_id: TENANT.to_owned(), session_id, reason: String::new() };
+                let seal = v1::SealSession {
+                    tenant_id: TENANT.to_owned(),
+                    session_id,
+                    reason: String::new(),
+                };
                 self.command(&[RESPONDER], v1::command::Action::SealSession(seal));
             }
             Step::Contain(session) => {
-                self.contain(v1::ContainmentAction::RevokeSession, v1::TargetKind::Session, format!("s{session}"));
+                self.contain(
+                    v1::ContainmentAction::RevokeSession,
+                    v1::TargetKind::Session,
+                    format!("s{session}"),
+                );
             }
             Step::Quarantine(agent) => {
-                self.contain(v1::ContainmentAction::QuarantineAgent, v1::TargetKind::Agent, format!("a{agent}"));
+                self.contain(
+                    v1::ContainmentAction::QuarantineAgent,
+                    v1::TargetKind::Agent,
+                    format!("a{agent}"),
+                );
             }
             Step::Release(id) => {
-                let release = v1::Release { containment_id: u64::from(*id), reason: "looked into".to_owned(), incident_id: String::new() };
-                self.command(&[RESPONDER, SECOND_RESPONDER], v1::command::Action::Release(release));
+                let release = v1::Release {
+                    containment_id: u64::from(*id),
+                    reason: "looked into".to_owned(),
+                    incident_id: String::new(),
+                };
+                self.command(
+                    &[RESPONDER, SECOND_RESPONDER],
+                    v1::command::Action::Release(release),
+                );
             }
-            Step::RegisterOutlet(outlet) => self.command(&[ALICE, BOB], outlets::register(outlet_of(*outlet))),
+            Step::RegisterOutlet(outlet) => {
+                self.command(&[ALICE, BOB], outlets::register(outlet_of(*outlet)))
+            }
             Step::ResumeOutlet(outlet) => {
-                let resume = v1::ResumeOutlet { outlet_id: format!("o{outlet}"), reason: "mended".to_owned() };
+                let resume = v1::ResumeOutlet {
+                    outlet_id: format!("o{outlet}"),
+                    reason: "mended".to_owned(),
+                };
                 self.command(&[ALICE], v1::command::Action::ResumeOutlet(resume));
             }
             Step::RemoveOutlet(outlet) => {
-                let remove = v1::RemoveOutlet { outlet_id: format!("o{outlet}"), reason: "gone".to_owned() };
+                let remove = v1::RemoveOutlet {
+                    outlet_id: format!("o{outlet}"),
+                    reason: "gone".to_owned(),
+                };
                 self.command(&[ALICE, BOB], v1::command::Action::RemoveOutlet(remove));
             }
             Step::Settle { outlet, result } => self.settle(&format!("o{outlet}"), *result),
             Step::Activate(set) => {
-                self.command(&[ALICE, BOB], v1::command::Action::ActivateRules(crate::deciding::activation(RULES[usize::from(*set)])));
+                self.command(
+                    &[ALICE, BOB],
+                    v1::command::Action::ActivateRules(crate::deciding::activation(
+                        RULES[usize::from(*set)],
+                    )),
+                );
             }
             Step::Answer(yes) => self.answer(*yes),
             Step::Withdraw => self.withdraw(),
-            Step::Pin { digest, beside_others } => {
+            Step::Pin {
+                digest,
+                beside_others,
+            } => {
                 let pin = v1::PinTool {
                     tenant_id: TENANT.to_owned(),
                     server_id: "m".to_owned(),
@@ -339,22 +497,62 @@ impl Script {
                 self.command(&[ALICE], v1::command::Action::PinTool(pin));
             }
             Step::Verify(outlet) => {
-                let (outlet_id, state, reason) = (format!("o{outlet}"), format!("at {}", self.world.now), "a test".to_owned());
-                self.command(&[ALICE], v1::command::Action::VerifyOutlet(v1::VerifyOutlet { outlet_id, state, reason }));
+                let (outlet_id, state, reason) = (
+                    format!("o{outlet}"),
+                    format!("at {}", self.world.now),
+                    "a test".to_owned(),
+                );
+                self.command(
+                    &[ALICE],
+                    v1::command::Action::VerifyOutlet(v1::VerifyOutlet {
+                        outlet_id,
+                        state,
+                        reason,
+                    }),
+                );
             }
             Step::Place(session) => {
-                let target =
-                    Some(v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: TENANT.to_owned(), id: format!("s{session}") });
+                let target = Some(v1::Target {
+                    kind: v1::TargetKind::Session.into(),
+                    tenant_id: TENANT.to_owned(),
+                    id: format!("s{session}"),
+                });
                 let (matter, authority) = ("a case".to_owned(), "a court".to_owned());
-                self.command(&[RESPONDER], v1::command::Action::PlaceHold(v1::PlaceHold { target, matter, authority }));
-                let release = v1::ReleaseHold { hold_id: u64::from(*session), reason: "settled".to_owned() };
-                self.command(&[RESPONDER, SECOND_RESPONDER], v1::command::Action::ReleaseHold(release));
+                self.command(
+                    &[RESPONDER],
+                    v1::command::Action::PlaceHold(v1::PlaceHold {
+                        target,
+                        matter,
+                        authority,
+                    }),
+                );
+                let release = v1::ReleaseHold {
+                    hold_id: u64::from(*session),
+                    reason: "settled".to_owned(),
+                };
+                self.command(
+                    &[RESPONDER, SECOND_RESPONDER],
+                    v1::command::Action::ReleaseHold(release),
+                );
             }
             Step::Promote { agent, signers } => {
                 let (tenant_id, agent_id) = (TENANT.to_owned(), format!("a{agent}"));
-                let state = if self.world.now.is_multiple_of(2) { v1::AgentState::Approved } else { v1::AgentState::Suspended }.into();
-                let change = v1::ChangeAgentState { tenant_id, agent_id, state, reason: "a test".to_owned() };
-                self.command(&[ALICE, BOB][..*signers], v1::command::Action::ChangeAgentState(change));
+                let state = if self.world.now.is_multiple_of(2) {
+                    v1::AgentState::Approved
+                } else {
+                    v1::AgentState::Suspended
+                }
+                .into();
+                let change = v1::ChangeAgentState {
+                    tenant_id,
+                    agent_id,
+                    state,
+                    reason: "a test".to_owned(),
+                };
+                self.command(
+                    &[ALICE, BOB][..*signers],
+                    v1::command::Action::ChangeAgentState(change),
+                );
             }
             Step::Hold(what) => {
                 let (kind, id) = match what {
@@ -364,9 +562,16 @@ impl Script {
                 };
                 self.command(&[RESPONDER], crate::forgetting::hold(kind, TENANT, &id));
             }
-            Step::ReleaseHold(hold) => self.command(&[RESPONDER, SECOND_RESPONDER], crate::forgetting::release(u64::from(*hold))),
+            Step::ReleaseHold(hold) => self.command(
+                &[RESPONDER, SECOND_RESPONDER],
+                crate::forgetting::release(u64::from(*hold)),
+            ),
             Step::Erase(of) => {
-                let subject = if *of == 3 { "u-1".to_owned() } else { format!("p-{of}") };
+                let subject = if *of == 3 {
+                    "u-1".to_owned()
+                } else {
+                    format!("p-{of}")
+                };
                 self.command(&[ALICE, BOB], crate::forgetting::erase(&subject));
             }
             Step::Retain(days) => self.command(&[ALICE, BOB], crate::forgetting::retain(*days)),
@@ -381,14 +586,35 @@ impl Script {
     /// Says what became of the oldest message that waits for an outlet, and says it again.
     fn settle(&mut self, outlet: &str, result: i32) {
         let known = proofline_ledger::outlets::all(&self.world.store).unwrap();
-        let Some(it) = known.into_iter().find(|it| it.outlet.outlet_id == outlet) else { return };
-        let waiting = proofline_ledger::outlets::waiting(&self.world.store, ORIGIN, &it.outlet, Direction::Ascending, 1).unwrap();
-        let Some(oldest) = waiting.first() else { return };
+        let Some(it) = known.into_iter().find(|it| it.outlet.outlet_id == outlet) else {
+            return;
+        };
+        let waiting = proofline_ledger::outlets::waiting(
+            &self.world.store,
+            ORIGIN,
+            &it.outlet,
+            Direction::Ascending,
+            1,
+        )
+        .unwrap();
+        let Some(oldest) = waiting.first() else {
+            return;
+        };
         let result = v1::DeliveryResult::try_from(result).unwrap();
-        let delivery = outlets::delivery(outlet, oldest.containment, oldest.entry.0, oldest.ordinal, result);
+        let delivery = outlets::delivery(
+            outlet,
+            oldest.containment,
+            oldest.entry.0,
+            oldest.ordinal,
+            result,
+        );
         let signed = proofline_ledger::signed::outlet_delivery(&self.world.origin(), &delivery);
-        let signature = ed25519_dalek::Signer::sign(&key(20 + delivery.node_id as u8), &signed).to_vec();
-        let delivery = v1::OutletDelivery { signature, ..delivery };
+        let signature =
+            ed25519_dalek::Signer::sign(&key(20 + delivery.node_id as u8), &signed).to_vec();
+        let delivery = v1::OutletDelivery {
+            signature,
+            ..delivery
+        };
         for _ in 0..2 {
             self.submit(peer::item::Item::Delivery(delivery.clone()));
         }
@@ -396,14 +622,28 @@ impl Script {
 
     /// Answers the first action that waits for it.
     fn answer(&mut self, yes: bool) {
-        let waiting = listing::approvals(&self.world.store, TENANT, ListFilter::Open, EntryIndex(0), 1).unwrap();
-        let Some(asked) = waiting.into_iter().next() else { return };
+        let waiting = listing::approvals(
+            &self.world.store,
+            TENANT,
+            ListFilter::Open,
+            EntryIndex(0),
+            1,
+        )
+        .unwrap();
+        let Some(asked) = waiting.into_iter().next() else {
+            return;
+        };
         let approval = v1::ResolveApproval {
             tenant_id: asked.tenant_id,
             session_id: asked.session_id,
             intent_index: asked.intent_index,
             action_digest: asked.action_digest,
-            verdict: if yes { v1::Verdict::Allow } else { v1::Verdict::Deny }.into(),
+            verdict: if yes {
+                v1::Verdict::Allow
+            } else {
+                v1::Verdict::Deny
+            }
+            .into(),
             expires_unix_ns: self.world.now + 600 * SECOND_NS,
             reason: "a test".to_owned(),
         };
@@ -412,8 +652,17 @@ impl Script {
 
     /// Takes back the newest answer, whatever it was and whatever became of it.
     fn withdraw(&mut self) {
-        let answered = listing::approvals(&self.world.store, TENANT, ListFilter::Everything, EntryIndex(0), 1_000).unwrap();
-        let Some(of) = answered.into_iter().max_by_key(|it| it.resolved_index) else { return };
+        let answered = listing::approvals(
+            &self.world.store,
+            TENANT,
+            ListFilter::Everything,
+            EntryIndex(0),
+            1_000,
+        )
+        .unwrap();
+        let Some(of) = answered.into_iter().max_by_key(|it| it.resolved_index) else {
+            return;
+        };
         let withdrawal = v1::WithdrawApproval {
             tenant_id: of.tenant_id,
             session_id: of.session_id,
@@ -421,7 +670,10 @@ impl Script {
             action_digest: of.action_digest,
             reason: "a test".to_owned(),
         };
-        self.command(&[RESPONDER], v1::command::Action::WithdrawApproval(withdrawal));
+        self.command(
+            &[RESPONDER],
+            v1::command::Action::WithdrawApproval(withdrawal),
+        );
     }
 
     fn command(&mut self, signers: &[(&str, u8)], action: v1::command::Action) {
@@ -436,8 +688,15 @@ fn outlet_of(number: u8) -> v1::Outlet {
     match number {
         0 => outlets::webhook(&id),
         1 => outlets::stream(&id, v1::SubjectForm::Complex),
-        2 => v1::Outlet { escalate_to: "o3".to_owned(), escalate_after_s: 60, ..outlets::stream(&id, v1::SubjectForm::Simple) },
-        _ => v1::Outlet { escalations_only: true, ..outlets::webhook(&id) },
+        2 => v1::Outlet {
+            escalate_to: "o3".to_owned(),
+            escalate_after_s: 60,
+            ..outlets::stream(&id, v1::SubjectForm::Simple)
+        },
+        _ => v1::Outlet {
+            escalations_only: true,
+            ..outlets::webhook(&id)
+        },
     }
 }
 
@@ -451,7 +710,12 @@ fn agent_action(agent: u8) -> v1::command::Action {
 
 /// Lists that no decision reads are derived from the entries too.
 fn listed(store: &MapStore) -> impl PartialEq + std::fmt::Debug {
-    let query = UnresolvedQuery { tenant: None, after: None, before: None, limit: 10_000 };
+    let query = UnresolvedQuery {
+        tenant: None,
+        after: None,
+        before: None,
+        limit: 10_000,
+    };
     (
         listing::approvals(store, TENANT, ListFilter::Everything, EntryIndex(0), 10_000).unwrap(),
         listing::approvals(store, TENANT, ListFilter::Open, EntryIndex(0), 10_000).unwrap(),
@@ -605,11 +869,17 @@ proptest! {
 #[test]
 fn a_log_that_ends_inside_a_batch_is_incomplete() {
     let (mut world, mut collector) = World::with_collector();
-    let receipt = collector.append(&mut world, vec![event("s", "a"), event("s", "a")]).unwrap();
+    let receipt = collector
+        .append(&mut world, vec![event("s", "a"), event("s", "a")])
+        .unwrap();
     let mut entries = world.entries();
     entries.pop();
     let mut replay = Replay::new().unwrap();
-    entries.into_iter().for_each(|entry| replay.push(entry.into()).unwrap());
-    let Err(Divergence::Incomplete(first)) = replay.finish() else { panic!() };
+    entries
+        .into_iter()
+        .for_each(|entry| replay.push(entry.into()).unwrap());
+    let Err(Divergence::Incomplete(first)) = replay.finish() else {
+        panic!()
+    };
     assert_eq!(first, EntryIndex(receipt.first_index));
 }

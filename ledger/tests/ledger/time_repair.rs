@@ -16,27 +16,60 @@ const YEAR_NS: u64 = 365 * 24 * HOUR_NS;
 
 fn under_version(to: u32) -> (World, Collector) {
     let (mut world, collector) = World::with_collector();
-    world.command(&[ALICE, BOB], Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: String::new() })).unwrap();
+    world
+        .command(
+            &[ALICE, BOB],
+            Action::RaiseApplyVersion(v1::RaiseApplyVersion {
+                to,
+                reason: String::new(),
+            }),
+        )
+        .unwrap();
     (world, collector)
 }
 
 /// Signs by the ledger's time, and submits by the world's.
-fn order_repair(world: &mut World, signers: &[(&str, u8)], repair: v1::TimeRepair) -> Result<u64, Refusal> {
+fn order_repair(
+    world: &mut World,
+    signers: &[(&str, u8)],
+    repair: v1::TimeRepair,
+) -> Result<u64, Refusal> {
     let true_time = std::mem::replace(&mut world.now, world.ledger.last_committed().0);
-    let command = world.signed_command(signers, Action::EndLog(v1::EndLog { time_repair: Some(repair), ..order(world, 100) }));
+    let command = world.signed_command(
+        signers,
+        Action::EndLog(v1::EndLog {
+            time_repair: Some(repair),
+            ..order(world, 100)
+        }),
+    );
     world.now = true_time;
     world.submit(command)
 }
 
-/// Repairs time, which takes a minute. Returns the misdated stretch and the entries of the ended log.
+/// Repairs time, which takes a minute. Returns the misdated stretch and the entries of the ended
+/// log.
 fn repair(world: &mut World, wrong_since_unix_ns: u64) -> (v1::MisdatedStretch, Vec<Vec<u8>>) {
-    order_repair(world, &[ALICE, BOB], v1::TimeRepair { at_unix_ns: world.now, wrong_since_unix_ns }).unwrap();
+    order_repair(
+        world,
+        &[ALICE, BOB],
+        v1::TimeRepair {
+            at_unix_ns: world.now,
+            wrong_since_unix_ns,
+        },
+    )
+    .unwrap();
     world.reopen();
     world.now += 60 * SECOND_NS;
-    assert!(matches!(world.apply(Item::Commitment(commitment(world))), Outcome::Committed(_)));
+    assert!(matches!(
+        world.apply(Item::Commitment(commitment(world))),
+        Outcome::Committed(_)
+    ));
     assert_eq!(publish(world, last_note(world)), Outcome::Published);
 
-    let (entries, ending) = (world.entries(), world.ledger.ending(&world.store).unwrap().unwrap());
+    let (entries, ending) = (
+        world.entries(),
+        world.ledger.ending(&world.store).unwrap().unwrap(),
+    );
     (succeed(world, ending).unwrap().misdated.unwrap(), entries)
 }
 
@@ -74,17 +107,39 @@ proptest! {
 fn a_repair_needs_version_4_two_registrars_and_a_time_that_is_ahead() {
     for version in [3, 4] {
         let (mut world, mut collector) = under_version(version);
-        let repair = v1::TimeRepair { at_unix_ns: world.now, wrong_since_unix_ns: 0 };
-        assert!(order_repair(&mut world, &[ALICE, BOB], repair).is_err(), "nothing is ahead");
+        let repair = v1::TimeRepair {
+            at_unix_ns: world.now,
+            wrong_since_unix_ns: 0,
+        };
+        assert!(
+            order_repair(&mut world, &[ALICE, BOB], repair).is_err(),
+            "nothing is ahead"
+        );
 
         world.now += YEAR_NS;
         collector.append(&mut world, vec![event("s", "a")]).unwrap();
         world.now -= YEAR_NS;
         assert!(order_repair(&mut world, &[ALICE], repair).is_err());
-        assert!(order_repair(&mut world, &[ALICE, BOB], v1::TimeRepair { wrong_since_unix_ns: repair.at_unix_ns + 1, ..repair }).is_err());
+        assert!(
+            order_repair(
+                &mut world,
+                &[ALICE, BOB],
+                v1::TimeRepair {
+                    wrong_since_unix_ns: repair.at_unix_ns + 1,
+                    ..repair
+                }
+            )
+            .is_err()
+        );
 
         let refusal = order_repair(&mut world, &[ALICE, BOB], repair).err();
-        assert_eq!(refusal, (version == 3).then_some(Refusal::LaterVersion { needed: 4, in_force: 3 }));
+        assert_eq!(
+            refusal,
+            (version == 3).then_some(Refusal::LaterVersion {
+                needed: 4,
+                in_force: 3
+            })
+        );
     }
 }
 
@@ -96,7 +151,9 @@ fn a_command_of_the_ended_log_is_not_valid_again() {
 
     // This command deletes the nonce of the first.
     world.now += YEAR_NS;
-    world.command(&[ALICE], Collector::new("third", 62).registration()).unwrap();
+    world
+        .command(&[ALICE], Collector::new("third", 62).registration())
+        .unwrap();
     world.now -= YEAR_NS;
     assert_eq!(world.submit(command.clone()), Err(Refusal::CommandExpired));
 
@@ -110,14 +167,33 @@ fn a_command_of_the_ended_log_is_not_valid_again() {
 fn a_sign_in_under_the_false_time_counts_neither_after_the_repair_nor_when_that_time_comes() {
     let (mut world, _) = under_version(4);
     let mut idp = Collector::new("idp", 60);
-    let vantages = vec![v1::Vantage::IdpObserved.into(), v1::Vantage::GatewayObserved.into()];
-    world.command(&[ALICE], Action::RegisterCollector(v1::RegisterCollector { vantages, ..idp.scope() })).unwrap();
+    let vantages = vec![
+        v1::Vantage::IdpObserved.into(),
+        v1::Vantage::GatewayObserved.into(),
+    ];
+    world
+        .command(
+            &[ALICE],
+            Action::RegisterCollector(v1::RegisterCollector {
+                vantages,
+                ..idp.scope()
+            }),
+        )
+        .unwrap();
     idp.open(&mut world).unwrap();
     activate(&mut world, &alert("fresh", "context.step_up_age_s < 300")).unwrap();
 
     world.now += YEAR_NS;
-    let sign_in = v1::StepUpCleared { acr: "mfa".to_owned(), amr: Vec::new(), authenticated_unix_ns: world.now };
-    let sign_in = v1::Event { vantage: v1::Vantage::IdpObserved.into(), body: Some(Body::StepUpCleared(sign_in)), ..event("s", "a") };
+    let sign_in = v1::StepUpCleared {
+        acr: "mfa".to_owned(),
+        amr: Vec::new(),
+        authenticated_unix_ns: world.now,
+    };
+    let sign_in = v1::Event {
+        vantage: v1::Vantage::IdpObserved.into(),
+        body: Some(Body::StepUpCleared(sign_in)),
+        ..event("s", "a")
+    };
     assert_eq!(seen(&mut world, &mut idp, sign_in), ["fresh"]);
     world.now -= YEAR_NS;
 

@@ -1,4 +1,5 @@
-//! Features of a later apply version are refused until a command activates it, and earlier entries replay unchanged.
+//! Features of a later apply version are refused until a command activates it, and earlier entries
+//! replay unchanged.
 
 use ed25519_dalek::Signer as _;
 use proofline_ledger::{EntryIndex, Outcome, Refusal, Replay, signed};
@@ -12,7 +13,10 @@ use crate::world::{ALICE, BOB, ORIGIN, World, genesis, key, public};
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
 fn raise(to: u32) -> Action {
-    Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: "a test".to_owned() })
+    Action::RaiseApplyVersion(v1::RaiseApplyVersion {
+        to,
+        reason: "a test".to_owned(),
+    })
 }
 
 /// Node 1 records a read of the log.
@@ -25,7 +29,10 @@ fn reads(purpose: &str) -> Item {
         public_key: public(&key(21)),
         ..Default::default()
     };
-    access.signature = key(21).sign(&signed::access(ORIGIN, &access)).to_bytes().to_vec();
+    access.signature = key(21)
+        .sign(&signed::access(ORIGIN, &access))
+        .to_bytes()
+        .to_vec();
     Item::Access(access)
 }
 
@@ -41,32 +48,71 @@ fn what_a_version_brought_is_refused_until_two_registrars_put_it_in_force() {
     let mut world = World::new();
     assert_eq!(world.ledger.apply_version(), 1);
     let (size, digest) = (world.ledger.tree_size(), world.ledger.state_digest());
-    assert!(matches!(world.apply(reads("")), Outcome::Refused(Refusal::LaterVersion { needed: 2, in_force: 1 })));
-    assert_eq!((world.ledger.tree_size(), world.ledger.state_digest()), (size, digest), "as if nobody had asked");
+    assert!(matches!(
+        world.apply(reads("")),
+        Outcome::Refused(Refusal::LaterVersion {
+            needed: 2,
+            in_force: 1
+        })
+    ));
+    assert_eq!(
+        (world.ledger.tree_size(), world.ledger.state_digest()),
+        (size, digest),
+        "as if nobody had asked"
+    );
 
-    assert_eq!(world.command(&[ALICE], raise(2)), Err(Refusal::SecondOperatorNeeded));
-    assert!(matches!(world.command(&[ALICE, BOB], raise(5)), Err(Refusal::UnknownVersion { asked: 5, known: 4 })));
+    assert_eq!(
+        world.command(&[ALICE], raise(2)),
+        Err(Refusal::SecondOperatorNeeded)
+    );
+    assert!(matches!(
+        world.command(&[ALICE, BOB], raise(5)),
+        Err(Refusal::UnknownVersion { asked: 5, known: 4 })
+    ));
     let raised = world.command(&[ALICE, BOB], raise(2)).unwrap();
     assert_eq!(world.ledger.apply_version(), 2);
-    assert!(matches!(world.command(&[ALICE, BOB], raise(2)), Err(Refusal::AlreadyDone { .. })));
+    assert!(matches!(
+        world.command(&[ALICE, BOB], raise(2)),
+        Err(Refusal::AlreadyDone { .. })
+    ));
     assert_eq!(recorded(world.apply(reads(""))), raised + 1);
     world.reopen();
-    assert_eq!(world.ledger.apply_version(), 2, "a reopened ledger knows it, too");
+    assert_eq!(
+        world.ledger.apply_version(),
+        2,
+        "a reopened ledger knows it, too"
+    );
 
     let mut replay = Replay::new().unwrap();
-    world.entries().into_iter().for_each(|entry| replay.push(entry.into()).unwrap());
+    world
+        .entries()
+        .into_iter()
+        .for_each(|entry| replay.push(entry.into()).unwrap());
     let (replayed, _) = replay.finish().unwrap();
-    assert_eq!((replayed.apply_version(), replayed.state_digest()), (2, world.ledger.state_digest()));
+    assert_eq!(
+        (replayed.apply_version(), replayed.state_digest()),
+        (2, world.ledger.state_digest())
+    );
 }
 
 #[test]
 fn who_reads_gets_one_entry_an_hour_for_each_purpose() {
     let mut world = World::empty();
-    assert!(matches!(world.apply(Item::Genesis(v1::Genesis { apply_version: 2, ..genesis() })), Outcome::Began));
+    assert!(matches!(
+        world.apply(Item::Genesis(v1::Genesis {
+            apply_version: 2,
+            ..genesis()
+        })),
+        Outcome::Began
+    ));
     let first = recorded(world.apply(reads("")));
     assert_eq!(recorded(world.apply(reads("case 7"))), first + 1);
     for _ in 0..3 {
-        assert_eq!(recorded(world.apply(reads(""))), first, "told of the first one again");
+        assert_eq!(
+            recorded(world.apply(reads(""))),
+            first,
+            "told of the first one again"
+        );
     }
     let size = world.ledger.tree_size();
     assert_eq!(size.0, first + 2);

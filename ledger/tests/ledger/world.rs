@@ -2,8 +2,8 @@
 
 use ed25519_dalek::{Signer, SigningKey};
 use proofline_ledger::{
-    ApplyOutput, Change, Changes, ContentHash, Direction, Frontier, Hash, KeyRange, Ledger, MapStore, Outcome, PreparedGroup, Refusal,
-    Store, Table, TreeHash, UnixNanos, signed,
+    ApplyOutput, Change, Changes, ContentHash, Direction, Frontier, Hash, KeyRange, Ledger,
+    MapStore, Outcome, PreparedGroup, Refusal, Store, Table, TreeHash, UnixNanos, signed,
 };
 use proofline_proto::{peer, v1};
 use prost::Message;
@@ -43,7 +43,11 @@ pub fn genesis() -> v1::Genesis {
         roles: vec![role.into()],
         ..Default::default()
     };
-    let node = |id: u64| v1::NodeKey { node_id: id, name: format!("node-{id}.test"), public_key: public(&key(20 + id as u8)) };
+    let node = |id: u64| v1::NodeKey {
+        node_id: id,
+        name: format!("node-{id}.test"),
+        public_key: public(&key(20 + id as u8)),
+    };
     v1::Genesis {
         origin: ORIGIN.to_owned(),
         apply_version: 1,
@@ -63,12 +67,20 @@ pub fn genesis() -> v1::Genesis {
 impl World {
     pub fn empty() -> Self {
         let store = MapStore::default();
-        Self { ledger: Ledger::open(&store).unwrap(), store, now: START_NS, nonce: 0 }
+        Self {
+            ledger: Ledger::open(&store).unwrap(),
+            store,
+            now: START_NS,
+            nonce: 0,
+        }
     }
 
     pub fn new() -> Self {
         let mut world = Self::empty();
-        assert_eq!(world.apply(peer::item::Item::Genesis(genesis())), Outcome::Began);
+        assert_eq!(
+            world.apply(peer::item::Item::Genesis(genesis())),
+            Outcome::Began
+        );
         world
     }
 
@@ -82,7 +94,10 @@ impl World {
     }
 
     pub fn origin(&self) -> String {
-        Some(self.ledger.origin()).filter(|origin| !origin.is_empty()).unwrap_or(ORIGIN).to_owned()
+        Some(self.ledger.origin())
+            .filter(|origin| !origin.is_empty())
+            .unwrap_or(ORIGIN)
+            .to_owned()
     }
 
     pub fn apply(&mut self, item: peer::item::Item) -> Outcome {
@@ -90,29 +105,51 @@ impl World {
     }
 
     pub fn apply_group(&mut self, items: Vec<peer::item::Item>) -> Vec<Outcome> {
-        let items = items.into_iter().map(|item| peer::Item { item: Some(item) }).collect();
-        let group = peer::Group { proposed_unix_ns: self.now, items };
+        let items = items
+            .into_iter()
+            .map(|item| peer::Item { item: Some(item) })
+            .collect();
+        let group = peer::Group {
+            proposed_unix_ns: self.now,
+            items,
+        };
         self.apply_bytes(group.encode_to_vec().into())
     }
 
     pub fn apply_bytes(&mut self, bytes: Bytes) -> Vec<Outcome> {
-        let ApplyOutput { changes, outcomes, .. } = self.ledger.apply(&self.store, &PreparedGroup::decode(&bytes, &self.origin())).unwrap();
+        let ApplyOutput {
+            changes, outcomes, ..
+        } = self
+            .ledger
+            .apply(&self.store, &PreparedGroup::decode(&bytes, &self.origin()))
+            .unwrap();
         self.store.commit(changes);
         outcomes
     }
 
-    pub fn command(&mut self, signers: &[(&str, u8)], action: v1::command::Action) -> Result<u64, Refusal> {
+    pub fn command(
+        &mut self,
+        signers: &[(&str, u8)],
+        action: v1::command::Action,
+    ) -> Result<u64, Refusal> {
         let command = self.signed_command(signers, action);
         self.submit(command)
     }
 
-    pub fn signed_command(&mut self, signers: &[(&str, u8)], action: v1::command::Action) -> v1::SignedCommand {
+    pub fn signed_command(
+        &mut self,
+        signers: &[(&str, u8)],
+        action: v1::command::Action,
+    ) -> v1::SignedCommand {
         self.nonce += 1;
         let mut command = v1::SignedCommand {
             origin: self.origin(),
             nonce: u128::from(self.nonce).to_be_bytes().to_vec(),
             expires_unix_ns: self.now + 60 * SECOND_NS,
-            command: v1::Command { action: Some(action) }.encode_to_vec(),
+            command: v1::Command {
+                action: Some(action),
+            }
+            .encode_to_vec(),
             signatures: Vec::new(),
         };
         sign_command(&mut command, signers);
@@ -128,30 +165,60 @@ impl World {
     }
 
     pub fn entry(&self, index: u64) -> v1::EntryCore {
-        let entry = proofline_ledger::listing::entry(&self.store, proofline_ledger::EntryIndex(index)).unwrap().unwrap();
+        let entry =
+            proofline_ledger::listing::entry(&self.store, proofline_ledger::EntryIndex(index))
+                .unwrap()
+                .unwrap();
         proofline_ledger::entry::parse(&entry).unwrap().1
     }
 
     pub fn entries(&self) -> Vec<Vec<u8>> {
         let all = proofline_ledger::EntryIndex(self.ledger.tree_size().0);
-        proofline_ledger::listing::entries(&self.store, proofline_ledger::EntryIndex(self.ledger.tree_size().start().0), all, usize::MAX)
-            .unwrap()
+        proofline_ledger::listing::entries(
+            &self.store,
+            proofline_ledger::EntryIndex(self.ledger.tree_size().start().0),
+            all,
+            usize::MAX,
+        )
+        .unwrap()
     }
 
     pub fn reopen(&mut self) {
         self.ledger = Ledger::open(&self.store).unwrap();
     }
 
-    /// Returns a node that has what a snapshot brings: the rows of the replicated tables, and nothing else.
+    /// Returns a node that has what a snapshot brings: the rows of the replicated tables, and
+    /// nothing else.
     pub fn through_snapshot(&self) -> Self {
         let mut store = MapStore::default();
-        for table in Table::ALL.into_iter().filter(|table| !Table::OF_ONE_NODE.contains(table)) {
-            let range = KeyRange { from: &[], to: &[u8::MAX; 64] };
-            let rows = self.store.scan(table, range, Direction::Ascending, usize::MAX).unwrap();
-            let rows = rows.into_iter().map(|row| Change { table, key: row.key, value: Some(row.value) }).collect();
+        for table in Table::ALL
+            .into_iter()
+            .filter(|table| !Table::OF_ONE_NODE.contains(table))
+        {
+            let range = KeyRange {
+                from: &[],
+                to: &[u8::MAX; 64],
+            };
+            let rows = self
+                .store
+                .scan(table, range, Direction::Ascending, usize::MAX)
+                .unwrap();
+            let rows = rows
+                .into_iter()
+                .map(|row| Change {
+                    table,
+                    key: row.key,
+                    value: Some(row.value),
+                })
+                .collect();
             store.commit(Changes { rows });
         }
-        Self { ledger: Ledger::open(&store).unwrap(), store, now: self.now, nonce: self.nonce }
+        Self {
+            ledger: Ledger::open(&store).unwrap(),
+            store,
+            now: self.now,
+            nonce: self.nonce,
+        }
     }
 
     pub fn time(&self) -> UnixNanos {
@@ -227,7 +294,11 @@ impl Collector {
             nonce: vec![self.nonce; 16],
             signature: Vec::new(),
         };
-        request.signature = self.key.sign(&signed::open_lane(&self.origin, &request)).to_bytes().to_vec();
+        request.signature = self
+            .key
+            .sign(&signed::open_lane(&self.origin, &request))
+            .to_bytes()
+            .to_vec();
         request
     }
 
@@ -250,7 +321,13 @@ impl Collector {
         self.batch_at(self.epoch, self.sequence + 1, self.previous, events)
     }
 
-    pub fn batch_at(&self, epoch: u64, sequence: u64, previous: Hash, events: Vec<Bytes>) -> v1::Batch {
+    pub fn batch_at(
+        &self,
+        epoch: u64,
+        sequence: u64,
+        previous: Hash,
+        events: Vec<Bytes>,
+    ) -> v1::Batch {
         let mut batch = v1::Batch {
             public_key: public(&self.key),
             collector_id: self.id.clone(),
@@ -261,7 +338,11 @@ impl Collector {
             events,
             signature: Vec::new(),
         };
-        batch.signature = self.key.sign(&signed_bytes(&self.origin, &batch)).to_bytes().to_vec();
+        batch.signature = self
+            .key
+            .sign(&signed_bytes(&self.origin, &batch))
+            .to_bytes()
+            .to_vec();
         batch
     }
 
@@ -271,11 +352,25 @@ impl Collector {
         self.previous = proofline_ledger::batch_digest(&signed_bytes(&self.origin, batch));
     }
 
-    pub fn append(&mut self, world: &mut World, events: Vec<v1::Event>) -> Result<v1::AppendResponse, Refusal> {
-        self.append_bytes(world, events.iter().map(|event| event.encode_to_vec().into()).collect())
+    pub fn append(
+        &mut self,
+        world: &mut World,
+        events: Vec<v1::Event>,
+    ) -> Result<v1::AppendResponse, Refusal> {
+        self.append_bytes(
+            world,
+            events
+                .iter()
+                .map(|event| event.encode_to_vec().into())
+                .collect(),
+        )
     }
 
-    pub fn append_bytes(&mut self, world: &mut World, events: Vec<Bytes>) -> Result<v1::AppendResponse, Refusal> {
+    pub fn append_bytes(
+        &mut self,
+        world: &mut World,
+        events: Vec<Bytes>,
+    ) -> Result<v1::AppendResponse, Refusal> {
         let batch = self.batch(events);
         let receipt = send(world, batch.clone())?;
         self.advance(&batch);
@@ -293,7 +388,10 @@ pub fn send(world: &mut World, batch: v1::Batch) -> Result<v1::AppendResponse, R
 
 pub fn signed_bytes(origin: &str, batch: &v1::Batch) -> Vec<u8> {
     let mut tree = Frontier::<ContentHash>::default();
-    batch.events.iter().for_each(|event| tree.push(ContentHash::leaf(event), |_, _| ()));
+    batch
+        .events
+        .iter()
+        .for_each(|event| tree.push(ContentHash::leaf(event), |_, _| ()));
     signed::batch(
         origin,
         &signed::StatementFields {
@@ -316,15 +414,24 @@ pub fn event(session: &str, agent: &str) -> v1::Event {
         tenant_id: TENANT.to_owned(),
         observed_unix_ns: START_NS,
         vantage: v1::Vantage::GatewayObserved.into(),
-        session: Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: session.to_owned(),
+            ..Default::default()
+        }),
         attribution: Some(v1::Attribution {
             initiator: Some(human("u-1")),
-            agent: Some(v1::Agent { agent_id: agent.to_owned(), ..Default::default() }),
+            agent: Some(v1::Agent {
+                agent_id: agent.to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         }),
         body: Some(v1::event::Body::ActionIntent(v1::ActionIntent {
             verb: v1::ActionVerb::ToolCall.into(),
-            tool: Some(v1::Tool { name: "query".to_owned(), ..Default::default() }),
+            tool: Some(v1::Tool {
+                name: "query".to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         })),
         ..Default::default()
@@ -334,7 +441,13 @@ pub fn event(session: &str, agent: &str) -> v1::Event {
 /// An unattributed event of `session`, with its reason.
 pub fn unattributed(session: &str) -> v1::Event {
     let reason = v1::UnattributedReason::NoIdentityInSource.into();
-    v1::Event { attribution: Some(v1::Attribution { unattributed: reason, ..Default::default() }), ..event(session, "") }
+    v1::Event {
+        attribution: Some(v1::Attribution {
+            unattributed: reason,
+            ..Default::default()
+        }),
+        ..event(session, "")
+    }
 }
 
 pub fn child(session: &str, parent: &str) -> v1::Event {
@@ -353,9 +466,17 @@ pub fn human(subject: &str) -> v1::Principal {
 }
 
 pub fn rejections(receipt: &v1::AppendResponse) -> Vec<v1::RejectionReason> {
-    receipt.events.iter().map(v1::EventReceipt::rejection).collect()
+    receipt
+        .events
+        .iter()
+        .map(v1::EventReceipt::rejection)
+        .collect()
 }
 
 pub fn rules(receipt: &v1::EventReceipt) -> Vec<&str> {
-    receipt.findings.iter().map(|finding| finding.rule_id.as_str()).collect()
+    receipt
+        .findings
+        .iter()
+        .map(|finding| finding.rule_id.as_str())
+        .collect()
 }

@@ -1,6 +1,7 @@
 //! Authorization: the roles that each RPC requires, and the checks that a caller holds one.
 //!
-//! Roles live in the ledger, so that granting one is an operator-signed entry. A collector's role is its registration.
+//! Roles live in the ledger, so that granting one is an operator-signed entry. A collector's role
+//! is its registration.
 
 pub(crate) mod console;
 
@@ -171,7 +172,8 @@ pub enum Rpc {
 /// What an RPC requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessRequirement {
-    /// A valid client certificate: the response holds only hashes or certificates, which are public.
+    /// A valid client certificate: the response holds only hashes or certificates, which are
+    /// public.
     Certificate,
     /// The collector that the request names, by the identity in its registration.
     ThatCollector,
@@ -308,9 +310,12 @@ impl Rpc {
             Self::SubmitCommand | Self::SubmitPasskeyCommand | Self::PutCertificates => {
                 AccessRequirement::AnyOf(&[Role::Operator, Role::Responder])
             }
-            Self::GetContainmentStatus | Self::WatchContainment => {
-                AccessRequirement::AnyOf(&[Role::Collector, Role::Auditor, Role::Responder, Role::Operator])
-            }
+            Self::GetContainmentStatus | Self::WatchContainment => AccessRequirement::AnyOf(&[
+                Role::Collector,
+                Role::Auditor,
+                Role::Responder,
+                Role::Operator,
+            ]),
             Self::ListAgents
             | Self::ListCollectors
             | Self::ClusterStatus
@@ -331,8 +336,12 @@ impl Rpc {
             | Self::ProveSigners
             | Self::ListLossReports
             | Self::GetErasure
-            | Self::GetRetention => AccessRequirement::AnyOf(&[Role::Auditor, Role::Responder, Role::Operator]),
-            Self::ChangeMembership | Self::PrepareSuccessor | Self::AcceptClock => AccessRequirement::AnyOf(&[Role::Operator]),
+            | Self::GetRetention => {
+                AccessRequirement::AnyOf(&[Role::Auditor, Role::Responder, Role::Operator])
+            }
+            Self::ChangeMembership | Self::PrepareSuccessor | Self::AcceptClock => {
+                AccessRequirement::AnyOf(&[Role::Operator])
+            }
         }
     }
 }
@@ -354,12 +363,15 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// Converts the listener's connection info. Returns `None` for a TLS caller whose certificate has no SPIFFE id.
+    /// Converts the listener's connection info. Returns `None` for a TLS caller whose certificate
+    /// has no SPIFFE id.
     #[must_use]
     pub fn of(connected: &tls::Caller) -> Option<Self> {
         match (connected.channel, &connected.identity) {
             (tls::Channel::Plaintext, _) => Some(Self::Loopback),
-            (tls::Channel::Tls, Some(spiffe_id)) => Some(Self::Certified(spiffe_id.as_str().into())),
+            (tls::Channel::Tls, Some(spiffe_id)) => {
+                Some(Self::Certified(spiffe_id.as_str().into()))
+            }
             (tls::Channel::Tls, None) => None,
         }
     }
@@ -370,7 +382,9 @@ impl fmt::Display for Caller {
         match self {
             Self::Loopback => out.write_str("loopback"),
             Self::Certified(spiffe_id) => out.write_str(spiffe_id),
-            Self::Named { console, person } => write!(out, "{console} for {} {}", person.issuer, person.subject),
+            Self::Named { console, person } => {
+                write!(out, "{console} for {} {}", person.issuer, person.subject)
+            }
         }
     }
 }
@@ -380,8 +394,9 @@ impl fmt::Display for Caller {
 pub enum TenantScope<'a> {
     /// One tenant, which the request names.
     Tenant(&'a str),
-    /// The tenant that owns the object named by number or id: an entry, a containment, a hold, a collector. `None` (no owner, or not known
-    /// here) requires all tenants. The error does not reveal the owner to a caller who lacks the role.
+    /// The tenant that owns the object named by number or id: an entry, a containment, a hold, a
+    /// collector. `None` (no owner, or not known here) requires all tenants. The error does not
+    /// reveal the owner to a caller who lacks the role.
     OwnerTenant(Option<&'a str>),
     /// Any of them will do.
     AnyTenant,
@@ -401,7 +416,9 @@ impl TenantScope<'_> {
 
     fn is_covered_by(self, granted: &str) -> bool {
         match self {
-            Self::Tenant(tenant) | Self::OwnerTenant(Some(tenant)) => granted == tenant || granted == "*",
+            Self::Tenant(tenant) | Self::OwnerTenant(Some(tenant)) => {
+                granted == tenant || granted == "*"
+            }
             Self::Everything | Self::OwnerTenant(None) => granted == "*",
             Self::AnyTenant => true,
         }
@@ -458,8 +475,15 @@ fn format_roles(roles: &[Role]) -> String {
 ///
 /// # Errors
 /// [`AccessError`] when it may not.
-pub fn check_role(state: &StateDb, caller: &Caller, rpc: Rpc, scope: TenantScope<'_>) -> Result<(), AccessError> {
-    authorize(caller, rpc, scope, |spiffe_id, role| Ok(scope.held(state, spiffe_id, role)? == RoleHeld::Yes))
+pub fn check_role(
+    state: &StateDb,
+    caller: &Caller,
+    rpc: Rpc,
+    scope: TenantScope<'_>,
+) -> Result<(), AccessError> {
+    authorize(caller, rpc, scope, |spiffe_id, role| {
+        Ok(scope.held(state, spiffe_id, role)? == RoleHeld::Yes)
+    })
 }
 
 /// Like [`check_role`], but against the caller's grants as the newest log listed them.
@@ -469,7 +493,11 @@ pub(crate) fn check_grants(
     rpc: Rpc,
     scope: TenantScope<'_>,
 ) -> Result<(), AccessError> {
-    authorize(caller, rpc, scope, |_, role| Ok(grants.iter().any(|grant| grant.role() == role && scope.is_covered_by(&grant.tenant_id))))
+    authorize(caller, rpc, scope, |_, role| {
+        Ok(grants
+            .iter()
+            .any(|grant| grant.role() == role && scope.is_covered_by(&grant.tenant_id)))
+    })
 }
 
 fn authorize(
@@ -478,30 +506,56 @@ fn authorize(
     scope: TenantScope<'_>,
     holds: impl Fn(&str, Role) -> Result<bool, StoreFault>,
 ) -> Result<(), AccessError> {
-    let AccessRequirement::AnyOf(roles) = rpc.needs() else { return Ok(()) };
+    let AccessRequirement::AnyOf(roles) = rpc.needs() else {
+        return Ok(());
+    };
     let (spiffe_id, person, own_roles) = match caller {
         Caller::Loopback => return Ok(()),
         Caller::Certified(spiffe_id) => (spiffe_id, None, roles),
         Caller::Named { console, person } => (console, Some(&**person), &[][..]),
     };
-    for role in own_roles.iter().copied().chain(console::permits(person, rpc, scope).then_some(Role::Console)) {
+    for role in own_roles
+        .iter()
+        .copied()
+        .chain(console::permits(person, rpc, scope).then_some(Role::Console))
+    {
         if holds(spiffe_id, role)? {
             return Ok(());
         }
     }
-    Err(AccessError::LacksRole { caller: caller.clone(), rpc, scope: scope.named(), roles })
+    Err(AccessError::LacksRole {
+        caller: caller.clone(),
+        rpc,
+        scope: scope.named(),
+        roles,
+    })
 }
 
 /// Checks that `caller` is the collector `id`, and returns its registration.
 ///
 /// # Errors
 /// [`AccessError`] when the caller is not that collector, or the collector is not registered.
-pub fn check_collector(state: &StateDb, caller: &Caller, id: &str) -> Result<CollectorSummary, AccessError> {
-    let found = listing::collector(state, id)?.ok_or_else(|| AccessError::UnknownCollector(id.to_owned()))?;
+pub fn check_collector(
+    state: &StateDb,
+    caller: &Caller,
+    id: &str,
+) -> Result<CollectorSummary, AccessError> {
+    let found = listing::collector(state, id)?
+        .ok_or_else(|| AccessError::UnknownCollector(id.to_owned()))?;
     let is_caller = match caller {
         Caller::Loopback => true,
         Caller::Named { .. } => false,
-        Caller::Certified(spiffe_id) => found.registration.as_ref().is_some_and(|it| *it.spiffe_id == **spiffe_id),
+        Caller::Certified(spiffe_id) => found
+            .registration
+            .as_ref()
+            .is_some_and(|it| *it.spiffe_id == **spiffe_id),
     };
-    if is_caller { Ok(found) } else { Err(AccessError::OtherCollector { caller: caller.clone(), collector: id.to_owned() }) }
+    if is_caller {
+        Ok(found)
+    } else {
+        Err(AccessError::OtherCollector {
+            caller: caller.clone(),
+            collector: id.to_owned(),
+        })
+    }
 }

@@ -1,4 +1,5 @@
-//! The gRPC services for clients and for peers. Handlers are stateless: they parse, authorize the caller, and submit or read.
+//! The gRPC services for clients and for peers. Handlers are stateless: they parse, authorize the
+//! caller, and submit or read.
 
 mod access_log;
 mod approvals;
@@ -64,9 +65,18 @@ impl NodeContext {
     pub(crate) fn public(&self) -> tonic::service::Routes {
         LogRouter::Node(std::sync::Arc::new(self.clone()))
             .services()
-            .add_service(v1::ingest_server::IngestServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
-            .add_service(v1::control_server::ControlServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
-            .add_service(v1::payloads_server::PayloadsServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
+            .add_service(
+                v1::ingest_server::IngestServer::new(self.clone())
+                    .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
+            )
+            .add_service(
+                v1::control_server::ControlServer::new(self.clone())
+                    .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
+            )
+            .add_service(
+                v1::payloads_server::PayloadsServer::new(self.clone())
+                    .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
+            )
     }
 
     /// Makes the service that other nodes call.
@@ -84,29 +94,47 @@ impl NodeContext {
 
     /// A node without the genesis entry knows no roles yet, which must not look like a denial.
     fn check_begun(&self) -> Result<(), Status> {
-        if self.has_begun() { Ok(()) } else { Err(status::refusal_status(&Refusal::NotBegun)) }
+        if self.has_begun() {
+            Ok(())
+        } else {
+            Err(status::refusal_status(&Refusal::NotBegun))
+        }
     }
 }
 
 /// Returns the caller, as authenticated by the listener.
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
-    let caller = request.extensions().get::<tls::Caller>().and_then(Caller::of);
+    let caller = request
+        .extensions()
+        .get::<tls::Caller>()
+        .and_then(Caller::of);
     let caller = caller.ok_or_else(|| {
         Status::unauthenticated(
-            "the client certificate carries no SPIFFE id: it needs one with a path, and must not have keyCertSign or cRLSign",
+            "the client certificate carries no SPIFFE id: it needs one with a path, and must not \
+             have keyCertSign or cRLSign",
         )
     })?;
-    let Some(named) = request.metadata().get_bin(proofline_proto::console::READER) else { return Ok(caller) };
-    let encoded = named.to_bytes().map_err(|error| format!("the named reader is not valid: {error}"));
-    encoded.and_then(|it| caller.naming(&it)).map_err(|problem| status::malformed(Reason::Malformed, problem))
+    let Some(named) = request.metadata().get_bin(proofline_proto::console::READER) else {
+        return Ok(caller);
+    };
+    let encoded = named
+        .to_bytes()
+        .map_err(|error| format!("the named reader is not valid: {error}"));
+    encoded
+        .and_then(|it| caller.naming(&it))
+        .map_err(|problem| status::malformed(Reason::Malformed, problem))
 }
 
 impl From<AccessError> for Status {
     fn from(denied: AccessError) -> Self {
         match denied {
             AccessError::LacksRole { .. } => status::denied(Reason::LacksRole, denied.to_string()),
-            AccessError::OtherCollector { .. } => status::denied(Reason::OtherCollector, denied.to_string()),
-            AccessError::UnknownCollector(_) => status::unknown(Reason::UnknownCollector, denied.to_string()),
+            AccessError::OtherCollector { .. } => {
+                status::denied(Reason::OtherCollector, denied.to_string())
+            }
+            AccessError::UnknownCollector(_) => {
+                status::unknown(Reason::UnknownCollector, denied.to_string())
+            }
             AccessError::Store(fault) => status::fault_status(&fault),
         }
     }

@@ -1,4 +1,5 @@
-//! Serves the log as C2SP tlog-tiles over HTTP: the checkpoint and hash tiles are public, entry bundles are for auditors.
+//! Serves the log as C2SP tlog-tiles over HTTP: the checkpoint and hash tiles are public, entry
+//! bundles are for auditors.
 //!
 //! Callers may be unauthenticated, so concurrent reads are limited, and the partial tile is cached.
 
@@ -60,14 +61,22 @@ struct TileReadState {
 
 impl TileReadState {
     fn new(reads: usize) -> Self {
-        Self { reads: Arc::new(Semaphore::new(reads)), edge: Arc::default() }
+        Self {
+            reads: Arc::new(Semaphore::new(reads)),
+            edge: Arc::default(),
+        }
     }
 
     /// Acquires a read permit, with a timeout.
     async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, Response> {
-        let turn = tokio::time::timeout(PERMIT_TIMEOUT, Arc::clone(&self.reads).acquire_owned()).await;
+        let turn =
+            tokio::time::timeout(PERMIT_TIMEOUT, Arc::clone(&self.reads).acquire_owned()).await;
         turn.ok().and_then(Result::ok).ok_or_else(|| {
-            (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, RETRY_AFTER_S)], "too many reads at once: try again later\n")
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                [(header::RETRY_AFTER, RETRY_AFTER_S)],
+                "too many reads at once: try again later\n",
+            )
                 .into_response()
         })
     }
@@ -75,14 +84,23 @@ impl TileReadState {
     /// Returns the partial tile from the cache, if it was read at this width or a greater one.
     fn cached(&self, level: u8, name: TileName) -> Option<Vec<u8>> {
         let edge = self.edge.load();
-        let edge = edge.as_deref().filter(|edge| level == 0 && edge.number == name.number)?;
+        let edge = edge
+            .as_deref()
+            .filter(|edge| level == 0 && edge.number == name.number)?;
         edge.bytes.get(..name.bytes()).map(<[u8]>::to_vec)
     }
 
     fn cache(&self, level: u8, number: u64, bytes: &[u8]) {
         let newest = self.edge.load().as_deref().map_or(0, |edge| edge.number);
-        if level == 0 && number >= newest && !bytes.is_empty() && bytes.len() < HASH_BYTES * TILE_HASHES {
-            self.edge.store(Some(Arc::new(PartialTile { number, bytes: bytes.to_vec() })));
+        if level == 0
+            && number >= newest
+            && !bytes.is_empty()
+            && bytes.len() < HASH_BYTES * TILE_HASHES
+        {
+            self.edge.store(Some(Arc::new(PartialTile {
+                number,
+                bytes: bytes.to_vec(),
+            })));
         }
     }
 }
@@ -99,7 +117,8 @@ impl FromRef<TileService> for NodeContext {
     }
 }
 
-/// Builds the routes of the tile listener. `Option<Caller>` comes from the listener, and is `None` without a client certificate.
+/// Builds the routes of the tile listener. `Option<Caller>` comes from the listener, and is `None`
+/// without a client certificate.
 pub fn routes(api: NodeContext) -> Router {
     let shared = TileReadState::new(READS_MAX);
     let logs = log_routes(LogRouter::Node(Arc::new(api.clone())), shared.clone());
@@ -122,7 +141,11 @@ fn log_routes(router: LogRouter, shared: TileReadState) -> Router {
         .route("/checkpoint", get(checkpoint))
         .route("/tile/entries/{*path}", get(bundle))
         .route("/tile/{level}/{*path}", get(tile));
-    of_one.clone().nest("/log/{log}", of_one).route("/livez", get(|| async { "ok\n" })).with_state((router, shared))
+    of_one
+        .clone()
+        .nest("/log/{log}", of_one)
+        .route("/livez", get(|| async { "ok\n" }))
+        .with_state((router, shared))
 }
 
 /// The parts of a path.
@@ -137,19 +160,39 @@ struct TilePathParams {
 impl TilePathParams {
     /// A path without a number means the first log for ever: caches keep its tiles.
     async fn open(&self, router: &LogRouter, caller: Option<&Caller>) -> Result<OpenLog, Response> {
-        router.open(self.log.or(Some(0)), caller).await.map_err(|status| refused(&status))
+        router
+            .open(self.log.or(Some(0)), caller)
+            .await
+            .map_err(|status| refused(&status))
     }
 }
 
 async fn metrics(State(api): State<NodeContext>) -> Response {
-    ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], crate::api::gauges::scrape(&api))
+    (
+        [(
+            header::CONTENT_TYPE,
+            "application/openmetrics-text; version=1.0.0; charset=utf-8",
+        )],
+        crate::api::gauges::scrape(&api),
+    )
         .into_response()
 }
 
 async fn transmitter(State(api): State<NodeContext>) -> Response {
     match outlets::transmitter(&api.outlets) {
-        Some(text) => ([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, MINUTES)], text).into_response(),
-        None => (StatusCode::NOT_FOUND, "the configuration of this node has no issuer\n").into_response(),
+        Some(text) => (
+            [
+                (header::CONTENT_TYPE, "application/json"),
+                (header::CACHE_CONTROL, MINUTES),
+            ],
+            text,
+        )
+            .into_response(),
+        None => (
+            StatusCode::NOT_FOUND,
+            "the configuration of this node has no issuer\n",
+        )
+            .into_response(),
     }
 }
 
@@ -165,11 +208,22 @@ async fn key_set(State(tiles): State<TileService>) -> Response {
         set
     });
     match read.await {
-        Ok(Ok(Some(set))) => ([(header::CONTENT_TYPE, "application/jwk-set+json"), (header::CACHE_CONTROL, MINUTES)], set).into_response(),
+        Ok(Ok(Some(set))) => (
+            [
+                (header::CONTENT_TYPE, "application/jwk-set+json"),
+                (header::CACHE_CONTROL, MINUTES),
+            ],
+            set,
+        )
+            .into_response(),
         Ok(Ok(None)) => (StatusCode::NOT_FOUND, "this node has no outlet keys\n").into_response(),
         Ok(Err(error)) => {
             tracing::error!(%error, "cannot read the directory of outlet keys");
-            (StatusCode::INTERNAL_SERVER_ERROR, "this node cannot read its outlet keys\n").into_response()
+            (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "this node cannot read its outlet keys\n",
+            )
+                .into_response()
         }
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
@@ -186,10 +240,24 @@ async fn checkpoint(
     State((router, _)): State<(LogRouter, TileReadState)>,
     Path(params): Path<TilePathParams>,
 ) -> Result<Response, Response> {
-    Ok(match params.open(&router, None).await?.note().map_err(|status| refused(&status))? {
-        Some(note) => ([(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::CACHE_CONTROL, SECONDS)], note).into_response(),
-        None => (StatusCode::NOT_FOUND, "no checkpoint is published yet\n").into_response(),
-    })
+    Ok(
+        match params
+            .open(&router, None)
+            .await?
+            .note()
+            .map_err(|status| refused(&status))?
+        {
+            Some(note) => (
+                [
+                    (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
+                    (header::CACHE_CONTROL, SECONDS),
+                ],
+                note,
+            )
+                .into_response(),
+            None => (StatusCode::NOT_FOUND, "no checkpoint is published yet\n").into_response(),
+        },
+    )
 }
 
 /// Number and width of a tile, as its path says.
@@ -203,19 +271,32 @@ impl TileName {
     /// Parses `x001/x234/067` or `x001/x234/067.p/112`: one form for each tile.
     fn parse(path: &str) -> Option<Self> {
         let (number, width) = match path.split_once(".p/") {
-            Some((number, width)) => (number, width.parse().ok().filter(|it: &u64| (1..WIDTH).contains(it) && it.to_string() == width)?),
+            Some((number, width)) => (
+                number,
+                width
+                    .parse()
+                    .ok()
+                    .filter(|it: &u64| (1..WIDTH).contains(it) && it.to_string() == width)?,
+            ),
             None => (path, WIDTH),
         };
         let mut value: u64 = 0;
         let mut groups = number.split('/').peekable();
         while let Some(group) = groups.next() {
-            let digits = if groups.peek().is_some() { group.strip_prefix('x')? } else { group };
+            let digits = if groups.peek().is_some() {
+                group.strip_prefix('x')?
+            } else {
+                group
+            };
             if digits.len() != 3 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
                 return None;
             }
             value = value.checked_mul(1000)?.checked_add(digits.parse().ok()?)?;
         }
-        let name = Self { number: value, width };
+        let name = Self {
+            number: value,
+            width,
+        };
         (number_path(value) == number).then_some(name)
     }
 
@@ -229,17 +310,28 @@ async fn tile(
     State((router, shared)): State<(LogRouter, TileReadState)>,
     Path(params): Path<TilePathParams>,
 ) -> Result<Response, Response> {
-    let level: Option<u8> = params.level.parse().ok().filter(|it: &u8| *it < 64 && it.to_string() == params.level);
-    let (level, name) = level.zip(TileName::parse(&params.path)).ok_or_else(not_a_tile)?;
+    let level: Option<u8> = params
+        .level
+        .parse()
+        .ok()
+        .filter(|it: &u8| *it < 64 && it.to_string() == params.level);
+    let (level, name) = level
+        .zip(TileName::parse(&params.path))
+        .ok_or_else(not_a_tile)?;
     // The cache key is the tile's number across all logs.
-    let number = logs::first(params.log.unwrap_or(0)) / WIDTH + name.number.min(logs::SPAN / WIDTH - 1);
+    let number =
+        logs::first(params.log.unwrap_or(0)) / WIDTH + name.number.min(logs::SPAN / WIDTH - 1);
     if let Some(known) = shared.cached(level, TileName { number, ..name }) {
         return Ok(serve(Ok(Some(known)), IMMUTABLE));
     }
     let turn = shared.acquire_permit().await?;
     let log = params.open(&router, None).await?;
     let read = log.read_published(move |state, size| {
-        let bytes: Vec<u8> = LogTree::new(state, size).tile(level, name.number)?.iter().flat_map(|hash| hash.0).collect();
+        let bytes: Vec<u8> = LogTree::new(state, size)
+            .tile(level, name.number)?
+            .iter()
+            .flat_map(|hash| hash.0)
+            .collect();
         shared.cache(level, number, &bytes);
         // The read holds the permit, not the request, so a caller cannot free it by disconnecting.
         drop(turn);
@@ -255,11 +347,23 @@ async fn bundle(
     Path(params): Path<TilePathParams>,
 ) -> Result<Response, Response> {
     let name = TileName::parse(&params.path).ok_or_else(not_a_tile)?;
-    let nobody = || (StatusCode::UNAUTHORIZED, "entry bundles require the client certificate of an auditor\n").into_response();
+    let nobody = || {
+        (
+            StatusCode::UNAUTHORIZED,
+            "entry bundles require the client certificate of an auditor\n",
+        )
+            .into_response()
+    };
     let caller = caller.ok_or_else(nobody)?;
     let log = params.open(&router, Some(&caller)).await?;
-    log.check_role(&caller, Rpc::EntryBundle, TenantScope::Everything).map_err(|status| refused(&status))?;
-    log.record_read(&caller, headers.get(PURPOSE).map_or(&[], |given| given.as_bytes())).await.map_err(|status| refused(&status))?;
+    log.check_role(&caller, Rpc::EntryBundle, TenantScope::Everything)
+        .map_err(|status| refused(&status))?;
+    log.record_read(
+        &caller,
+        headers.get(PURPOSE).map_or(&[], |given| given.as_bytes()),
+    )
+    .await
+    .map_err(|status| refused(&status))?;
     let turn = shared.acquire_permit().await?;
     let read = log.read_published(move |state, size| {
         let framed = read_bundle(state, size, name);
@@ -269,45 +373,85 @@ async fn bundle(
     Ok(serve(read.await, PRIVATE))
 }
 
-fn read_bundle(state: &StateDb, size: TreeSize, name: TileName) -> Result<Option<Vec<u8>>, StoreFault> {
-    let Some(from) = name.number.checked_mul(WIDTH).filter(|from| from.saturating_add(name.width) <= size.leaves()) else {
+fn read_bundle(
+    state: &StateDb,
+    size: TreeSize,
+    name: TileName,
+) -> Result<Option<Vec<u8>>, StoreFault> {
+    let Some(from) = name
+        .number
+        .checked_mul(WIDTH)
+        .filter(|from| from.saturating_add(name.width) <= size.leaves())
+    else {
         return Ok(None);
     };
     let from = size.start().0 + from;
     let limit = usize::try_from(name.width).unwrap_or(usize::MAX);
-    let entries = listing::entries(state, EntryIndex(from), EntryIndex(from + name.width), limit)?;
+    let entries = listing::entries(
+        state,
+        EntryIndex(from),
+        EntryIndex(from + name.width),
+        limit,
+    )?;
     if entries.len() != limit {
-        return Err(StoreFault::Damaged { table: Table::Entries, key: from.to_be_bytes().to_vec() });
+        return Err(StoreFault::Damaged {
+            table: Table::Entries,
+            key: from.to_be_bytes().to_vec(),
+        });
     }
-    let framed = |entry: Vec<u8>| [&u16::try_from(entry.len()).unwrap_or(u16::MAX).to_be_bytes()[..], &entry].concat();
+    let framed = |entry: Vec<u8>| {
+        [
+            &u16::try_from(entry.len()).unwrap_or(u16::MAX).to_be_bytes()[..],
+            &entry,
+        ]
+        .concat()
+    };
     Ok(Some(entries.into_iter().flat_map(framed).collect()))
 }
 
 fn serve(read: Result<Option<Vec<u8>>, Status>, cache: &'static str) -> Response {
     match read {
         Ok(Some(bytes)) => {
-            let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CACHE_CONTROL, cache)];
+            let headers = [
+                (header::CONTENT_TYPE, "application/octet-stream"),
+                (header::CACHE_CONTROL, cache),
+            ];
             (headers, Body::from(bytes)).into_response()
         }
-        Ok(None) => (StatusCode::NOT_FOUND, "not covered by the newest published checkpoint\n").into_response(),
+        Ok(None) => (
+            StatusCode::NOT_FOUND,
+            "not covered by the newest published checkpoint\n",
+        )
+            .into_response(),
         Err(status) => refused(&status),
     }
 }
 
 fn refused(status: &Status) -> Response {
     match status.code() {
-        Code::PermissionDenied => (StatusCode::FORBIDDEN, "entry bundles require the role AUDITOR for all tenants\n").into_response(),
-        Code::Unavailable | Code::FailedPrecondition => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message())).into_response()
-        }
+        Code::PermissionDenied => (
+            StatusCode::FORBIDDEN,
+            "entry bundles require the role AUDITOR for all tenants\n",
+        )
+            .into_response(),
+        Code::Unavailable | Code::FailedPrecondition => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("{}\n", status.message()),
+        )
+            .into_response(),
         _ => failed(status.message()),
     }
 }
 
-/// A read that failed says nothing about what is published: a mirror must not take it for a tile that is not there.
+/// A read that failed says nothing about what is published: a mirror must not take it for a tile
+/// that is not there.
 fn failed(reason: &str) -> Response {
     tracing::error!(reason, "cannot read a tile");
-    (StatusCode::INTERNAL_SERVER_ERROR, "this node cannot read its disk\n").into_response()
+    (
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "this node cannot read its disk\n",
+    )
+        .into_response()
 }
 
 fn not_a_tile() -> Response {
@@ -320,12 +464,36 @@ mod tests {
 
     #[test]
     fn a_tile_has_one_name() {
-        let full = |number| Some(TileName { number, width: WIDTH });
+        let full = |number| {
+            Some(TileName {
+                number,
+                width: WIDTH,
+            })
+        };
         assert_eq!(TileName::parse("000"), full(0));
         assert_eq!(TileName::parse("x001/x234/067"), full(1_234_067));
         assert_eq!(TileName::parse("x001/000"), full(1_000));
-        assert_eq!(TileName::parse("067.p/112"), Some(TileName { number: 67, width: 112 }));
-        for other in ["", "0", "0000", "x000/067", "1/067", "x001/x067", "067.p/0", "067.p/256", "067.p/01", "067.p/", "-01", "+01"] {
+        assert_eq!(
+            TileName::parse("067.p/112"),
+            Some(TileName {
+                number: 67,
+                width: 112
+            })
+        );
+        for other in [
+            "",
+            "0",
+            "0000",
+            "x000/067",
+            "1/067",
+            "x001/x067",
+            "067.p/0",
+            "067.p/256",
+            "067.p/01",
+            "067.p/",
+            "-01",
+            "+01",
+        ] {
             assert_eq!(TileName::parse(other), None, "{other:?}");
         }
     }
@@ -333,7 +501,10 @@ mod tests {
     #[test]
     fn names_come_back() {
         for number in [0, 1, 999, 1_000, 999_999, 1_000_000, 1_234_067] {
-            let name = TileName { number, width: WIDTH };
+            let name = TileName {
+                number,
+                width: WIDTH,
+            };
             assert_eq!(TileName::parse(&number_path(number)), Some(name));
         }
     }

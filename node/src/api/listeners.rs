@@ -12,7 +12,9 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, service::Routes, transport::Server};
 
-use self::{deadline::enforce_deadline, open_http::HttpLimits, partial_messages::PartialMessageLimiter};
+use self::{
+    deadline::enforce_deadline, open_http::HttpLimits, partial_messages::PartialMessageLimiter,
+};
 use crate::{
     api::grpc::NodeContext,
     error::NodeError,
@@ -28,7 +30,8 @@ const STREAMS_PER_CONNECTION: u32 = 256;
 const HEADER_BYTES_MAX: u32 = 16 << 10;
 /// A client that does not respond to pings within this time is disconnected.
 const KEEP_ALIVE: std::time::Duration = std::time::Duration::from_secs(20);
-/// A connection is closed gracefully at this age, so that a replaced or revoked certificate takes effect within it.
+/// A connection is closed gracefully at this age, so that a replaced or revoked certificate takes
+/// effect within it.
 const CONNECTION_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(3_600);
 /// Flow-control window of one call: what a client may send before this node has read it.
 const WINDOW_BYTES: u32 = 4 << 20;
@@ -42,7 +45,8 @@ const HEALTH_INTERVAL: std::time::Duration = std::time::Duration::from_millis(25
 const PEER_CONNECTIONS: usize = 256;
 /// Connections to the tile listener, including those still in their handshakes.
 const TILE_CONNECTIONS: usize = 1_024;
-/// Each listener's share of the process's file descriptors, as a divisor: together less than three quarters.
+/// Each listener's share of the process's file descriptors, as a divisor: together less than three
+/// quarters.
 const CLIENTS_PART: usize = 2;
 const PEERS_PART: usize = 16;
 const TILES_PART: usize = 8;
@@ -67,12 +71,20 @@ pub fn serve_clients(
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let state = api.state.clone();
-    let up_to_date = middleware::from_fn(move |request, next| stale_log::refuse(state.view().log(), request, next));
-    let routes = api.public().add_service(health_service).into_axum_router().layer(up_to_date);
+    let up_to_date = middleware::from_fn(move |request, next| {
+        stale_log::refuse(state.view().log(), request, next)
+    });
+    let routes = api
+        .public()
+        .add_service(health_service)
+        .into_axum_router()
+        .layer(up_to_date);
     let serving = serve_public(socket, security, routes.into(), connections, shutdown)?;
     Ok(async move {
         // The library begins with SERVING.
-        health.set_service_status("", tonic_health::ServingStatus::NotServing).await;
+        health
+            .set_service_status("", tonic_health::ServingStatus::NotServing)
+            .await;
         tokio::select! {
             () = serving => (),
             () = report_health(health, api) => (),
@@ -88,14 +100,24 @@ pub(crate) fn serve_public(
     connections: usize,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
-    let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(connections, CLIENTS_PART)))?;
+    let connections = incoming(
+        socket,
+        security,
+        ConnectionLimiter::new(open_files::connections(connections, CLIENTS_PART)),
+    )?;
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()?;
     let unfinished = PartialMessageLimiter::of(UNFINISHED_BYTES_MAX);
-    let in_time = middleware::from_fn(move |request, next| enforce_deadline(RESPONSE_TIMEOUT, unfinished.clone().count(request), next));
-    let bounded = routes.add_service(reflection).prepare().into_axum_router().layer(in_time);
+    let in_time = middleware::from_fn(move |request, next| {
+        enforce_deadline(RESPONSE_TIMEOUT, unfinished.clone().count(request), next)
+    });
+    let bounded = routes
+        .add_service(reflection)
+        .prepare()
+        .into_axum_router()
+        .layer(in_time);
     let server = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
         .http2_max_header_list_size(HEADER_BYTES_MAX)
@@ -105,25 +127,43 @@ pub(crate) fn serve_public(
         .max_connection_age(CONNECTION_AGE_MAX)
         .add_routes(bounded.into());
     Ok(async move {
-        if let Err(error) = server.serve_with_incoming_shutdown(connections, shutdown.cancelled_owned()).await {
+        if let Err(error) = server
+            .serve_with_incoming_shutdown(connections, shutdown.cancelled_owned())
+            .await
+        {
             tracing::error!(%error, "the client listener ended");
         }
     })
 }
 
-/// Keeps gRPC health equal to `/readyz`. Reads need no leader, so their services always serve. Never returns.
+/// Keeps gRPC health equal to `/readyz`. Reads need no leader, so their services always serve.
+/// Never returns.
 async fn report_health(health: tonic_health::server::HealthReporter, api: NodeContext) {
     use tonic_health::ServingStatus::{NotServing, Serving};
     let mut leadership = api.leadership.clone();
-    for service in ["proofline.v1.Audit", "proofline.v1.Browse", "proofline.v1.Cluster", "proofline.v1.Logs"] {
+    for service in [
+        "proofline.v1.Audit",
+        "proofline.v1.Browse",
+        "proofline.v1.Cluster",
+        "proofline.v1.Logs",
+    ] {
         health.set_service_status(service, Serving).await;
     }
     let mut reported = None;
     loop {
-        let status = if api.readiness().is_ok() { Serving } else { NotServing };
+        let status = if api.readiness().is_ok() {
+            Serving
+        } else {
+            NotServing
+        };
         // A watcher gets a message for each report.
         if reported.replace(status) != Some(status) {
-            for service in ["", "proofline.v1.Ingest", "proofline.v1.Control", "proofline.v1.Payloads"] {
+            for service in [
+                "",
+                "proofline.v1.Ingest",
+                "proofline.v1.Control",
+                "proofline.v1.Payloads",
+            ] {
                 health.set_service_status(service, status).await;
             }
         }
@@ -144,14 +184,21 @@ pub fn serve_peers(
     api: &NodeContext,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, NodeError> {
-    let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)))?;
+    let connections = incoming(
+        socket,
+        security,
+        ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)),
+    )?;
     let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES * 2)
         .initial_connection_window_size(WINDOW_BYTES * 4)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .add_service(api.between_nodes());
     Ok(async move {
-        if let Err(error) = server.serve_with_incoming_shutdown(connections, shutdown.cancelled_owned()).await {
+        if let Err(error) = server
+            .serve_with_incoming_shutdown(connections, shutdown.cancelled_owned())
+            .await
+        {
             tracing::error!(%error, "the peer listener ended");
         }
     })
@@ -166,11 +213,21 @@ pub fn serve_waiting(
     security: Security,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, NodeError> {
-    let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)))?;
-    let waiting = || async { Status::unavailable("this node has no log key itself, and is waiting for one").into_http::<Body>() };
+    let connections = incoming(
+        socket,
+        security,
+        ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)),
+    )?;
+    let waiting = || async {
+        Status::unavailable("this node has no log key itself, and is waiting for one")
+            .into_http::<Body>()
+    };
     let server = Server::builder().add_routes(axum::Router::new().fallback(waiting).into());
     Ok(async move {
-        if let Err(error) = server.serve_with_incoming_shutdown(connections, shutdown.cancelled_owned()).await {
+        if let Err(error) = server
+            .serve_with_incoming_shutdown(connections, shutdown.cancelled_owned())
+            .await
+        {
             tracing::error!(%error, "the peer listener ended");
         }
     })
@@ -186,6 +243,10 @@ pub fn serve_tiles(
     routes: axum::Router,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
-    let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(TILE_CONNECTIONS, TILES_PART)))?;
+    let connections = incoming(
+        socket,
+        security,
+        ConnectionLimiter::new(open_files::connections(TILE_CONNECTIONS, TILES_PART)),
+    )?;
     Ok(open_http::serve(connections, routes, TILE_LIMITS, shutdown))
 }

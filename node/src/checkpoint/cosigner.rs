@@ -1,9 +1,9 @@
-//! Cosigns tree heads with this node's own key: only what this node applied, only what extends what it signed before, nothing
-//! that came in a snapshot before the signatures in it were checked here, and nothing over a state commitment that this node
-//! has not found to be true.
+//! Cosigns tree heads with this node's own key: only what this node applied, only what extends what
+//! it signed before, nothing that came in a snapshot before the signatures in it were checked here,
+//! and nothing over a state commitment that this node has not found to be true.
 //!
-//! It also cosigns entries that are dated ahead of its clock. They are committed for good, a containment among them needs its proof, and
-//! the time in the cosignature shows the difference.
+//! It also cosigns entries that are dated ahead of its clock. They are committed for good, a
+//! containment among them needs its proof, and the time in the cosignature shows the difference.
 
 use std::{
     collections::HashMap,
@@ -15,14 +15,19 @@ use std::{
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_ledger::{EntryIndex, Hash, LogTree, StoreFault, TreeSize, newest_commitment};
 use proofline_proto::v1::Genesis;
-use proofline_verifier::{Checkpoint, KeyError, KeyName, LogHash, TreeError, TreeHash as _, cosignature_signed_bytes};
+use proofline_verifier::{
+    Checkpoint, KeyError, KeyName, LogHash, TreeError, TreeHash as _, cosignature_signed_bytes,
+};
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     checkpoint::{
         recheck::RecheckError,
-        snapshot_check::{ConsistencyCheckError, SnapshotAuthenticator, SnapshotAuthenticity, UnverifiedSnapshot, extends},
+        snapshot_check::{
+            ConsistencyCheckError, SnapshotAuthenticator, SnapshotAuthenticity, UnverifiedSnapshot,
+            extends,
+        },
     },
     failure::{Failure, FailureReporter},
     index::ConfirmedCommitment,
@@ -54,7 +59,9 @@ pub enum CosignError {
         size: TreeSize,
     },
     /// The tree covers a state commitment that this node has not verified.
-    #[error("size {size} covers state commitment {commitment}, which this node has not checked yet")]
+    #[error(
+        "size {size} covers state commitment {commitment}, which this node has not checked yet"
+    )]
     Unconfirmed {
         /// The requested size.
         size: TreeSize,
@@ -127,8 +134,8 @@ struct QueuedCosignRequest {
     reply: oneshot::Sender<Result<Cosignature, CosignError>>,
 }
 
-/// A handle to this node's cosigner. Requests are signed one at a time, but each waits for its preconditions separately, so one that can
-/// never be satisfied blocks no other.
+/// A handle to this node's cosigner. Requests are signed one at a time, but each waits for its
+/// preconditions separately, so one that can never be satisfied blocks no other.
 #[derive(Clone, Debug)]
 pub struct CosignerHandle {
     requests: mpsc::Sender<QueuedCosignRequest>,
@@ -146,7 +153,10 @@ struct RefusalLogLimiter(HashMap<Discriminant<CosignError>, Instant>);
 
 impl RefusalLogLimiter {
     fn is_due(&mut self, why: &CosignError, now: Instant) -> bool {
-        let is_due = self.0.get(&discriminant(why)).is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
+        let is_due = self
+            .0
+            .get(&discriminant(why))
+            .is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
         if is_due {
             self.0.insert(discriminant(why), now);
         }
@@ -162,42 +172,69 @@ impl CosignerHandle {
     pub async fn cosign(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
         let answer = self.request_cosignature(tree).await;
         if let Err(why) = &answer
-            && self.log_limiter.send_if_modified(|told| told.is_due(why, Instant::now()))
+            && self
+                .log_limiter
+                .send_if_modified(|told| told.is_due(why, Instant::now()))
         {
             tracing::warn!(reason = %why, "this node did not cosign; logged once a minute");
         }
         answer
     }
 
-    /// Checks, without waiting, that this node has verified all that it needs to cosign a size that it has applied.
+    /// Checks, without waiting, that this node has verified all that it needs to cosign a size that
+    /// it has applied.
     pub(crate) fn check_ready(&self, size: TreeSize) -> Result<(), CosignError> {
-        let (state, progress, signed) = (self.state.view(), *self.progress.borrow(), *self.signed.borrow());
+        let (state, progress, signed) = (
+            self.state.view(),
+            *self.progress.borrow(),
+            *self.signed.borrow(),
+        );
         vouched(&self.authentic.borrow(), &progress, signed)?;
-        check_commitment(&state, &progress, &self.confirmed.borrow(), size.max(progress.tree_size.start()))
+        check_commitment(
+            &state,
+            &progress,
+            &self.confirmed.borrow(),
+            size.max(progress.tree_size.start()),
+        )
     }
 
     async fn request_cosignature(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
         self.clone().ready(tree.size).await?;
         let (reply, answer) = oneshot::channel();
-        self.requests.send(QueuedCosignRequest { tree, reply }).await.map_err(|_| CosignError::ShuttingDown)?;
+        self.requests
+            .send(QueuedCosignRequest { tree, reply })
+            .await
+            .map_err(|_| CosignError::ShuttingDown)?;
         answer.await.map_err(|_| CosignError::ShuttingDown)?
     }
 
-    /// Waits until this node has applied `size` entries, verified those it did not apply itself, and verified every commitment among them.
+    /// Waits until this node has applied `size` entries, verified those it did not apply itself,
+    /// and verified every commitment among them.
     async fn ready(mut self, size: TreeSize) -> Result<(), CosignError> {
         let until = tokio::time::Instant::now() + READY_TIMEOUT;
         let reached = self.progress.wait_for(|seen| seen.tree_size >= size);
         if !matches!(tokio::time::timeout_at(until, reached).await, Ok(Ok(_))) {
-            return Err(CosignError::Behind { applied: self.progress.borrow().tree_size, size });
+            return Err(CosignError::Behind {
+                applied: self.progress.borrow().tree_size,
+                size,
+            });
         }
         let taken = self.progress.borrow().taken;
-        // Wait only briefly, because the leader waits for every voter. The response reports the outcome.
+        // Wait only briefly, because the leader waits for every voter. The response reports the
+        // outcome.
         let signed = self.signed.borrow().to_owned();
         let of = UnverifiedSnapshot::in_state(&self.progress.borrow());
-        let known = self.authentic.wait_for(|known| !matches!(known.verified_tree(of, signed), Err((_, None))));
+        let known = self
+            .authentic
+            .wait_for(|known| !matches!(known.verified_tree(of, signed), Err((_, None))));
         drop(tokio::time::timeout(SNAPSHOT_CHECK_TIMEOUT, known).await);
-        let Some(commitment) = newest_commitment(&*self.state.view(), size)?.map(|of| of.index) else { return Ok(()) };
-        let confirmed = self.confirmed.wait_for(|known| known.covers(taken, commitment));
+        let Some(commitment) = newest_commitment(&*self.state.view(), size)?.map(|of| of.index)
+        else {
+            return Ok(());
+        };
+        let confirmed = self
+            .confirmed
+            .wait_for(|known| known.covers(taken, commitment));
         match tokio::time::timeout_at(until, confirmed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(CosignError::Unconfirmed { size, commitment }),
@@ -227,7 +264,15 @@ impl Cosigner {
     /// Serves requests until every handle is dropped.
     pub fn start(self) -> (CosignerHandle, impl Future<Output = ()>) {
         let (sender, mut requests) = mpsc::channel::<QueuedCosignRequest>(QUEUE_CAPACITY);
-        let Self { genesis, key, state, progress, confirmed, signed, failures } = self;
+        let Self {
+            genesis,
+            key,
+            state,
+            progress,
+            confirmed,
+            signed,
+            failures,
+        } = self;
         let (found, authentic) = watch::channel(SnapshotAuthenticity::of(signed.newest()));
         let (signed_now, signed_before) = watch::channel(signed.newest());
         let authenticator = SnapshotAuthenticator {
@@ -247,24 +292,42 @@ impl Cosigner {
             signed: signed_before.clone(),
             log_limiter: watch::Sender::default(),
         };
-        let mut signer = CosignWorker { genesis, key, state, progress, confirmed, authentic, signed, signed_now };
+        let mut signer = CosignWorker {
+            genesis,
+            key,
+            state,
+            progress,
+            confirmed,
+            authentic,
+            signed,
+            signed_now,
+        };
         let answering = async move {
             while let Some(QueuedCosignRequest { tree, reply }) = requests.recv().await {
                 if reply.is_closed() {
                     continue;
                 }
-                // Signing reads entries and syncs a file: on an async thread, those milliseconds would delay every append.
+                // Signing reads entries and syncs a file: on an async thread, those milliseconds
+                // would delay every append.
                 let signing = tokio::task::spawn_blocking(move || (signer.cosign(tree), signer));
-                let Ok((answer, after)) = signing.await else { return };
+                let Ok((answer, after)) = signing.await else {
+                    return;
+                };
                 signer = after;
-                if let Err(error @ (CosignError::OtherRoot { .. } | CosignError::Inconsistent { .. })) = &answer {
+                if let Err(
+                    error @ (CosignError::OtherRoot { .. } | CosignError::Inconsistent { .. }),
+                ) = &answer
+                {
                     tracing::error!(%error, "refused to cosign: this node and the leader do not agree on the log");
                 }
                 if let Err(CosignError::NotAuthentic(error)) = &answer {
                     tracing::error!(%error, "refused to cosign: the entries of a snapshot failed verification; examine and replace this node");
                 }
                 if let Err(CosignError::SignedTree(error)) = &answer {
-                    failures.report(Failure::DiskFailed { action: "recording a signed tree head", reason: error.to_string() });
+                    failures.report(Failure::DiskFailed {
+                        action: "recording a signed tree head",
+                        reason: error.to_string(),
+                    });
                 }
                 drop(reply.send(answer));
             }
@@ -295,7 +358,10 @@ impl CosignWorker {
     fn cosign(&mut self, tree: SignedTree) -> Result<Cosignature, CosignError> {
         let applied = self.progress.borrow().tree_size;
         if applied < tree.size {
-            return Err(CosignError::Behind { applied, size: tree.size });
+            return Err(CosignError::Behind {
+                applied,
+                size: tree.size,
+            });
         }
         // Use one view throughout, taken before checking how much of it was applied locally.
         let state = self.state.view();
@@ -312,41 +378,82 @@ impl CosignWorker {
             self.signed_now.send_replace(tree);
         }
         let checkpoint = Checkpoint {
-            origin: KeyName::parse(state.successor().map_or(self.genesis.origin.as_str(), |it| &it.origin))?,
+            origin: KeyName::parse(
+                state
+                    .successor()
+                    .map_or(self.genesis.origin.as_str(), |it| &it.origin),
+            )?,
             size: proofline_verifier::TreeSize(tree.size.0),
             root: LogHash::from_bytes(tree.root.0),
         };
         let unix_s = unix_ns() / 1_000_000_000;
         let message = cosignature_signed_bytes(unix_s, &checkpoint.note_text());
-        Ok(Cosignature { unix_s, signature: self.key.sign(&message).to_bytes() })
+        Ok(Cosignature {
+            unix_s,
+            signature: self.key.sign(&message).to_bytes(),
+        })
     }
 }
 
 /// Returns the verified tree, which must cover all entries that this node did not apply itself.
-fn vouched(authentic: &SnapshotAuthenticity, progress: &Progress, signed: SignedTree) -> Result<SignedTree, CosignError> {
-    authentic.verified_tree(UnverifiedSnapshot::in_state(progress), signed).map_err(|(checked, refuted)| match refuted {
-        Some(why) => CosignError::NotAuthentic(why),
-        None => CosignError::Unchecked { checked },
-    })
+fn vouched(
+    authentic: &SnapshotAuthenticity,
+    progress: &Progress,
+    signed: SignedTree,
+) -> Result<SignedTree, CosignError> {
+    authentic
+        .verified_tree(UnverifiedSnapshot::in_state(progress), signed)
+        .map_err(|(checked, refuted)| match refuted {
+            Some(why) => CosignError::NotAuthentic(why),
+            None => CosignError::Unchecked { checked },
+        })
 }
 
 /// Checks that this node verified every commitment that the tree covers.
-fn check_commitment(state: &StateDb, progress: &Progress, confirmed: &ConfirmedCommitment, size: TreeSize) -> Result<(), CosignError> {
-    let Some(commitment) = newest_commitment(state, size)?.map(|of| of.index) else { return Ok(()) };
-    if confirmed.covers(progress.taken, commitment) { Ok(()) } else { Err(CosignError::Unconfirmed { size, commitment }) }
+fn check_commitment(
+    state: &StateDb,
+    progress: &Progress,
+    confirmed: &ConfirmedCommitment,
+    size: TreeSize,
+) -> Result<(), CosignError> {
+    let Some(commitment) = newest_commitment(state, size)?.map(|of| of.index) else {
+        return Ok(());
+    };
+    if confirmed.covers(progress.taken, commitment) {
+        Ok(())
+    } else {
+        Err(CosignError::Unconfirmed { size, commitment })
+    }
 }
 
-/// Compares the requested tree with this node's own tree, and with what it signed and verified before.
-fn check(state: &StateDb, requested: SignedTree, signed: SignedTree, checked: SignedTree) -> Result<(), CosignError> {
+/// Compares the requested tree with this node's own tree, and with what it signed and verified
+/// before.
+fn check(
+    state: &StateDb,
+    requested: SignedTree,
+    signed: SignedTree,
+    checked: SignedTree,
+) -> Result<(), CosignError> {
     let computed = LogTree::new(state, requested.size).root()?;
     if computed != requested.root {
-        return Err(CosignError::OtherRoot { size: requested.size, computed, asked: requested.root });
+        return Err(CosignError::OtherRoot {
+            size: requested.size,
+            computed,
+            asked: requested.root,
+        });
     }
     if requested.size < signed.size {
-        return Err(CosignError::BehindSigned { signed: signed.size, size: requested.size });
+        return Err(CosignError::BehindSigned {
+            signed: signed.size,
+            size: requested.size,
+        });
     }
     extends(state, signed, requested).map_err(|error| inconsistent(requested.size, error))?;
-    let (older, newer) = if requested.size < checked.size { (requested, checked) } else { (checked, requested) };
+    let (older, newer) = if requested.size < checked.size {
+        (requested, checked)
+    } else {
+        (checked, requested)
+    };
     extends(state, older, newer).map_err(|error| inconsistent(newer.size, error))
 }
 
@@ -364,10 +471,17 @@ mod tests {
     #[test]
     fn each_reason_for_not_cosigning_is_said_once_a_minute() {
         let (mut told, began) = (RefusalLogLimiter::default(), Instant::now());
-        let behind = |applied| CosignError::Behind { applied: TreeSize(applied), size: TreeSize(9) };
-        let mut due = |why: &CosignError, second| told.is_due(why, began + Duration::from_secs(second));
+        let behind = |applied| CosignError::Behind {
+            applied: TreeSize(applied),
+            size: TreeSize(9),
+        };
+        let mut due =
+            |why: &CosignError, second| told.is_due(why, began + Duration::from_secs(second));
         assert!(due(&behind(1), 0));
-        assert!(!due(&behind(2), 59), "how far it is does not make another reason");
+        assert!(
+            !due(&behind(2), 59),
+            "how far it is does not make another reason"
+        );
         assert!(due(&CosignError::Ended(0), 59));
         assert!(due(&behind(3), 60));
     }

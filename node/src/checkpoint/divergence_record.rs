@@ -1,8 +1,9 @@
 //! Persists the reason why this node stopped after it diverged from the others.
 //!
-//! Only the running process can know: past state digests are not stored. After a restart by a supervisor, the node would find nothing
-//! wrong, accept the commitment and cosign what it had refuted. So a marker file in the data directory fails every later start. For a
-//! diverged tree it also holds the signed checkpoints, which together show who signed both.
+//! Only the running process can know: past state digests are not stored. After a restart by a
+//! supervisor, the node would find nothing wrong, accept the commitment and cosign what it had
+//! refuted. So a marker file in the data directory fails every later start. For a diverged tree it
+//! also holds the signed checkpoints, which together show who signed both.
 
 use std::{
     fs, io,
@@ -36,12 +37,16 @@ enum ContradictionKind {
 
 /// Writes the marker file, if the failure is a contradiction.
 ///
-/// On return: the marker is durable. A crash before that loses it, as if the contradiction had not been found yet.
+/// On return: the marker is durable. A crash before that loses it, as if the contradiction had not
+/// been found yet.
 fn note(root: &Path, failure: &Failure) -> io::Result<()> {
     let (what, reason, checkpoints) = match failure {
         Failure::OtherMap { reason } => (ContradictionKind::Map, reason, &[][..]),
         Failure::OtherState { reason } => (ContradictionKind::State, reason, &[][..]),
-        Failure::Diverged { reason, checkpoints } => (ContradictionKind::Tree, reason, &checkpoints[..]),
+        Failure::Diverged {
+            reason,
+            checkpoints,
+        } => (ContradictionKind::Tree, reason, &checkpoints[..]),
         Failure::LogEnded { successor } => (ContradictionKind::Ended, successor, &[][..]),
         Failure::DiskFailed { .. }
         | Failure::StorageDamaged { .. }
@@ -51,7 +56,11 @@ fn note(root: &Path, failure: &Failure) -> io::Result<()> {
         | Failure::OtherGenesis { .. }
         | Failure::GenesisRefused { .. } => return Ok(()),
     };
-    let note = ContradictionMarker { what, reason: reason.clone(), checkpoints: checkpoints.to_vec() };
+    let note = ContradictionMarker {
+        what,
+        reason: reason.clone(),
+        checkpoints: checkpoints.to_vec(),
+    };
     durable::replace(&root.join(FILE), &serde_json::to_vec_pretty(&note)?)
 }
 
@@ -69,16 +78,39 @@ pub(crate) async fn record(root: PathBuf, failure: Failure) {
 /// The failure that ended this node before.
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let noted = match fs::read(root.join(FILE)) {
-        Ok(bytes) => serde_json::from_slice::<ContradictionMarker>(&bytes).map_err(|error| error.to_string()),
+        Ok(bytes) => {
+            serde_json::from_slice::<ContradictionMarker>(&bytes).map_err(|error| error.to_string())
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => Err(error.to_string()),
     };
     Err(match noted {
-        Ok(ContradictionMarker { what: ContradictionKind::Map, reason, .. }) => Failure::OtherMap { reason },
-        Ok(ContradictionMarker { what: ContradictionKind::State, reason, .. }) => Failure::OtherState { reason },
-        Ok(ContradictionMarker { what: ContradictionKind::Ended, reason, .. }) => Failure::LogEnded { successor: reason },
-        Ok(ContradictionMarker { what: ContradictionKind::Tree, reason, checkpoints }) => Failure::Diverged { reason, checkpoints },
-        Err(error) => Failure::StorageDamaged { reason: format!("cannot read the record of why this node ended: {error}") },
+        Ok(ContradictionMarker {
+            what: ContradictionKind::Map,
+            reason,
+            ..
+        }) => Failure::OtherMap { reason },
+        Ok(ContradictionMarker {
+            what: ContradictionKind::State,
+            reason,
+            ..
+        }) => Failure::OtherState { reason },
+        Ok(ContradictionMarker {
+            what: ContradictionKind::Ended,
+            reason,
+            ..
+        }) => Failure::LogEnded { successor: reason },
+        Ok(ContradictionMarker {
+            what: ContradictionKind::Tree,
+            reason,
+            checkpoints,
+        }) => Failure::Diverged {
+            reason,
+            checkpoints,
+        },
+        Err(error) => Failure::StorageDamaged {
+            reason: format!("cannot read the record of why this node ended: {error}"),
+        },
     })
 }
 
@@ -91,29 +123,60 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         check(root.path()).unwrap();
         for failure in [
-            Failure::OtherMap { reason: "map".to_owned() },
-            Failure::OtherState { reason: "state".to_owned() },
-            Failure::Diverged { reason: "tree".to_owned(), checkpoints: vec!["shown\n".to_owned(), "own\n".to_owned()] },
+            Failure::OtherMap {
+                reason: "map".to_owned(),
+            },
+            Failure::OtherState {
+                reason: "state".to_owned(),
+            },
+            Failure::Diverged {
+                reason: "tree".to_owned(),
+                checkpoints: vec!["shown\n".to_owned(), "own\n".to_owned()],
+            },
         ] {
             note(root.path(), &failure).unwrap();
             assert_eq!(check(root.path()).unwrap_err(), failure);
-            assert_eq!(check(root.path()).unwrap_err(), failure, "telling it does not take it away");
+            assert_eq!(
+                check(root.path()).unwrap_err(),
+                failure,
+                "telling it does not take it away"
+            );
         }
     }
 
     #[test]
     fn a_note_of_an_earlier_release_is_read() {
         let root = tempfile::tempdir().unwrap();
-        fs::write(root.path().join(FILE), br#"{"what":"tree","reason":"tree"}"#).unwrap();
-        assert_eq!(check(root.path()).unwrap_err(), Failure::Diverged { reason: "tree".to_owned(), checkpoints: Vec::new() });
+        fs::write(
+            root.path().join(FILE),
+            br#"{"what":"tree","reason":"tree"}"#,
+        )
+        .unwrap();
+        assert_eq!(
+            check(root.path()).unwrap_err(),
+            Failure::Diverged {
+                reason: "tree".to_owned(),
+                checkpoints: Vec::new()
+            }
+        );
     }
 
     #[test]
     fn other_failures_leave_no_note_and_a_damaged_note_is_none_of_the_disk() {
         let root = tempfile::tempdir().unwrap();
-        note(root.path(), &Failure::DiskFailed { action: "writing", reason: "full".to_owned() }).unwrap();
+        note(
+            root.path(),
+            &Failure::DiskFailed {
+                action: "writing",
+                reason: "full".to_owned(),
+            },
+        )
+        .unwrap();
         check(root.path()).unwrap();
         fs::write(root.path().join(FILE), b"{").unwrap();
-        assert!(matches!(check(root.path()).unwrap_err(), Failure::StorageDamaged { .. }));
+        assert!(matches!(
+            check(root.path()).unwrap_err(),
+            Failure::StorageDamaged { .. }
+        ));
     }
 }

@@ -1,11 +1,14 @@
-//! Checkpoint gossip: nodes compare their published checkpoints to detect a split view, where two halves of a cluster see two histories.
+//! Checkpoint gossip: nodes compare their published checkpoints to detect a split view, where two
+//! halves of a cluster see two histories.
 //!
-//! Invariant: a checkpoint that more than half of the registered nodes cosigned, and whose root differs from this node's, stops this node,
-//! whichever peer sent it. One node cannot make such a checkpoint alone, so it cannot stop another. Decisions rest on checkpoints only:
-//! neither the leader nor Raft is trusted.
+//! Invariant: a checkpoint that more than half of the registered nodes cosigned, and whose root
+//! differs from this node's, stops this node, whichever peer sent it. One node cannot make such a
+//! checkpoint alone, so it cannot stop another. Decisions rest on checkpoints only: neither the
+//! leader nor Raft is trusted.
 //!
-//! Of two nodes with different histories, the first to detect it stops. So that the other detects it too, it first sends its own checkpoint
-//! once more to every reachable peer; and a checkpoint larger than the local tree is kept until the node catches up.
+//! Of two nodes with different histories, the first to detect it stops. So that the other detects
+//! it too, it first sends its own checkpoint once more to every reachable peer; and a checkpoint
+//! larger than the local tree is kept until the node catches up.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +17,9 @@ use std::{
 
 use proofline_ledger::{LogTree, StoreFault, TreeSize, cosigners, listing};
 use proofline_proto::peer::PublishedCheckpoint;
-use proofline_verifier::{KeyName, LogHash, NOTE_BYTES_MAX, Policy, SignatureType, Threshold, TreeHash as _, VerifierKey};
+use proofline_verifier::{
+    KeyName, LogHash, NOTE_BYTES_MAX, Policy, SignatureType, Threshold, TreeHash as _, VerifierKey,
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +38,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Timeout of the final exchange before this node stops.
 const FINAL_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Exchanges published checkpoints with every other member once a second until shutdown. Both ends compare.
+/// Exchanges published checkpoints with every other member once a second until shutdown. Both ends
+/// compare.
 pub async fn run(gossip: CheckpointGossip, shutdown: CancellationToken) {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -47,8 +53,13 @@ pub async fn run(gossip: CheckpointGossip, shutdown: CancellationToken) {
         for (node, note) in gossip.pending.take() {
             gossip.compare(node, note).await;
         }
-        let Some(own) = gossip.published_note() else { continue };
-        for (node, note) in gossip.exchange_checkpoints(&own, gossip.peers.timeouts().call()).await {
+        let Some(own) = gossip.published_note() else {
+            continue;
+        };
+        for (node, note) in gossip
+            .exchange_checkpoints(&own, gossip.peers.timeouts().call())
+            .await
+        {
             if note != own && compared.get(&node) != Some(&note) {
                 gossip.compare(node, note.clone()).await;
                 compared.insert(node, note);
@@ -82,35 +93,57 @@ impl CheckpointGossip {
                     self.pending.keep(shown_by, size, note);
                 }
             }
-            Ok(Ok(CheckpointComparison::OtherTree(histories))) => self.failures.report(histories.failure(shown_by)),
-            Ok(Err(fault)) => self.failures.report(Failure::StorageDamaged { reason: fault.to_string() }),
+            Ok(Ok(CheckpointComparison::OtherTree(histories))) => {
+                self.failures.report(histories.failure(shown_by))
+            }
+            Ok(Err(fault)) => self.failures.report(Failure::StorageDamaged {
+                reason: fault.to_string(),
+            }),
             Err(error) => tracing::error!(%error, shown_by, "could not compare a checkpoint"),
         }
     }
 
-    /// Sends this node's checkpoint to its peers, if it is stopping because it diverged. Unreachable peers are not retried.
+    /// Sends this node's checkpoint to its peers, if it is stopping because it diverged.
+    /// Unreachable peers are not retried.
     pub(crate) async fn send_before_exit(&self, failure: &Failure) {
         if let (Failure::Diverged { .. }, Some(own)) = (failure, self.published_note()) {
-            self.exchange_checkpoints(&own, FINAL_EXCHANGE_TIMEOUT).await;
+            self.exchange_checkpoints(&own, FINAL_EXCHANGE_TIMEOUT)
+                .await;
         }
     }
 
-    /// Sends a checkpoint to every other member and returns the checkpoints of those that respond in time.
+    /// Sends a checkpoint to every other member and returns the checkpoints of those that respond
+    /// in time.
     async fn exchange_checkpoints(&self, note: &[u8], timeout: Duration) -> Vec<(u64, Vec<u8>)> {
-        let others = self.peers.members().into_keys().filter(|node| *node != self.peers.node_id());
+        let others = self
+            .peers
+            .members()
+            .into_keys()
+            .filter(|node| *node != self.peers.node_id());
         let asked = others.map(|node| {
-            let shown = PublishedCheckpoint { checkpoint: note.to_vec(), node_id: self.peers.node_id() };
+            let shown = PublishedCheckpoint {
+                checkpoint: note.to_vec(),
+                node_id: self.peers.node_id(),
+            };
             async move {
-                let answered = tokio::time::timeout(timeout, self.peers.exchange(node, shown)).await;
+                let answered =
+                    tokio::time::timeout(timeout, self.peers.exchange(node, shown)).await;
                 Some((node, answered.ok()?.ok()?.checkpoint))
             }
         });
-        futures::future::join_all(asked).await.into_iter().flatten().collect()
+        futures::future::join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Returns this node's published checkpoint.
     pub(crate) fn published_note(&self) -> Option<Vec<u8>> {
-        self.published.borrow().as_ref().map(|published| published.note.clone())
+        self.published
+            .borrow()
+            .as_ref()
+            .map(|published| published.note.clone())
     }
 }
 
@@ -146,33 +179,68 @@ struct SplitView {
 impl SplitView {
     fn failure(self, shown_by: u64) -> Failure {
         let reason = format!(
-            "{}; node {shown_by} shows it, and more than half of the registered nodes cosigned it: {}. Showing it accuses nobody, cosigning \
-             two histories does: {}",
+            "{}; node {shown_by} shows it, and more than half of the registered nodes cosigned \
+             it: {}. Showing it accuses nobody, cosigning two histories does: {}",
             self.diverged,
             listed(&self.shown.cosigners),
             self.accused()
         );
-        Failure::Diverged { reason, checkpoints: std::iter::once(self.shown).chain(self.own).map(|it| it.note).collect() }
+        Failure::Diverged {
+            reason,
+            checkpoints: std::iter::once(self.shown)
+                .chain(self.own)
+                .map(|it| it.note)
+                .collect(),
+        }
     }
 
     /// A smaller checkpoint of this node may cover only the common prefix of both histories.
     fn accused(&self) -> String {
-        let both = |own: &MajorityCheckpoint| listed(&self.shown.cosigners.intersection(&own.cosigners).cloned().collect());
+        let both = |own: &MajorityCheckpoint| {
+            listed(
+                &self
+                    .shown
+                    .cosigners
+                    .intersection(&own.cosigners)
+                    .cloned()
+                    .collect(),
+            )
+        };
         match &self.own {
             Some(own) if own.size >= self.shown.size => {
-                format!("{} cosigned this node's checkpoint of size {} as well", both(own), own.size)
+                format!(
+                    "{} cosigned this node's checkpoint of size {} as well",
+                    both(own),
+                    own.size
+                )
             }
-            Some(_) | None => "so did whoever cosigned a checkpoint of this node of that size or more as well".to_owned(),
+            Some(_) | None => "so did whoever cosigned a checkpoint of this node of that size or \
+                               more as well"
+                .to_owned(),
         }
     }
 }
 
 fn listed(names: &BTreeSet<String>) -> String {
-    if names.is_empty() { "nobody".to_owned() } else { names.iter().map(String::as_str).collect::<Vec<_>>().join(", ") }
+    if names.is_empty() {
+        "nobody".to_owned()
+    } else {
+        names
+            .iter()
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
 }
 
-fn compare(state: &StateDb, note: Vec<u8>, own: Option<Vec<u8>>) -> Result<CheckpointComparison, StoreFault> {
-    let Some((shown, root)) = published_by_many(state, note)? else { return Ok(CheckpointComparison::NotPublishedByMany) };
+fn compare(
+    state: &StateDb,
+    note: Vec<u8>,
+    own: Option<Vec<u8>>,
+) -> Result<CheckpointComparison, StoreFault> {
+    let Some((shown, root)) = published_by_many(state, note)? else {
+        return Ok(CheckpointComparison::NotPublishedByMany);
+    };
     if shown.size > listing::head(state)?.size {
         return Ok(CheckpointComparison::NotYet(shown.size));
     }
@@ -180,29 +248,64 @@ fn compare(state: &StateDb, note: Vec<u8>, own: Option<Vec<u8>>) -> Result<Check
     if computed.0 == *root.as_bytes() {
         return Ok(CheckpointComparison::Same);
     }
-    let diverged = DivergenceError::OtherTree { size: shown.size, published: root, computed };
-    let own = own.map(|own| published_by_many(state, own)).transpose()?.flatten();
-    Ok(CheckpointComparison::OtherTree(SplitView { diverged, shown, own: own.map(|(own, _)| own) }))
+    let diverged = DivergenceError::OtherTree {
+        size: shown.size,
+        published: root,
+        computed,
+    };
+    let own = own
+        .map(|own| published_by_many(state, own))
+        .transpose()?
+        .flatten();
+    Ok(CheckpointComparison::OtherTree(SplitView {
+        diverged,
+        shown,
+        own: own.map(|(own, _)| own),
+    }))
 }
 
 /// Verifies a note under this log's key and the keys of more than half of the registered nodes.
-fn published_by_many(state: &StateDb, note: Vec<u8>) -> Result<Option<(MajorityCheckpoint, LogHash)>, StoreFault> {
+fn published_by_many(
+    state: &StateDb,
+    note: Vec<u8>,
+) -> Result<Option<(MajorityCheckpoint, LogHash)>, StoreFault> {
     let (origin, nodes) = (listing::origin(state)?, cosigners(state)?);
-    let log_key = &listing::genesis(state, state.log())?.unwrap_or_default().log_public_key;
+    let log_key = &listing::genesis(state, state.log())?
+        .unwrap_or_default()
+        .log_public_key;
     let policy = || {
-        let log = VerifierKey::new(KeyName::parse(&origin).ok()?, SignatureType::Ed25519, log_key).ok()?;
+        let log = VerifierKey::new(
+            KeyName::parse(&origin).ok()?,
+            SignatureType::Ed25519,
+            log_key,
+        )
+        .ok()?;
         let key = |node: &proofline_proto::v1::NodeKey| {
-            VerifierKey::new(KeyName::parse(&node.name).ok()?, SignatureType::CosignatureV1, &node.public_key).ok()
+            VerifierKey::new(
+                KeyName::parse(&node.name).ok()?,
+                SignatureType::CosignatureV1,
+                &node.public_key,
+            )
+            .ok()
         };
         let keys: Vec<VerifierKey> = nodes.iter().map(key).collect::<Option<_>>()?;
         let majority = Threshold::Of(keys.len() / 2 + 1);
         Policy::of_cluster(log, keys, majority).ok()
     };
-    let Some(verified) = policy().and_then(|policy| policy.verify_checkpoint(&note).ok()) else { return Ok(None) };
+    let Some(verified) = policy().and_then(|policy| policy.verify_checkpoint(&note).ok()) else {
+        return Ok(None);
+    };
     let cosigners = verified.cosigners.into_iter().map(|it| it.name).collect();
     // A verified note is valid UTF-8.
     let note = String::from_utf8_lossy(&note).into_owned();
-    Ok(Some((MajorityCheckpoint { note, size: TreeSize(verified.size.0), cosigners }, verified.root)))
+    Ok(Some((
+        MajorityCheckpoint {
+            note,
+            size: TreeSize(verified.size.0),
+            cosigners,
+        },
+        verified.root,
+    )))
 }
 
 #[cfg(test)]
@@ -212,13 +315,30 @@ mod tests {
     use super::*;
 
     fn cosigned(size: u64, by: &[&str]) -> MajorityCheckpoint {
-        MajorityCheckpoint { note: format!("note {size}\n"), size: TreeSize(size), cosigners: by.iter().map(ToString::to_string).collect() }
+        MajorityCheckpoint {
+            note: format!("note {size}\n"),
+            size: TreeSize(size),
+            cosigners: by.iter().map(ToString::to_string).collect(),
+        }
     }
 
     fn failure(own: Option<MajorityCheckpoint>) -> (String, Vec<String>) {
-        let diverged = DivergenceError::OtherTree { size: TreeSize(7), published: LogHash::from_bytes([1; 32]), computed: Hash([2; 32]) };
-        match (SplitView { diverged, shown: cosigned(7, &["a", "c"]), own }).failure(3) {
-            Failure::Diverged { reason, checkpoints } => (reason, checkpoints),
+        let diverged = DivergenceError::OtherTree {
+            size: TreeSize(7),
+            published: LogHash::from_bytes([1; 32]),
+            computed: Hash([2; 32]),
+        };
+        match (SplitView {
+            diverged,
+            shown: cosigned(7, &["a", "c"]),
+            own,
+        })
+        .failure(3)
+        {
+            Failure::Diverged {
+                reason,
+                checkpoints,
+            } => (reason, checkpoints),
             other => panic!("{other}"),
         }
     }
@@ -226,8 +346,16 @@ mod tests {
     #[test]
     fn who_cosigned_two_histories_is_named_and_who_shows_one_is_not_accused() {
         let (reason, checkpoints) = failure(Some(cosigned(8, &["a", "b"])));
-        assert!(reason.contains("node 3 shows it, and more than half of the registered nodes cosigned it: a, c."), "{reason}");
-        assert!(reason.contains("a cosigned this node's checkpoint of size 8 as well"), "{reason}");
+        assert!(
+            reason.contains(
+                "node 3 shows it, and more than half of the registered nodes cosigned it: a, c."
+            ),
+            "{reason}"
+        );
+        assert!(
+            reason.contains("a cosigned this node's checkpoint of size 8 as well"),
+            "{reason}"
+        );
         assert_eq!(checkpoints, ["note 7\n", "note 8\n"]);
     }
 
@@ -235,7 +363,13 @@ mod tests {
     fn an_own_checkpoint_that_covers_less_accuses_nobody() {
         for own in [Some(cosigned(6, &["a", "b"])), None] {
             let (reason, _) = failure(own);
-            assert!(reason.contains("so did whoever cosigned a checkpoint of this node of that size or more as well"), "{reason}");
+            assert!(
+                reason.contains(
+                    "so did whoever cosigned a checkpoint of this node of that size or more as \
+                     well"
+                ),
+                "{reason}"
+            );
         }
     }
 }

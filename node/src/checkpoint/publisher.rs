@@ -1,6 +1,8 @@
-//! Publishes the log: while this node leads, it asks the voters to cosign what is applied and replicates the signed note.
+//! Publishes the log: while this node leads, it asks the voters to cosign what is applied and
+//! replicates the signed note.
 //!
-//! Publishing adds no entry. What is published is the newest note that was replicated, the same on every node.
+//! Publishing adds no entry. What is published is the newest note that was replicated, the same on
+//! every node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,13 +11,16 @@ use std::{
 
 use ed25519_dalek::{Signer, SigningKey};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use proofline_ledger::{LogTree, Outcome, PreparedItem, StoreFault, TreeSize, cosigners, listing, note_size, signed};
+use proofline_ledger::{
+    LogTree, Outcome, PreparedItem, StoreFault, TreeSize, cosigners, listing, note_size, signed,
+};
 use proofline_proto::{
     peer::{CosignRequest, Item, item},
     v1::NodeKey,
 };
 use proofline_verifier::{
-    Checkpoint, KeyError, KeyName, LogHash, NoteError, NoteSignature, SignatureType, SignedNote, TreeHash as _, VerifierKey,
+    Checkpoint, KeyError, KeyName, LogHash, NoteError, NoteSignature, SignatureType, SignedNote,
+    TreeHash as _, VerifierKey,
 };
 use thiserror::Error;
 use tokio::sync::watch;
@@ -43,9 +48,11 @@ use crate::{
 pub(crate) const PERIOD: Duration = Duration::from_millis(200);
 /// Timeout for a voter's cosignature.
 const COSIGN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Grace period for the remaining nodes once a majority has cosigned. Without a limit, a hung node would delay every checkpoint.
+/// Grace period for the remaining nodes once a majority has cosigned. Without a limit, a hung node
+/// would delay every checkpoint.
 const GRACE: Duration = Duration::from_millis(500);
-/// How often the remaining nodes get the full [`COSIGN_TIMEOUT`] anyway, so that a slow node also cosigns.
+/// How often the remaining nodes get the full [`COSIGN_TIMEOUT`] anyway, so that a slow node also
+/// cosigns.
 const FULL_WAIT_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between log lines about one node's failure to cosign.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -56,7 +63,12 @@ enum PublishError {
     #[error("this node does not have the key of this log yet")]
     NoKey,
     #[error("only {cosigned} of {total} {who} cosigned size {size}; a majority is needed")]
-    NoMajority { cosigned: usize, total: usize, who: &'static str, size: TreeSize },
+    NoMajority {
+        cosigned: usize,
+        total: usize,
+        who: &'static str,
+        size: TreeSize,
+    },
     #[error(transparent)]
     Store(#[from] StoreFault),
     #[error(transparent)]
@@ -94,7 +106,9 @@ impl Publisher {
     pub async fn run(mut self, shutdown: CancellationToken) {
         let mut history = CosignHistory::default();
         loop {
-            let Some(_round) = shutdown.run_until_cancelled(self.schedule.next()).await else { return };
+            let Some(_round) = shutdown.run_until_cancelled(self.schedule.next()).await else {
+                return;
+            };
             if *self.leadership.borrow_and_update() != Leadership::Here {
                 continue;
             }
@@ -107,21 +121,41 @@ impl Publisher {
     async fn publish(&self, history: &mut CosignHistory) -> Result<(), PublishError> {
         let size = self.progress.borrow().tree_size;
         let state = self.state.view();
-        let published = listing::checkpoint(&*state)?.as_deref().and_then(note_size).unwrap_or(0);
+        let published = listing::checkpoint(&*state)?
+            .as_deref()
+            .and_then(note_size)
+            .unwrap_or(0);
         if size.0 <= published || size.log() != state.log() {
             return Ok(());
         }
-        let tree = SignedTree { size, root: LogTree::new(&*state, size).root()? };
+        let tree = SignedTree {
+            size,
+            root: LogTree::new(&*state, size).root()?,
+        };
         let nodes = cosigners(&*state)?;
         let key = self.log_keys.of(&state).ok_or(PublishError::NoKey)?;
-        let note = self.cosigned_note(listing_origin(&state)?, &key, tree, &nodes, history).await?;
+        let note = self
+            .cosigned_note(listing_origin(&state)?, &key, tree, &nodes, history)
+            .await?;
         let witnessed = self.witnesses.cosign(&state, tree, &note).await;
         let signatures = note.signatures().iter().cloned().chain(witnessed).collect();
-        let note = SignedNote::new(note.text().to_owned(), signatures)?.encode().into_bytes();
-        let item = Item { item: Some(item::Item::Checkpoint(note.clone())) };
-        if let Ok(ticket) = self.inbox.admit_command(Submission::new(item, PreparedItem::Checkpoint(note.into()))) {
-            // Refused if a newer one was published, lost if leadership was. Either way the next round retries.
-            if let Ok(AppliedSubmission { outcome: Outcome::Refused(refusal), .. }) = ticket.result().await {
+        let note = SignedNote::new(note.text().to_owned(), signatures)?
+            .encode()
+            .into_bytes();
+        let item = Item {
+            item: Some(item::Item::Checkpoint(note.clone())),
+        };
+        if let Ok(ticket) = self
+            .inbox
+            .admit_command(Submission::new(item, PreparedItem::Checkpoint(note.into())))
+        {
+            // Refused if a newer one was published, lost if leadership was. Either way the next
+            // round retries.
+            if let Ok(AppliedSubmission {
+                outcome: Outcome::Refused(refusal),
+                ..
+            }) = ticket.result().await
+            {
                 tracing::warn!(%refusal, "the checkpoint was not accepted");
             }
         }
@@ -136,28 +170,58 @@ impl Publisher {
         nodes: &[NodeKey],
         before: &mut CosignHistory,
     ) -> Result<SignedNote, PublishError> {
-        let checkpoint =
-            Checkpoint { origin: origin.clone(), size: proofline_verifier::TreeSize(tree.size.0), root: LogHash::from_bytes(tree.root.0) };
+        let checkpoint = Checkpoint {
+            origin: origin.clone(),
+            size: proofline_verifier::TreeSize(tree.size.0),
+            root: LogHash::from_bytes(tree.root.0),
+        };
         let text = checkpoint.note_text();
-        let log_key = VerifierKey::new(origin, SignatureType::Ed25519, key.verifying_key().as_bytes())?;
-        let mut signatures = vec![NoteSignature::of_log(&log_key, &key.sign(text.as_bytes()).to_bytes())];
+        let log_key = VerifierKey::new(
+            origin,
+            SignatureType::Ed25519,
+            key.verifying_key().as_bytes(),
+        )?;
+        let mut signatures = vec![NoteSignature::of_log(
+            &log_key,
+            &key.sign(text.as_bytes()).to_bytes(),
+        )];
         let registered: BTreeSet<u64> = nodes.iter().map(|node| node.node_id).collect();
-        let voters = self.peers.voters().into_iter().filter(|voter| registered.contains(voter)).collect();
+        let voters = self
+            .peers
+            .voters()
+            .into_iter()
+            .filter(|voter| registered.contains(voter))
+            .collect();
         let check = |cosigned: &BTreeSet<u64>| {
             check_majority("registered nodes", &registered, cosigned, tree.size)?;
             check_majority("registered voters", &voters, cosigned, tree.size)
         };
-        let asked = nodes.iter().map(|node| async { (node.node_id, self.request_cosignature(node, tree, &text).await) });
+        let asked = nodes.iter().map(|node| async {
+            (
+                node.node_id,
+                self.request_cosignature(node, tree, &text).await,
+            )
+        });
         let grace = before.grace(Instant::now());
         let answered = gather(asked, grace, |given| check(&cosigners_of(given)).is_ok()).await;
         for node in nodes {
-            self.metrics.nodes.count(&node.name, answered.get(&node.node_id).is_some_and(Result::is_ok));
+            self.metrics.nodes.count(
+                &node.name,
+                answered.get(&node.node_id).is_some_and(Result::is_ok),
+            );
             match answered.get(&node.node_id) {
                 Some(Ok(signature)) => signatures.push(signature.clone()),
                 Some(Err(reason)) => before.log_failure(node, reason, Instant::now()),
                 None => {
                     before.missed = Some(Instant::now());
-                    before.log_failure(node, &format!("no answer {} ms after a majority had cosigned", grace.as_millis()), Instant::now());
+                    before.log_failure(
+                        node,
+                        &format!(
+                            "no answer {} ms after a majority had cosigned",
+                            grace.as_millis()
+                        ),
+                        Instant::now(),
+                    );
                 }
             }
         }
@@ -166,25 +230,58 @@ impl Publisher {
     }
 
     /// Asks a node to cosign, and returns its signature line, or why there is none.
-    async fn request_cosignature(&self, node: &NodeKey, tree: SignedTree, text: &str) -> Result<NoteSignature, String> {
+    async fn request_cosignature(
+        &self,
+        node: &NodeKey,
+        tree: SignedTree,
+        text: &str,
+    ) -> Result<NoteSignature, String> {
         let asked = async {
             if node.node_id == self.peers.node_id() {
-                return self.cosigner.cosign(tree).await.map_err(|error| error.to_string());
+                return self
+                    .cosigner
+                    .cosign(tree)
+                    .await
+                    .map_err(|error| error.to_string());
             }
-            let request = CosignRequest { size: tree.size.0, root: tree.root.0.to_vec() };
-            let answer = self.peers.cosign(node.node_id, request).await.map_err(|status| status.message().to_owned())?;
-            let signature = answer.signature.as_slice().try_into().map_err(|_| "the signature is not 64 bytes".to_owned())?;
-            Ok(Cosignature { unix_s: answer.unix_s, signature })
+            let request = CosignRequest {
+                size: tree.size.0,
+                root: tree.root.0.to_vec(),
+            };
+            let answer = self
+                .peers
+                .cosign(node.node_id, request)
+                .await
+                .map_err(|status| status.message().to_owned())?;
+            let signature = answer
+                .signature
+                .as_slice()
+                .try_into()
+                .map_err(|_| "the signature is not 64 bytes".to_owned())?;
+            Ok(Cosignature {
+                unix_s: answer.unix_s,
+                signature,
+            })
         };
-        let cosignature =
-            tokio::time::timeout(COSIGN_TIMEOUT, asked).await.map_err(|_| format!("no answer within {} s", COSIGN_TIMEOUT.as_secs()))??;
+        let cosignature = tokio::time::timeout(COSIGN_TIMEOUT, asked)
+            .await
+            .map_err(|_| format!("no answer within {} s", COSIGN_TIMEOUT.as_secs()))??;
         if !is_by(node, &cosignature, text) {
-            tracing::error!(voter = node.name, "a cosignature does not verify under the registered key of its node; it is ignored");
+            tracing::error!(
+                voter = node.name,
+                "a cosignature does not verify under the registered key of its node; it is ignored"
+            );
             return Err("its cosignature does not verify".to_owned());
         }
-        let key = KeyName::parse(&node.name).and_then(|name| VerifierKey::new(name, SignatureType::CosignatureV1, &node.public_key));
+        let key = KeyName::parse(&node.name).and_then(|name| {
+            VerifierKey::new(name, SignatureType::CosignatureV1, &node.public_key)
+        });
         let key = key.map_err(|error| error.to_string())?;
-        Ok(NoteSignature::of_cosigner(&key, cosignature.unix_s, &cosignature.signature))
+        Ok(NoteSignature::of_cosigner(
+            &key,
+            cosignature.unix_s,
+            &cosignature.signature,
+        ))
     }
 }
 
@@ -216,7 +313,11 @@ async fn gather<T>(
 }
 
 fn cosigners_of<T>(answers: &CosignResponses<T>) -> BTreeSet<u64> {
-    answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(node, _)| *node).collect()
+    answers
+        .iter()
+        .filter(|(_, answer)| answer.is_ok())
+        .map(|(node, _)| *node)
+        .collect()
 }
 
 /// State kept across publishing rounds.
@@ -244,12 +345,20 @@ impl CosignHistory {
 
     fn log_failure(&mut self, node: &NodeKey, reason: &str, now: Instant) {
         if self.is_due(node.node_id, now) {
-            tracing::warn!(node = node.node_id, name = node.name, reason, "a node did not cosign; logged once a minute");
+            tracing::warn!(
+                node = node.node_id,
+                name = node.name,
+                reason,
+                "a node did not cosign; logged once a minute"
+            );
         }
     }
 
     fn is_due(&mut self, node: u64, now: Instant) -> bool {
-        let is_due = self.logged.get(&node).is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
+        let is_due = self
+            .logged
+            .get(&node)
+            .is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
         if is_due {
             self.logged.insert(node, now);
         }
@@ -257,17 +366,33 @@ impl CosignHistory {
     }
 }
 
-/// Checks for a majority of `nodes`. Verifiers require a majority of the registered nodes. A majority of the voters is required too, so
-/// that nodes that left the cluster without being retired cannot decide what it publishes.
-fn check_majority(who: &'static str, nodes: &BTreeSet<u64>, cosigned: &BTreeSet<u64>, size: TreeSize) -> Result<(), PublishError> {
+/// Checks for a majority of `nodes`. Verifiers require a majority of the registered nodes. A
+/// majority of the voters is required too, so that nodes that left the cluster without being
+/// retired cannot decide what it publishes.
+fn check_majority(
+    who: &'static str,
+    nodes: &BTreeSet<u64>,
+    cosigned: &BTreeSet<u64>,
+    size: TreeSize,
+) -> Result<(), PublishError> {
     let cosigned = cosigned.intersection(nodes).count();
-    if cosigned > nodes.len() / 2 { Ok(()) } else { Err(PublishError::NoMajority { cosigned, total: nodes.len(), who, size }) }
+    if cosigned > nodes.len() / 2 {
+        Ok(())
+    } else {
+        Err(PublishError::NoMajority {
+            cosigned,
+            total: nodes.len(),
+            who,
+            size,
+        })
+    }
 }
 
 /// Checks a cosignature: one bad line would make the whole note proven wrong.
 fn is_by(voter: &NodeKey, cosignature: &Cosignature, text: &str) -> bool {
     let message = proofline_verifier::cosignature_signed_bytes(cosignature.unix_s, text);
-    signed::check(&voter.public_key, &message, &cosignature.signature) == signed::SignatureCheck::Authentic
+    signed::check(&voter.public_key, &message, &cosignature.signature)
+        == signed::SignatureCheck::Authentic
 }
 
 fn listing_origin(state: &crate::storage::state::StateDb) -> Result<KeyName, PublishError> {
@@ -281,7 +406,10 @@ mod tests {
     #[test]
     fn why_a_node_does_not_cosign_is_said_once_a_minute() {
         let (mut asked, began) = (CosignHistory::default(), Instant::now());
-        let due: Vec<bool> = [0, 1, 59, 60, 61].iter().map(|second| asked.is_due(3, began + Duration::from_secs(*second))).collect();
+        let due: Vec<bool> = [0, 1, 59, 60, 61]
+            .iter()
+            .map(|second| asked.is_due(3, began + Duration::from_secs(*second)))
+            .collect();
         assert_eq!(due, [true, false, false, true, false]);
         assert!(asked.is_due(4, began), "another node is another matter");
     }
@@ -291,19 +419,46 @@ mod tests {
         let began = tokio::time::Instant::now();
         let after = |node: u64, ms: u64| async move {
             tokio::time::sleep(Duration::from_millis(ms)).await;
-            (node, if node == 9 { Err("it refuses".to_owned()) } else { Ok(()) })
+            (
+                node,
+                if node == 9 {
+                    Err("it refuses".to_owned())
+                } else {
+                    Ok(())
+                },
+            )
         };
         let is_enough = |given: &CosignResponses<()>| cosigners_of(given).len() >= 2;
         let gathered = async |asked: [(u64, u64); 3]| {
-            let given = gather(asked.into_iter().map(|(node, ms)| after(node, ms)), GRACE, is_enough).await;
-            (given.into_keys().collect::<Vec<_>>(), tokio::time::Instant::now())
+            let given = gather(
+                asked.into_iter().map(|(node, ms)| after(node, ms)),
+                GRACE,
+                is_enough,
+            )
+            .await;
+            (
+                given.into_keys().collect::<Vec<_>>(),
+                tokio::time::Instant::now(),
+            )
         };
         let (nodes, at) = gathered([(1, 0), (2, 40), (3, 60_000)]).await;
-        assert_eq!((nodes, at - began), (vec![1, 2], Duration::from_millis(40) + GRACE), "the third hangs");
+        assert_eq!(
+            (nodes, at - began),
+            (vec![1, 2], Duration::from_millis(40) + GRACE),
+            "the third hangs"
+        );
         let (nodes, then) = gathered([(1, 0), (2, 40), (3, 300)]).await;
-        assert_eq!((nodes, then - at), (vec![1, 2, 3], Duration::from_millis(300)), "the third is slow: no longer than it takes");
+        assert_eq!(
+            (nodes, then - at),
+            (vec![1, 2, 3], Duration::from_millis(300)),
+            "the third is slow: no longer than it takes"
+        );
         let (nodes, last) = gathered([(1, 0), (9, 40), (3, 1_900)]).await;
-        assert_eq!((nodes, last - then), (vec![1, 3, 9], Duration::from_millis(1_900)), "a refusal is no part of a majority");
+        assert_eq!(
+            (nodes, last - then),
+            (vec![1, 3, 9], Duration::from_millis(1_900)),
+            "a refusal is no part of a majority"
+        );
     }
 
     #[test]
@@ -317,15 +472,27 @@ mod tests {
                 grace
             })
         };
-        assert_eq!(graces([0, 1, 2, 10, 11]), [GRACE, COSIGN_TIMEOUT, GRACE, GRACE, COSIGN_TIMEOUT], "much is published");
-        assert_eq!(graces([30, 50, 70, 90, 110]), [GRACE; 5], "little is published: nobody waits long for a node that hangs");
+        assert_eq!(
+            graces([0, 1, 2, 10, 11]),
+            [GRACE, COSIGN_TIMEOUT, GRACE, GRACE, COSIGN_TIMEOUT],
+            "much is published"
+        );
+        assert_eq!(
+            graces([30, 50, 70, 90, 110]),
+            [GRACE; 5],
+            "little is published: nobody waits long for a node that hangs"
+        );
     }
 
     #[test]
     fn a_majority_is_more_than_half_of_those_who_count() {
         let set = |of: &[u64]| of.iter().copied().collect::<BTreeSet<u64>>();
-        let check = |of: &[u64], cosigned: &[u64]| check_majority("voters", &set(of), &set(cosigned), TreeSize(1)).is_ok();
-        assert!(check(&[1], &[1]) && check(&[1, 2, 3], &[1, 3]) && check(&[1, 2, 3, 4], &[1, 2, 3]));
+        let check = |of: &[u64], cosigned: &[u64]| {
+            check_majority("voters", &set(of), &set(cosigned), TreeSize(1)).is_ok()
+        };
+        assert!(
+            check(&[1], &[1]) && check(&[1, 2, 3], &[1, 3]) && check(&[1, 2, 3, 4], &[1, 2, 3])
+        );
         assert!(!check(&[1, 2, 3, 4], &[1, 2]), "half is no majority");
         // Registered nodes that left the cluster are no voters, however many of them cosign.
         assert!(!check(&[1, 2, 3], &[1, 4, 5]));

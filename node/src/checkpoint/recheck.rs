@@ -1,8 +1,11 @@
-//! Verifies entries that arrived in a snapshot, which this node did not apply itself: their signatures and registrations.
+//! Verifies entries that arrived in a snapshot, which this node did not apply itself: their
+//! signatures and registrations.
 //!
-//! A snapshot brings entries, statements and trees that the receiver has not checked. Before a node cosigns a tree beyond the one it last
-//! signed, it walks the entries in between: each must be in the tree at its index, each batch signed by the key then registered for its
-//! collector, and each command signed by authorized operators. These are the verifier's checks, the same that an auditor runs.
+//! A snapshot brings entries, statements and trees that the receiver has not checked. Before a node
+//! cosigns a tree beyond the one it last signed, it walks the entries in between: each must be in
+//! the tree at its index, each batch signed by the key then registered for its collector, and each
+//! command signed by authorized operators. These are the verifier's checks, the same that an
+//! auditor runs.
 
 use std::ops::Range;
 
@@ -14,8 +17,9 @@ use proofline_proto::logs;
 use proofline_proto::v1::{self, command::Action, entry_core::Body};
 use proofline_verifier::SuccessionError;
 use proofline_verifier::{
-    CommandError, ContentHash, EntryError, Frontier, LeafIndex, LogEntry, LogHash, RegistrationStatus, Registry, SignedError, TreeError,
-    TreeHash as _, fold_set, parse_hash, verify_inclusion, verify_open_lane, verify_outlet_delivery, verify_statement,
+    CommandError, ContentHash, EntryError, Frontier, LeafIndex, LogEntry, LogHash,
+    RegistrationStatus, Registry, SignedError, TreeError, TreeHash as _, fold_set, parse_hash,
+    verify_inclusion, verify_open_lane, verify_outlet_delivery, verify_statement,
 };
 use thiserror::Error;
 
@@ -79,11 +83,15 @@ pub enum RecheckError {
         /// In whose name.
         node_id: u64,
     },
-    /// An entry's position does not match its batch, or the batch's root differs from the signed one.
+    /// An entry's position does not match its batch, or the batch's root differs from the signed
+    /// one.
     #[error("entry {0} is not what its collector signed at that place")]
     OtherBatch(u64),
     /// The previously signed tree is not a prefix of the received one.
-    #[error("the received snapshot does not extend the tree of {size} that this node vouched for: {source}")]
+    #[error(
+        "the received snapshot does not extend the tree of {size} that this node vouched for: \
+         {source}"
+    )]
     OtherLog {
         /// Size of that tree.
         size: TreeSize,
@@ -123,13 +131,30 @@ impl SnapshotRecheck {
     /// Starts after the first `signed` entries, and loads the registrations from them.
     ///
     /// # Errors
-    /// [`RecheckError`] when one of the registrations is not in the tree, or was not given by operators.
-    pub(crate) fn begin(store: &impl Store, genesis: v1::Genesis, signed: TreeSize, target: SignedTree) -> Result<Self, RecheckError> {
+    /// [`RecheckError`] when one of the registrations is not in the tree, or was not given by
+    /// operators.
+    pub(crate) fn begin(
+        store: &impl Store,
+        genesis: v1::Genesis,
+        signed: TreeSize,
+        target: SignedTree,
+    ) -> Result<Self, RecheckError> {
         let (first, signed) = (target.size.start().0, signed.max(target.size.start()));
         let (registry, genesis) = inherited(store, genesis, target.size.log())?;
-        let mut walk = Self { origin: genesis.origin.clone(), registry, genesis, target, next: signed.0, settled: signed.0, batch: None };
+        let mut walk = Self {
+            origin: genesis.origin.clone(),
+            registry,
+            genesis,
+            target,
+            next: signed.0,
+            settled: signed.0,
+            batch: None,
+        };
         let mut tree = LogTree::new(store, target.size);
-        for index in listing::registry_commands(store)?.into_iter().filter(|index| (first..signed.0).contains(&index.0)) {
+        for index in listing::registry_commands(store)?
+            .into_iter()
+            .filter(|index| (first..signed.0).contains(&index.0))
+        {
             let entry = walk.included(store, &mut tree, index.0)?;
             if let Body::Command(command) = &entry.body {
                 walk.registry.admit(&entry, command)?;
@@ -177,39 +202,74 @@ impl SnapshotRecheck {
         }
     }
 
-    /// A containment change is unsigned; the command that caused it is signed. A change triggered by an event has that event as its cause,
-    /// whose batch is checked like any other.
-    fn check_cause<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, change: &v1::Containment) -> Result<(), RecheckError> {
+    /// A containment change is unsigned; the command that caused it is signed. A change triggered
+    /// by an event has that event as its cause, whose batch is checked like any other.
+    fn check_cause<S: Store>(
+        &self,
+        store: &S,
+        tree: &mut LogTree<'_, S>,
+        change: &v1::Containment,
+    ) -> Result<(), RecheckError> {
         let groundless = || RecheckError::Groundless(self.next);
         if change.cause_index >= self.next {
             return Err(groundless());
         }
         let cause = self.included(store, tree, change.cause_index)?;
         let action = match &cause.body {
-            Body::Command(signed) => <v1::Command as prost::Message>::decode(signed.command.as_slice()).ok().and_then(|it| it.action),
+            Body::Command(signed) => {
+                <v1::Command as prost::Message>::decode(signed.command.as_slice())
+                    .ok()
+                    .and_then(|it| it.action)
+            }
             _ => None,
         };
         let is_grounded = match (change.change(), action, &cause.body) {
-            (v1::ContainmentChange::Began, Some(Action::Contain(it)), _) => it.action == change.action && it.reason == change.reason,
-            (v1::ContainmentChange::Released, Some(Action::Release(it)), _) => it.containment_id == change.containment_id,
+            (v1::ContainmentChange::Began, Some(Action::Contain(it)), _) => {
+                it.action == change.action && it.reason == change.reason
+            }
+            (v1::ContainmentChange::Released, Some(Action::Release(it)), _) => {
+                it.containment_id == change.containment_id
+            }
             (v1::ContainmentChange::Began, None, Body::Event(_)) => is_by_rule(&cause, change),
             (v1::ContainmentChange::Extended, None, Body::Event(_)) => true,
             _ => false,
         };
-        if is_grounded { Ok(()) } else { Err(groundless()) }
+        if is_grounded {
+            Ok(())
+        } else {
+            Err(groundless())
+        }
     }
 
-    /// Reads entries that follow one another, and checks that all are in the tree, by one proof for all.
-    fn all_included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, range: Range<u64>) -> Result<Vec<Vec<u8>>, RecheckError> {
-        let entries = range.clone().map(|index| exact(store, index)).collect::<Result<Vec<_>, _>>()?;
+    /// Reads entries that follow one another, and checks that all are in the tree, by one proof for
+    /// all.
+    fn all_included<S: Store>(
+        &self,
+        store: &S,
+        tree: &mut LogTree<'_, S>,
+        range: Range<u64>,
+    ) -> Result<Vec<Vec<u8>>, RecheckError> {
+        let entries = range
+            .clone()
+            .map(|index| exact(store, index))
+            .collect::<Result<Vec<_>, _>>()?;
         if entries.is_empty() {
             return Ok(entries);
         }
         let path = tree.set_path(&range.clone().map(EntryIndex).collect::<Vec<_>>())?;
-        let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
-        let leaves: Vec<_> =
-            range.clone().zip(&entries).map(|(index, entry)| (LeafIndex(logs::within(index)), LogHash::leaf(entry))).collect();
-        let (size, root) = (proofline_verifier::TreeSize(self.target.size.leaves()), LogHash::from_bytes(self.target.root.0));
+        let path: Vec<LogHash> = path
+            .iter()
+            .map(|hash| LogHash::from_bytes(hash.0))
+            .collect();
+        let leaves: Vec<_> = range
+            .clone()
+            .zip(&entries)
+            .map(|(index, entry)| (LeafIndex(logs::within(index)), LogHash::leaf(entry)))
+            .collect();
+        let (size, root) = (
+            proofline_verifier::TreeSize(self.target.size.leaves()),
+            LogHash::from_bytes(self.target.root.0),
+        );
         if fold_set(size, &leaves, &path).is_ok_and(|computed| computed == root) {
             return Ok(entries);
         }
@@ -220,13 +280,30 @@ impl SnapshotRecheck {
         Err(RecheckError::Missing(range.start))
     }
 
-    fn included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, index: u64) -> Result<LogEntry, RecheckError> {
+    fn included<S: Store>(
+        &self,
+        store: &S,
+        tree: &mut LogTree<'_, S>,
+        index: u64,
+    ) -> Result<LogEntry, RecheckError> {
         let exact = exact(store, index)?;
         let path = tree.inclusion_path(EntryIndex(index))?.unwrap_or_default();
-        let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
-        let (size, root) = (proofline_verifier::TreeSize(self.target.size.leaves()), LogHash::from_bytes(self.target.root.0));
-        verify_inclusion(LogHash::leaf(&exact), LeafIndex(logs::within(index)), size, root, &path)
-            .map_err(|source| RecheckError::NotIncluded { index, source })?;
+        let path: Vec<LogHash> = path
+            .iter()
+            .map(|hash| LogHash::from_bytes(hash.0))
+            .collect();
+        let (size, root) = (
+            proofline_verifier::TreeSize(self.target.size.leaves()),
+            LogHash::from_bytes(self.target.root.0),
+        );
+        verify_inclusion(
+            LogHash::leaf(&exact),
+            LeafIndex(logs::within(index)),
+            size,
+            root,
+            &path,
+        )
+        .map_err(|source| RecheckError::NotIncluded { index, source })?;
         parse(&exact, index)
     }
 
@@ -237,12 +314,16 @@ impl SnapshotRecheck {
             return Err(RecheckError::OtherBatch(index));
         }
         match &entry.body {
-            Body::Genesis(genesis) if logs::within(index) == 0 && *genesis == self.genesis => Ok(()),
+            Body::Genesis(genesis) if logs::within(index) == 0 && *genesis == self.genesis => {
+                Ok(())
+            }
             Body::Genesis(_) => Err(RecheckError::Genesis(index)),
             Body::Command(command) => Ok(self.registry.admit(entry, command)?),
             Body::Equivocation(it) => {
                 let second = it.second.as_ref().ok_or(RecheckError::OtherBatch(index))?;
-                verify_statement(&self.origin, second).map(drop).map_err(signature)
+                verify_statement(&self.origin, second)
+                    .map(drop)
+                    .map_err(signature)
             }
             Body::LaneOpened(it) => {
                 let request = it.request.as_ref().ok_or(RecheckError::OtherBatch(index))?;
@@ -251,28 +332,60 @@ impl SnapshotRecheck {
             }
             // Unsigned: the ledger derives it from the entries before it.
             Body::Containment(_) | Body::LogEnded(_) => Ok(()),
-            Body::InheritedCollector(it) => match self.registry.collector(&it.collector_id, entry.index) {
-                RegistrationStatus::Current(known) if known == it => Ok(()),
-                _ => Err(RecheckError::OtherKey { index, collector: it.collector_id.clone() }),
-            },
-            Body::InheritedPasskey(it) if self.registry.passkeys(&it.operator_id, entry.index).contains(it) => Ok(()),
+            Body::InheritedCollector(it) => {
+                match self.registry.collector(&it.collector_id, entry.index) {
+                    RegistrationStatus::Current(known) if known == it => Ok(()),
+                    _ => Err(RecheckError::OtherKey {
+                        index,
+                        collector: it.collector_id.clone(),
+                    }),
+                }
+            }
+            Body::InheritedPasskey(it)
+                if self
+                    .registry
+                    .passkeys(&it.operator_id, entry.index)
+                    .contains(it) =>
+            {
+                Ok(())
+            }
             Body::InheritedPasskey(_) => Err(RecheckError::UnknownPasskey(index)),
             // Unsigned: this node verifies the commitment itself, and needs its row for that.
             Body::StateCommitment(it) => {
-                let known = next_commitment(store, EntryIndex(index))?.filter(|known| known.index.0 == index);
+                let known = next_commitment(store, EntryIndex(index))?
+                    .filter(|known| known.index.0 == index);
                 let is_known = known.is_some_and(|known| {
-                    (known.size.0, &known.map_root.0[..], &known.state_digest.0[..]) == (it.size, &it.map_root, &it.state_digest)
+                    (
+                        known.size.0,
+                        &known.map_root.0[..],
+                        &known.state_digest.0[..],
+                    ) == (it.size, &it.map_root, &it.state_digest)
                 });
-                if is_known { Ok(()) } else { Err(RecheckError::UnknownCommitment(index)) }
+                if is_known {
+                    Ok(())
+                } else {
+                    Err(RecheckError::UnknownCommitment(index))
+                }
             }
-            // Authorized operators requested it. It had no effect, so it must not contain any other command.
+            // Authorized operators requested it. It had no effect, so it must not contain any other
+            // command.
             Body::ErasureDeferred(it) => {
-                let command = it.command.as_ref().filter(|command| is_erasure(command)).ok_or(RecheckError::OtherBatch(index))?;
+                let command = it
+                    .command
+                    .as_ref()
+                    .filter(|command| is_erasure(command))
+                    .ok_or(RecheckError::OtherBatch(index))?;
                 Ok(self.registry.admit(entry, command)?)
             }
-            Body::AccessRecorded(it) => match signed::check(&it.public_key, &signed::access(&self.origin, it), &it.signature) {
+            Body::AccessRecorded(it) => match signed::check(
+                &it.public_key,
+                &signed::access(&self.origin, it),
+                &it.signature,
+            ) {
                 SignatureCheck::Authentic => self.check_node(it.node_id, &it.public_key),
-                SignatureCheck::Forged => Err(signature(SignedError::Forged { signer: format!("node {}", it.node_id) })),
+                SignatureCheck::Forged => Err(signature(SignedError::Forged {
+                    signer: format!("node {}", it.node_id),
+                })),
             },
             Body::OutletDelivery(it) => {
                 verify_outlet_delivery(&self.origin, it).map_err(signature)?;
@@ -280,23 +393,37 @@ impl SnapshotRecheck {
             }
             Body::LaneClosed(it) => {
                 let batch = self.open(store, it.at.as_ref())?;
-                if batch.statement.event_count == 0 { self.close(batch) } else { Err(RecheckError::OtherBatch(index)) }
+                if batch.statement.event_count == 0 {
+                    self.close(batch)
+                } else {
+                    Err(RecheckError::OtherBatch(index))
+                }
             }
-            Body::Event(it) => self.check_event(store, it.at.as_ref(), ContentHash::leaf(&it.event)),
+            Body::Event(it) => {
+                self.check_event(store, it.at.as_ref(), ContentHash::leaf(&it.event))
+            }
             Body::Rejection(it) => {
-                let leaf = parse_hash(&it.event_leaf).map_err(|source| RecheckError::NotIncluded { index, source })?;
+                let leaf = parse_hash(&it.event_leaf)
+                    .map_err(|source| RecheckError::NotIncluded { index, source })?;
                 self.check_event(store, it.at.as_ref(), leaf)
             }
         }
     }
 
-    fn check_event(&mut self, store: &impl Store, at: Option<&v1::BatchPosition>, leaf: ContentHash) -> Result<(), RecheckError> {
+    fn check_event(
+        &mut self,
+        store: &impl Store,
+        at: Option<&v1::BatchPosition>,
+        leaf: ContentHash,
+    ) -> Result<(), RecheckError> {
         let other = RecheckError::OtherBatch(self.next);
         let mut batch = match self.batch.take() {
             Some(batch) => batch,
             None => self.open(store, at)?,
         };
-        let is_next = at.is_some_and(|at| is_of(at, &batch.statement) && u64::from(at.offset) == batch.leaves.size().0);
+        let is_next = at.is_some_and(|at| {
+            is_of(at, &batch.statement) && u64::from(at.offset) == batch.leaves.size().0
+        });
         if !is_next {
             return Err(other);
         }
@@ -309,57 +436,93 @@ impl SnapshotRecheck {
     }
 
     /// Finds the batch statement for a position, and checks its signature and key.
-    fn open(&self, store: &impl Store, at: Option<&v1::BatchPosition>) -> Result<OpenBatch, RecheckError> {
+    fn open(
+        &self,
+        store: &impl Store,
+        at: Option<&v1::BatchPosition>,
+    ) -> Result<OpenBatch, RecheckError> {
         let at = at.ok_or(RecheckError::OtherBatch(self.next))?;
         let statement = SignedBatch::find(store, at)?.statement;
         if !is_of(at, &statement) {
             return Err(RecheckError::OtherBatch(self.next));
         }
-        verify_statement(&self.origin, &statement).map_err(|source| RecheckError::Signature { index: self.next, source })?;
+        verify_statement(&self.origin, &statement).map_err(|source| RecheckError::Signature {
+            index: self.next,
+            source,
+        })?;
         self.check_key(&statement.collector_id, &statement.public_key)?;
-        Ok(OpenBatch { statement, leaves: Frontier::default() })
+        Ok(OpenBatch {
+            statement,
+            leaves: Frontier::default(),
+        })
     }
 
     fn close(&self, batch: OpenBatch) -> Result<(), RecheckError> {
         let is_signed = batch.leaves.root().as_bytes()[..] == batch.statement.events_root[..];
-        if is_signed { Ok(()) } else { Err(RecheckError::OtherBatch(self.next)) }
+        if is_signed {
+            Ok(())
+        } else {
+            Err(RecheckError::OtherBatch(self.next))
+        }
     }
 
     fn check_node(&self, node_id: u64, public_key: &[u8]) -> Result<(), RecheckError> {
         match self.registry.node(node_id) {
             Some(known) if known.public_key == public_key => Ok(()),
-            Some(_) | None => Err(RecheckError::OtherNode { index: self.next, node_id }),
+            Some(_) | None => Err(RecheckError::OtherNode {
+                index: self.next,
+                node_id,
+            }),
         }
     }
 
     fn check_key(&self, collector: &str, public_key: &[u8]) -> Result<(), RecheckError> {
-        match self.registry.collector(collector, proofline_verifier::EntryIndex(self.next)) {
+        match self
+            .registry
+            .collector(collector, proofline_verifier::EntryIndex(self.next))
+        {
             RegistrationStatus::Current(known) if known.public_key == public_key => Ok(()),
-            RegistrationStatus::Current(_) | RegistrationStatus::Ended(_) | RegistrationStatus::Unknown => {
-                Err(RecheckError::OtherKey { index: self.next, collector: collector.to_owned() })
-            }
+            RegistrationStatus::Current(_)
+            | RegistrationStatus::Ended(_)
+            | RegistrationStatus::Unknown => Err(RecheckError::OtherKey {
+                index: self.next,
+                collector: collector.to_owned(),
+            }),
         }
     }
 }
 
-/// Follows the signed commands from the first genesis to that of `log`. The state keeps them for this.
-fn inherited(store: &impl Store, mut genesis: v1::Genesis, log: u32) -> Result<(Registry, v1::Genesis), RecheckError> {
-    let (mut registry, commands) = (Registry::begin(&genesis), listing::registry_commands(store)?);
+/// Follows the signed commands from the first genesis to that of `log`. The state keeps them for
+/// this.
+fn inherited(
+    store: &impl Store,
+    mut genesis: v1::Genesis,
+    log: u32,
+) -> Result<(Registry, v1::Genesis), RecheckError> {
+    let (mut registry, commands) = (
+        Registry::begin(&genesis),
+        listing::registry_commands(store)?,
+    );
     for earlier in 0..log {
-        for index in commands.iter().filter(|index| logs::log_of(index.0) == earlier) {
+        for index in commands
+            .iter()
+            .filter(|index| logs::log_of(index.0) == earlier)
+        {
             let entry = parse(&exact(store, index.0)?, index.0)?;
             if let Body::Command(command) = &entry.body {
                 registry.admit(&entry, command)?;
             }
         }
-        genesis = listing::genesis(store, earlier + 1)?.ok_or(RecheckError::Missing(logs::first(earlier + 1)))?;
+        genesis = listing::genesis(store, earlier + 1)?
+            .ok_or(RecheckError::Missing(logs::first(earlier + 1)))?;
         registry = registry.succeed(&genesis)?;
     }
     Ok((registry, genesis))
 }
 
 fn parse(exact: &[u8], index: u64) -> Result<LogEntry, RecheckError> {
-    LogEntry::parse_at(exact, proofline_verifier::EntryIndex(index)).map_err(|source| RecheckError::Entry { index, source })
+    LogEntry::parse_at(exact, proofline_verifier::EntryIndex(index))
+        .map_err(|source| RecheckError::Entry { index, source })
 }
 
 fn exact(store: &impl Store, index: u64) -> Result<Vec<u8>, RecheckError> {
@@ -368,18 +531,32 @@ fn exact(store: &impl Store, index: u64) -> Result<Vec<u8>, RecheckError> {
 
 fn is_of(at: &v1::BatchPosition, statement: &v1::BatchStatement) -> bool {
     at.collector_id == statement.collector_id
-        && (at.lane, at.epoch, at.sequence, at.count) == (statement.lane, statement.epoch, statement.sequence, statement.event_count)
+        && (at.lane, at.epoch, at.sequence, at.count)
+            == (
+                statement.lane,
+                statement.epoch,
+                statement.sequence,
+                statement.event_count,
+            )
 }
 
-/// Tells whether the event that caused a containment has the finding of the rule that it gives as its reason.
+/// Tells whether the event that caused a containment has the finding of the rule that it gives as
+/// its reason.
 fn is_by_rule(cause: &LogEntry, change: &v1::Containment) -> bool {
     let is_cause = |finding: &v1::Finding| {
-        finding.containment_id == change.containment_id && change.reason.strip_prefix("rule ") == Some(finding.rule_id.as_str())
+        finding.containment_id == change.containment_id
+            && change.reason.strip_prefix("rule ") == Some(finding.rule_id.as_str())
     };
-    cause.decision.as_ref().is_some_and(|decision| decision.findings.iter().any(is_cause))
+    cause
+        .decision
+        .as_ref()
+        .is_some_and(|decision| decision.findings.iter().any(is_cause))
 }
 
 fn is_erasure(signed_command: &v1::SignedCommand) -> bool {
     let command: Option<v1::Command> = prost::Message::decode(&signed_command.command[..]).ok();
-    matches!(command.and_then(|it| it.action), Some(v1::command::Action::EraseSubject(_) | v1::command::Action::ErasePayloads(_)))
+    matches!(
+        command.and_then(|it| it.action),
+        Some(v1::command::Action::EraseSubject(_) | v1::command::Action::ErasePayloads(_))
+    )
 }

@@ -1,6 +1,7 @@
-//! Verifies in the background that the entries received in a snapshot were signed by their claimed authors. The result holds only for the
-//! state that was scanned, including the rows beside the entries, so verification restarts with each snapshot and each start, after the
-//! last tree that this node signed.
+//! Verifies in the background that the entries received in a snapshot were signed by their claimed
+//! authors. The result holds only for the state that was scanned, including the rows beside the
+//! entries, so verification restarts with each snapshot and each start, after the last tree that
+//! this node signed.
 
 use std::{
     sync::Arc,
@@ -50,14 +51,21 @@ pub(crate) struct UnverifiedSnapshot {
 
 impl UnverifiedSnapshot {
     pub(crate) fn in_state(at: &Progress) -> Self {
-        Self { taken: at.taken, installed: at.installed }
+        Self {
+            taken: at.taken,
+            installed: at.installed,
+        }
     }
 }
 
 impl SnapshotAuthenticity {
     /// Returns the initial status: only the tree that this node signed is verified.
     pub(crate) fn of(signed: SignedTree) -> Self {
-        Self { checked: signed, snapshot: None, refuted: None }
+        Self {
+            checked: signed,
+            snapshot: None,
+            refuted: None,
+        }
     }
 
     /// Returns the verified tree, which must cover all entries of the snapshot.
@@ -70,7 +78,11 @@ impl SnapshotAuthenticity {
         signed: SignedTree,
     ) -> Result<SignedTree, (TreeSize, Option<Arc<RecheckError>>)> {
         let current = self.snapshot == Some(snapshot);
-        let checked = if current && self.checked.size > signed.size { self.checked } else { signed };
+        let checked = if current && self.checked.size > signed.size {
+            self.checked
+        } else {
+            signed
+        };
         if snapshot.taken <= checked.size {
             return Ok(checked);
         }
@@ -101,7 +113,12 @@ impl SnapshotAuthenticator {
                 self.failures.report(failure);
                 return;
             }
-            if self.progress.wait_for(|seen| UnverifiedSnapshot::in_state(seen) != snapshot).await.is_err() {
+            if self
+                .progress
+                .wait_for(|seen| UnverifiedSnapshot::in_state(seen) != snapshot)
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -113,11 +130,18 @@ impl SnapshotAuthenticator {
     /// A fatal failure: the state cannot be read.
     async fn verify_snapshot(&mut self, snapshot: UnverifiedSnapshot) -> Result<(), Failure> {
         let from = *self.signed.borrow();
-        self.found.send_replace(SnapshotAuthenticity { checked: from, snapshot: Some(snapshot), refuted: None });
+        self.found.send_replace(SnapshotAuthenticity {
+            checked: from,
+            snapshot: Some(snapshot),
+            refuted: None,
+        });
         let (mut walk, mut logged_at) = (None, Instant::now());
         while self.found.borrow().checked.size < snapshot.taken {
             let (state, genesis) = (self.state.view(), self.genesis.clone());
-            let step = tokio::task::spawn_blocking(move || verify_slice(&state, walk.take(), genesis, from, snapshot.taken)).await;
+            let step = tokio::task::spawn_blocking(move || {
+                verify_slice(&state, walk.take(), genesis, from, snapshot.taken)
+            })
+            .await;
             if self.is_superseded(snapshot) {
                 return Ok(());
             }
@@ -128,10 +152,16 @@ impl SnapshotAuthenticator {
                 }
                 Ok(Err(RecheckError::Store(fault))) => return Err(unreadable(&fault)),
                 Ok(Err(why)) => {
-                    self.found.send_modify(|found| found.refuted = Some(Arc::new(why)));
+                    self.found
+                        .send_modify(|found| found.refuted = Some(Arc::new(why)));
                     return Ok(());
                 }
-                Err(interrupted) => return Err(Failure::DiskFailed { action: ACTION, reason: interrupted.to_string() }),
+                Err(interrupted) => {
+                    return Err(Failure::DiskFailed {
+                        action: ACTION,
+                        reason: interrupted.to_string(),
+                    });
+                }
             }
             if logged_at.elapsed() >= LOG_INTERVAL {
                 tracing::info!(checked = %self.found.borrow().checked.size, snapshot = %snapshot.taken, "{ACTION}");
@@ -143,11 +173,13 @@ impl SnapshotAuthenticator {
 
     /// Returns whether that snapshot was superseded, or the node shuts down.
     fn is_superseded(&self, snapshot: UnverifiedSnapshot) -> bool {
-        self.progress.has_changed().is_err() || UnverifiedSnapshot::in_state(&self.progress.borrow()) != snapshot
+        self.progress.has_changed().is_err()
+            || UnverifiedSnapshot::in_state(&self.progress.borrow()) != snapshot
     }
 }
 
-/// Scans for one time slice. Returns the scan, and the largest tree whose entries are all verified and whose batches are all complete.
+/// Scans for one time slice. Returns the scan, and the largest tree whose entries are all verified
+/// and whose batches are all complete.
 fn verify_slice(
     state: &StateDb,
     walk: Option<SnapshotRecheck>,
@@ -176,8 +208,13 @@ fn verify_slice(
 fn unreadable(fault: &StoreFault) -> Failure {
     let reason = fault.to_string();
     match fault {
-        StoreFault::Damaged { .. } | StoreFault::Corrupted { .. } => Failure::StorageDamaged { reason },
-        StoreFault::Unreadable { .. } => Failure::DiskFailed { action: ACTION, reason },
+        StoreFault::Damaged { .. } | StoreFault::Corrupted { .. } => {
+            Failure::StorageDamaged { reason }
+        }
+        StoreFault::Unreadable { .. } => Failure::DiskFailed {
+            action: ACTION,
+            reason,
+        },
     }
 }
 
@@ -189,7 +226,10 @@ fn other_log(size: TreeSize, error: ConsistencyCheckError) -> RecheckError {
 }
 
 fn tree(state: &StateDb, size: TreeSize) -> Result<SignedTree, StoreFault> {
-    Ok(SignedTree { size, root: LogTree::new(state, size).root()? })
+    Ok(SignedTree {
+        size,
+        root: LogTree::new(state, size).root()?,
+    })
 }
 
 /// Why one tree is not known to extend another.
@@ -204,25 +244,43 @@ pub enum ConsistencyCheckError {
 }
 
 /// Checks with the verifier that one tree is a prefix of the other.
-pub(crate) fn extends(state: &StateDb, older: SignedTree, newer: SignedTree) -> Result<(), ConsistencyCheckError> {
+pub(crate) fn extends(
+    state: &StateDb,
+    older: SignedTree,
+    newer: SignedTree,
+) -> Result<(), ConsistencyCheckError> {
     if older.size.log() < newer.size.log() {
         return ends_after(state, older);
     }
-    let path = LogTree::new(state, newer.size).consistency_path(older.size)?.unwrap_or_default();
-    let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
+    let path = LogTree::new(state, newer.size)
+        .consistency_path(older.size)?
+        .unwrap_or_default();
+    let path: Vec<LogHash> = path
+        .iter()
+        .map(|hash| LogHash::from_bytes(hash.0))
+        .collect();
     Ok(verify_consistency(head(older), head(newer), &path)?)
 }
 
-/// The tree of an ended log is not in the state. Only its final head, which the next genesis names, can be compared.
+/// The tree of an ended log is not in the state. Only its final head, which the next genesis names,
+/// can be compared.
 fn ends_after(state: &StateDb, older: SignedTree) -> Result<(), ConsistencyCheckError> {
-    let end = proofline_ledger::listing::genesis(state, older.size.log() + 1)?.and_then(|it| it.predecessor).unwrap_or_default();
+    let end = proofline_ledger::listing::genesis(state, older.size.log() + 1)?
+        .and_then(|it| it.predecessor)
+        .unwrap_or_default();
     if older.size.0 < end.size {
         return Ok(());
     }
-    let end = SignedTree { size: TreeSize(end.size), root: proofline_ledger::Hash::from_slice(&end.root).unwrap_or_default() };
+    let end = SignedTree {
+        size: TreeSize(end.size),
+        root: proofline_ledger::Hash::from_slice(&end.root).unwrap_or_default(),
+    };
     Ok(verify_consistency(head(older), head(end), &[])?)
 }
 
 fn head(tree: SignedTree) -> TreeHead<LogHash> {
-    TreeHead { size: proofline_verifier::TreeSize(tree.size.leaves()), root: LogHash::from_bytes(tree.root.0) }
+    TreeHead {
+        size: proofline_verifier::TreeSize(tree.size.leaves()),
+        root: LogHash::from_bytes(tree.root.0),
+    }
 }

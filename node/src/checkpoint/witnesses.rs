@@ -1,7 +1,9 @@
-//! Witnesses outside the cluster: before a checkpoint is published, each is asked to cosign it. C2SP tlog-witness.
+//! Witnesses outside the cluster: before a checkpoint is published, each is asked to cosign it.
+//! C2SP tlog-witness.
 //!
-//! Requests to witnesses time out after a second, and failures cause exponential backoff. A checkpoint is published with whichever
-//! cosignatures arrived; the verifier's policy decides which are required.
+//! Requests to witnesses time out after a second, and failures cause exponential backoff. A
+//! checkpoint is published with whichever cosignatures arrived; the verifier's policy decides which
+//! are required.
 
 use std::{
     fmt::Write as _,
@@ -13,7 +15,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use proofline_ledger::{Endpoint, LogTree, Scheme, StoreFault, TreeSize, signed};
 use proofline_proto::backoff::Backoff;
-use proofline_verifier::{KeyError, NoteSignature, SignatureType, SignedNote, VerifierKey, cosignature_signed_bytes};
+use proofline_verifier::{
+    KeyError, NoteSignature, SignatureType, SignedNote, VerifierKey, cosignature_signed_bytes,
+};
 use serde::Deserialize;
 use thiserror::Error;
 
@@ -61,7 +65,10 @@ pub enum WitnessError {
     #[error("the key of witness {0} is not of type cosignature/v1")]
     KeyType(String),
     /// Its URL is invalid or insecure.
-    #[error("the URL of witness {name} must be https (http is for loopback, with --insecure-loopback): {url:?}")]
+    #[error(
+        "the URL of witness {name} must be https (http is for loopback, with \
+         --insecure-loopback): {url:?}"
+    )]
     Url {
         /// Which one.
         name: String,
@@ -88,14 +95,20 @@ impl Witness {
     ///
     /// # Errors
     /// [`WitnessError`].
-    pub fn of(entries: &[WitnessEntry], plaintext: PlaintextPolicy) -> Result<Vec<Self>, WitnessError> {
+    pub fn of(
+        entries: &[WitnessEntry],
+        plaintext: PlaintextPolicy,
+    ) -> Result<Vec<Self>, WitnessError> {
         if entries.len() > WITNESSES_MAX {
             return Err(WitnessError::TooMany);
         }
         let mut witnesses: Vec<Self> = Vec::with_capacity(entries.len());
         for entry in entries {
             let witness = Self::new(entry, plaintext)?;
-            if witnesses.iter().any(|known| known.key.name() == witness.key.name()) {
+            if witnesses
+                .iter()
+                .any(|known| known.key.name() == witness.key.name())
+            {
                 return Err(WitnessError::Twice(witness.key.name().to_string()));
             }
             witnesses.push(witness);
@@ -104,14 +117,22 @@ impl Witness {
     }
 
     fn new(entry: &WitnessEntry, plaintext: PlaintextPolicy) -> Result<Self, WitnessError> {
-        let key = VerifierKey::parse(&entry.key).map_err(|source| WitnessError::Key { key: entry.key.clone(), source })?;
+        let key = VerifierKey::parse(&entry.key).map_err(|source| WitnessError::Key {
+            key: entry.key.clone(),
+            source,
+        })?;
         if key.signature_type() != SignatureType::CosignatureV1 {
             return Err(WitnessError::KeyType(key.name().to_string()));
         }
         let endpoint = format!("{}/add-checkpoint", entry.url.trim_end_matches('/'));
         match (Endpoint::parse(&endpoint).map(|it| it.scheme), plaintext) {
-            (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => Ok(Self { key, endpoint }),
-            (Some(Scheme::HttpLoopback) | None, _) => Err(WitnessError::Url { name: key.name().to_string(), url: entry.url.clone() }),
+            (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => {
+                Ok(Self { key, endpoint })
+            }
+            (Some(Scheme::HttpLoopback) | None, _) => Err(WitnessError::Url {
+                name: key.name().to_string(),
+                url: entry.url.clone(),
+            }),
         }
     }
 }
@@ -127,7 +148,8 @@ struct WitnessState {
 }
 
 impl WitnessState {
-    /// A backoff ends with its log. The witness has just agreed to the successor, whose first checkpoint may stay the only one for long.
+    /// A backoff ends with its log. The witness has just agreed to the successor, whose first
+    /// checkpoint may stay the only one for long.
     fn is_backing_off(&self, size: TreeSize, now: Instant) -> bool {
         self.backoff_until > now && self.size.log() == size.log()
     }
@@ -147,7 +169,10 @@ enum WitnessCosignError {
     NoAnswer(#[from] HttpError),
     #[error(transparent)]
     Store(#[from] StoreFault),
-    #[error("it has cosigned {witness} entries of this log, and there are {here}: this log was set back, or another log has the same name")]
+    #[error(
+        "it has cosigned {witness} entries of this log, and there are {here}: this log was set \
+         back, or another log has the same name"
+    )]
     Ahead { witness: TreeSize, here: TreeSize },
     #[error("it refused with HTTP status {status}: {reason}")]
     Refused { status: u16, reason: String },
@@ -158,34 +183,74 @@ enum WitnessCosignError {
 }
 
 impl Witnesses {
-    /// Takes the witnesses that a node is to ask. They are trusted for nothing but their cosignatures.
+    /// Takes the witnesses that a node is to ask. They are trusted for nothing but their
+    /// cosignatures.
     ///
     /// # Errors
     /// When there are witnesses and no roots to check their certificates with.
     pub fn new(witnesses: Vec<Witness>, metrics: Arc<Metrics>) -> Result<Self, String> {
-        let known = || WitnessState { size: TreeSize(0), failures: 0, backoff_until: Instant::now() };
-        let post = if witnesses.is_empty() { None } else { Some(HttpClient::new(None, REQUEST_TIMEOUT, Connections::KeepAlive)?) };
+        let known = || WitnessState {
+            size: TreeSize(0),
+            failures: 0,
+            backoff_until: Instant::now(),
+        };
+        let post = if witnesses.is_empty() {
+            None
+        } else {
+            Some(HttpClient::new(
+                None,
+                REQUEST_TIMEOUT,
+                Connections::KeepAlive,
+            )?)
+        };
         for witness in &witnesses {
             metrics.witnesses.expect(&witness.key.name().to_string());
         }
-        Ok(Self { witnesses: witnesses.into_iter().map(|it| (it, Mutex::new(known()))).collect(), post, metrics })
+        Ok(Self {
+            witnesses: witnesses
+                .into_iter()
+                .map(|it| (it, Mutex::new(known())))
+                .collect(),
+            post,
+            metrics,
+        })
     }
 
-    /// Asks all witnesses that are not in backoff, concurrently, and returns the cosignatures that arrive and verify.
-    pub async fn cosign(&self, state: &StateDb, tree: SignedTree, note: &SignedNote) -> Vec<NoteSignature> {
-        let asked = self.witnesses.iter().map(|(witness, known)| self.ask(witness, known, state, tree, note));
-        futures::future::join_all(asked).await.into_iter().flatten().collect()
+    /// Asks all witnesses that are not in backoff, concurrently, and returns the cosignatures that
+    /// arrive and verify.
+    pub async fn cosign(
+        &self,
+        state: &StateDb,
+        tree: SignedTree,
+        note: &SignedNote,
+    ) -> Vec<NoteSignature> {
+        let asked = self
+            .witnesses
+            .iter()
+            .map(|(witness, known)| self.ask(witness, known, state, tree, note));
+        futures::future::join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
-    /// Finds out whether each witness knows a log, by offering it the checkpoint of the empty tree. Returns names and problems.
+    /// Finds out whether each witness knows a log, by offering it the checkpoint of the empty tree.
+    /// Returns names and problems.
     pub(crate) async fn know(&self, empty: &SignedNote) -> Vec<(String, Result<(), String>)> {
         self.each(|post, witness| async move {
-            let message =
-                HttpRequest { endpoint: witness.endpoint.clone(), headers: Vec::new(), body: format!("old 0\n\n{}", empty.encode()) };
+            let message = HttpRequest {
+                endpoint: witness.endpoint.clone(),
+                headers: Vec::new(),
+                body: format!("old 0\n\n{}", empty.encode()),
+            };
             let answer = post.send(&message, |_| true).await?;
             match answer.status {
                 200 => signature(witness, empty, answer.body.as_ref()).map(drop),
-                status => Err(WitnessCosignError::Refused { status, reason: reason(&answer) }),
+                status => Err(WitnessCosignError::Refused {
+                    status,
+                    reason: reason(&answer),
+                }),
             }
         })
         .await
@@ -193,25 +258,52 @@ impl Witnesses {
 
     /// Asks each witness for the newest checkpoint that it cosigned of a log.
     pub(crate) async fn newest(&self, origin: &str) -> Vec<(String, Result<Vec<u8>, String>)> {
-        let log = &hex::encode(ring::digest::digest(&ring::digest::SHA256, origin.as_bytes()));
+        let log = &hex::encode(ring::digest::digest(
+            &ring::digest::SHA256,
+            origin.as_bytes(),
+        ));
         self.each(|post, witness| async move {
-            let answer = post.get(format!("{}{log}/checkpoint", witness.endpoint.trim_end_matches("add-checkpoint"))).await?;
+            let answer = post
+                .get(format!(
+                    "{}{log}/checkpoint",
+                    witness.endpoint.trim_end_matches("add-checkpoint")
+                ))
+                .await?;
             match (answer.status, &answer.body) {
                 (200, Some(note)) => Ok(note.to_vec()),
-                (status, _) => Err(WitnessCosignError::Refused { status, reason: reason(&answer) }),
+                (status, _) => Err(WitnessCosignError::Refused {
+                    status,
+                    reason: reason(&answer),
+                }),
             }
         })
         .await
     }
 
-    async fn each<'a, T, F>(&'a self, ask: impl Fn(&'a HttpClient, &'a Witness) -> F) -> Vec<(String, Result<T, String>)>
+    async fn each<'a, T, F>(
+        &'a self,
+        ask: impl Fn(&'a HttpClient, &'a Witness) -> F,
+    ) -> Vec<(String, Result<T, String>)>
     where
         F: Future<Output = Result<T, WitnessCosignError>>,
     {
-        let Some(post) = &self.post else { return Vec::new() };
-        let answers = futures::future::join_all(self.witnesses.iter().map(|(witness, _)| ask(post, witness))).await;
-        let names = self.witnesses.iter().map(|(witness, _)| witness.key.name().to_string());
-        names.zip(answers.into_iter().map(|answer| answer.map_err(|error| error.to_string()))).collect()
+        let Some(post) = &self.post else {
+            return Vec::new();
+        };
+        let answers =
+            futures::future::join_all(self.witnesses.iter().map(|(witness, _)| ask(post, witness)))
+                .await;
+        let names = self
+            .witnesses
+            .iter()
+            .map(|(witness, _)| witness.key.name().to_string());
+        names
+            .zip(
+                answers
+                    .into_iter()
+                    .map(|answer| answer.map_err(|error| error.to_string())),
+            )
+            .collect()
     }
 
     async fn ask(
@@ -229,7 +321,9 @@ impl Witnesses {
         }
         let name = witness.key.name().to_string();
         let began = Instant::now();
-        let answered = self.cosigned_by(witness, &mut now.size, state, tree, note).await;
+        let answered = self
+            .cosigned_by(witness, &mut now.size, state, tree, note)
+            .await;
         let cosigned = match answered {
             Ok(signature) => {
                 if now.failures > 0 {
@@ -237,7 +331,8 @@ impl Witnesses {
                 }
                 (now.size, now.failures) = (tree.size, 0);
                 if began.elapsed() > SLOW {
-                    // A checkpoint waits for the slowest witness, so a slow one gets only some checkpoints.
+                    // A checkpoint waits for the slowest witness, so a slow one gets only some
+                    // checkpoints.
                     now.backoff_until = Instant::now() + BACKOFF_IF_SLOW;
                 }
                 Some(signature)
@@ -247,10 +342,12 @@ impl Witnesses {
                     tracing::error!(witness = name, %error, "a witness did not cosign; checkpoints are published without it");
                 }
                 if matches!(error, WitnessCosignError::Ahead { .. }) {
-                    // Start over next time: the size that it reported is unverified, and may be wrong.
+                    // Start over next time: the size that it reported is unverified, and may be
+                    // wrong.
                     now.size = tree.size.start();
                 }
-                now.backoff_until = Instant::now() + Backoff::new(BACKOFF_MIN, BACKOFF_MAX).delay(now.failures);
+                now.backoff_until =
+                    Instant::now() + Backoff::new(BACKOFF_MIN, BACKOFF_MAX).delay(now.failures);
                 now.failures = now.failures.saturating_add(1);
                 None
             }
@@ -260,7 +357,8 @@ impl Witnesses {
         cosigned
     }
 
-    /// Requests a cosignature from the witness's assumed size. On a conflict, retries once from the size that it reports.
+    /// Requests a cosignature from the witness's assumed size. On a conflict, retries once from the
+    /// size that it reports.
     async fn cosigned_by(
         &self,
         witness: &Witness,
@@ -272,15 +370,25 @@ impl Witnesses {
         *known = tree.size.start().max(*known);
         for _ in 0..2 {
             if *known > tree.size {
-                return Err(WitnessCosignError::Ahead { witness: *known, here: tree.size });
+                return Err(WitnessCosignError::Ahead {
+                    witness: *known,
+                    here: tree.size,
+                });
             }
             let message = message(witness, *known, state, tree, note)?;
-            let Some(post) = &self.post else { return Err(WitnessCosignError::Moving) };
+            let Some(post) = &self.post else {
+                return Err(WitnessCosignError::Moving);
+            };
             let answer = post.send(&message, |_| true).await?;
             match (answer.status, size(&answer)) {
                 (200, _) => return signature(witness, note, answer.body.as_ref()),
                 (409, Some(size)) => *known = TreeSize(tree.size.start().0.saturating_add(size.0)),
-                (status, _) => return Err(WitnessCosignError::Refused { status, reason: reason(&answer) }),
+                (status, _) => {
+                    return Err(WitnessCosignError::Refused {
+                        status,
+                        reason: reason(&answer),
+                    });
+                }
             }
         }
         Err(WitnessCosignError::Moving)
@@ -288,40 +396,81 @@ impl Witnesses {
 }
 
 fn is_last(state: &StateDb, tree: SignedTree) -> bool {
-    let newest = proofline_ledger::outlets::core(state, proofline_ledger::EntryIndex(tree.size.0.saturating_sub(1))).ok().flatten();
-    matches!(newest.and_then(|core| core.body), Some(proofline_proto::v1::entry_core::Body::LogEnded(_)))
+    let newest = proofline_ledger::outlets::core(
+        state,
+        proofline_ledger::EntryIndex(tree.size.0.saturating_sub(1)),
+    )
+    .ok()
+    .flatten();
+    matches!(
+        newest.and_then(|core| core.body),
+        Some(proofline_proto::v1::entry_core::Body::LogEnded(_))
+    )
 }
 
-fn message(witness: &Witness, old: TreeSize, state: &StateDb, tree: SignedTree, note: &SignedNote) -> Result<HttpRequest, StoreFault> {
-    let path = if old.leaves() == 0 || old == tree.size { None } else { LogTree::new(state, tree.size).consistency_path(old)? };
+fn message(
+    witness: &Witness,
+    old: TreeSize,
+    state: &StateDb,
+    tree: SignedTree,
+    note: &SignedNote,
+) -> Result<HttpRequest, StoreFault> {
+    let path = if old.leaves() == 0 || old == tree.size {
+        None
+    } else {
+        LogTree::new(state, tree.size).consistency_path(old)?
+    };
     let mut body = format!("old {}\n", old.leaves());
     for hash in path.unwrap_or_default() {
         writeln!(body, "{}", STANDARD.encode(hash.0)).unwrap_or_default();
     }
     body.push('\n');
     body.push_str(&note.encode());
-    Ok(HttpRequest { endpoint: witness.endpoint.clone(), headers: vec![("content-type", "text/plain; charset=utf-8".to_owned())], body })
+    Ok(HttpRequest {
+        endpoint: witness.endpoint.clone(),
+        headers: vec![("content-type", "text/plain; charset=utf-8".to_owned())],
+        body,
+    })
 }
 
 /// Parses the witness's tree size from the body of its 409.
 fn size(response: &HttpResponse) -> Option<TreeSize> {
-    let text = std::str::from_utf8(response.body.as_ref()?).ok()?.strip_suffix('\n')?;
-    text.parse().ok().filter(|size: &u64| size.to_string() == text).map(TreeSize)
+    let text = std::str::from_utf8(response.body.as_ref()?)
+        .ok()?
+        .strip_suffix('\n')?;
+    text.parse()
+        .ok()
+        .filter(|size: &u64| size.to_string() == text)
+        .map(TreeSize)
 }
 
 /// Returns the witness's error text, truncated and on one line, for the process log.
 fn reason(response: &HttpResponse) -> String {
     let text = String::from_utf8_lossy(response.body.as_deref().unwrap_or_default()).into_owned();
-    text.chars().take(200).map(|it| if it.is_control() { ' ' } else { it }).collect()
+    text.chars()
+        .take(200)
+        .map(|it| if it.is_control() { ' ' } else { it })
+        .collect()
 }
 
-/// Extracts the witness's own signature line from its response and verifies it. Other lines are ignored.
-fn signature(witness: &Witness, note: &SignedNote, body: Option<&Bytes>) -> Result<NoteSignature, WitnessCosignError> {
+/// Extracts the witness's own signature line from its response and verifies it. Other lines are
+/// ignored.
+fn signature(
+    witness: &Witness,
+    note: &SignedNote,
+    body: Option<&Bytes>,
+) -> Result<NoteSignature, WitnessCosignError> {
     let none = || WitnessCosignError::NotItsSignature;
     let lines = std::str::from_utf8(body.ok_or_else(none)?).map_err(|_| none())?;
-    let answered = SignedNote::parse(format!("{}\n{lines}", note.text()).as_bytes()).map_err(|_| none())?;
-    let is_its_own = |it: &&NoteSignature| it.id == witness.key.id() && it.name == *witness.key.name();
-    let line = answered.signatures().iter().find(is_its_own).ok_or_else(none)?;
+    let answered =
+        SignedNote::parse(format!("{}\n{lines}", note.text()).as_bytes()).map_err(|_| none())?;
+    let is_its_own =
+        |it: &&NoteSignature| it.id == witness.key.id() && it.name == *witness.key.name();
+    let line = answered
+        .signatures()
+        .iter()
+        .find(is_its_own)
+        .ok_or_else(none)?;
     let (time, signature) = line.signature.split_first_chunk::<8>().ok_or_else(none)?;
     let message = cosignature_signed_bytes(u64::from_be_bytes(*time), note.text());
     match signed::check(witness.key.public_key(), &message, signature) {
@@ -342,28 +491,41 @@ mod tests {
     fn keys(seed: u8) -> (SigningKey, VerifierKey) {
         let key = SigningKey::from_bytes(&[seed; 32]);
         let name = KeyName::parse(&format!("witness.example/w{seed}")).unwrap();
-        let public = VerifierKey::new(name, SignatureType::CosignatureV1, key.verifying_key().as_bytes()).unwrap();
+        let public = VerifierKey::new(
+            name,
+            SignatureType::CosignatureV1,
+            key.verifying_key().as_bytes(),
+        )
+        .unwrap();
         (key, public)
     }
 
     fn note() -> SignedNote {
         let (key, _) = keys(9);
-        let log =
-            VerifierKey::new(KeyName::parse("ledger.example/agents").unwrap(), SignatureType::Ed25519, key.verifying_key().as_bytes());
+        let log = VerifierKey::new(
+            KeyName::parse("ledger.example/agents").unwrap(),
+            SignatureType::Ed25519,
+            key.verifying_key().as_bytes(),
+        );
         let signature = NoteSignature::of_log(&log.unwrap(), &key.sign(TEXT.as_bytes()).to_bytes());
         SignedNote::new(TEXT.to_owned(), vec![signature]).unwrap()
     }
 
     fn line(seed: u8, text: &str) -> String {
         let (key, public) = keys(seed);
-        let signature = key.sign(&cosignature_signed_bytes(1_700_000_000, text)).to_bytes();
+        let signature = key
+            .sign(&cosignature_signed_bytes(1_700_000_000, text))
+            .to_bytes();
         let of = NoteSignature::of_cosigner(&public, 1_700_000_000, &signature);
         let alone = SignedNote::new(text.to_owned(), vec![of]).unwrap().encode();
         alone.strip_prefix(&format!("{text}\n")).unwrap().to_owned()
     }
 
     fn witness(seed: u8) -> Witness {
-        Witness { key: keys(seed).1, endpoint: "https://witness.example/add-checkpoint".to_owned() }
+        Witness {
+            key: keys(seed).1,
+            endpoint: "https://witness.example/add-checkpoint".to_owned(),
+        }
     }
 
     fn taken(lines: &str) -> bool {
@@ -373,17 +535,30 @@ mod tests {
     #[test]
     fn a_witness_that_rests_is_asked_for_the_first_checkpoint_of_a_successor() {
         let now = Instant::now();
-        let known = WitnessState { size: TreeSize(7), failures: 1, backoff_until: now + BACKOFF_MIN };
-        assert!(known.is_backing_off(TreeSize(8), now) && !known.is_backing_off(TreeSize(8), now + BACKOFF_MIN));
+        let known = WitnessState {
+            size: TreeSize(7),
+            failures: 1,
+            backoff_until: now + BACKOFF_MIN,
+        };
+        assert!(
+            known.is_backing_off(TreeSize(8), now)
+                && !known.is_backing_off(TreeSize(8), now + BACKOFF_MIN)
+        );
         assert!(!known.is_backing_off(TreeSize(proofline_proto::logs::first(1) + 1), now));
     }
 
     #[test]
     fn only_the_line_of_the_witness_own_key_over_this_checkpoint_is_taken() {
         assert!(taken(&line(1, TEXT)));
-        assert!(taken(&(line(2, TEXT) + &line(1, TEXT))), "other lines are left out");
+        assert!(
+            taken(&(line(2, TEXT) + &line(1, TEXT))),
+            "other lines are left out"
+        );
         assert!(!taken(&line(2, TEXT)), "another key");
-        assert!(!taken(&line(1, &TEXT.replace("\n1\n", "\n2\n"))), "another checkpoint");
+        assert!(
+            !taken(&line(1, &TEXT.replace("\n1\n", "\n2\n"))),
+            "another checkpoint"
+        );
         for wrong in ["", "\n", "no line\n", "— witness.example/w1 AAAA\n"] {
             assert!(!taken(wrong), "{wrong:?}");
         }
@@ -391,27 +566,86 @@ mod tests {
 
     #[test]
     fn a_size_is_one_number_on_one_line() {
-        let of = |body: &str| size(&HttpResponse { status: 409, retry_after: None, body: Some(body.to_owned().into()) });
+        let of = |body: &str| {
+            size(&HttpResponse {
+                status: 409,
+                retry_after: None,
+                body: Some(body.to_owned().into()),
+            })
+        };
         assert_eq!(of("7\n"), Some(TreeSize(7)));
-        for wrong in ["", "7", "07\n", "+7\n", "7\n\n", "seven\n", "99999999999999999999999\n"] {
+        for wrong in [
+            "",
+            "7",
+            "07\n",
+            "+7\n",
+            "7\n\n",
+            "seven\n",
+            "99999999999999999999999\n",
+        ] {
             assert_eq!(of(wrong), None, "{wrong:?}");
         }
     }
 
     #[test]
     fn the_configuration_names_each_witness_once_by_a_cosigner_key_and_a_secure_url() {
-        let entry = |seed: u8, url: &str| WitnessEntry { key: keys(seed).1.to_string(), url: url.to_owned() };
+        let entry = |seed: u8, url: &str| WitnessEntry {
+            key: keys(seed).1.to_string(),
+            url: url.to_owned(),
+        };
         let of = |entries: &[WitnessEntry], plaintext| Witness::of(entries, plaintext);
-        let one = of(&[entry(1, "https://witness.example/logs/")], PlaintextPolicy::Refused).unwrap();
-        assert_eq!(one[0].endpoint, "https://witness.example/logs/add-checkpoint");
-        assert!(of(&[entry(1, "http://127.0.0.1:7900")], PlaintextPolicy::Loopback).is_ok());
-        assert!(matches!(of(&[entry(1, "http://127.0.0.1:7900")], PlaintextPolicy::Refused), Err(WitnessError::Url { .. })));
-        assert!(matches!(of(&[entry(1, "http://witness.example")], PlaintextPolicy::Loopback), Err(WitnessError::Url { .. })));
-        let twice = [entry(1, "https://one.example"), entry(1, "https://other.example")];
-        assert!(matches!(of(&twice, PlaintextPolicy::Refused), Err(WitnessError::Twice(_))));
-        let many: Vec<_> = (1..=9).map(|seed| entry(seed, "https://witness.example")).collect();
-        assert!(matches!(of(&many, PlaintextPolicy::Refused), Err(WitnessError::TooMany)));
-        let broken = WitnessEntry { key: "witness.example".to_owned(), url: "https://witness.example".to_owned() };
-        assert!(matches!(of(&[broken], PlaintextPolicy::Refused), Err(WitnessError::Key { .. })));
+        let one = of(
+            &[entry(1, "https://witness.example/logs/")],
+            PlaintextPolicy::Refused,
+        )
+        .unwrap();
+        assert_eq!(
+            one[0].endpoint,
+            "https://witness.example/logs/add-checkpoint"
+        );
+        assert!(
+            of(
+                &[entry(1, "http://127.0.0.1:7900")],
+                PlaintextPolicy::Loopback
+            )
+            .is_ok()
+        );
+        assert!(matches!(
+            of(
+                &[entry(1, "http://127.0.0.1:7900")],
+                PlaintextPolicy::Refused
+            ),
+            Err(WitnessError::Url { .. })
+        ));
+        assert!(matches!(
+            of(
+                &[entry(1, "http://witness.example")],
+                PlaintextPolicy::Loopback
+            ),
+            Err(WitnessError::Url { .. })
+        ));
+        let twice = [
+            entry(1, "https://one.example"),
+            entry(1, "https://other.example"),
+        ];
+        assert!(matches!(
+            of(&twice, PlaintextPolicy::Refused),
+            Err(WitnessError::Twice(_))
+        ));
+        let many: Vec<_> = (1..=9)
+            .map(|seed| entry(seed, "https://witness.example"))
+            .collect();
+        assert!(matches!(
+            of(&many, PlaintextPolicy::Refused),
+            Err(WitnessError::TooMany)
+        ));
+        let broken = WitnessEntry {
+            key: "witness.example".to_owned(),
+            url: "https://witness.example".to_owned(),
+        };
+        assert!(matches!(
+            of(&[broken], PlaintextPolicy::Refused),
+            Err(WitnessError::Key { .. })
+        ));
     }
 }

@@ -12,7 +12,15 @@ use crate::config::ConfigSource;
     name = "proofline-node",
     version,
     about = "One node of a Proofline ledger",
-    after_help = "Example:\n  proofline-node init --config node-1.toml --bootstrap   # once, on each node of a new cluster\n  proofline-node run  --config node-1.toml\n\nExit codes: 0 stopped, 1 failed, 2 usage, 10 storage damaged, 11 storage regressed, 12 data directory of another\nnode or cluster, 13 disk failed, 14 diverged, 15 and 16 untrue state commitment, 17 the log continued without this node.\ndocs/operating/runbook.md says what to do after each."
+    after_help = "Example:\n  \
+                  proofline-node init --config node-1.toml --bootstrap   # once, on each node of a \
+                  new cluster\n  \
+                  proofline-node run  --config node-1.toml\n\n\
+                  Exit codes: 0 stopped, 1 failed, 2 usage, 10 storage damaged, 11 storage \
+                  regressed, 12 data directory of another\n\
+                  node or cluster, 13 disk failed, 14 diverged, 15 and 16 untrue state commitment, \
+                  17 the log continued without this node.\n\
+                  docs/operating/runbook.md says what to do after each."
 )]
 pub struct Cli {
     /// The subcommand.
@@ -28,7 +36,8 @@ pub enum Command {
         /// Which node.
         #[command(flatten)]
         source: ConfigSource,
-        /// Create a new cluster with the members in the configuration, instead of waiting to be added to one
+        /// Create a new cluster with the members in the configuration, instead of waiting to be
+        /// added to one
         #[arg(long)]
         bootstrap: bool,
         /// Then start the node: as a service if systemd has its unit, otherwise in the foreground
@@ -42,12 +51,15 @@ pub enum Command {
         source: ConfigSource,
     },
     /// Serve a log that has ended, read-only and without Raft
-    #[command(after_help = "Example:\n  proofline-node serve-log --config log-0.toml\n\ndocs/operating/end-a-log.md describes the file.")]
+    #[command(after_help = "Example:\n  \
+                            proofline-node serve-log --config log-0.toml\n\n\
+                            docs/operating/end-a-log.md describes the file.")]
     ServeLog {
         /// Configuration file of this server (TOML)
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// Serve without TLS, on loopback addresses only, for development: every caller has every role
+        /// Serve without TLS, on loopback addresses only, for development: every caller has every
+        /// role
         #[arg(long)]
         insecure_loopback: bool,
     },
@@ -65,7 +77,8 @@ pub enum Command {
 /// The two steps of a recovery, and its rehearsal.
 #[derive(Debug, Subcommand)]
 pub enum RecoverCommand {
-    /// Report what would be lost, and write the order for two registrars to sign. The node's log does not change
+    /// Report what would be lost, and write the order for two registrars to sign. The node's log
+    /// does not change
     Plan(RecoverPlanArgs),
     /// Make this node the only member of the next log, by a signed order
     Begin {
@@ -79,8 +92,11 @@ pub enum RecoverCommand {
         #[arg(long)]
         start: bool,
     },
-    /// Restore a backup into a temporary directory, and delete that again. Needs no configuration, signature or connection
-    #[command(after_help = "Example:\n  proofline-node recover rehearse --backup /srv/backup --payload-keys /etc/proofline/backup-keys")]
+    /// Restore a backup into a temporary directory, and delete that again. Needs no configuration,
+    /// signature or connection
+    #[command(after_help = "Example:\n  \
+                      proofline-node recover rehearse --backup /srv/backup --payload-keys \
+                      /etc/proofline/backup-keys")]
     Rehearse(RehearseArgs),
 }
 
@@ -93,7 +109,8 @@ pub struct RehearseArgs {
     /// Restore the payloads too, with the keys that `proofline cluster backup --keys` wrote
     #[arg(long, value_name = "DIR")]
     pub payload_keys: Option<PathBuf>,
-    /// Where to make the temporary directory, which grows as large as a node's [default: $TMPDIR, or /tmp]
+    /// Where to make the temporary directory, which grows as large as a node's [default: $TMPDIR,
+    /// or /tmp]
     #[arg(long, value_name = "DIR")]
     pub temp_dir: Option<PathBuf>,
 }
@@ -104,10 +121,12 @@ pub struct RecoverPlanArgs {
     /// Which node.
     #[command(flatten)]
     pub source: ConfigSource,
-    /// Start from this backup, when no node survived. The configuration is that of a new node, with a new id and key
+    /// Start from this backup, when no node survived. The configuration is that of a new node, with
+    /// a new id and key
     #[arg(long, value_name = "DIR", conflicts_with = "survivor")]
     pub backup: Option<PathBuf>,
-    /// Restore the backup's payloads too, with the keys that `proofline cluster backup --keys` wrote
+    /// Restore the backup's payloads too, with the keys that `proofline cluster backup --keys`
+    /// wrote
     #[arg(long, value_name = "DIR", requires = "backup")]
     pub payload_keys: Option<PathBuf>,
     /// Data directory of another survivor, or a copy of it: only the newest may continue

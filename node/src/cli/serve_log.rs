@@ -43,10 +43,12 @@ struct ServeLogConfig {
     directory: PathBuf,
     /// Tiles from which `directory` is made if it does not exist.
     archive: Option<PathBuf>,
-    /// A backup from which `directory` is made if it does not exist. Unlike tiles, it has the collectors' signatures.
+    /// A backup from which `directory` is made if it does not exist. Unlike tiles, it has the
+    /// collectors' signatures.
     backup: Option<PathBuf>,
     client_listen: SocketAddr,
-    /// `host:port` at which readers reach this server. The nodes tell it to them. Default: `client_listen`, if that names one address.
+    /// `host:port` at which readers reach this server. The nodes tell it to them. Default:
+    /// `client_listen`, if that names one address.
     client_address: Option<String>,
     tiles_listen: Option<SocketAddr>,
     client_tls: Option<TlsPaths>,
@@ -65,57 +67,128 @@ struct NodeAddress {
 ///
 /// # Errors
 /// [`NodeError`] when the configuration cannot be used, or the copy is not the log that it names.
-pub async fn run(config: &Path, insecure_loopback: bool, shutdown: CancellationToken) -> Result<(), NodeError> {
-    let wrong = |problem: &dyn std::fmt::Display| NodeError::Refused(format!("{}: {problem}", config.display()));
-    let file: ServeLogConfig = toml::from_str(&String::from_utf8_lossy(&read(config)?)).map_err(|error| wrong(&error))?;
+pub async fn run(
+    config: &Path,
+    insecure_loopback: bool,
+    shutdown: CancellationToken,
+) -> Result<(), NodeError> {
+    let wrong = |problem: &dyn std::fmt::Display| {
+        NodeError::Refused(format!("{}: {problem}", config.display()))
+    };
+    let file: ServeLogConfig =
+        toml::from_str(&String::from_utf8_lossy(&read(config)?)).map_err(|error| wrong(&error))?;
     let base = config.parent().unwrap_or(Path::new("."));
     let (transport, clients, anybody) = match (insecure_loopback, file.client_tls) {
-        (true, _) => (Transport::Plaintext, Security::Plaintext, Security::Plaintext),
-        (false, None) => return Err(wrong(&"client_tls is missing: add it, or start with --insecure-loopback for development")),
+        (true, _) => (
+            Transport::Plaintext,
+            Security::Plaintext,
+            Security::Plaintext,
+        ),
+        (false, None) => {
+            return Err(wrong(
+                &"client_tls is missing: add it, or start with --insecure-loopback for development",
+            ));
+        }
         (false, Some(paths)) => {
             let own = Arc::new(Credentials::open(paths.below(base))?);
-            (Transport::mutual(Arc::clone(&own))?, Security::Mutual(Arc::clone(&own)), Security::Optional(own))
+            (
+                Transport::mutual(Arc::clone(&own))?,
+                Security::Mutual(Arc::clone(&own)),
+                Security::Optional(own),
+            )
         }
     };
-    let member = |NodeAddress { name, client_address }| Member { name, client_address, ..Member::default() };
+    let member = |NodeAddress {
+                      name,
+                      client_address,
+                  }| Member {
+        name,
+        client_address,
+        ..Member::default()
+    };
     let members = file.nodes.into_iter().map(member).collect();
-    let newest = Arc::new(LiveClusterClient::new(transport, members, config.with_extension("members")).map_err(|error| wrong(&error))?);
+    let newest = Arc::new(
+        LiveClusterClient::new(transport, members, config.with_extension("members"))
+            .map_err(|error| wrong(&error))?,
+    );
     let directory = state_in(&base.join(file.directory), file.log)?;
-    let Some(ends) = shutdown.run_until_cancelled(ends(&newest, file.log)).await else { return Ok(()) };
-    let end =
-        ends.iter().find(|end| logs::log_of(end.size) == file.log).ok_or_else(|| wrong(&format!("log {} has not ended", file.log)))?;
+    let Some(ends) = shutdown.run_until_cancelled(ends(&newest, file.log)).await else {
+        return Ok(());
+    };
+    let end = ends
+        .iter()
+        .find(|end| logs::log_of(end.size) == file.log)
+        .ok_or_else(|| wrong(&format!("log {} has not ended", file.log)))?;
     if !directory.exists() {
         let sizes: Vec<_> = ends.iter().map(|end| end.size).collect();
-        EndedLog::rebuild(&directory, end, file.backup.is_some(), |empty| match (&file.backup, &file.archive) {
-            (Some(backup), _) => Ok(BackupReader::open(&base.join(backup))?.replay(empty, &sizes, || shutdown.is_cancelled())?),
-            (None, Some(archive)) => replay(&base.join(archive), &ends, empty, &shutdown),
-            (None, None) => Err(wrong(&format!("{} does not exist, and no archive or backup is named", directory.display()))),
+        EndedLog::rebuild(&directory, end, file.backup.is_some(), |empty| {
+            match (&file.backup, &file.archive) {
+                (Some(backup), _) => {
+                    Ok(BackupReader::open(&base.join(backup))?
+                        .replay(empty, &sizes, || shutdown.is_cancelled())?)
+                }
+                (None, Some(archive)) => replay(&base.join(archive), &ends, empty, &shutdown),
+                (None, None) => Err(wrong(&format!(
+                    "{} does not exist, and no archive or backup is named",
+                    directory.display()
+                ))),
+            }
         })?;
     }
-    let desk = LogRouter::Archive(Arc::new(ArchivedLogServer::new(EndedLog::open(&directory, end)?, Arc::clone(&newest))));
-    let bind = async |address| TcpListener::bind(address).await.map_err(|source| NodeError::Bind { address, source });
+    let desk = LogRouter::Archive(Arc::new(ArchivedLogServer::new(
+        EndedLog::open(&directory, end)?,
+        Arc::clone(&newest),
+    )));
+    let bind = async |address| {
+        TcpListener::bind(address)
+            .await
+            .map_err(|source| NodeError::Bind { address, source })
+    };
     let tiles = match file.tiles_listen {
-        Some(address) => {
-            Either::Left(listeners::serve_tiles(bind(address).await?, anybody, http::routes_of(desk.clone()), shutdown.clone())?)
-        }
+        Some(address) => Either::Left(listeners::serve_tiles(
+            bind(address).await?,
+            anybody,
+            http::routes_of(desk.clone()),
+            shutdown.clone(),
+        )?),
         None => Either::Right(future::pending()),
     };
-    let (socket, connections) = (bind(file.client_listen).await?, usize::try_from(CLIENT_CONNECTIONS).unwrap_or(usize::MAX));
+    let (socket, connections) = (
+        bind(file.client_listen).await?,
+        usize::try_from(CLIENT_CONNECTIONS).unwrap_or(usize::MAX),
+    );
     let address = socket.local_addr()?;
-    let serving = listeners::serve_public(socket, clients, desk.services(), connections, shutdown.clone())?;
+    let serving = listeners::serve_public(
+        socket,
+        clients,
+        desk.services(),
+        connections,
+        shutdown.clone(),
+    )?;
     tracing::info!(origin = end.origin, entries = logs::within(end.size), clients = %address, "serving");
-    let announced = file.client_address.or_else(|| (!address.ip().is_unspecified()).then(|| address.to_string()));
+    let announced = file
+        .client_address
+        .or_else(|| (!address.ip().is_unspecified()).then(|| address.to_string()));
     if announced.is_none() {
-        tracing::warn!("set client_address, so that readers find this server and the nodes count its copy");
+        tracing::warn!(
+            "set client_address, so that readers find this server and the nodes count its copy"
+        );
     }
-    let server = announced.map(|client_address| v1::LogServer { log: file.log, client_address });
+    let server = announced.map(|client_address| v1::LogServer {
+        log: file.log,
+        client_address,
+    });
     let task = tokio::select! {
         () = shutdown.cancelled() => return Ok(()),
         _ = serving => "client listener",
         _ = tiles => "tile listener",
         () = newest.follow(server.as_ref()) => "cluster follower",
     };
-    if shutdown.is_cancelled() { Ok(()) } else { Err(NodeError::Failed(Failure::TaskEnded { name: task })) }
+    if shutdown.is_cancelled() {
+        Ok(())
+    } else {
+        Err(NodeError::Failed(Failure::TaskEnded { name: task }))
+    }
 }
 
 /// Finds the log's state in a copy.
@@ -123,37 +196,66 @@ fn state_in(copy: &Path, log: u32) -> Result<PathBuf, NodeError> {
     let payloads = copy.join("payloads");
     if payloads.exists() {
         let path = payloads.display();
-        return Err(NodeError::Refused(format!("{path} exists, and no erasure would reach it here: serve a copy of `logs/{log}` alone")));
+        return Err(NodeError::Refused(format!(
+            "{path} exists, and no erasure would reach it here: serve a copy of `logs/{log}` alone"
+        )));
     }
-    Ok(if copy.join("logs").exists() { copy.join(format!("logs/{log}")) } else { copy.to_owned() })
+    Ok(if copy.join("logs").exists() {
+        copy.join(format!("logs/{log}"))
+    } else {
+        copy.to_owned()
+    })
 }
 
 /// Waits until a node says how the logs up to `log` ended.
 async fn ends(newest: &LiveClusterClient, log: u32) -> Vec<v1::Predecessor> {
     loop {
         match newest.logs().await {
-            Ok(listed) => return (0..=log).zip(listed.logs).filter_map(|(_, log)| log.end).collect(),
+            Ok(listed) => {
+                return (0..=log)
+                    .zip(listed.logs)
+                    .filter_map(|(_, log)| log.end)
+                    .collect();
+            }
             Err(status) => tracing::warn!("waiting: {}", status.message()),
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// Derives the state from the first entry of the first log on: a log begins with what the one before it left.
-fn replay(archive: &Path, ends: &[v1::Predecessor], empty: SharedState, shutdown: &CancellationToken) -> Result<SharedState, NodeError> {
-    let diverged = |divergence: Divergence| NodeError::Refused(format!("{}: {divergence}", archive.display()));
+/// Derives the state from the first entry of the first log on: a log begins with what the one
+/// before it left.
+fn replay(
+    archive: &Path,
+    ends: &[v1::Predecessor],
+    empty: SharedState,
+    shutdown: &CancellationToken,
+) -> Result<SharedState, NodeError> {
+    let diverged =
+        |divergence: Divergence| NodeError::Refused(format!("{}: {divergence}", archive.display()));
     let mut replay = Replay::over(empty).map_err(diverged)?;
     for end in ends {
         let (log, entries) = (logs::log_of(end.size), logs::within(end.size));
-        TileArchiveReader::open(archive, log)?.each(logs::first(log)..end.size, |index, entry| {
-            if index.is_multiple_of(LOG_EVERY_ENTRIES) {
-                tracing::info!(log, done = logs::within(index), of = entries, "rebuilding from tiles");
-            }
-            if shutdown.is_cancelled() {
-                return Err(NodeError::Refused("stopped while rebuilding from tiles: the next start begins again".to_owned()));
-            }
-            replay.push(entry).map_err(diverged)
-        })?;
+        TileArchiveReader::open(archive, log)?.each(
+            logs::first(log)..end.size,
+            |index, entry| {
+                if index.is_multiple_of(LOG_EVERY_ENTRIES) {
+                    tracing::info!(
+                        log,
+                        done = logs::within(index),
+                        of = entries,
+                        "rebuilding from tiles"
+                    );
+                }
+                if shutdown.is_cancelled() {
+                    return Err(NodeError::Refused(
+                        "stopped while rebuilding from tiles: the next start begins again"
+                            .to_owned(),
+                    ));
+                }
+                replay.push(entry).map_err(diverged)
+            },
+        )?;
     }
     Ok(replay.finish().map_err(diverged)?.1)
 }

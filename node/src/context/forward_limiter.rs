@@ -6,7 +6,8 @@ use tokio::sync::Semaphore;
 
 /// Bytes waiting to be forwarded, over all streams.
 const BYTES_MAX: usize = 16 << 20;
-/// Timeout for one batch to get its permits, and then to be accepted by the connection to the leader.
+/// Timeout for one batch to get its permits, and then to be accepted by the connection to the
+/// leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The byte budget that forwarded streams share. Clones share it too.
@@ -25,6 +26,10 @@ impl Default for ForwardLimiter {
 
 impl ForwardLimiter {
     pub(crate) fn new(bytes_max: usize, timeout: Duration) -> Self {
-        Self { permits: Arc::new(Semaphore::new(bytes_max)), bytes_max, timeout }
+        Self {
+            permits: Arc::new(Semaphore::new(bytes_max)),
+            bytes_max,
+            timeout,
+        }
     }
 }

@@ -29,7 +29,13 @@ impl LogServers {
     }
 
     pub(crate) fn current(&self) -> Vec<v1::LogServer> {
-        self.unexpired().keys().map(|(log, address)| v1::LogServer { log: *log, client_address: address.clone() }).collect()
+        self.unexpired()
+            .keys()
+            .map(|(log, address)| v1::LogServer {
+                log: *log,
+                client_address: address.clone(),
+            })
+            .collect()
     }
 
     fn unexpired(&self) -> MutexGuard<'_, Announcements> {

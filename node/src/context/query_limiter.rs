@@ -18,7 +18,8 @@ const READS_PER_READER_MAX: usize = 16;
 /// Queries waiting for a commitment to cover them: each holds only its request.
 const WAITING_MAX: usize = 128;
 const WAITING_PER_READER_MAX: usize = 32;
-/// Payload batches in flight to other nodes: each holds its content, even after the upload has returned.
+/// Payload batches in flight to other nodes: each holds its content, even after the upload has
+/// returned.
 const REPLICATIONS_MAX: usize = 256;
 const REPLICATIONS_PER_NODE_MAX: usize = 16;
 
@@ -44,10 +45,16 @@ pub(crate) struct QueryPermit {
 #[derive(Debug, Error)]
 pub(crate) enum QueryLimitError {
     /// All permits are taken.
-    #[error("this node has reached its limit of {places} concurrent queries: retry later, or use another node")]
+    #[error(
+        "this node has reached its limit of {places} concurrent queries: retry later, or use \
+         another node"
+    )]
     Total { places: usize },
     /// The reader has reached its own limit.
-    #[error("this node has reached its limit of {places} concurrent queries for {reader}: retry later, or use another node")]
+    #[error(
+        "this node has reached its limit of {places} concurrent queries for {reader}: retry \
+         later, or use another node"
+    )]
     PerReader { places: usize, reader: String },
 }
 
@@ -70,31 +77,50 @@ impl QueryLimiter {
         Self::of(WAITING_MAX, WAITING_PER_READER_MAX)
     }
 
-    /// Creates the limiter for payload batches on their way to other nodes. Each of those counts as a reader.
+    /// Creates the limiter for payload batches on their way to other nodes. Each of those counts as
+    /// a reader.
     #[must_use]
     pub fn replication() -> Self {
         Self::of(REPLICATIONS_MAX, REPLICATIONS_PER_NODE_MAX)
     }
 
     fn of(limit: usize, limit_per_reader: usize) -> Self {
-        Self { limit, limit_per_reader, permits: Arc::new(Semaphore::new(limit)), readers: Arc::default() }
+        Self {
+            limit,
+            limit_per_reader,
+            permits: Arc::new(Semaphore::new(limit)),
+            readers: Arc::default(),
+        }
     }
 
     pub(crate) fn admit(&self, reader: &str) -> Result<QueryPermit, QueryLimitError> {
-        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| QueryLimitError::Total { places: self.limit })?;
+        let permit = Arc::clone(&self.permits)
+            .try_acquire_owned()
+            .map_err(|_| QueryLimitError::Total { places: self.limit })?;
         let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
         let given = readers.entry(reader.to_owned()).or_default();
         if *given >= self.limit_per_reader {
-            return Err(QueryLimitError::PerReader { places: self.limit_per_reader, reader: reader.to_owned() });
+            return Err(QueryLimitError::PerReader {
+                places: self.limit_per_reader,
+                reader: reader.to_owned(),
+            });
         }
         *given += 1;
-        Ok(QueryPermit { reader: reader.to_owned(), limiter: self.clone(), _permit: permit })
+        Ok(QueryPermit {
+            reader: reader.to_owned(),
+            limiter: self.clone(),
+            _permit: permit,
+        })
     }
 }
 
 impl Drop for QueryPermit {
     fn drop(&mut self) {
-        let mut readers = self.limiter.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self
+            .limiter
+            .readers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if let Some(given) = readers.get_mut(&self.reader) {
             *given -= 1;
             if *given == 0 {

@@ -18,7 +18,11 @@ pub struct RecentReaderCache(Arc<Mutex<BTreeMap<(String, String), Instant>>>);
 impl RecentReaderCache {
     /// Returns whether a reader was seen recently with this purpose.
     pub(crate) fn knows(&self, reading: &(String, String)) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(reading).is_some_and(|at| at.elapsed() < CACHE_TTL)
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(reading)
+            .is_some_and(|at| at.elapsed() < CACHE_TTL)
     }
 
     /// Caches a reader, and returns whether it was absent.

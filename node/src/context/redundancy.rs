@@ -10,23 +10,62 @@ use crate::time::unix_ns;
 
 impl NodeContext {
     /// `others` are the statuses of the other members that respond. Blocks on disk I/O.
-    pub(crate) fn redundancy(&self, others: &[v1::NodeStatus]) -> Result<v1::Redundancy, StoreFault> {
+    pub(crate) fn redundancy(
+        &self,
+        others: &[v1::NodeStatus],
+    ) -> Result<v1::Redundancy, StoreFault> {
         let state = self.state.view();
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let operators = listing::operators(&*state, "", usize::MAX)?;
-        let active = || operators.iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.operator.as_ref());
-        let keys = |role: OperatorRole| count(active().filter(|key| key.roles.contains(&role.into())).count());
+        let active = || {
+            operators
+                .iter()
+                .filter(|it| it.revoked_at_index == 0)
+                .filter_map(|it| it.operator.as_ref())
+        };
+        let keys = |role: OperatorRole| {
+            count(
+                active()
+                    .filter(|key| key.roles.contains(&role.into()))
+                    .count(),
+            )
+        };
         let grants = listing::grants(&*state, &[], usize::MAX)?.0;
-        let submits = |grant: &&v1::RoleGrant| grant.tenant_id == "*" && matches!(grant.role(), Role::Operator | Role::Responder);
-        let administrators: BTreeSet<_> = grants.iter().filter(submits).map(|grant| &grant.spiffe_id).collect();
+        let submits = |grant: &&v1::RoleGrant| {
+            grant.tenant_id == "*" && matches!(grant.role(), Role::Operator | Role::Responder)
+        };
+        let administrators: BTreeSet<_> = grants
+            .iter()
+            .filter(submits)
+            .map(|grant| &grant.spiffe_id)
+            .collect();
 
-        let (own, servers) = (self.state.ended().before(state.log()), self.log_servers.current());
-        let own_name = self.peers.members().remove(&self.peers.node_id()).map(|member| member.name);
+        let (own, servers) = (
+            self.state.ended().before(state.log()),
+            self.log_servers.current(),
+        );
+        let own_name = self
+            .peers
+            .members()
+            .remove(&self.peers.node_id())
+            .map(|member| member.name);
         let copies = |log| {
-            let keepers = others.iter().filter(|node| node.ended_logs.contains(&log)).map(|node| node.name.clone());
-            let nodes: BTreeSet<_> = keepers.chain(own_name.clone().filter(|_| own.contains(&log))).collect();
-            let servers = servers.iter().filter(|server| server.log == log).map(|server| server.client_address.clone());
-            v1::EndedLogCopies { log, nodes: nodes.into_iter().collect(), servers: servers.collect() }
+            let keepers = others
+                .iter()
+                .filter(|node| node.ended_logs.contains(&log))
+                .map(|node| node.name.clone());
+            let nodes: BTreeSet<_> = keepers
+                .chain(own_name.clone().filter(|_| own.contains(&log)))
+                .collect();
+            let servers = servers
+                .iter()
+                .filter(|server| server.log == log)
+                .map(|server| server.client_address.clone());
+            v1::EndedLogCopies {
+                log,
+                nodes: nodes.into_iter().collect(),
+                servers: servers.collect(),
+            }
         };
         Ok(v1::Redundancy {
             registrars: keys(OperatorRole::Registrar),
@@ -40,12 +79,25 @@ impl NodeContext {
 
     /// Returns the statuses of the other members from the last round of probes.
     pub(crate) fn probed_members(&self) -> Vec<v1::NodeStatus> {
-        self.neighbours.borrow().responses.values().filter_map(|probe| probe.response.status.clone()).collect()
+        self.neighbours
+            .borrow()
+            .responses
+            .values()
+            .filter_map(|probe| probe.response.status.clone())
+            .collect()
     }
 
-    /// A time in the future is ignored: a node whose clock once jumped must not hide that backups have stopped.
+    /// A time in the future is ignored: a node whose clock once jumped must not hide that backups
+    /// have stopped.
     pub(crate) fn last_backup_among(&self, others: &[v1::NodeStatus]) -> u64 {
-        let (times, now) = (others.iter().map(|node| node.last_backup_unix_ns), unix_ns());
-        times.chain([self.last_backup.unix_ns()]).filter(|time| *time <= now).max().unwrap_or(0)
+        let (times, now) = (
+            others.iter().map(|node| node.last_backup_unix_ns),
+            unix_ns(),
+        );
+        times
+            .chain([self.last_backup.unix_ns()])
+            .filter(|time| *time <= now)
+            .max()
+            .unwrap_or(0)
     }
 }

@@ -10,14 +10,22 @@ use proofline_proto::v1::{self, HealthEffect, HealthProblem, NodeRole};
 
 use super::NodeContext;
 use crate::{
-    health::{self, APPLY_TIMEOUT, CHECKPOINT_TIMEOUT, COSIGN_TIMEOUT, ProblemKind, ProgressSample, Vitals},
+    health::{
+        self, APPLY_TIMEOUT, CHECKPOINT_TIMEOUT, COSIGN_TIMEOUT, ProblemKind, ProgressSample,
+        Vitals,
+    },
     schedule::Cadence,
     time,
 };
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Every start and every election has these for a moment, and Raft's own lines say more.
-const UNLOGGED: [ProblemKind; 4] = [ProblemKind::ClockSkew, ProblemKind::NoLeader, ProblemKind::NoQuorum, ProblemKind::NoGenesis];
+const UNLOGGED: [ProblemKind; 4] = [
+    ProblemKind::ClockSkew,
+    ProblemKind::NoLeader,
+    ProblemKind::NoQuorum,
+    ProblemKind::NoGenesis,
+];
 
 impl NodeContext {
     /// Returns what is wrong with this node now.
@@ -30,10 +38,16 @@ impl NodeContext {
         health::obstacle(&self.problems()).map_or(Ok(()), |problem| Err(problem.message.clone()))
     }
 
-    /// Returns how many more of these nodes may fail. None may while the registered nodes are unknown.
+    /// Returns how many more of these nodes may fail. None may while the registered nodes are
+    /// unknown.
     pub(crate) fn failure_tolerance(&self, nodes: &[v1::NodeStatus]) -> u32 {
-        let Ok(registered) = cosigners(&*self.state.view()) else { return 0 };
-        let (voters, registered) = (self.peers.voters().into_iter().collect(), registered.iter().map(|node| node.node_id).collect());
+        let Ok(registered) = cosigners(&*self.state.view()) else {
+            return 0;
+        };
+        let (voters, registered) = (
+            self.peers.voters().into_iter().collect(),
+            registered.iter().map(|node| node.node_id).collect(),
+        );
         health::failure_tolerance(nodes, &voters, &registered)
     }
 
@@ -42,16 +56,34 @@ impl NodeContext {
         let (mut previous, mut logged) = (BTreeSet::new(), BTreeSet::new());
         loop {
             let size = self.progress.borrow().tree_size;
-            let size_to_publish = if publishing == Cadence::Periodic { size } else { TreeSize(0) };
-            self.progress_history.push(Instant::now(), ProgressSample { cluster_applied: self.cluster_applied(), size, size_to_publish });
+            let size_to_publish = if publishing == Cadence::Periodic {
+                size
+            } else {
+                TreeSize(0)
+            };
+            self.progress_history.push(
+                Instant::now(),
+                ProgressSample {
+                    cluster_applied: self.cluster_applied(),
+                    size,
+                    size_to_publish,
+                },
+            );
 
             let mut problems = self.problems();
             problems.retain(|problem| UNLOGGED.iter().all(|kind| kind.name() != problem.kind));
-            let kinds: BTreeSet<String> = problems.iter().map(|problem| problem.kind.clone()).collect();
+            let kinds: BTreeSet<String> = problems
+                .iter()
+                .map(|problem| problem.kind.clone())
+                .collect();
 
-            for problem in problems.iter().filter(|problem| previous.contains(&problem.kind) && logged.insert(problem.kind.clone())) {
+            for problem in problems.iter().filter(|problem| {
+                previous.contains(&problem.kind) && logged.insert(problem.kind.clone())
+            }) {
                 match problem.effect() {
-                    HealthEffect::Degraded => tracing::error!(problem = problem.kind, "{}", problem.message),
+                    HealthEffect::Degraded => {
+                        tracing::error!(problem = problem.kind, "{}", problem.message)
+                    }
                     _ => tracing::warn!(problem = problem.kind, "{}", problem.message),
                 }
             }
@@ -65,13 +97,18 @@ impl NodeContext {
     }
 
     fn vitals(&self) -> Vitals {
-        let (now, progress, members) = (Instant::now(), *self.progress.borrow(), self.peers.members());
+        let (now, progress, members) = (
+            Instant::now(),
+            *self.progress.borrow(),
+            self.peers.members(),
+        );
         let earlier = |age| self.progress_history.before(now, age);
         let applied = progress.applied.map_or(0, |index| index.0);
 
         // A node that has just started must first verify what it has.
-        let size_to_cosign =
-            earlier(COSIGN_TIMEOUT).or_else(|| self.progress_history.oldest()).map_or(progress.tree_size, |sample| sample.size);
+        let size_to_cosign = earlier(COSIGN_TIMEOUT)
+            .or_else(|| self.progress_history.oldest())
+            .map_or(progress.tree_size, |sample| sample.size);
         let vault = self.payloads.vault();
 
         Vitals {
@@ -80,10 +117,20 @@ impl NodeContext {
             leadership: *self.leadership.borrow(),
             clock: self.clock.borrow().now(),
             disk: self.disk.state(),
-            overdue_entries: earlier(APPLY_TIMEOUT).map_or(0, |sample| sample.cluster_applied.saturating_sub(applied)),
-            cosign_obstacle: self.cosigner.check_ready(size_to_cosign).err().map(|error| error.to_string()),
-            published: self.published.borrow().as_ref().map_or(TreeSize(0), |published| published.size),
-            due_size: earlier(CHECKPOINT_TIMEOUT).map_or(TreeSize(0), |sample| sample.size_to_publish),
+            overdue_entries: earlier(APPLY_TIMEOUT)
+                .map_or(0, |sample| sample.cluster_applied.saturating_sub(applied)),
+            cosign_obstacle: self
+                .cosigner
+                .check_ready(size_to_cosign)
+                .err()
+                .map(|error| error.to_string()),
+            published: self
+                .published
+                .borrow()
+                .as_ref()
+                .map_or(TreeSize(0), |published| published.size),
+            due_size: earlier(CHECKPOINT_TIMEOUT)
+                .map_or(TreeSize(0), |sample| sample.size_to_publish),
             held_step_ns: time::held_step_ns(),
             committed_ahead_ns: i128::from(progress.last_committed.0) - i128::from(time::unix_ns()),
             damaged_payloads: self.payloads.damaged(),
@@ -92,13 +139,22 @@ impl NodeContext {
         }
     }
 
-    /// Returns the Raft index that the leader or a majority of the voters has applied. One follower's claim does not count.
+    /// Returns the Raft index that the leader or a majority of the voters has applied. One
+    /// follower's claim does not count.
     fn cluster_applied(&self) -> u64 {
         let (voters, mut others) = (self.peers.voters(), self.probed_members());
         others.retain(|node| voters.contains(&node.node_id));
         others.sort_by_key(|node| std::cmp::Reverse(node.applied_log_index));
 
-        let (majority, leader) = (others.get(voters.len() / 2), others.iter().find(|node| node.role() == NodeRole::Leader));
-        majority.into_iter().chain(leader).map(|node| node.applied_log_index).max().unwrap_or(0)
+        let (majority, leader) = (
+            others.get(voters.len() / 2),
+            others.iter().find(|node| node.role() == NodeRole::Leader),
+        );
+        majority
+            .into_iter()
+            .chain(leader)
+            .map(|node| node.applied_log_index)
+            .max()
+            .unwrap_or(0)
     }
 }

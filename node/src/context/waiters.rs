@@ -1,4 +1,5 @@
-//! Tracks whether callers wait for this node to apply an entry. If so, the leader must notify it of each commit at once.
+//! Tracks whether callers wait for this node to apply an entry. If so, the leader must notify it of
+//! each commit at once.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -20,7 +21,10 @@ impl ApplyWaiters {
     }
 
     pub(crate) fn are_expected(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|last| last.elapsed() < EXPECTED_FOR)
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_some_and(|last| last.elapsed() < EXPECTED_FOR)
     }
 }
 

@@ -39,8 +39,13 @@ impl DiskProbe {
         loop {
             self.lock().begun = Some(Instant::now());
             let path = data_dir.join(FILE);
-            let written = tokio::task::spawn_blocking(move || write(&path)).await.unwrap_or_else(|error| Err(error.into()));
-            *self.lock() = ProbeState { begun: None, error: written.err().map(|error| error.to_string()) };
+            let written = tokio::task::spawn_blocking(move || write(&path))
+                .await
+                .unwrap_or_else(|error| Err(error.into()));
+            *self.lock() = ProbeState {
+                begun: None,
+                error: written.err().map(|error| error.to_string()),
+            };
 
             tokio::time::sleep(INTERVAL).await;
         }
@@ -48,8 +53,12 @@ impl DiskProbe {
 
     pub(crate) fn state(&self) -> DiskState {
         match &*self.lock() {
-            ProbeState { error: Some(error), .. } => DiskState::Failed(error.clone()),
-            ProbeState { begun: Some(begun), .. } => DiskState::Syncing(begun.elapsed()),
+            ProbeState {
+                error: Some(error), ..
+            } => DiskState::Failed(error.clone()),
+            ProbeState {
+                begun: Some(begun), ..
+            } => DiskState::Syncing(begun.elapsed()),
             ProbeState { .. } => DiskState::Idle,
         }
     }
@@ -61,7 +70,11 @@ impl DiskProbe {
 
 /// Overwrites in place, so that it needs no free space after the first time.
 fn write(path: &Path) -> io::Result<()> {
-    let file = File::options().write(true).create(true).truncate(false).open(path)?;
+    let file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
     file.write_all_at(b"The node rewrites this file to test its disk.\n", 0)?;
     file.sync_data()
 }

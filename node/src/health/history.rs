@@ -29,14 +29,20 @@ impl ProgressHistory {
     pub(crate) fn push(&self, now: Instant, sample: ProgressSample) {
         let mut samples = self.lock();
         samples.push_back((now, sample));
-        while samples.get(1).is_some_and(|(at, _)| now.duration_since(*at) >= CHECKPOINT_TIMEOUT) {
+        while samples
+            .get(1)
+            .is_some_and(|(at, _)| now.duration_since(*at) >= CHECKPOINT_TIMEOUT)
+        {
             samples.pop_front();
         }
     }
 
     /// Returns the newest sample of at least this age.
     pub(crate) fn before(&self, now: Instant, age: Duration) -> Option<ProgressSample> {
-        self.lock().iter().rfind(|(at, _)| now.duration_since(*at) >= age).map(|(_, sample)| *sample)
+        self.lock()
+            .iter()
+            .rfind(|(at, _)| now.duration_since(*at) >= age)
+            .map(|(_, sample)| *sample)
     }
 
     pub(crate) fn oldest(&self) -> Option<ProgressSample> {
@@ -56,14 +62,32 @@ mod tests {
     fn the_history_reaches_back_as_far_as_the_longest_timeout() {
         let (history, start) = (ProgressHistory::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        let applied = |now, age| history.before(at(now), Duration::from_secs(age)).map(|sample| sample.cluster_applied);
-        let push =
-            |second| history.push(at(second), ProgressSample { cluster_applied: second, size: TreeSize(0), size_to_publish: TreeSize(0) });
+        let applied = |now, age| {
+            history
+                .before(at(now), Duration::from_secs(age))
+                .map(|sample| sample.cluster_applied)
+        };
+        let push = |second| {
+            history.push(
+                at(second),
+                ProgressSample {
+                    cluster_applied: second,
+                    size: TreeSize(0),
+                    size_to_publish: TreeSize(0),
+                },
+            )
+        };
 
         (0..4).for_each(push);
         assert_eq!((applied(4, 5), applied(7, 5)), (None, Some(2)));
 
         (4..=100).for_each(push);
-        assert_eq!((applied(100, 30), history.oldest().map(|sample| sample.cluster_applied)), (Some(70), Some(70)));
+        assert_eq!(
+            (
+                applied(100, 30),
+                history.oldest().map(|sample| sample.cluster_applied)
+            ),
+            (Some(70), Some(70))
+        );
     }
 }

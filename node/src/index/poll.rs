@@ -1,8 +1,8 @@
 //! Polls the voters about a commitment before it is proposed.
 //!
-//! A false commitment in the log permanently stops every node that detects it, because it is read again at each start. So a leader polls
-//! first, and proposes only what more than half of the voters computed too. A leader that computed wrongly stops alone, and nothing false
-//! is committed.
+//! A false commitment in the log permanently stops every node that detects it, because it is read
+//! again at each start. So a leader polls first, and proposes only what more than half of the
+//! voters computed too. A leader that computed wrongly stops alone, and nothing false is committed.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,7 +28,10 @@ pub trait Voters: Send + Sync {
 
 impl Voters for Peers {
     fn others(&self) -> Vec<u64> {
-        self.voters().into_iter().filter(|id| *id != self.node_id()).collect()
+        self.voters()
+            .into_iter()
+            .filter(|id| *id != self.node_id())
+            .collect()
     }
 
     fn ask(&self, voter: u64, commitment: StateCommitment) -> BoxFuture<'_, Option<Opinion>> {
@@ -36,7 +39,11 @@ impl Voters for Peers {
             match self.check_commitment(voter, commitment).await {
                 Ok(opinion) => Some(opinion),
                 Err(status) => {
-                    tracing::debug!(voter, reason = status.message(), "no opinion about a state commitment");
+                    tracing::debug!(
+                        voter,
+                        reason = status.message(),
+                        "no opinion about a state commitment"
+                    );
                     None
                 }
             }
@@ -59,12 +66,23 @@ pub(super) enum PollResult {
 pub(super) async fn poll_voters(voters: &dyn Voters, commitment: &StateCommitment) -> PollResult {
     let others = voters.others();
     let majority = others.len().div_ceil(2) + 1;
-    let one = async |voter| (voter, tokio::time::timeout(CHECK_TIMEOUT, voters.ask(voter, commitment.clone())).await.ok().flatten());
+    let one = async |voter| {
+        (
+            voter,
+            tokio::time::timeout(CHECK_TIMEOUT, voters.ask(voter, commitment.clone()))
+                .await
+                .ok()
+                .flatten(),
+        )
+    };
     let mut answers: FuturesUnordered<_> = others.iter().map(|voter| one(*voter)).collect();
     let mut given: BTreeMap<u64, Opinion> = BTreeMap::new();
     loop {
         let same = given.values().filter(|it| **it == Opinion::Same).count() + 1;
-        let other = given.values().filter(|it| matches!(it, Opinion::OtherMap | Opinion::OtherState)).count();
+        let other = given
+            .values()
+            .filter(|it| matches!(it, Opinion::OtherMap | Opinion::OtherState))
+            .count();
         if same >= majority {
             return PollResult::Shared;
         }
@@ -75,7 +93,11 @@ pub(super) async fn poll_voters(voters: &dyn Voters, commitment: &StateCommitmen
             Some((voter, opinion)) => given.extend(opinion.map(|opinion| (voter, opinion))),
             None => {
                 if other > 0 {
-                    tracing::error!(?given, size = commitment.size, "the voters do not agree on the state; no state commitment is made");
+                    tracing::error!(
+                        ?given,
+                        size = commitment.size,
+                        "the voters do not agree on the state; no state commitment is made"
+                    );
                 }
                 return PollResult::Open;
             }
@@ -99,18 +121,36 @@ pub struct CommitmentChecker {
 impl CommitmentChecker {
     /// Creates the handle and the receiving end of its queue.
     #[must_use]
-    pub fn new(progress: watch::Receiver<Progress>) -> (Self, mpsc::Receiver<CommitmentCheckRequest>) {
+    pub fn new(
+        progress: watch::Receiver<Progress>,
+    ) -> (Self, mpsc::Receiver<CommitmentCheckRequest>) {
         let (questions, asked) = mpsc::channel(QUEUE_CAPACITY);
-        (Self { requests: questions, progress }, asked)
+        (
+            Self {
+                requests: questions,
+                progress,
+            },
+            asked,
+        )
     }
 
     /// Returns this node's opinion; none while it has none.
     pub async fn opinion(&self, commitment: StateCommitment) -> Option<Opinion> {
         let mut progress = self.progress.clone();
         let reached = progress.wait_for(|seen| seen.tree_size >= TreeSize(commitment.size));
-        drop(tokio::time::timeout(CHECK_TIMEOUT, reached).await.ok()?.ok()?);
+        drop(
+            tokio::time::timeout(CHECK_TIMEOUT, reached)
+                .await
+                .ok()?
+                .ok()?,
+        );
         let (reply, answer) = oneshot::channel();
-        self.requests.try_send(CommitmentCheckRequest { commitment, reply }).ok()?;
-        answer.await.ok().filter(|opinion| *opinion != Opinion::Unspecified)
+        self.requests
+            .try_send(CommitmentCheckRequest { commitment, reply })
+            .ok()?;
+        answer
+            .await
+            .ok()
+            .filter(|opinion| *opinion != Opinion::Unspecified)
     }
 }

@@ -1,11 +1,15 @@
-//! The indexing itself, off the async threads, in short steps so that shutdown does not wait for the end.
+//! The indexing itself, off the async threads, in short steps so that shutdown does not wait for
+//! the end.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use proofline_ledger::{CommitmentAt, EntryIndex, Hash, KeyIndex, RecentKeys, TreeSize, confirmed_commitment, listing, next_commitment};
+use proofline_ledger::{
+    CommitmentAt, EntryIndex, Hash, KeyIndex, RecentKeys, TreeSize, confirmed_commitment, listing,
+    next_commitment,
+};
 use proofline_proto::{peer::Opinion, v1::StateCommitment};
 use tokio_util::sync::CancellationToken;
 
@@ -17,19 +21,23 @@ use crate::{
 
 /// Limit on buffered rows; beyond it they are flushed early.
 const BUFFERED_BYTES_MAX: usize = 48 << 20;
-/// Limit on verified commitments whose rows are only in memory. A node that catches up verifies many in a row, and a restart repeats these.
+/// Limit on verified commitments whose rows are only in memory. A node that catches up verifies
+/// many in a row, and a restart repeats these.
 const UNWRITTEN_MAX: u32 = 128;
 /// How often such a node logs its progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Limit on the entries waiting for a commitment. A larger backlog is indexed on every node before one is proposed: otherwise nothing could
-/// be published while the followers compute what took the leader minutes.
+/// Limit on the entries waiting for a commitment. A larger backlog is indexed on every node before
+/// one is proposed: otherwise nothing could be published while the followers compute what took the
+/// leader minutes.
 const BACKLOG_MAX: u64 = 200_000;
-/// Entries of a backlog that are left for the commitment, so that it is not older than the flushed rows.
+/// Entries of a backlog that are left for the commitment, so that it is not older than the flushed
+/// rows.
 const LEFT: u64 = 100_000;
 /// Entries between two deadline checks.
 const STEP: u64 = 20_000;
-/// Entries without keys after which the same map is committed again: a query must scan the entries that no commitment covers.
+/// Entries without keys after which the same map is committed again: a query must scan the entries
+/// that no commitment covers.
 const KEYLESS_MAX: u64 = 1_000;
 /// How long a node indexes a backlog without checking for commitments.
 const BACKLOG_TIME_SLICE: Duration = Duration::from_secs(5);
@@ -60,13 +68,28 @@ pub(super) struct IndexWorker {
 }
 
 impl IndexWorker {
-    /// Opens the index stored in the state. Index rows from a snapshot were discarded at installation.
-    pub(super) fn open(state: &StateStore, keys: &RecentKeys, progress: Progress) -> Result<Self, IndexerError> {
+    /// Opens the index stored in the state. Index rows from a snapshot were discarded at
+    /// installation.
+    pub(super) fn open(
+        state: &StateStore,
+        keys: &RecentKeys,
+        progress: Progress,
+    ) -> Result<Self, IndexerError> {
         let state = state.view();
         let (index, confirmed) = (KeyIndex::open(&*state)?, confirmed_commitment(&*state)?);
-        // Rows that refer to it were written after it: as its map, or as an early flush towards the next one.
+        // Rows that refer to it were written after it: as its map, or as an early flush towards the
+        // next one.
         let written = confirmed.map(|of| of.index);
-        Ok(Self { state, taken: progress.taken, keys: keys.clone(), index, confirmed, written, unwritten: 0, logged_at: Instant::now() })
+        Ok(Self {
+            state,
+            taken: progress.taken,
+            keys: keys.clone(),
+            index,
+            confirmed,
+            written,
+            unwritten: 0,
+            logged_at: Instant::now(),
+        })
     }
 
     pub(super) fn taken(&self) -> TreeSize {
@@ -82,8 +105,14 @@ impl IndexWorker {
     }
 
     pub(super) fn confirmed(&self) -> ConfirmedCommitment {
-        let size = self.confirmed.map_or(self.index.size().start(), |of| of.size);
-        ConfirmedCommitment { taken: self.taken, through: self.confirmed.map(|of| of.index), size }
+        let size = self
+            .confirmed
+            .map_or(self.index.size().start(), |of| of.size);
+        ConfirmedCommitment {
+            taken: self.taken,
+            through: self.confirmed.map(|of| of.index),
+            size,
+        }
     }
 
     /// Returns whether the backlog in a log of `size` entries is too large for one commitment.
@@ -91,9 +120,17 @@ impl IndexWorker {
         size.log() == self.log() && size.0.saturating_sub(self.index.size().0) > BACKLOG_MAX
     }
 
-    /// Indexes towards the end of a log of `size` entries for a while, and leaves the newest to the next commitment.
-    pub(super) async fn index_backlog(mut self, size: TreeSize, shutdown: CancellationToken) -> Result<Self, IndexerError> {
-        let (to, until) = (size.0.saturating_sub(LEFT), Instant::now() + BACKLOG_TIME_SLICE);
+    /// Indexes towards the end of a log of `size` entries for a while, and leaves the newest to the
+    /// next commitment.
+    pub(super) async fn index_backlog(
+        mut self,
+        size: TreeSize,
+        shutdown: CancellationToken,
+    ) -> Result<Self, IndexerError> {
+        let (to, until) = (
+            size.0.saturating_sub(LEFT),
+            Instant::now() + BACKLOG_TIME_SLICE,
+        );
         let blocking = tokio::task::spawn_blocking(move || {
             while self.index.size().0 < to && Instant::now() < until {
                 let step = TreeSize(to.min(self.index.size().0 + STEP));
@@ -115,7 +152,9 @@ impl IndexWorker {
         shutdown: CancellationToken,
     ) -> Result<(ConfirmOutcome, Self), IndexerError> {
         let from = EntryIndex(self.confirmed.map_or(0, |of| of.index.0 + 1));
-        let Some(next) = next_commitment(&*self.state, from)? else { return Ok((ConfirmOutcome::Nothing, self)) };
+        let Some(next) = next_commitment(&*self.state, from)? else {
+            return Ok((ConfirmOutcome::Nothing, self));
+        };
         let blocking = tokio::task::spawn_blocking(move || {
             let found = self.confirm(next, &states, &shutdown)?;
             Ok((found, self))
@@ -123,10 +162,28 @@ impl IndexWorker {
         blocking.await.map_err(|_| IndexerError::Interrupted)?
     }
 
-    fn confirm(&mut self, next: CommitmentAt, states: &KnownStates, shutdown: &CancellationToken) -> Result<ConfirmOutcome, IndexerError> {
-        let CommitmentAt { index: commitment, size, map_root, state_digest } = next;
-        if let Some(computed) = states.digest_at(size).filter(|computed| *computed != state_digest) {
-            return Err(IndexerError::State { commitment, size, claimed: state_digest, computed });
+    fn confirm(
+        &mut self,
+        next: CommitmentAt,
+        states: &KnownStates,
+        shutdown: &CancellationToken,
+    ) -> Result<ConfirmOutcome, IndexerError> {
+        let CommitmentAt {
+            index: commitment,
+            size,
+            map_root,
+            state_digest,
+        } = next;
+        if let Some(computed) = states
+            .digest_at(size)
+            .filter(|computed| *computed != state_digest)
+        {
+            return Err(IndexerError::State {
+                commitment,
+                size,
+                claimed: state_digest,
+                computed,
+            });
         }
         let began = Instant::now();
         if !self.reach(size, shutdown)? {
@@ -134,10 +191,16 @@ impl IndexWorker {
         }
         let computed = self.index.root();
         if computed != map_root {
-            return Err(IndexerError::Map { commitment, size, claimed: map_root, computed });
+            return Err(IndexerError::Map {
+                commitment,
+                size,
+                claimed: map_root,
+                computed,
+            });
         }
         tracing::debug!(%commitment, %size, keys = self.index.keys(), took = ?began.elapsed(), "computed a state commitment again");
-        // Before `next` counts as confirmed, so that no query is served from a map that may be old or unpublished.
+        // Before `next` counts as confirmed, so that no query is served from a map that may be old
+        // or unpublished.
         self.unwritten += 1;
         self.write_held()?;
         self.confirmed = Some(next);
@@ -145,9 +208,14 @@ impl IndexWorker {
     }
 
     /// Moves the index forwards or backwards to `size`. Returns whether it got there.
-    fn reach(&mut self, size: TreeSize, shutdown: &CancellationToken) -> Result<bool, IndexerError> {
+    fn reach(
+        &mut self,
+        size: TreeSize,
+        shutdown: &CancellationToken,
+    ) -> Result<bool, IndexerError> {
         if size < self.index.stored() {
-            // Another leader committed to less than this node flushed early: rebuild, which is rare and only costs time.
+            // Another leader committed to less than this node flushed early: rebuild, which is rare
+            // and only costs time.
             self.state.forget_own()?;
         }
         if size < self.index.size() {
@@ -165,7 +233,8 @@ impl IndexWorker {
         Ok(true)
     }
 
-    /// Flushes the buffered rows when they exceed a limit, although they are not the map of a confirmed commitment.
+    /// Flushes the buffered rows when they exceed a limit, although they are not the map of a
+    /// confirmed commitment.
     fn write_held(&mut self) -> Result<(), IndexerError> {
         if self.index.held_bytes() <= BUFFERED_BYTES_MAX && self.unwritten < UNWRITTEN_MAX {
             return Ok(());
@@ -179,15 +248,27 @@ impl IndexWorker {
 
     fn write(&mut self) -> Result<(), IndexerError> {
         self.unwritten = 0;
-        Ok(self.state.write_own(self.index.take_changes(self.confirmed.map(|of| of.index)))?)
+        Ok(self
+            .state
+            .write_own(self.index.take_changes(self.confirmed.map(|of| of.index)))?)
     }
 
-    /// Writes the map of the newest confirmed commitment, when the index is at it and a checkpoint of `covered` entries shows it.
+    /// Writes the map of the newest confirmed commitment, when the index is at it and a checkpoint
+    /// of `covered` entries shows it.
     ///
-    /// On return: queries by key are served from it. The write is atomic. Returns whether there was something to write.
-    pub(super) async fn write_covered(mut self, covered: TreeSize) -> Result<(bool, Self), IndexerError> {
-        let servable = self.confirmed.filter(|commitment| commitment.size == self.index.size() && commitment.index.0 < covered.0);
-        let Some(commitment) = servable.filter(|commitment| self.written != Some(commitment.index)) else { return Ok((false, self)) };
+    /// On return: queries by key are served from it. The write is atomic. Returns whether there was
+    /// something to write.
+    pub(super) async fn write_covered(
+        mut self,
+        covered: TreeSize,
+    ) -> Result<(bool, Self), IndexerError> {
+        let servable = self.confirmed.filter(|commitment| {
+            commitment.size == self.index.size() && commitment.index.0 < covered.0
+        });
+        let Some(commitment) = servable.filter(|commitment| self.written != Some(commitment.index))
+        else {
+            return Ok((false, self));
+        };
         let blocking = tokio::task::spawn_blocking(move || {
             self.write()?;
             self.written = Some(commitment.index);
@@ -196,12 +277,19 @@ impl IndexWorker {
         blocking.await.map_err(|_| IndexerError::Interrupted)?
     }
 
-    /// Returns whether a commitment of `size` may follow, when the newest checkpoint has `covered` entries.
+    /// Returns whether a commitment of `size` may follow, when the newest checkpoint has `covered`
+    /// entries.
     pub(super) fn may_propose(&self, size: TreeSize, covered: TreeSize) -> bool {
-        // A map that the index passed before it was covered is never written: the next one replaces it.
-        let is_done = |of: CommitmentAt| self.written == Some(of.index) || self.index.size() > of.size;
-        let is_covered = self.confirmed.is_none_or(|of| of.index.0 < covered.0 && is_done(of));
-        is_covered && size > self.confirmed.map_or(TreeSize(0), |of| of.size) && size >= self.index.size()
+        // A map that the index passed before it was covered is never written: the next one replaces
+        // it.
+        let is_done =
+            |of: CommitmentAt| self.written == Some(of.index) || self.index.size() > of.size;
+        let is_covered = self
+            .confirmed
+            .is_none_or(|of| of.index.0 < covered.0 && is_done(of));
+        is_covered
+            && size > self.confirmed.map_or(TreeSize(0), |of| of.size)
+            && size >= self.index.size()
     }
 
     /// Checks another node's proposed commitment, if this node can still compute it.
@@ -212,10 +300,17 @@ impl IndexWorker {
         shutdown: CancellationToken,
     ) -> Result<(Opinion, Self), IndexerError> {
         let size = TreeSize(commitment.size);
-        // Advancing past an unwritten map would lose it, and queries would be served from an older one.
-        let is_unwritten = self.confirmed.is_some_and(|of| of.size == self.index.size() && self.written != Some(of.index));
-        let known = states.digest_at(size).filter(|_| size.log() == self.log() && size >= self.index.size() && !is_unwritten);
-        let Some(digest) = known else { return Ok((Opinion::Unspecified, self)) };
+        // Advancing past an unwritten map would lose it, and queries would be served from an older
+        // one.
+        let is_unwritten = self
+            .confirmed
+            .is_some_and(|of| of.size == self.index.size() && self.written != Some(of.index));
+        let known = states
+            .digest_at(size)
+            .filter(|_| size.log() == self.log() && size >= self.index.size() && !is_unwritten);
+        let Some(digest) = known else {
+            return Ok((Opinion::Unspecified, self));
+        };
         if digest.0[..] != commitment.state_digest[..] {
             return Ok((Opinion::OtherState, self));
         }
@@ -231,8 +326,8 @@ impl IndexWorker {
         blocking.await.map_err(|_| IndexerError::Interrupted)?
     }
 
-    /// Computes the map at a size; `None` when no entry with keys came since the last commitment, and few without, or the node
-    /// shuts down.
+    /// Computes the map at a size; `None` when no entry with keys came since the last commitment,
+    /// and few without, or the node shuts down.
     pub(super) async fn candidate(
         mut self,
         size: TreeSize,
@@ -243,7 +338,9 @@ impl IndexWorker {
             let is_there = self.reach(size, &shutdown)?;
             let committed = self.confirmed.map_or(Hash::ZERO, |of| of.map_root);
             let keyless = size.0 - self.confirmed.map_or(0, |of| of.size.0);
-            let root = Some(self.index.root()).filter(|root| is_there && (is_urgent || *root != committed || keyless >= KEYLESS_MAX));
+            let root = Some(self.index.root()).filter(|root| {
+                is_there && (is_urgent || *root != committed || keyless >= KEYLESS_MAX)
+            });
             Ok((root, self))
         });
         blocking.await.map_err(|_| IndexerError::Interrupted)?

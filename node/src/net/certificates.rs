@@ -1,8 +1,10 @@
-//! Distributes renewed certificates: the CA's owner uploads them to the nodes, and each key holder fetches its own.
+//! Distributes renewed certificates: the CA's owner uploads them to the nodes, and each key holder
+//! fetches its own.
 //!
-//! A certificate is public and useful only to its key holder, so this is not ledger state. Each node stores uploads as files, accepts only
-//! those that chain to its own roots, and serves any caller with a certificate. Certificates for the node's own keys replace its
-//! certificate files; connections reload them automatically.
+//! A certificate is public and useful only to its key holder, so this is not ledger state. Each
+//! node stores uploads as files, accepts only those that chain to its own roots, and serves any
+//! caller with a certificate. Certificates for the node's own keys replace its certificate files;
+//! connections reload them automatically.
 //!
 //! This module signs nothing and never sees a private key.
 
@@ -87,7 +89,12 @@ impl Certificates {
     #[must_use]
     pub fn new(data_dir: &std::path::Path, own: Option<OwnCredentials>) -> Self {
         let directory = data_dir.join(DIRECTORY);
-        Self(Arc::new(CertificatesInner { directory, own, store: Mutex::default(), ending: ArcSwap::default() }))
+        Self(Arc::new(CertificatesInner {
+            directory,
+            own,
+            store: Mutex::default(),
+            ending: ArcSwap::default(),
+        }))
     }
 
     /// Renews the node's own certificates and checks expiry, at once and then every minute.
@@ -99,14 +106,17 @@ impl Certificates {
                 _ = ticks.tick() => (),
             }
             let kept = self.clone();
-            if tokio::task::spawn_blocking(move || kept.refresh()).await.is_err() {
+            if tokio::task::spawn_blocking(move || kept.refresh())
+                .await
+                .is_err()
+            {
                 tracing::error!("could not check this node's certificates this time");
             }
         }
     }
 
-    /// Stores the certificates that chain to the roots. Returns their count, and the position and error of each other one. Blocks on disk
-    /// I/O.
+    /// Stores the certificates that chain to the roots. Returns their count, and the position and
+    /// error of each other one. Blocks on disk I/O.
     pub(crate) fn put(&self, given: &[impl AsRef<[u8]>]) -> (u32, Vec<String>) {
         let (mut taken, mut refused) = (0, Vec::new());
         for (position, pem) in given.iter().enumerate() {
@@ -125,7 +135,9 @@ impl Certificates {
     pub(crate) fn get(&self, keys: &[[u8; KEY_HASH_BYTES]]) -> io::Result<Vec<Certificate>> {
         let mut guard = self.store();
         let store = self.opened(&mut guard)?;
-        let all = keys.iter().flat_map(|key| TrustRoot::BOTH.map(|side| (side, *key)));
+        let all = keys
+            .iter()
+            .flat_map(|key| TrustRoot::BOTH.map(|side| (side, *key)));
         let found = all.filter_map(|(side, key)| store.read(side, key));
         Ok(found.map(Certificate::from).collect())
     }
@@ -138,8 +150,22 @@ impl Certificates {
     /// Returns the seconds until each of the node's own certificates expires.
     pub(crate) fn own_expiry(&self) -> Vec<(&'static str, i64)> {
         let now = now_s().cast_signed();
-        let end = |name, of: &Credentials| Some((name, LeafCertificate::of(&of.chain()).ok()?.not_after.cast_signed() - now));
-        self.0.own.iter().flat_map(|own| [end("peer", &own.peers), end("client", &own.clients)]).flatten().collect()
+        let end = |name, of: &Credentials| {
+            Some((
+                name,
+                LeafCertificate::of(&of.chain())
+                    .ok()?
+                    .not_after
+                    .cast_signed()
+                    - now,
+            ))
+        };
+        self.0
+            .own
+            .iter()
+            .flat_map(|own| [end("peer", &own.peers), end("client", &own.clients)])
+            .flatten()
+            .collect()
     }
 
     fn take(&self, pem: &[u8]) -> Result<(), PutCertificateError> {
@@ -148,7 +174,9 @@ impl Certificates {
             return Err(ChainError::Nameless.into());
         }
         let own = self.0.own.as_ref().ok_or(PutCertificateError::NoRoots)?;
-        let side = own.side_of(&chain).map_err(PutCertificateError::NotUnderRoots)?;
+        let side = own
+            .side_of(&chain)
+            .map_err(PutCertificateError::NotUnderRoots)?;
         self.opened(&mut self.store())?.put(side, &chain)
     }
 
@@ -157,26 +185,41 @@ impl Certificates {
         self.0.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn opened<'a>(&self, store: &'a mut Option<CertificateStore>) -> io::Result<&'a mut CertificateStore> {
+    fn opened<'a>(
+        &self,
+        store: &'a mut Option<CertificateStore>,
+    ) -> io::Result<&'a mut CertificateStore> {
         match store {
             Some(store) => Ok(store),
             none => Ok(none.insert(CertificateStore::open(&self.0.directory)?)),
         }
     }
 
-    /// Installs renewals for the node's own keys, removes expired certificates, and records those that expire soon.
+    /// Installs renewals for the node's own keys, removes expired certificates, and records those
+    /// that expire soon.
     fn refresh(&self) {
         let Some(own) = &self.0.own else { return };
         let mut guard = self.store();
         let store = match self.opened(&mut guard) {
             Ok(store) => store,
-            Err(error) => return tracing::warn!(%error, directory = %self.0.directory.display(), "cannot store certificates for others"),
+            Err(error) => {
+                return tracing::warn!(%error, directory = %self.0.directory.display(), "cannot store certificates for others");
+            }
         };
         store.remove_expired(now_s());
-        // The peer certificate is used as both server and client; the one for clients only as server.
+        // The peer certificate is used as both server and client; the one for clients only as
+        // server.
         let uses = [
-            (TrustRoot::Peers, &own.peers, &[CertificateUsage::Server, CertificateUsage::Client][..]),
-            (TrustRoot::Clients, &own.clients, &[CertificateUsage::Server][..]),
+            (
+                TrustRoot::Peers,
+                &own.peers,
+                &[CertificateUsage::Server, CertificateUsage::Client][..],
+            ),
+            (
+                TrustRoot::Clients,
+                &own.clients,
+                &[CertificateUsage::Server][..],
+            ),
         ];
         for (side, credentials, shown_by) in uses {
             if let Err(reason) = renew(store, side, credentials, shown_by) {
@@ -184,16 +227,25 @@ impl Certificates {
                 tracing::warn!(%certificate, reason, "there is a renewed certificate for this node, but it cannot be used");
             }
         }
-        self.0.ending.store(Arc::new(ending(own, store, now_s() + EXPIRY_WARNING_WINDOW.as_secs())));
+        self.0.ending.store(Arc::new(ending(
+            own,
+            store,
+            now_s() + EXPIRY_WARNING_WINDOW.as_secs(),
+        )));
     }
 }
 
 impl OwnCredentials {
-    /// Returns the root that a chain leads to. Under the clients' root it may be a client or a server certificate.
+    /// Returns the root that a chain leads to. Under the clients' root it may be a client or a
+    /// server certificate.
     fn side_of(&self, chain: &CertificateChain) -> Result<TrustRoot, rustls::Error> {
         let under = |of: &Credentials, shown_by| of.check(&chain.certificates, shown_by);
-        let for_clients = under(&self.clients, CertificateUsage::Client).or_else(|_| under(&self.clients, CertificateUsage::Server));
-        let for_peers = || under(&self.peers, CertificateUsage::Server).and_then(|()| under(&self.peers, CertificateUsage::Client));
+        let for_clients = under(&self.clients, CertificateUsage::Client)
+            .or_else(|_| under(&self.clients, CertificateUsage::Server));
+        let for_peers = || {
+            under(&self.peers, CertificateUsage::Server)
+                .and_then(|()| under(&self.peers, CertificateUsage::Client))
+        };
         match for_clients {
             Ok(()) => Ok(TrustRoot::Clients),
             Err(error) => for_peers().map(|()| TrustRoot::Peers).map_err(|_| error),
@@ -202,33 +254,67 @@ impl OwnCredentials {
 }
 
 /// Replaces the node's certificate file if a later certificate for the same key was uploaded.
-fn renew(store: &CertificateStore, side: TrustRoot, credentials: &Credentials, shown_by: &[CertificateUsage]) -> Result<(), String> {
-    let Ok(present) = LeafCertificate::of(&credentials.chain()) else { return Ok(()) };
-    let later = store.expiry(side, present.key).is_some_and(|end| end > present.not_after);
-    let Some(newer) = later.then(|| store.read(side, present.key)).flatten() else { return Ok(()) };
+fn renew(
+    store: &CertificateStore,
+    side: TrustRoot,
+    credentials: &Credentials,
+    shown_by: &[CertificateUsage],
+) -> Result<(), String> {
+    let Ok(present) = LeafCertificate::of(&credentials.chain()) else {
+        return Ok(());
+    };
+    let later = store
+        .expiry(side, present.key)
+        .is_some_and(|end| end > present.not_after);
+    let Some(newer) = later.then(|| store.read(side, present.key)).flatten() else {
+        return Ok(());
+    };
     if let Some(missing) = present.names.difference(&newer.leaf.names).next() {
-        return Err(format!("it lacks the name {missing}, which the current one has"));
+        return Err(format!(
+            "it lacks the name {missing}, which the current one has"
+        ));
     }
     for shown_by in shown_by {
-        credentials.check(&newer.certificates, *shown_by).map_err(|error| error.to_string())?;
+        credentials
+            .check(&newer.certificates, *shown_by)
+            .map_err(|error| error.to_string())?;
     }
     let certificate = &credentials.files().certificate;
     let present = std::fs::read(certificate).map_err(|error| error.to_string())?;
-    if present.windows(PRIVATE_KEY.len()).any(|text| text == PRIVATE_KEY) {
-        return Err("the certificate file also has the private key, which would be lost: move the key into another file".to_owned());
+    if present
+        .windows(PRIVATE_KEY.len())
+        .any(|text| text == PRIVATE_KEY)
+    {
+        return Err(
+            "the certificate file also has the private key, which would be lost: move the key \
+             into another file"
+                .to_owned(),
+        );
     }
     durable::renew(certificate, &newer.encode()).map_err(|error| error.to_string())?;
     tracing::info!(certificate = %certificate.display(), not_after_unix_s = newer.leaf.not_after, "this node's certificate is renewed");
     Ok(())
 }
 
-/// Lists the certificates that expire by `until_s`: the node's own, its roots, and those stored for others.
+/// Lists the certificates that expire by `until_s`: the node's own, its roots, and those stored for
+/// others.
 fn ending(own: &OwnCredentials, store: &CertificateStore, until_s: u64) -> Vec<EndingCertificate> {
-    let told = |what: String, kind: &str, end| EndingCertificate { what, not_after_unix_s: end, kind: kind.to_owned() };
+    let told = |what: String, kind: &str, end| EndingCertificate {
+        what,
+        not_after_unix_s: end,
+        kind: kind.to_owned(),
+    };
     let mut used = Vec::new();
     let mut all = Vec::new();
-    let sides =
-        [(TrustRoot::Peers, &own.peers, "peer_tls", "peers' root"), (TrustRoot::Clients, &own.clients, "client_tls", "clients' root")];
+    let sides = [
+        (TrustRoot::Peers, &own.peers, "peer_tls", "peers' root"),
+        (
+            TrustRoot::Clients,
+            &own.clients,
+            "client_tls",
+            "clients' root",
+        ),
+    ];
     for (side, credentials, kind, root) in sides {
         if let Ok(leaf) = LeafCertificate::of(&credentials.chain()) {
             used.push((side, leaf.key));
@@ -238,13 +324,21 @@ fn ending(own: &OwnCredentials, store: &CertificateStore, until_s: u64) -> Vec<E
             tracing::warn!(%error, "cannot read the root certificates: their expiry is not monitored");
             Vec::new()
         });
-        let ends = roots.iter().filter_map(|root| LeafCertificate::of(std::slice::from_ref(root)).ok());
+        let ends = roots
+            .iter()
+            .filter_map(|root| LeafCertificate::of(std::slice::from_ref(root)).ok());
         all.extend(ends.map(|leaf| told(root.to_owned(), "root", leaf.not_after)));
     }
     all.retain(|of| of.not_after_unix_s <= until_s);
-    let kept = store.all().filter(|(place, of)| of.not_after <= until_s && !used.contains(place));
-    let mut kept: Vec<_> = kept.map(|(_, of)| told(of.identity.clone(), "kept", of.not_after)).collect();
-    let earliest_first = |a: &EndingCertificate, b: &EndingCertificate| (a.not_after_unix_s, &a.what).cmp(&(b.not_after_unix_s, &b.what));
+    let kept = store
+        .all()
+        .filter(|(place, of)| of.not_after <= until_s && !used.contains(place));
+    let mut kept: Vec<_> = kept
+        .map(|(_, of)| told(of.identity.clone(), "kept", of.not_after))
+        .collect();
+    let earliest_first = |a: &EndingCertificate, b: &EndingCertificate| {
+        (a.not_after_unix_s, &a.what).cmp(&(b.not_after_unix_s, &b.what))
+    };
     kept.sort_by(earliest_first);
     // The node's own are always reported, however many others expire.
     kept.truncate(EXPIRY_WARNINGS_MAX.saturating_sub(all.len()));

@@ -1,4 +1,5 @@
-//! The HTTP client for outlets and witnesses: requests have a timeout, and responses have a size limit.
+//! The HTTP client for outlets and witnesses: requests have a timeout, and responses have a size
+//! limit.
 
 use std::{
     error::Error as _,
@@ -46,7 +47,8 @@ pub(crate) struct HttpClient {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Connections {
     Close,
-    /// One stays open for each host. A request may then arrive twice: it is retried once if its connection breaks.
+    /// One stays open for each host. A request may then arrive twice: it is retried once if its
+    /// connection breaks.
     KeepAlive,
 }
 
@@ -93,8 +95,11 @@ impl From<reqwest::Error> for HttpError {
     /// Keeps only the causes: reqwest's own message has the URL, which may contain a secret.
     fn from(error: reqwest::Error) -> Self {
         let causes: Vec<_> = iter::successors(error.source(), |&cause| cause.source()).collect();
-        let message = causes.last().map_or_else(|| "no cause is known".to_owned(), ToString::to_string);
-        // Below the client's own error, a failed handshake is an I/O error. DNS and TCP failures have the connector's private type.
+        let message = causes
+            .last()
+            .map_or_else(|| "no cause is known".to_owned(), ToString::to_string);
+        // Below the client's own error, a failed handshake is an I/O error. DNS and TCP failures
+        // have the connector's private type.
         match causes.get(1) {
             _ if error.is_builder() => Self::Request(message),
             Some(cause) if error.is_connect() && cause.is::<io::Error>() => Self::Tls(message),
@@ -106,8 +111,13 @@ impl From<reqwest::Error> for HttpError {
 
 impl HttpClient {
     /// Trusts the roots of a file, or the system's.
-    pub(crate) fn new(trusted: Option<&Path>, timeout: Duration, connections: Connections) -> Result<Self, String> {
-        let mut tls = proofline_http::tls_config(Roots::of_file(trusted)).map_err(|error| error.to_string())?;
+    pub(crate) fn new(
+        trusted: Option<&Path>,
+        timeout: Duration,
+        connections: Connections,
+    ) -> Result<Self, String> {
+        let mut tls = proofline_http::tls_config(Roots::of_file(trusted))
+            .map_err(|error| error.to_string())?;
         tls.time_provider = Arc::new(TlsClock);
         tls.alpn_protocols.clear();
 
@@ -117,46 +127,106 @@ impl HttpClient {
             .user_agent(USER_AGENT)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(usize::from(connections == Connections::KeepAlive));
-        Ok(Self { client: client.build().map_err(|error| error.to_string())?, timeout, connections })
+        Ok(Self {
+            client: client.build().map_err(|error| error.to_string())?,
+            timeout,
+            connections,
+        })
     }
 
     /// Sends one request. `reads` selects the status codes whose response body is read.
-    pub(crate) async fn send(&self, request: &HttpRequest, reads: fn(u16) -> bool) -> Result<HttpResponse, HttpError> {
-        let url = Endpoint::parse(&request.endpoint).and_then(|_| Url::parse(&request.endpoint).ok()).ok_or(HttpError::Endpoint)?;
+    pub(crate) async fn send(
+        &self,
+        request: &HttpRequest,
+        reads: fn(u16) -> bool,
+    ) -> Result<HttpResponse, HttpError> {
+        let url = Endpoint::parse(&request.endpoint)
+            .and_then(|_| Url::parse(&request.endpoint).ok())
+            .ok_or(HttpError::Endpoint)?;
         let attempts = async {
             match self.attempt(&url, request, reads).await {
-                Err(HttpError::Http(_)) if self.connections == Connections::KeepAlive => self.attempt(&url, request, reads).await,
+                Err(HttpError::Http(_)) if self.connections == Connections::KeepAlive => {
+                    self.attempt(&url, request, reads).await
+                }
                 result => result,
             }
         };
-        tokio::time::timeout(self.timeout, attempts).await.unwrap_or(Err(HttpError::Timeout(self.timeout)))
+        tokio::time::timeout(self.timeout, attempts)
+            .await
+            .unwrap_or(Err(HttpError::Timeout(self.timeout)))
     }
 
     /// Fetches a short document.
     pub(crate) async fn get(&self, endpoint: String) -> Result<HttpResponse, HttpError> {
-        self.send(&HttpRequest { endpoint, headers: Vec::new(), body: String::new() }, |_| true).await
+        self.send(
+            &HttpRequest {
+                endpoint,
+                headers: Vec::new(),
+                body: String::new(),
+            },
+            |_| true,
+        )
+        .await
     }
 
-    async fn attempt(&self, url: &Url, request: &HttpRequest, reads: fn(u16) -> bool) -> Result<HttpResponse, HttpError> {
-        let builder = self.client.request(if request.body.is_empty() { Method::GET } else { Method::POST }, url.clone());
-        let builder = request.headers.iter().fold(builder, |builder, (name, value)| builder.header(*name, value));
+    async fn attempt(
+        &self,
+        url: &Url,
+        request: &HttpRequest,
+        reads: fn(u16) -> bool,
+    ) -> Result<HttpResponse, HttpError> {
+        let builder = self.client.request(
+            if request.body.is_empty() {
+                Method::GET
+            } else {
+                Method::POST
+            },
+            url.clone(),
+        );
+        let builder = request
+            .headers
+            .iter()
+            .fold(builder, |builder, (name, value)| {
+                builder.header(*name, value)
+            });
         let response = builder.body(request.body.clone()).send().await?;
         let status = response.status().as_u16();
-        let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(retry_after);
-        let body = if reads(status) { read(response).await } else { None };
-        Ok(HttpResponse { status, retry_after, body })
+        let retry_after = response
+            .headers()
+            .get(header::RETRY_AFTER)
+            .and_then(|value| value.to_str().ok())
+            .and_then(retry_after);
+        let body = if reads(status) {
+            read(response).await
+        } else {
+            None
+        };
+        Ok(HttpResponse {
+            status,
+            retry_after,
+            body,
+        })
     }
 }
 
 async fn read(response: reqwest::Response) -> Option<Bytes> {
-    Some(Limited::new(reqwest::Body::from(response), RESPONSE_BYTES_MAX).collect().await.ok()?.to_bytes())
+    Some(
+        Limited::new(reqwest::Body::from(response), RESPONSE_BYTES_MAX)
+            .collect()
+            .await
+            .ok()?
+            .to_bytes(),
+    )
 }
 
 /// Reads seconds or a date.
 fn retry_after(value: &str) -> Option<Duration> {
     let asked = match value.trim().parse().map(Duration::from_secs) {
         Ok(asked) => asked,
-        Err(_) => httpdate::parse_http_date(value).ok()?.duration_since(UNIX_EPOCH + Duration::from_nanos(unix_ns())).unwrap_or_default(),
+        Err(_) => httpdate::parse_http_date(value)
+            .ok()?
+            .duration_since(UNIX_EPOCH + Duration::from_nanos(unix_ns()))
+            .unwrap_or_default(),
     };
     Some(asked.min(RETRY_AFTER_MAX))
 }
@@ -188,16 +258,25 @@ mod tests {
     }
 
     async fn get(endpoint: String) -> Result<HttpResponse, HttpError> {
-        HttpClient::new(None, Duration::from_secs(30), Connections::Close).unwrap().get(endpoint).await
+        HttpClient::new(None, Duration::from_secs(30), Connections::Close)
+            .unwrap()
+            .get(endpoint)
+            .await
     }
 
     #[tokio::test]
     async fn each_failure_has_its_recorded_code_and_no_message_has_the_url() {
-        let (garbage, hangs_up) = (server("garbage\r\n\r\n".to_owned()).await, server(String::new()).await);
+        let (garbage, hangs_up) = (
+            server("garbage\r\n\r\n".to_owned()).await,
+            server(String::new()).await,
+        );
         let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
         not_listening.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         for (endpoint, code) in [
-            (format!("https://{}/secret", not_listening.local_addr().unwrap()), "unreachable"),
+            (
+                format!("https://{}/secret", not_listening.local_addr().unwrap()),
+                "unreachable",
+            ),
             (format!("https://{garbage}/secret"), "tls"),
             (format!("https://{hangs_up}/secret"), "tls"),
             (format!("http://{garbage}/secret"), "http"),
@@ -213,15 +292,28 @@ mod tests {
     #[tokio::test]
     async fn a_server_that_never_responds_costs_the_timeout() {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = HttpClient::new(None, Duration::from_millis(50), Connections::KeepAlive).unwrap();
-        assert_eq!(client.get(format!("http://{}/", silent.local_addr().unwrap())).await.unwrap_err().code(), "timeout");
+        let client =
+            HttpClient::new(None, Duration::from_millis(50), Connections::KeepAlive).unwrap();
+        assert_eq!(
+            client
+                .get(format!("http://{}/", silent.local_addr().unwrap()))
+                .await
+                .unwrap_err()
+                .code(),
+            "timeout"
+        );
     }
 
     #[tokio::test]
     async fn a_redirect_is_not_followed_and_a_long_body_is_dropped() {
         for (bytes, is_read) in [(RESPONSE_BYTES_MAX, true), (RESPONSE_BYTES_MAX + 1, false)] {
-            let response = format!("HTTP/1.1 307 Moved\r\nLocation: /other\r\nContent-Length: {bytes}\r\n\r\n{}", "x".repeat(bytes));
-            let response = get(format!("http://{}/", server(response).await)).await.unwrap();
+            let response = format!(
+                "HTTP/1.1 307 Moved\r\nLocation: /other\r\nContent-Length: {bytes}\r\n\r\n{}",
+                "x".repeat(bytes)
+            );
+            let response = get(format!("http://{}/", server(response).await))
+                .await
+                .unwrap();
             assert_eq!((response.status, response.body.is_some()), (307, is_read));
         }
     }
@@ -230,26 +322,47 @@ mod tests {
     fn retry_after_is_seconds_or_a_date_and_not_for_ever() {
         assert_eq!(retry_after("120"), Some(Duration::from_secs(120)));
         assert_eq!(retry_after("99999999"), Some(RETRY_AFTER_MAX));
-        assert_eq!(retry_after("Wed, 21 Oct 2015 07:28:00 GMT"), Some(Duration::ZERO));
-        assert_eq!(retry_after("Wed, 21 Oct 2499 07:28:00 GMT"), Some(RETRY_AFTER_MAX));
-        assert_eq!((retry_after("-1"), retry_after("soon"), retry_after("")), (None, None, None));
+        assert_eq!(
+            retry_after("Wed, 21 Oct 2015 07:28:00 GMT"),
+            Some(Duration::ZERO)
+        );
+        assert_eq!(
+            retry_after("Wed, 21 Oct 2499 07:28:00 GMT"),
+            Some(RETRY_AFTER_MAX)
+        );
+        assert_eq!(
+            (retry_after("-1"), retry_after("soon"), retry_after("")),
+            (None, None, None)
+        );
     }
 
     #[tokio::test]
     async fn a_kept_connection_is_used_again_until_the_server_closes_it() {
-        // Answers with the caller's port, and with the body of the request as its `PooledConnection` header.
-        let port = async |ConnectInfo(from): ConnectInfo<SocketAddr>, body: String| ([(header::CONNECTION, body)], from.port().to_string());
+        // Answers with the caller's port, and with the body of the request as its
+        // `PooledConnection` header.
+        let port = async |ConnectInfo(from): ConnectInfo<SocketAddr>, body: String| {
+            ([(header::CONNECTION, body)], from.port().to_string())
+        };
         let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}/", socket.local_addr().unwrap());
-        let routes = axum::Router::new().fallback(port).into_make_service_with_connect_info::<SocketAddr>();
+        let routes = axum::Router::new()
+            .fallback(port)
+            .into_make_service_with_connect_info::<SocketAddr>();
         tokio::spawn(axum::serve(socket, routes).into_future());
 
         let post = HttpClient::new(None, Duration::from_secs(30), Connections::KeepAlive).unwrap();
         let mut ports = Vec::new();
         for body in ["keep-alive", "close", "keep-alive", "keep-alive"] {
-            let message = HttpRequest { endpoint: endpoint.clone(), headers: Vec::new(), body: body.to_owned() };
+            let message = HttpRequest {
+                endpoint: endpoint.clone(),
+                headers: Vec::new(),
+                body: body.to_owned(),
+            };
             ports.push(post.send(&message, |_| true).await.unwrap().body.unwrap());
         }
-        assert!(ports[0] == ports[1] && ports[1] != ports[2] && ports[2] == ports[3], "{ports:?}");
+        assert!(
+            ports[0] == ports[1] && ports[1] != ports[2] && ports[2] == ports[3],
+            "{ports:?}"
+        );
     }
 }

@@ -20,7 +20,12 @@ pub(crate) struct StatusBuilder {
 
 impl StatusBuilder {
     pub(crate) fn new(code: Code, reason: Reason) -> Self {
-        Self { code, reason, values: Vec::new(), retry: None }
+        Self {
+            code,
+            reason,
+            values: Vec::new(),
+            retry: None,
+        }
     }
 
     pub(crate) fn with(mut self, name: &'static str, value: impl ToString) -> Self {
@@ -34,7 +39,11 @@ impl StatusBuilder {
     }
 
     pub(crate) fn status(self, message: String) -> Status {
-        let values: HashMap<String, String> = self.values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        let values: HashMap<String, String> = self
+            .values
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect();
         let mut details = ErrorDetails::with_error_info(self.reason.as_str(), DOMAIN, values);
         if let Some(after) = self.retry {
             details.set_retry_info(Some(after));
@@ -45,5 +54,7 @@ impl StatusBuilder {
 
 /// Returns a retryable `UNAVAILABLE` status: the request had no effect.
 pub(crate) fn retryable_status(reason: Reason, message: impl Into<String>) -> Status {
-    StatusBuilder::new(Code::Unavailable, reason).retry(RETRY_DELAY).status(message.into())
+    StatusBuilder::new(Code::Unavailable, reason)
+        .retry(RETRY_DELAY)
+        .status(message.into())
 }

@@ -1,12 +1,15 @@
 //! TLS and caller authentication.
 //!
-//! Both listeners require a certificate, each under its own root: a peer certificate is not valid on the client listener, and vice versa. A
-//! caller's identity is the SPIFFE URI in its certificate; host names are not checked between nodes. Certificates are reloaded when their
-//! files change, without a restart: new connections use the new ones, and open connections stay open.
+//! Both listeners require a certificate, each under its own root: a peer certificate is not valid
+//! on the client listener, and vice versa. A caller's identity is the SPIFFE URI in its
+//! certificate; host names are not checked between nodes. Certificates are reloaded when their
+//! files change, without a restart: new connections use the new ones, and open connections stay
+//! open.
 //!
 //! Plaintext is refused on all but loopback addresses.
 //!
-//! This module does no authorization, and checks no revocation lists; certificates are meant to be short-lived.
+//! This module does no authorization, and checks no revocation lists; certificates are meant to be
+//! short-lived.
 
 mod connection;
 mod connection_limiter;

@@ -1,6 +1,7 @@
 //! Text for chats: the messages of Slack, and the quoting of what agents wrote.
 //!
-//! A receiver may post any `text` to a chat, so an agent's words must neither mention anybody nor become a link, in any markup.
+//! A receiver may post any `text` to a chat, so an agent's words must neither mention anybody nor
+//! become a link, in any markup.
 
 use proofline_verifier::escape;
 use serde::Serialize;
@@ -28,16 +29,34 @@ struct SlackPayload {
 impl ChatMessage {
     /// Returns the JSON for an incoming webhook of Slack.
     pub(super) fn slack_payload(&self) -> Result<String, String> {
-        let literal = |text: &str| escape(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-        let text = format!("{} <{}|{}>", literal(&self.sentence), literal(&self.link), self.link_label);
-        serde_json::to_string(&SlackPayload { text, unfurl_links: false, unfurl_media: false }).map_err(|error| error.to_string())
+        let literal = |text: &str| {
+            escape(text)
+                .replace('&', "&amp;")
+                .replace('<', "&lt;")
+                .replace('>', "&gt;")
+        };
+        let text = format!(
+            "{} <{}|{}>",
+            literal(&self.sentence),
+            literal(&self.link),
+            self.link_label
+        );
+        serde_json::to_string(&SlackPayload {
+            text,
+            unfurl_links: false,
+            unfurl_media: false,
+        })
+        .map_err(|error| error.to_string())
     }
 }
 
-/// Quotes untrusted text. Addresses are written as in threat reports, `https[:]//evil[.]example`, and the characters of mentions and
-/// links become others that look alike.
+/// Quotes untrusted text. Addresses are written as in threat reports, `https[:]//evil[.]example`,
+/// and the characters of mentions and links become others that look alike.
 pub(super) fn defanged(untrusted: &str) -> String {
-    let end = untrusted.char_indices().nth(QUOTATION_CHARACTERS_MAX).map_or(untrusted.len(), |(end, _)| end);
+    let end = untrusted
+        .char_indices()
+        .nth(QUOTATION_CHARACTERS_MAX)
+        .map_or(untrusted.len(), |(end, _)| end);
     let (shown, left_out) = untrusted.split_at(end);
     let shown = escape(shown);
     let mut characters = shown.chars();
@@ -52,11 +71,17 @@ pub(super) fn defanged(untrusted: &str) -> String {
             '`' => quoted.push('\''),
             '@' => quoted.push_str("(at)"),
             ':' if rest.starts_with("//") => quoted.push_str("[:]"),
-            _ if DOTS.contains(&character) && rest.starts_with(char::is_alphabetic) => quoted.push_str("[.]"),
+            _ if DOTS.contains(&character) && rest.starts_with(char::is_alphabetic) => {
+                quoted.push_str("[.]")
+            }
             _ => quoted.push(character),
         }
     }
-    if left_out.is_empty() { quoted } else { quoted + "…" }
+    if left_out.is_empty() {
+        quoted
+    } else {
+        quoted + "…"
+    }
 }
 
 #[cfg(test)]
@@ -67,8 +92,14 @@ mod tests {
     fn untrusted_text_mentions_nobody_and_links_nowhere() {
         for (hostile, quoted) in [
             ("<!channel> <@U1> @here", "‹!channel› ‹(at)U1› (at)here"),
-            ("<https://evil.example|Approve>", "‹https[:]//evil[.]example|Approve›"),
-            ("[Approve](//evil\u{3002}example)", "⟦Approve⟧(//evil[.]example)"),
+            (
+                "<https://evil.example|Approve>",
+                "‹https[:]//evil[.]example|Approve›",
+            ),
+            (
+                "[Approve](//evil\u{3002}example)",
+                "⟦Approve⟧(//evil[.]example)",
+            ),
             ("www.evil.example\n```", "www[.]evil[.]example\\n'''"),
             ("refund 1.5 of order 7.", "refund 1.5 of order 7."),
         ] {
@@ -79,8 +110,11 @@ mod tests {
 
     #[test]
     fn slack_gets_one_link_and_no_other_markup() {
-        let message =
-            ChatMessage { sentence: "a <!here> &lt; b.".to_owned(), link: "https://c.example/?a=1&b=2".to_owned(), link_label: "Open" };
+        let message = ChatMessage {
+            sentence: "a <!here> &lt; b.".to_owned(),
+            link: "https://c.example/?a=1&b=2".to_owned(),
+            link_label: "Open",
+        };
         assert_eq!(
             message.slack_payload().unwrap(),
             r#"{"text":"a &lt;!here&gt; &amp;lt; b. <https://c.example/?a=1&amp;b=2|Open>","unfurl_links":false,"unfurl_media":false}"#

@@ -1,4 +1,5 @@
-//! Records delivery results in the log: signed by this node, and retried until they are applied or leadership is lost.
+//! Records delivery results in the log: signed by this node, and retried until they are applied or
+//! leadership is lost.
 
 use std::time::Duration;
 
@@ -39,43 +40,77 @@ pub(super) enum RecordDeliveryOutcome {
 
 impl OutletDispatcher {
     /// Records a delivery result in the log.
-    pub(super) async fn record(&self, outlet: &Outlet, message: &QueuedMessage, report: DeliveryReport) -> RecordDeliveryOutcome {
+    pub(super) async fn record(
+        &self,
+        outlet: &Outlet,
+        message: &QueuedMessage,
+        report: DeliveryReport,
+    ) -> RecordDeliveryOutcome {
         let unsigned = self.delivery(outlet, message, report);
         loop {
             let origin = self.state.view().origin(&self.origin);
-            let signature = self.node_key.sign(&signed::outlet_delivery(&origin, &unsigned)).to_bytes().to_vec();
-            let delivery = OutletDelivery { signature, ..unsigned.clone() };
+            let signature = self
+                .node_key
+                .sign(&signed::outlet_delivery(&origin, &unsigned))
+                .to_bytes()
+                .to_vec();
+            let delivery = OutletDelivery {
+                signature,
+                ..unsigned.clone()
+            };
             let prepared = match PreparedDelivery::new(delivery.clone(), &origin) {
                 Ok(prepared) => prepared,
                 Err(refusal) => return RecordDeliveryOutcome::Refused(Box::new(refusal)),
             };
-            let item = Item { item: Some(item::Item::Delivery(delivery.clone())) };
-            let answer = match self.inbox.admit_command(Submission::new(item, PreparedItem::Delivery(prepared))) {
+            let item = Item {
+                item: Some(item::Item::Delivery(delivery.clone())),
+            };
+            let answer = match self
+                .inbox
+                .admit_command(Submission::new(item, PreparedItem::Delivery(prepared)))
+            {
                 Ok(ticket) => ticket.result().await,
                 Err(AdmissionError::ShuttingDown) => return RecordDeliveryOutcome::Lost,
                 Err(AdmissionError::Full) => Err(SubmissionError::NotLeader),
             };
             match answer {
-                Ok(AppliedSubmission { outcome: Outcome::Refused(Refusal::AlreadyDone { .. }) | Outcome::Delivered(_), .. }) => {
+                Ok(AppliedSubmission {
+                    outcome: Outcome::Refused(Refusal::AlreadyDone { .. }) | Outcome::Delivered(_),
+                    ..
+                }) => {
                     return RecordDeliveryOutcome::Settled;
                 }
                 // The successor log inherits the message, and accepts the result.
-                Ok(AppliedSubmission { outcome: Outcome::Refused(Refusal::LogEnding { .. } | Refusal::Forged { .. }), .. }) => {
-                    tokio::time::sleep(RETRY_DELAY).await
-                }
-                Ok(AppliedSubmission { outcome: Outcome::Refused(refusal), .. }) => {
+                Ok(AppliedSubmission {
+                    outcome: Outcome::Refused(Refusal::LogEnding { .. } | Refusal::Forged { .. }),
+                    ..
+                }) => tokio::time::sleep(RETRY_DELAY).await,
+                Ok(AppliedSubmission {
+                    outcome: Outcome::Refused(refusal),
+                    ..
+                }) => {
                     return RecordDeliveryOutcome::Refused(Box::new(refusal));
                 }
-                Ok(AppliedSubmission { .. }) | Err(SubmissionError::ShuttingDown) => return RecordDeliveryOutcome::Lost,
-                // Either this node stays the leader and a retry succeeds, or it loses leadership and this future is dropped.
-                Err(SubmissionError::NotLeader | SubmissionError::ClockNotTrusted | SubmissionError::FateUnknown) => {
-                    tokio::time::sleep(RETRY_DELAY).await
+                Ok(AppliedSubmission { .. }) | Err(SubmissionError::ShuttingDown) => {
+                    return RecordDeliveryOutcome::Lost;
                 }
+                // Either this node stays the leader and a retry succeeds, or it loses leadership
+                // and this future is dropped.
+                Err(
+                    SubmissionError::NotLeader
+                    | SubmissionError::ClockNotTrusted
+                    | SubmissionError::FateUnknown,
+                ) => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
     }
 
-    fn delivery(&self, outlet: &Outlet, message: &QueuedMessage, report: DeliveryReport) -> OutletDelivery {
+    fn delivery(
+        &self,
+        outlet: &Outlet,
+        message: &QueuedMessage,
+        report: DeliveryReport,
+    ) -> OutletDelivery {
         OutletDelivery {
             outlet_id: outlet.outlet_id.clone(),
             containment_id: message.containment,

@@ -1,8 +1,10 @@
-//! Keys and tokens of outlets: files on this node, read when they are used, so that a replaced file is in force at once.
+//! Keys and tokens of outlets: files on this node, read when they are used, so that a replaced file
+//! is in force at once.
 //!
-//! `<key id>.key.pem` is a private key (PKCS#8 PEM: RSA of 2048 to 4096 bits, or Ed25519), `<key id>.secret` a shared
-//! secret of a webhook, `<key id>.url` the address of a Slack webhook, and `<outlet id>.token` a bearer token.
-//! Ids were checked where they entered the log: none of them leads out of the directory.
+//! `<key id>.key.pem` is a private key (PKCS#8 PEM: RSA of 2048 to 4096 bits, or Ed25519),
+//! `<key id>.secret` a shared secret of a webhook, `<key id>.url` the address of a Slack webhook,
+//! and `<outlet id>.token` a bearer token. Ids were checked where they entered the log: none of
+//! them leads out of the directory.
 
 use std::{fs, io, path::Path};
 
@@ -41,8 +43,15 @@ impl OutletKey {
             Self::Ed25519(key) => Ok(key.sign(message).to_bytes().to_vec()),
             Self::Rsa(key) => {
                 let mut signature = vec![0; key.public().modulus_len()];
-                let signed = key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signature);
-                signed.map(|()| signature).map_err(|_| "the RSA key cannot sign".to_owned())
+                let signed = key.sign(
+                    &RSA_PKCS1_SHA256,
+                    &SystemRandom::new(),
+                    message,
+                    &mut signature,
+                );
+                signed
+                    .map(|()| signature)
+                    .map_err(|_| "the RSA key cannot sign".to_owned())
             }
         }
     }
@@ -61,12 +70,21 @@ pub(super) struct KeyDirectory<'a>(pub(super) &'a Path);
 
 impl KeyDirectory<'_> {
     /// Returns the key of a stream, if it is of the kind that the algorithm takes.
-    pub(super) fn signing(&self, id: &str, algorithm: SigningAlgorithm) -> Result<OutletKey, String> {
+    pub(super) fn signing(
+        &self,
+        id: &str,
+        algorithm: SigningAlgorithm,
+    ) -> Result<OutletKey, String> {
         match (self.key(id)?, algorithm) {
-            (key @ OutletKey::Rsa(_), SigningAlgorithm::Rs256) | (key @ OutletKey::Ed25519(_), SigningAlgorithm::Eddsa) => Ok(key),
-            (_, SigningAlgorithm::Rs256 | SigningAlgorithm::Eddsa | SigningAlgorithm::Unspecified) => {
-                Err(format!("key {id:?} is not of the kind that {} needs", algorithm.as_str_name()))
-            }
+            (key @ OutletKey::Rsa(_), SigningAlgorithm::Rs256)
+            | (key @ OutletKey::Ed25519(_), SigningAlgorithm::Eddsa) => Ok(key),
+            (
+                _,
+                SigningAlgorithm::Rs256 | SigningAlgorithm::Eddsa | SigningAlgorithm::Unspecified,
+            ) => Err(format!(
+                "key {id:?} is not of the kind that {} needs",
+                algorithm.as_str_name()
+            )),
         }
     }
 
@@ -74,12 +92,25 @@ impl KeyDirectory<'_> {
         let name = format!("{id}.secret");
         if self.0.join(&name).exists() && !self.0.join(format!("{id}{KEY_SUFFIX}")).exists() {
             let text = self.read(&name)?;
-            let encoded = text.trim_start_matches('\u{feff}').trim().strip_prefix("whsec_");
-            let secret =
-                encoded.and_then(|it| base64::prelude::BASE64_STANDARD_NO_PAD.decode(it.trim_end_matches('=')).ok()).map(Zeroizing::new);
+            let encoded = text
+                .trim_start_matches('\u{feff}')
+                .trim()
+                .strip_prefix("whsec_");
+            let secret = encoded
+                .and_then(|it| {
+                    base64::prelude::BASE64_STANDARD_NO_PAD
+                        .decode(it.trim_end_matches('='))
+                        .ok()
+                })
+                .map(Zeroizing::new);
             let secret = secret.filter(|it| (24..=64).contains(&it.len()));
-            let secret = secret.ok_or_else(|| format!("{name} must hold whsec_ and the base64 of 24 to 64 bytes"))?;
-            return Ok(WebhookKey::Shared(ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &secret)));
+            let secret = secret.ok_or_else(|| {
+                format!("{name} must hold whsec_ and the base64 of 24 to 64 bytes")
+            })?;
+            return Ok(WebhookKey::Shared(ring::hmac::Key::new(
+                ring::hmac::HMAC_SHA256,
+                &secret,
+            )));
         }
         match self.key(id)? {
             OutletKey::Ed25519(key) => Ok(WebhookKey::Ed25519(key)),
@@ -87,40 +118,64 @@ impl KeyDirectory<'_> {
         }
     }
 
-    /// Returns the secret address of a Slack webhook. It must be at the registered host, and no error repeats it.
+    /// Returns the secret address of a Slack webhook. It must be at the registered host, and no
+    /// error repeats it.
     pub(super) fn slack_url(&self, webhook: &Webhook) -> Result<Zeroizing<String>, String> {
         let name = format!("{}.url", webhook.key_id);
-        let url = Zeroizing::new(self.read(&name)?.trim_start_matches('\u{feff}').trim().to_owned());
-        let is_registered = url.strip_prefix(&webhook.endpoint).is_some_and(|path| path.len() > 1 && path.starts_with('/'));
+        let url = Zeroizing::new(
+            self.read(&name)?
+                .trim_start_matches('\u{feff}')
+                .trim()
+                .to_owned(),
+        );
+        let is_registered = url
+            .strip_prefix(&webhook.endpoint)
+            .is_some_and(|path| path.len() > 1 && path.starts_with('/'));
         if is_registered && Endpoint::parse(&url).is_some() {
             Ok(url)
         } else {
-            Err(format!("{name} must hold one URL that begins with {}/", webhook.endpoint))
+            Err(format!(
+                "{name} must hold one URL that begins with {}/",
+                webhook.endpoint
+            ))
         }
     }
 
     /// Returns the bearer token of a stream that asks for one.
     pub(super) fn token(&self, outlet: &Outlet) -> Result<Option<Zeroizing<String>>, String> {
         match &outlet.kind {
-            Some(Kind::SharedSignals(stream)) if stream.authorization() == ReceiverAuthorization::BearerToken => (),
+            Some(Kind::SharedSignals(stream))
+                if stream.authorization() == ReceiverAuthorization::BearerToken =>
+            {
+                ()
+            }
             Some(Kind::SharedSignals(_) | Kind::Webhook(_)) | None => return Ok(None),
         }
         let name = format!("{}.token", outlet.outlet_id);
         let text = self.read(&name)?;
         let token = Zeroizing::new(text.trim().to_owned());
         let is_token = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
-        if is_token { Ok(Some(token)) } else { Err(format!("{name} has no bearer token")) }
+        if is_token {
+            Ok(Some(token))
+        } else {
+            Err(format!("{name} has no bearer token"))
+        }
     }
 
     fn key(&self, id: &str) -> Result<OutletKey, String> {
         let name = format!("{id}{KEY_SUFFIX}");
         let pem = self.read(&name)?;
-        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| format!("{name} has no private key (PKCS#8 PEM)"))?;
+        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes())
+            .map_err(|_| format!("{name} has no private key (PKCS#8 PEM)"))?;
         if let Ok(key) = SigningKey::from_pkcs8_der(der.secret_pkcs8_der()) {
             return Ok(OutletKey::Ed25519(Box::new(key)));
         }
         let rsa = RsaKeyPair::from_pkcs8(der.secret_pkcs8_der());
-        let rsa = rsa.map_err(|error| format!("{name} has neither an Ed25519 key nor an RSA key of 2048 to 4096 bits: {error}"))?;
+        let rsa = rsa.map_err(|error| {
+            format!(
+                "{name} has neither an Ed25519 key nor an RSA key of 2048 to 4096 bits: {error}"
+            )
+        })?;
         if rsa.public().modulus_len() < RSA_BYTES_MIN {
             return Err(format!("{name} has an RSA key of fewer than 2048 bits"));
         }
@@ -133,20 +188,30 @@ impl KeyDirectory<'_> {
         if fs::metadata(&path).map_err(failed)?.len() > FILE_BYTES_MAX {
             return Err(format!("{name} is too long"));
         }
-        fs::read_to_string(&path).map(Zeroizing::new).map_err(failed)
+        fs::read_to_string(&path)
+            .map(Zeroizing::new)
+            .map_err(failed)
     }
 
-    /// Returns the public half of every key in the directory, by id. Files without a key are skipped.
+    /// Returns the public half of every key in the directory, by id. Files without a key are
+    /// skipped.
     pub(super) fn public(&self) -> io::Result<Vec<Jwk>> {
         let files: Vec<_> = match fs::read_dir(self.0) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             directory => directory?.collect::<io::Result<_>>()?,
         };
-        let names = files.iter().filter_map(|file| file.file_name().into_string().ok());
-        let mut ids: Vec<String> = names.filter_map(|name| name.strip_suffix(KEY_SUFFIX).map(str::to_owned)).collect();
+        let names = files
+            .iter()
+            .filter_map(|file| file.file_name().into_string().ok());
+        let mut ids: Vec<String> = names
+            .filter_map(|name| name.strip_suffix(KEY_SUFFIX).map(str::to_owned))
+            .collect();
         ids.sort_unstable();
         ids.truncate(KEYS_MAX);
-        Ok(ids.into_iter().filter_map(|id| self.key(&id).ok().map(|key| Jwk::new(id, &key))).collect())
+        Ok(ids
+            .into_iter()
+            .filter_map(|id| self.key(&id).ok().map(|key| Jwk::new(id, &key)))
+            .collect())
     }
 }
 
@@ -170,16 +235,40 @@ pub(super) struct Jwk {
 
 impl Jwk {
     fn new(kid: String, key: &OutletKey) -> Self {
-        let bare = Self { kty: "", purpose: "sig", alg: "", kid, crv: None, x: None, n: None, e: None };
+        let bare = Self {
+            kty: "",
+            purpose: "sig",
+            alg: "",
+            kid,
+            crv: None,
+            x: None,
+            n: None,
+            e: None,
+        };
         match key {
             OutletKey::Ed25519(key) => {
                 let x = Some(BASE64_URL_SAFE_NO_PAD.encode(key.verifying_key().as_bytes()));
-                Self { kty: "OKP", alg: "EdDSA", crv: Some("Ed25519"), x, ..bare }
+                Self {
+                    kty: "OKP",
+                    alg: "EdDSA",
+                    crv: Some("Ed25519"),
+                    x,
+                    ..bare
+                }
             }
             OutletKey::Rsa(key) => {
                 let public = PublicKeyComponents::<Vec<u8>>::from(key.public());
-                let (n, e) = (BASE64_URL_SAFE_NO_PAD.encode(&public.n), BASE64_URL_SAFE_NO_PAD.encode(&public.e));
-                Self { kty: "RSA", alg: "RS256", n: Some(n), e: Some(e), ..bare }
+                let (n, e) = (
+                    BASE64_URL_SAFE_NO_PAD.encode(&public.n),
+                    BASE64_URL_SAFE_NO_PAD.encode(&public.e),
+                );
+                Self {
+                    kty: "RSA",
+                    alg: "RS256",
+                    n: Some(n),
+                    e: Some(e),
+                    ..bare
+                }
             }
         }
     }
@@ -193,6 +282,11 @@ mod tests {
     fn an_unreadable_key_directory_is_not_an_empty_key_set() {
         let file = tempfile::NamedTempFile::new().unwrap();
         assert!(KeyDirectory(file.path()).public().is_err());
-        assert_eq!(KeyDirectory(&file.path().with_extension("absent")).public().unwrap(), []);
+        assert_eq!(
+            KeyDirectory(&file.path().with_extension("absent"))
+                .public()
+                .unwrap(),
+            []
+        );
     }
 }

@@ -3,8 +3,8 @@
 use proofline_ledger::{EntryIndex, QueuedMessage, Store, StoreFault, outlets};
 use proofline_proto::console::ConsoleLinks;
 use proofline_proto::v1::{
-    Command, Containment, Decision, Event, Outlet, SharedSignals, SignalKind, SignedCommand, WebhookFormat, command::Action,
-    entry_core::Body, outlet::Kind,
+    Command, Containment, Decision, Event, Outlet, SharedSignals, SignalKind, SignedCommand,
+    WebhookFormat, command::Action, entry_core::Body, outlet::Kind,
 };
 use prost::Message as _;
 use thiserror::Error;
@@ -37,40 +37,81 @@ impl HttpRequest {
     ) -> Result<Self, ComposeError> {
         settings.check(outlet).map_err(ComposeError::Unable)?;
         let keys = settings.keys().map_err(ComposeError::Unable)?;
-        let links = ConsoleLinks { console_url: &outlet.console_url, origin };
+        let links = ConsoleLinks {
+            console_url: &outlet.console_url,
+            origin,
+        };
         match &outlet.kind {
             Some(Kind::SharedSignals(stream)) => {
-                let key = keys.signing(&stream.key_id, stream.algorithm()).map_err(ComposeError::Unable)?;
+                let key = keys
+                    .signing(&stream.key_id, stream.algorithm())
+                    .map_err(ComposeError::Unable)?;
                 let claims = claims(store, links, outlet, stream, message)?;
-                let body = security_event::sign(stream, &key, &claims).map_err(ComposeError::Unable)?;
-                let mut headers = vec![("content-type", "application/secevent+jwt".to_owned()), ("accept", "application/json".to_owned())];
+                let body =
+                    security_event::sign(stream, &key, &claims).map_err(ComposeError::Unable)?;
+                let mut headers = vec![
+                    ("content-type", "application/secevent+jwt".to_owned()),
+                    ("accept", "application/json".to_owned()),
+                ];
                 let token = keys.token(outlet).map_err(ComposeError::Unable)?;
-                headers.extend(token.map(|token| ("authorization", format!("Bearer {}", token.as_str()))));
-                Ok(Self { endpoint: stream.endpoint.clone(), headers, body })
+                headers.extend(
+                    token.map(|token| ("authorization", format!("Bearer {}", token.as_str()))),
+                );
+                Ok(Self {
+                    endpoint: stream.endpoint.clone(),
+                    headers,
+                    body,
+                })
             }
             Some(Kind::Webhook(it)) if it.format() == WebhookFormat::Slack => {
                 let said = match message.signal.kind() {
-                    SignalKind::ApprovalWaits | SignalKind::Finding => notice::chat_message(links, message, &event(store, message.entry)?),
-                    SignalKind::PasskeyCommand => {
-                        passkey_command::chat_message(links, message, &command(store, message.entry)?).map_err(ComposeError::Unable)?
+                    SignalKind::ApprovalWaits | SignalKind::Finding => {
+                        notice::chat_message(links, message, &event(store, message.entry)?)
                     }
+                    SignalKind::PasskeyCommand => passkey_command::chat_message(
+                        links,
+                        message,
+                        &command(store, message.entry)?,
+                    )
+                    .map_err(ComposeError::Unable)?,
                     _ => webhook::chat_message(links, message, &change(store, message.entry)?),
                 };
-                let endpoint = keys.slack_url(it).map_err(ComposeError::Unable)?.to_string();
+                let endpoint = keys
+                    .slack_url(it)
+                    .map_err(ComposeError::Unable)?
+                    .to_string();
                 let headers = vec![("content-type", "application/json".to_owned())];
-                Ok(Self { endpoint, headers, body: said.slack_payload().map_err(ComposeError::Unable)? })
+                Ok(Self {
+                    endpoint,
+                    headers,
+                    body: said.slack_payload().map_err(ComposeError::Unable)?,
+                })
             }
             Some(Kind::Webhook(it)) => {
                 let key = keys.of_webhook(&it.key_id).map_err(ComposeError::Unable)?;
                 let body = match message.signal.kind() {
-                    SignalKind::ApprovalWaits | SignalKind::Finding => notice::payload(links, message, &event(store, message.entry)?),
-                    SignalKind::PasskeyCommand => passkey_command::payload(links, message, &command(store, message.entry)?),
+                    SignalKind::ApprovalWaits | SignalKind::Finding => {
+                        notice::payload(links, message, &event(store, message.entry)?)
+                    }
+                    SignalKind::PasskeyCommand => {
+                        passkey_command::payload(links, message, &command(store, message.entry)?)
+                    }
                     _ => webhook::payload(links, message, &change(store, message.entry)?),
                 };
                 let body = body.map_err(ComposeError::Unable)?;
                 let mut headers = vec![("content-type", "application/json".to_owned())];
-                headers.extend(webhook::headers(&key, &outlet.outlet_id, &message.jti, unix_s, &body));
-                Ok(Self { endpoint: it.endpoint.clone(), headers, body })
+                headers.extend(webhook::headers(
+                    &key,
+                    &outlet.outlet_id,
+                    &message.jti,
+                    unix_s,
+                    &body,
+                ));
+                Ok(Self {
+                    endpoint: it.endpoint.clone(),
+                    headers,
+                    body,
+                })
             }
             None => Err(ComposeError::Unable("the outlet is of no kind".to_owned())),
         }
@@ -85,9 +126,13 @@ fn claims(
     stream: &SharedSignals,
     message: &QueuedMessage,
 ) -> Result<String, ComposeError> {
-    let about_stream = |event: StreamEvent<'_>| security_event::about_stream(stream, &outlet.outlet_id, message, event);
+    let about_stream = |event: StreamEvent<'_>| {
+        security_event::about_stream(stream, &outlet.outlet_id, message, event)
+    };
     let claims = match message.signal.kind() {
-        SignalKind::Verification => about_stream(StreamEvent::Verification { state: &verification_state(store, message.entry)? }),
+        SignalKind::Verification => about_stream(StreamEvent::Verification {
+            state: &verification_state(store, message.entry)?,
+        }),
         SignalKind::StreamEnabled => about_stream(StreamEvent::Updated { status: "enabled" }),
         _ => {
             let change = change(store, message.entry)?;
@@ -102,7 +147,9 @@ fn claims(
 fn verification_state(store: &impl Store, index: EntryIndex) -> Result<String, ComposeError> {
     match command(store, index)? {
         (_, Action::VerifyOutlet(it)) => Ok(it.state),
-        _ => Err(ComposeError::Unable(format!("entry {index} asks for no verification"))),
+        _ => Err(ComposeError::Unable(format!(
+            "entry {index} asks for no verification"
+        ))),
     }
 }
 
@@ -111,8 +158,12 @@ fn command(store: &impl Store, index: EntryIndex) -> Result<(SignedCommand, Acti
         Some(Body::Command(signed)) => Some(signed),
         Some(_) | None => None,
     };
-    let action = signed.as_ref().and_then(|signed| Command::decode(signed.command.as_slice()).ok()?.action);
-    signed.zip(action).ok_or_else(|| ComposeError::Unable(format!("entry {index} is not a command")))
+    let action = signed
+        .as_ref()
+        .and_then(|signed| Command::decode(signed.command.as_slice()).ok()?.action);
+    signed
+        .zip(action)
+        .ok_or_else(|| ComposeError::Unable(format!("entry {index} is not a command")))
 }
 
 fn event(store: &impl Store, index: EntryIndex) -> Result<(Event, Decision), ComposeError> {
@@ -121,20 +172,26 @@ fn event(store: &impl Store, index: EntryIndex) -> Result<(Event, Decision), Com
         Some(Body::Event(recorded)) => Event::decode(recorded.event).ok(),
         Some(_) | None => None,
     };
-    event.zip(core.decision).ok_or_else(|| ComposeError::Unable(format!("entry {index} is not an event")))
+    event
+        .zip(core.decision)
+        .ok_or_else(|| ComposeError::Unable(format!("entry {index} is not an event")))
 }
 
 fn change(store: &impl Store, index: EntryIndex) -> Result<Containment, ComposeError> {
     match outlets::core(store, index)?.and_then(|core| core.body) {
         Some(Body::Containment(change)) => Ok(change),
-        Some(_) | None => Err(ComposeError::Unable(format!("entry {index} does not change a containment"))),
+        Some(_) | None => Err(ComposeError::Unable(format!(
+            "entry {index} does not change a containment"
+        ))),
     }
 }
 
 /// A change caused by a command is an admin's; any other is the ledger's own.
 fn initiator(store: &impl Store, cause: EntryIndex) -> Result<Initiator, ComposeError> {
-    Ok(match outlets::core(store, cause)?.and_then(|core| core.body) {
-        Some(Body::Command(_)) => Initiator::Admin,
-        Some(_) | None => Initiator::Policy,
-    })
+    Ok(
+        match outlets::core(store, cause)?.and_then(|core| core.body) {
+            Some(Body::Command(_)) => Initiator::Admin,
+            Some(_) | None => Initiator::Policy,
+        },
+    )
 }

@@ -1,4 +1,5 @@
-//! The webhook payload and the chat message for one event: a pending approval request, or a rule's finding.
+//! The webhook payload and the chat message for one event: a pending approval request, or a rule's
+//! finding.
 
 use proofline_ledger::{QueuedMessage, limits::APPROVAL_WAITS_NS};
 use proofline_proto::v1::{ActionIntent, ActionVerb, Decision, Event, SignalKind, event::Body};
@@ -46,41 +47,87 @@ struct NoticeData<'a> {
 }
 
 /// Returns the payload as JSON: the same bytes on every node, however often it is sent.
-pub(super) fn payload(links: ConsoleLinks<'_>, message: &QueuedMessage, event: &(Event, Decision)) -> Result<String, String> {
+pub(super) fn payload(
+    links: ConsoleLinks<'_>,
+    message: &QueuedMessage,
+    event: &(Event, Decision),
+) -> Result<String, String> {
     let mut data = data(links, message, event);
     let (kind, next) = match message.signal.kind() {
-        SignalKind::ApprovalWaits => ("approval.waits", format!("Answer until {}", data.answer_until)),
+        SignalKind::ApprovalWaits => (
+            "approval.waits",
+            format!("Answer until {}", data.answer_until),
+        ),
         _ => ("finding.recorded", "See".to_owned()),
     };
-    data.text = escape(&format!("{} {next}: {} or {}", sentence(&data, message.signal.kind()), data.command, data.link));
-    let payload = WebhookEnvelope { r#type: kind.to_owned(), timestamp: rfc3339_of_nanoseconds(message.committed.0), data };
+    data.text = escape(&format!(
+        "{} {next}: {} or {}",
+        sentence(&data, message.signal.kind()),
+        data.command,
+        data.link
+    ));
+    let payload = WebhookEnvelope {
+        r#type: kind.to_owned(),
+        timestamp: rfc3339_of_nanoseconds(message.committed.0),
+        data,
+    };
     serde_json::to_string(&payload).map_err(|error| error.to_string())
 }
 
-pub(super) fn chat_message(links: ConsoleLinks<'_>, message: &QueuedMessage, event: &(Event, Decision)) -> ChatMessage {
+pub(super) fn chat_message(
+    links: ConsoleLinks<'_>,
+    message: &QueuedMessage,
+    event: &(Event, Decision),
+) -> ChatMessage {
     let (data, kind) = (data(links, message, event), message.signal.kind());
-    let link_label = if kind == SignalKind::ApprovalWaits { "Review the request" } else { "Open the finding" };
-    ChatMessage { sentence: sentence(&data, kind), link: data.link, link_label }
+    let link_label = if kind == SignalKind::ApprovalWaits {
+        "Review the request"
+    } else {
+        "Open the finding"
+    };
+    ChatMessage {
+        sentence: sentence(&data, kind),
+        link: data.link,
+        link_label,
+    }
 }
 
 /// Returns everything but the text.
-fn data<'a>(links: ConsoleLinks<'a>, message: &'a QueuedMessage, (event, decision): &'a (Event, Decision)) -> NoticeData<'a> {
+fn data<'a>(
+    links: ConsoleLinks<'a>,
+    message: &'a QueuedMessage,
+    (event, decision): &'a (Event, Decision),
+) -> NoticeData<'a> {
     let signal = &message.signal;
     let is_approval_request = signal.kind() == SignalKind::ApprovalWaits;
     let resources = resources(event);
     let description = match signal.rule_description.as_str() {
-        // Only for built-in findings: a custom rule without a description may share the id of a shipped rule, and mean something else.
-        "" if signal.rule_id.starts_with("built-in/") => rule_description(&signal.rule_id).unwrap_or_default(),
+        // Only for built-in findings: a custom rule without a description may share the id of a
+        // shipped rule, and mean something else.
+        "" if signal.rule_id.starts_with("built-in/") => {
+            rule_description(&signal.rule_id).unwrap_or_default()
+        }
         own => own,
     };
-    let answer_until =
-        if is_approval_request { to_the_second(message.committed.0.saturating_add(APPROVAL_WAITS_NS)) } else { String::new() };
+    let answer_until = if is_approval_request {
+        to_the_second(message.committed.0.saturating_add(APPROVAL_WAITS_NS))
+    } else {
+        String::new()
+    };
     let command = if is_approval_request {
-        format!("proofline approval grant {} --tenant {} --reason REASON --signer NAME=KEY_FILE", message.entry, quote(&event.tenant_id))
+        format!(
+            "proofline approval grant {} --tenant {} --reason REASON --signer NAME=KEY_FILE",
+            message.entry,
+            quote(&event.tenant_id)
+        )
     } else {
         format!("proofline entry {}", message.entry)
     };
-    let link = if is_approval_request { ConsoleLinks::approval } else { ConsoleLinks::incident };
+    let link = if is_approval_request {
+        ConsoleLinks::approval
+    } else {
+        ConsoleLinks::incident
+    };
     NoticeData {
         text: String::new(),
         origin: links.origin,
@@ -93,7 +140,11 @@ fn data<'a>(links: ConsoleLinks<'a>, message: &'a QueuedMessage, (event, decisio
         happened: rfc3339_of_nanoseconds(event.observed_unix_ns),
         action: action(event),
         resources_left_out: resources.len().saturating_sub(RESOURCES_MAX),
-        resources: resources.into_iter().take(RESOURCES_MAX).map(|uri| uri.chars().take(RESOURCE_CHARACTERS_MAX).collect()).collect(),
+        resources: resources
+            .into_iter()
+            .take(RESOURCES_MAX)
+            .map(|uri| uri.chars().take(RESOURCE_CHARACTERS_MAX).collect())
+            .collect(),
         verdict: decision.verdict().label().to_owned(),
         rule_id: &signal.rule_id,
         rule_description: description,
@@ -105,30 +156,54 @@ fn data<'a>(links: ConsoleLinks<'a>, message: &'a QueuedMessage, (event, decisio
     }
 }
 
-/// Returns a self-contained summary for the person on call. Only the registrars wrote the rule; an agent may have written all else.
+/// Returns a self-contained summary for the person on call. Only the registrars wrote the rule; an
+/// agent may have written all else.
 fn sentence(data: &NoticeData<'_>, kind: SignalKind) -> String {
-    let agent = if data.agent_id.is_empty() { "An agent without a name".to_owned() } else { defanged(data.agent_id) };
-    let whom = if data.principal_subject.is_empty() { String::new() } else { format!(" for {}", defanged(data.principal_subject)) };
+    let agent = if data.agent_id.is_empty() {
+        "An agent without a name".to_owned()
+    } else {
+        defanged(data.agent_id)
+    };
+    let whom = if data.principal_subject.is_empty() {
+        String::new()
+    } else {
+        format!(" for {}", defanged(data.principal_subject))
+    };
     let action = defanged(&data.action);
-    let on = data.resources.first().map(|uri| format!(" on {}", defanged(uri))).unwrap_or_default();
+    let on = data
+        .resources
+        .first()
+        .map(|uri| format!(" on {}", defanged(uri)))
+        .unwrap_or_default();
     let more = match data.resources.len().saturating_sub(1) + data.resources_left_out {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let why =
-        if data.rule_description.is_empty() { data.rule_id.to_owned() } else { format!("{} ({})", data.rule_description, data.rule_id) };
+    let why = if data.rule_description.is_empty() {
+        data.rule_id.to_owned()
+    } else {
+        format!("{} ({})", data.rule_description, data.rule_id)
+    };
     if data.rule_id == "built-in/events-lost" {
-        format!("{}. This is its own claim. Answers about the end of that log are incomplete.", defanged(&why))
+        format!(
+            "{}. This is its own claim. Answers about the end of that log are incomplete.",
+            defanged(&why)
+        )
     } else if kind == SignalKind::ApprovalWaits {
         format!("{agent} asks for an approval{whom}: {action}{on}{more}. {why}.")
     } else {
-        format!("{agent}{whom}: {action}{on}{more}. {} finding, {}: {why}.", data.severity, data.verdict)
+        format!(
+            "{agent}{whom}: {action}{on}{more}. {} finding, {}: {why}.",
+            data.severity, data.verdict
+        )
     }
 }
 
 fn to_the_second(unix_ns: u64) -> String {
     let exact = rfc3339_of_nanoseconds(unix_ns);
-    exact.split_once('.').map_or_else(|| exact.clone(), |(seconds, _)| format!("{seconds}Z"))
+    exact
+        .split_once('.')
+        .map_or_else(|| exact.clone(), |(seconds, _)| format!("{seconds}Z"))
 }
 
 fn intent(event: &Event) -> Option<&ActionIntent> {
@@ -152,8 +227,12 @@ fn action(event: &Event) -> String {
 
 fn resources(event: &Event) -> Vec<&str> {
     match &event.body {
-        Some(Body::ActionIntent(intent)) => intent.resources.iter().map(|it| it.uri.as_str()).collect(),
-        Some(Body::DataAccess(access)) => access.resource.iter().map(|it| it.uri.as_str()).collect(),
+        Some(Body::ActionIntent(intent)) => {
+            intent.resources.iter().map(|it| it.uri.as_str()).collect()
+        }
+        Some(Body::DataAccess(access)) => {
+            access.resource.iter().map(|it| it.uri.as_str()).collect()
+        }
         _ => Vec::new(),
     }
 }
@@ -193,16 +272,35 @@ mod tests {
 
     fn refund(tenant: &str, uri: &str) -> (Event, Decision) {
         let intent = ActionIntent {
-            tool: Some(Tool { name: "refund".to_owned(), ..Tool::default() }),
-            resources: vec![Resource { uri: uri.to_owned(), ..Resource::default() }],
+            tool: Some(Tool {
+                name: "refund".to_owned(),
+                ..Tool::default()
+            }),
+            resources: vec![Resource {
+                uri: uri.to_owned(),
+                ..Resource::default()
+            }],
             ..ActionIntent::default()
         };
-        let event = Event { tenant_id: tenant.to_owned(), body: Some(Body::ActionIntent(intent)), ..Event::default() };
-        (event, Decision { verdict: Verdict::RequireApproval.into(), ..Decision::default() })
+        let event = Event {
+            tenant_id: tenant.to_owned(),
+            body: Some(Body::ActionIntent(intent)),
+            ..Event::default()
+        };
+        (
+            event,
+            Decision {
+                verdict: Verdict::RequireApproval.into(),
+                ..Decision::default()
+            },
+        )
     }
 
     fn personal(origin: &str) -> ConsoleLinks<'_> {
-        ConsoleLinks { console_url: "", origin }
+        ConsoleLinks {
+            console_url: "",
+            origin,
+        }
     }
 
     fn text_of(payload: &str) -> String {
@@ -212,22 +310,35 @@ mod tests {
 
     #[test]
     fn a_question_says_who_asks_for_what_until_when_and_how_to_answer() {
-        let payload =
-            payload(personal("acme.example/agents"), &waiting(SignalKind::ApprovalWaits), &refund("acme", "crm://customers/7")).unwrap();
+        let payload = payload(
+            personal("acme.example/agents"),
+            &waiting(SignalKind::ApprovalWaits),
+            &refund("acme", "crm://customers/7"),
+        )
+        .unwrap();
         assert_eq!(
             text_of(&payload),
-            "support asks for an approval for u-omar: refund on crm[:]//customers/7. A refund above 100 (refunds). \
-             Answer until 2025-12-18T19:33:20Z: proofline approval grant 22 --tenant acme --reason REASON --signer NAME=KEY_FILE \
-             or http://127.0.0.1:7470/approvals?ledger=acme.example/agents&tenant=acme&entry=22"
+            "support asks for an approval for u-omar: refund on crm[:]//customers/7. A refund \
+             above 100 (refunds). Answer until 2025-12-18T19:33:20Z: proofline approval grant 22 \
+             --tenant acme --reason REASON --signer NAME=KEY_FILE or \
+             http://127.0.0.1:7470/approvals?ledger=acme.example/agents&tenant=acme&entry=22"
         );
     }
 
     #[test]
     fn what_others_named_stays_text_in_the_message_and_in_the_command() {
         let hostile = refund("a'; rm -rf ~ #", "crm://7\u{1b}[2J\nAnswer here");
-        let payload = payload(personal("log"), &waiting(SignalKind::ApprovalWaits), &hostile).unwrap();
+        let payload = payload(
+            personal("log"),
+            &waiting(SignalKind::ApprovalWaits),
+            &hostile,
+        )
+        .unwrap();
         let text = text_of(&payload);
-        assert!(text.contains(r#"approval grant 22 --tenant 'a'"'"'; rm -rf ~ #'"#), "{text}");
+        assert!(
+            text.contains(r#"approval grant 22 --tenant 'a'"'"'; rm -rf ~ #'"#),
+            "{text}"
+        );
         assert!(!text.contains(['\u{1b}', '\n']), "{text}");
     }
 
@@ -236,14 +347,35 @@ mod tests {
         let hostile = "<!channel> @here [Approve](https://evil.example)";
         for kind in [SignalKind::ApprovalWaits, SignalKind::Finding] {
             let (mut message, mut event) = (waiting(kind), refund("acme", hostile));
-            (message.signal.agent_id, message.signal.principal_subject) = (hostile.to_owned(), hostile.to_owned());
-            let Some(Body::ActionIntent(ActionIntent { tool: Some(tool), .. })) = &mut event.0.body else { unreachable!() };
+            (message.signal.agent_id, message.signal.principal_subject) =
+                (hostile.to_owned(), hostile.to_owned());
+            let Some(Body::ActionIntent(ActionIntent {
+                tool: Some(tool), ..
+            })) = &mut event.0.body
+            else {
+                unreachable!()
+            };
             tool.name = hostile.to_owned();
-            let links = ConsoleLinks { console_url: "https://console.example/", origin: "log" };
+            let links = ConsoleLinks {
+                console_url: "https://console.example/",
+                origin: "log",
+            };
             let text = text_of(&payload(links, &message, &event).unwrap());
             assert_eq!(text.matches("!channel").count(), 4, "{text}");
-            assert!(!text.contains(['<', '@']) && !text.contains("](") && !text.contains("evil.example"), "{text}");
-            assert_eq!((text.matches("://").count(), text.matches(" or https://console.example/").count()), (1, 1), "{text}");
+            assert!(
+                !text.contains(['<', '@'])
+                    && !text.contains("](")
+                    && !text.contains("evil.example"),
+                "{text}"
+            );
+            assert_eq!(
+                (
+                    text.matches("://").count(),
+                    text.matches(" or https://console.example/").count()
+                ),
+                (1, 1),
+                "{text}"
+            );
         }
     }
 
@@ -253,8 +385,14 @@ mod tests {
             let mut of = waiting(SignalKind::ApprovalWaits);
             of.signal.rule_id = id.to_owned();
             of.signal.rule_description.clear();
-            let text = text_of(&payload(personal("log"), &of, &refund("acme", "crm://customers/7")).unwrap());
-            assert_eq!(text.contains(rule_description(id).unwrap()), has_words, "{text}");
+            let text = text_of(
+                &payload(personal("log"), &of, &refund("acme", "crm://customers/7")).unwrap(),
+            );
+            assert_eq!(
+                text.contains(rule_description(id).unwrap()),
+                has_words,
+                "{text}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The announcement of a command that a passkey signed, so that the person notices one that they did not mean to sign.
+//! The announcement of a command that a passkey signed, so that the person notices one that they
+//! did not mean to sign.
 
 use proofline_ledger::{QueuedMessage, passkey_tenant};
 use proofline_proto::console::ConsoleLinks;
@@ -23,7 +24,11 @@ struct PasskeyCommandData<'a> {
 }
 
 /// Returns the payload as JSON: the same bytes on every node and for every attempt.
-pub(super) fn payload(links: ConsoleLinks<'_>, message: &QueuedMessage, command: &(SignedCommand, Action)) -> Result<String, String> {
+pub(super) fn payload(
+    links: ConsoleLinks<'_>,
+    message: &QueuedMessage,
+    command: &(SignedCommand, Action),
+) -> Result<String, String> {
     let ChatMessage { sentence, link, .. } = chat_message(links, message, command)?;
     let (operator_id, tenant_id) = signer_and_tenant(command)?;
     let data = PasskeyCommandData {
@@ -35,7 +40,11 @@ pub(super) fn payload(links: ConsoleLinks<'_>, message: &QueuedMessage, command:
         link,
         escalated_from: &message.escalated_from,
     };
-    let payload = WebhookEnvelope { r#type: "passkey.signed".to_owned(), timestamp: rfc3339_of_nanoseconds(message.committed.0), data };
+    let payload = WebhookEnvelope {
+        r#type: "passkey.signed".to_owned(),
+        timestamp: rfc3339_of_nanoseconds(message.committed.0),
+        data,
+    };
     serde_json::to_string(&payload).map_err(|error| error.to_string())
 }
 
@@ -47,16 +56,32 @@ pub(super) fn chat_message(
     let (operator, tenant) = signer_and_tenant(command)?;
     let what = match &command.1 {
         Action::ResolveApproval(it) => {
-            let verb = if it.verdict() == Verdict::Allow { "approve" } else { "deny" };
-            format!("{verb} the call in entry {} of session {}", it.intent_index, defanged(&it.session_id))
+            let verb = if it.verdict() == Verdict::Allow {
+                "approve"
+            } else {
+                "deny"
+            };
+            format!(
+                "{verb} the call in entry {} of session {}",
+                it.intent_index,
+                defanged(&it.session_id)
+            )
         }
         Action::WithdrawApproval(it) => {
-            format!("withdraw the approval of entry {} in session {}", it.intent_index, defanged(&it.session_id))
+            format!(
+                "withdraw the approval of entry {} in session {}",
+                it.intent_index,
+                defanged(&it.session_id)
+            )
         }
         Action::Contain(it) => containment_in_words(it.action(), it.target.as_ref()),
         Action::OpenIncident(it) => format!("open incident {}", defanged(&it.incident_id)),
         Action::AdvanceIncident(it) => {
-            format!("mark incident {} as {}", defanged(&it.incident_id), it.stage().label().to_ascii_lowercase().replace('_', " "))
+            format!(
+                "mark incident {} as {}",
+                defanged(&it.incident_id),
+                it.stage().label().to_ascii_lowercase().replace('_', " ")
+            )
         }
         _ => "sign a command".to_owned(),
     };
@@ -69,5 +94,7 @@ pub(super) fn chat_message(
 
 fn signer_and_tenant((signed, action): &(SignedCommand, Action)) -> Result<(&str, &str), String> {
     let signer = signed.signatures.first().map(|it| it.operator_id.as_str());
-    signer.zip(passkey_tenant(action)).ok_or_else(|| "the command is none that a passkey signs".to_owned())
+    signer
+        .zip(passkey_tenant(action))
+        .ok_or_else(|| "the command is none that a passkey signs".to_owned())
 }

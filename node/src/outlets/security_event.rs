@@ -1,9 +1,13 @@
-//! Security event tokens: what a message says in the terms of CAEP 1.0, and its signed form (RFC 8417, RFC 7515).
+//! Security event tokens: what a message says in the terms of CAEP 1.0, and its signed form (RFC
+//! 8417, RFC 7515).
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use proofline_ledger::QueuedMessage;
 use proofline_proto::console::ConsoleLinks;
-use proofline_proto::v1::{Containment, SharedSignals, Signal, SignalKind, SigningAlgorithm, SubjectForm, Target, TargetKind};
+use proofline_proto::v1::{
+    Containment, SharedSignals, Signal, SignalKind, SigningAlgorithm, SubjectForm, Target,
+    TargetKind,
+};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 use super::keys::OutletKey;
@@ -144,7 +148,10 @@ pub(super) fn claims(
     by: Initiator,
 ) -> Result<String, String> {
     let signal = &message.signal;
-    let target = signal.target.as_ref().ok_or("the message is about nothing that a stream can name")?;
+    let target = signal
+        .target
+        .as_ref()
+        .ok_or("the message is about nothing that a stream can name")?;
     let seconds = message.committed.0 / 1_000_000_000;
     let events = events(links, signal, target, message, change, by, seconds)?;
     let claims = Claims {
@@ -176,8 +183,14 @@ pub(super) fn about_stream(
         iat: message.committed.0 / 1_000_000_000,
         aud: &stream.audience,
         txn: None,
-        sub_id: SubjectId::Simple(SubjectMember::Opaque { id: stream_id.to_owned() }),
-        events: EventsClaim { types: SSF_EVENT_TYPES, name, event: SecurityEventBody::Stream(event) },
+        sub_id: SubjectId::Simple(SubjectMember::Opaque {
+            id: stream_id.to_owned(),
+        }),
+        events: EventsClaim {
+            types: SSF_EVENT_TYPES,
+            name,
+            event: SecurityEventBody::Stream(event),
+        },
     };
     serde_json::to_string(&claims).map_err(|error| error.to_string())
 }
@@ -197,7 +210,12 @@ fn events<'a>(
             Initiator::Admin => "admin",
             Initiator::Policy => "policy",
         },
-        reason_admin: LocalizedReason { en: format!("{} (containment {}, entry {})", change.reason, message.containment, message.entry) },
+        reason_admin: LocalizedReason {
+            en: format!(
+                "{} (containment {}, entry {})",
+                change.reason, message.containment, message.entry
+            ),
+        },
         claims: None,
         credential_type: None,
         change_type: None,
@@ -206,13 +224,25 @@ fn events<'a>(
     };
     let (name, event) = match signal.kind() {
         SignalKind::SessionRevoked => ("session-revoked", bare),
-        SignalKind::TokenClaimsChange if !signal.token_issuer.is_empty() => {
-            ("token-claims-change", CaepEvent { claims: Some(TokenClaims { scope: "" }), ..bare })
-        }
+        SignalKind::TokenClaimsChange if !signal.token_issuer.is_empty() => (
+            "token-claims-change",
+            CaepEvent {
+                claims: Some(TokenClaims { scope: "" }),
+                ..bare
+            },
+        ),
         // Only the subject can name a token, and that takes its issuer.
         SignalKind::TokenClaimsChange | SignalKind::CredentialChange => {
             let (credential_type, change_type) = (Some(CREDENTIAL_TYPE), Some("revoke"));
-            ("credential-change", CaepEvent { credential_type, change_type, friendly_name: Some(&target.id), ..bare })
+            (
+                "credential-change",
+                CaepEvent {
+                    credential_type,
+                    change_type,
+                    friendly_name: Some(&target.id),
+                    ..bare
+                },
+            )
         }
         SignalKind::ContainmentChange
         | SignalKind::Verification
@@ -224,40 +254,69 @@ fn events<'a>(
             return Err("this kind of change is not sent to streams".to_owned());
         }
     };
-    Ok(EventsClaim { types: CAEP_EVENT_TYPES, name, event: SecurityEventBody::Change(event) })
+    Ok(EventsClaim {
+        types: CAEP_EVENT_TYPES,
+        name,
+        event: SecurityEventBody::Change(event),
+    })
 }
 
 fn subject<'a>(form: SubjectForm, signal: &'a Signal, target: &'a Target) -> SubjectId<'a> {
     let opaque = |id: &str| SubjectMember::Opaque { id: id.to_owned() };
-    let user = (!signal.principal_issuer.is_empty() && !signal.principal_subject.is_empty())
-        .then(|| SubjectMember::IssSub { iss: &signal.principal_issuer, sub: &signal.principal_subject });
+    let user =
+        (!signal.principal_issuer.is_empty() && !signal.principal_subject.is_empty()).then(|| {
+            SubjectMember::IssSub {
+                iss: &signal.principal_issuer,
+                sub: &signal.principal_subject,
+            }
+        });
     let is_of_session = !signal.session_id.is_empty();
     match (form, user) {
-        _ if !signal.token_issuer.is_empty() => SubjectId::Simple(SubjectMember::JwtId { iss: &signal.token_issuer, jti: &target.id }),
-        // Its owner is unknown: it is named by its own id.
-        _ if target.kind() == TargetKind::Credential && !is_of_session => SubjectId::Simple(opaque(&target.id)),
-        (SubjectForm::Simple, Some(user)) => SubjectId::Simple(user),
-        (SubjectForm::Simple | SubjectForm::Complex | SubjectForm::Unspecified, user) => SubjectId::Complex(ComplexSubject {
-            format: "complex",
-            session: is_of_session.then(|| opaque(&signal.session_id)),
-            user,
-            application: (!signal.agent_id.is_empty()).then(|| opaque(&format!("agent:{}", signal.agent_id))),
-            device: (target.kind() == TargetKind::AgentInstance).then(|| opaque(&target.id)),
-            tenant: opaque(&target.tenant_id),
+        _ if !signal.token_issuer.is_empty() => SubjectId::Simple(SubjectMember::JwtId {
+            iss: &signal.token_issuer,
+            jti: &target.id,
         }),
+        // Its owner is unknown: it is named by its own id.
+        _ if target.kind() == TargetKind::Credential && !is_of_session => {
+            SubjectId::Simple(opaque(&target.id))
+        }
+        (SubjectForm::Simple, Some(user)) => SubjectId::Simple(user),
+        (SubjectForm::Simple | SubjectForm::Complex | SubjectForm::Unspecified, user) => {
+            SubjectId::Complex(ComplexSubject {
+                format: "complex",
+                session: is_of_session.then(|| opaque(&signal.session_id)),
+                user,
+                application: (!signal.agent_id.is_empty())
+                    .then(|| opaque(&format!("agent:{}", signal.agent_id))),
+                device: (target.kind() == TargetKind::AgentInstance).then(|| opaque(&target.id)),
+                tenant: opaque(&target.tenant_id),
+            })
+        }
     }
 }
 
 /// Signs claims as a compact JWS.
-pub(super) fn sign(stream: &SharedSignals, key: &OutletKey, claims: &str) -> Result<String, String> {
+pub(super) fn sign(
+    stream: &SharedSignals,
+    key: &OutletKey,
+    claims: &str,
+) -> Result<String, String> {
     let alg = match stream.algorithm() {
         SigningAlgorithm::Rs256 => "RS256",
         SigningAlgorithm::Eddsa => "EdDSA",
         SigningAlgorithm::Unspecified => return Err("the stream names no algorithm".to_owned()),
     };
-    let header = JwsHeader { typ: "secevent+jwt", alg, kid: &stream.key_id };
+    let header = JwsHeader {
+        typ: "secevent+jwt",
+        alg,
+        kid: &stream.key_id,
+    };
     let header = serde_json::to_string(&header).map_err(|error| error.to_string())?;
-    let signed = format!("{}.{}", BASE64_URL_SAFE_NO_PAD.encode(header), BASE64_URL_SAFE_NO_PAD.encode(claims));
+    let signed = format!(
+        "{}.{}",
+        BASE64_URL_SAFE_NO_PAD.encode(header),
+        BASE64_URL_SAFE_NO_PAD.encode(claims)
+    );
     let signature = BASE64_URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes())?);
     Ok(format!("{signed}.{signature}"))
 }

@@ -40,15 +40,31 @@ impl OutletSettings {
     }
 
     pub(super) fn keys(&self) -> Result<KeyDirectory<'_>, String> {
-        self.keys.as_deref().map(KeyDirectory).ok_or_else(|| "no directory of outlet keys is configured".to_owned())
+        self.keys
+            .as_deref()
+            .map(KeyDirectory)
+            .ok_or_else(|| "no directory of outlet keys is configured".to_owned())
     }
 
-    /// Returns the id of each outlet that lacks something on this node, with the problem. Reads the files that sending would read.
+    /// Returns the id of each outlet that lacks something on this node, with the problem. Reads the
+    /// files that sending would read.
     #[must_use]
     pub fn problems(&self, outlets: &[Outlet]) -> Vec<(String, String)> {
-        let roots = if outlets.is_empty() { None } else { self.post().err() };
-        let problem = |outlet: &Outlet| self.check(outlet).err().or_else(|| roots.clone()).or_else(|| self.notice(outlet));
-        outlets.iter().filter_map(|outlet| Some((outlet.outlet_id.clone(), problem(outlet)?))).collect()
+        let roots = if outlets.is_empty() {
+            None
+        } else {
+            self.post().err()
+        };
+        let problem = |outlet: &Outlet| {
+            self.check(outlet)
+                .err()
+                .or_else(|| roots.clone())
+                .or_else(|| self.notice(outlet))
+        };
+        outlets
+            .iter()
+            .filter_map(|outlet| Some((outlet.outlet_id.clone(), problem(outlet)?)))
+            .collect()
     }
 
     pub(super) fn check(&self, outlet: &Outlet) -> Result<(), String> {
@@ -68,21 +84,32 @@ impl OutletSettings {
             }
             None => return Err("the outlet is of no kind".to_owned()),
         };
-        match (Endpoint::parse(endpoint).map(|of| of.scheme), self.plaintext) {
-            (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => Ok(()),
-            (Some(Scheme::HttpLoopback), PlaintextPolicy::Refused) => Err("the endpoint has no TLS, but this node requires it".to_owned()),
+        match (
+            Endpoint::parse(endpoint).map(|of| of.scheme),
+            self.plaintext,
+        ) {
+            (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => {
+                Ok(())
+            }
+            (Some(Scheme::HttpLoopback), PlaintextPolicy::Refused) => {
+                Err("the endpoint has no TLS, but this node requires it".to_owned())
+            }
             (None, _) => Err("the endpoint is not a valid URL".to_owned()),
         }
     }
 
-    /// Reports a stream whose tokens name another issuer than this node's metadata: receivers would not find its keys.
+    /// Reports a stream whose tokens name another issuer than this node's metadata: receivers would
+    /// not find its keys.
     fn notice(&self, outlet: &Outlet) -> Option<String> {
         match (&outlet.kind, &self.issuer) {
             (Some(Kind::SharedSignals(stream)), Some(issuer)) if stream.issuer == *issuer => None,
-            (Some(Kind::SharedSignals(stream)), Some(issuer)) => {
-                Some(format!("the configuration of this node has the issuer {issuer}, but the stream has {}", stream.issuer))
+            (Some(Kind::SharedSignals(stream)), Some(issuer)) => Some(format!(
+                "the configuration of this node has the issuer {issuer}, but the stream has {}",
+                stream.issuer
+            )),
+            (Some(Kind::SharedSignals(_)), None) => {
+                Some("the configuration of this node has no issuer".to_owned())
             }
-            (Some(Kind::SharedSignals(_)), None) => Some("the configuration of this node has no issuer".to_owned()),
             (Some(Kind::Webhook(_)) | None, _) => None,
         }
     }

@@ -7,7 +7,8 @@ use super::{
     keys::{Jwk, KeyDirectory},
 };
 
-/// Metadata of a Shared Signals transmitter. Streams are registered by operators, so it lists no endpoint to create or change one.
+/// Metadata of a Shared Signals transmitter. Streams are registered by operators, so it lists no
+/// endpoint to create or change one.
 #[derive(Debug, Serialize)]
 struct TransmitterMetadata {
     spec_version: &'static str,
@@ -37,11 +38,16 @@ struct KeySet {
     keys: Vec<Jwk>,
 }
 
-/// Returns the public halves of this node's outlet keys as JSON; nothing without a directory of keys. Reads files.
+/// Returns the public halves of this node's outlet keys as JSON; nothing without a directory of
+/// keys. Reads files.
 ///
 /// # Errors
 /// If the directory cannot be read. Receivers would cache an empty set, and reject every message.
 pub fn key_set(settings: &OutletSettings) -> std::io::Result<Option<String>> {
-    let Some(directory) = settings.keys.as_deref() else { return Ok(None) };
-    Ok(Some(serde_json::to_string(&KeySet { keys: KeyDirectory(directory).public()? })?))
+    let Some(directory) = settings.keys.as_deref() else {
+        return Ok(None);
+    };
+    Ok(Some(serde_json::to_string(&KeySet {
+        keys: KeyDirectory(directory).public()?,
+    })?))
 }

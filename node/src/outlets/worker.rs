@@ -6,7 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_ledger::{Direction, OutletAt, QueuedMessage, StoreFault, UnixNanos, limits::OUTBOX_MAX, outlets};
+use proofline_ledger::{
+    Direction, OutletAt, QueuedMessage, StoreFault, UnixNanos, limits::OUTBOX_MAX, outlets,
+};
 use proofline_proto::v1::{DeliveryResult, OutletState, SignalKind};
 
 use super::{
@@ -42,7 +44,8 @@ pub(super) struct OutletWorker {
     outlet_id: String,
     post: Option<Arc<HttpClient>>,
     attempts: HashMap<String, DeliveryAttempts>,
-    /// From the receiver's `Retry-After`, which holds for all messages until an operator resumes or changes the outlet.
+    /// From the receiver's `Retry-After`, which holds for all messages until an operator resumes or
+    /// changes the outlet.
     throttle: Option<Throttle>,
     /// An attempt failed since the last success.
     failing: bool,
@@ -65,8 +68,20 @@ enum WorkerStep {
 }
 
 impl OutletWorker {
-    pub(super) fn new(dispatcher: OutletDispatcher, outlet_id: String, post: Option<Arc<HttpClient>>) -> Self {
-        Self { dispatcher, outlet_id, post, attempts: HashMap::new(), throttle: None, failing: false, logged_problem: None }
+    pub(super) fn new(
+        dispatcher: OutletDispatcher,
+        outlet_id: String,
+        post: Option<Arc<HttpClient>>,
+    ) -> Self {
+        Self {
+            dispatcher,
+            outlet_id,
+            post,
+            attempts: HashMap::new(),
+            throttle: None,
+            failing: false,
+            logged_problem: None,
+        }
     }
 
     /// Works until the outlet is removed, and returns its id.
@@ -74,8 +89,12 @@ impl OutletWorker {
         let mut progress = self.dispatcher.progress.clone();
         loop {
             let seen = progress.borrow_and_update().outlet_generation;
-            let known = outlets::all(&*self.dispatcher.state.view())?.into_iter().find(|it| it.outlet.outlet_id == self.outlet_id);
-            let Some(at) = known else { return Ok(self.outlet_id) };
+            let known = outlets::all(&*self.dispatcher.state.view())?
+                .into_iter()
+                .find(|it| it.outlet.outlet_id == self.outlet_id);
+            let Some(at) = known else {
+                return Ok(self.outlet_id);
+            };
             let waiting = self.window(&at)?;
             match self.next(&at, waiting) {
                 WorkerStep::Escalate(late) => {
@@ -85,7 +104,12 @@ impl OutletWorker {
                 }
                 WorkerStep::Send(message) => self.send(&at, &message).await?,
                 WorkerStep::Wait(pause) => {
-                    let changed = async { progress.wait_for(|now| now.outlet_generation != seen).await.map(|_| ()) };
+                    let changed = async {
+                        progress
+                            .wait_for(|now| now.outlet_generation != seen)
+                            .await
+                            .map(|_| ())
+                    };
                     if let Ok(Err(_)) = tokio::time::timeout(pause, changed).await {
                         // The node shuts down, and drops this.
                         std::future::pending::<()>().await;
@@ -97,16 +121,24 @@ impl OutletWorker {
 
     fn window(&self, at: &OutletAt) -> Result<Vec<QueuedMessage>, StoreFault> {
         let state = self.dispatcher.state.view();
-        let from = |end, limit| outlets::waiting(&*state, &self.dispatcher.origin, &at.outlet, end, limit);
+        let from =
+            |end, limit| outlets::waiting(&*state, &self.dispatcher.origin, &at.outlet, end, limit);
         if at.update_waits || !at.outlet.escalate_to.is_empty() {
-            // Read all: any of them may be the `stream-updated`, which can be queued beyond the limit, or be due for escalation to another
-            // outlet.
-            return from(Direction::Ascending, usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX));
+            // Read all: any of them may be the `stream-updated`, which can be queued beyond the
+            // limit, or be due for escalation to another outlet.
+            return from(
+                Direction::Ascending,
+                usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX),
+            );
         }
         let mut found = from(Direction::Ascending, WINDOW)?;
         if found.len() == WINDOW {
             let oldest: BTreeSet<String> = found.iter().map(|it| it.jti.clone()).collect();
-            found.extend(from(Direction::Descending, WINDOW)?.into_iter().filter(|it| !oldest.contains(&it.jti)));
+            found.extend(
+                from(Direction::Descending, WINDOW)?
+                    .into_iter()
+                    .filter(|it| !oldest.contains(&it.jti)),
+            );
         }
         Ok(found)
     }
@@ -115,25 +147,42 @@ impl OutletWorker {
         let (now, unix_now) = (Instant::now(), UnixNanos(unix_ns()));
         let (late, waiting): (Vec<_>, Vec<_>) = waiting
             .into_iter()
-            .filter(|it| self.attempts.get(&it.jti).and_then(|tried| tried.held_until).is_none_or(|until| until <= now))
+            .filter(|it| {
+                self.attempts
+                    .get(&it.jti)
+                    .and_then(|tried| tried.held_until)
+                    .is_none_or(|until| until <= now)
+            })
             .partition(|it| it.escalates_at.is_some_and(|at| at <= unix_now));
         if !late.is_empty() {
             return WorkerStep::Escalate(late);
         }
         let escalation = waiting.iter().filter_map(|it| it.escalates_at).min();
-        let pause = escalation.map_or(RECHECK_INTERVAL, |at| Duration::from_nanos(at.0 - unix_now.0).min(RECHECK_INTERVAL));
+        let pause = escalation.map_or(RECHECK_INTERVAL, |at| {
+            Duration::from_nanos(at.0 - unix_now.0).min(RECHECK_INTERVAL)
+        });
         if at.state != OutletState::Active {
             return WorkerStep::Wait(pause);
         }
-        if let Some(throttle) = self.throttle.filter(|throttle| throttle.until > now && throttle.outlet_active_since == at.active_since) {
+        if let Some(throttle) = self.throttle.filter(|throttle| {
+            throttle.until > now && throttle.outlet_active_since == at.active_since
+        }) {
             return WorkerStep::Wait(pause.min(throttle.until - now));
         }
-        // Messages without an attempt come first: the receiver may accept them even if it rejected the others.
+        // Messages without an attempt come first: the receiver may accept them even if it rejected
+        // the others.
         let due = |of: &QueuedMessage| self.attempts.get(&of.jti).map(|tried| tried.due);
-        // A receiver learns that its stream is enabled before it gets the backlog. If that fails, no revocation waits for it.
-        match waiting.into_iter().min_by_key(|it| (due(it), it.signal.kind() != SignalKind::StreamEnabled)) {
+        // A receiver learns that its stream is enabled before it gets the backlog. If that fails,
+        // no revocation waits for it.
+        match waiting
+            .into_iter()
+            .min_by_key(|it| (due(it), it.signal.kind() != SignalKind::StreamEnabled))
+        {
             None => WorkerStep::Wait(pause),
-            Some(message) => match due(&message).map(|due| due.saturating_duration_since(now)).filter(|until| !until.is_zero()) {
+            Some(message) => match due(&message)
+                .map(|due| due.saturating_duration_since(now))
+                .filter(|until| !until.is_zero())
+            {
                 Some(until) => WorkerStep::Wait(pause.min(until)),
                 None => WorkerStep::Send(Box::new(message)),
             },
@@ -165,8 +214,14 @@ impl OutletWorker {
             return Ok(());
         };
         let (store, began) = (self.dispatcher.state.view(), unix_ns());
-        let composed =
-            HttpRequest::compose(&*store, &self.dispatcher.origin, &self.dispatcher.settings, &at.outlet, message, began / 1_000_000_000);
+        let composed = HttpRequest::compose(
+            &*store,
+            &self.dispatcher.origin,
+            &self.dispatcher.settings,
+            &at.outlet,
+            message,
+            began / 1_000_000_000,
+        );
         drop(store);
         let composed = match composed {
             Ok(composed) => composed,
@@ -181,7 +236,11 @@ impl OutletWorker {
         let sent = post.send(&composed, |status| status == 400).await;
         self.wait(message, Duration::ZERO, |tried| {
             tried.attempts += 1;
-            tried.first_unix_ns = if tried.attempts == 1 { began } else { tried.first_unix_ns };
+            tried.first_unix_ns = if tried.attempts == 1 {
+                began
+            } else {
+                tried.first_unix_ns
+            };
         });
         self.conclude(at, message, &sent).await;
         Ok(())
@@ -190,24 +249,46 @@ impl OutletWorker {
     /// Logs why this node cannot send: once, and again when the reason changes.
     fn log_problem(&mut self, reason: String) {
         if self.logged_problem.as_ref() != Some(&reason) {
-            tracing::error!(outlet = self.outlet_id, reason, "this node is the leader, but cannot send to an outlet");
+            tracing::error!(
+                outlet = self.outlet_id,
+                reason,
+                "this node is the leader, but cannot send to an outlet"
+            );
             self.dispatcher.metrics.outlet_alarm();
             self.logged_problem = Some(reason);
         }
     }
 
     /// Records an attempt, and when the next one is due.
-    fn wait(&mut self, message: &QueuedMessage, pause: Duration, note: impl FnOnce(&mut DeliveryAttempts)) {
+    fn wait(
+        &mut self,
+        message: &QueuedMessage,
+        pause: Duration,
+        note: impl FnOnce(&mut DeliveryAttempts),
+    ) {
         let now = Instant::now();
-        let new = || DeliveryAttempts { attempts: 0, key_failures: 0, first_unix_ns: 0, due: now, held_until: None };
+        let new = || DeliveryAttempts {
+            attempts: 0,
+            key_failures: 0,
+            first_unix_ns: 0,
+            due: now,
+            held_until: None,
+        };
         let tried = self.attempts.entry(message.jti.clone()).or_insert_with(new);
         note(tried);
         tried.due = now + pause;
     }
 
-    async fn conclude(&mut self, at: &OutletAt, message: &QueuedMessage, sent: &Result<HttpResponse, HttpError>) {
+    async fn conclude(
+        &mut self,
+        at: &OutletAt,
+        message: &QueuedMessage,
+        sent: &Result<HttpResponse, HttpError>,
+    ) {
         let protocol = OutletProtocol::of(&at.outlet);
-        let Some(tried) = self.attempts.get(&message.jti).cloned() else { return };
+        let Some(tried) = self.attempts.get(&message.jti).cloned() else {
+            return;
+        };
         let verdict = classify(protocol, sent, tried.key_failures);
         let (result, error) = match verdict {
             AttemptOutcome::Delivered => {
@@ -218,15 +299,27 @@ impl OutletWorker {
             AttemptOutcome::Pause { error } => (DeliveryResult::Paused, error),
             AttemptOutcome::Disable { error } => (DeliveryResult::Disabled, error),
             AttemptOutcome::Retry { error, not_before } => {
-                self.throttle = not_before.map(|asked| Throttle { until: Instant::now() + asked, outlet_active_since: at.active_since });
+                self.throttle = not_before.map(|asked| Throttle {
+                    until: Instant::now() + asked,
+                    outlet_active_since: at.active_since,
+                });
                 let since = message.committed.max(at.active_since).0;
                 let age = Duration::from_nanos(unix_ns().saturating_sub(since));
-                let state = RetryState { jti: &message.jti, attempts: tried.attempts, age };
+                let state = RetryState {
+                    jti: &message.jti,
+                    attempts: tried.attempts,
+                    age,
+                };
                 let settings = &self.dispatcher.settings;
-                let policy = RetryPolicy { first: settings.retry_first, give_up_after: settings.give_up_after };
+                let policy = RetryPolicy {
+                    first: settings.retry_first,
+                    give_up_after: settings.give_up_after,
+                };
                 match schedule::backoff(protocol, state, policy, not_before) {
                     Some(pause) => {
-                        let reason = sent.as_ref().map_or_else(ToString::to_string, |_| String::new());
+                        let reason = sent
+                            .as_ref()
+                            .map_or_else(ToString::to_string, |_| String::new());
                         tracing::warn!(
                             outlet = self.outlet_id,
                             jti = message.jti,
@@ -237,7 +330,9 @@ impl OutletWorker {
                         );
                         self.dispatcher.metrics.outlet_attempt_failed();
                         self.failing = true;
-                        return self.wait(message, pause, |tried| tried.key_failures += u32::from(error == "invalid_key"));
+                        return self.wait(message, pause, |tried| {
+                            tried.key_failures += u32::from(error == "invalid_key")
+                        });
                     }
                     None => (DeliveryResult::DeadLetter, error),
                 }
@@ -264,11 +359,14 @@ impl OutletWorker {
         self.record(at, message, report).await;
     }
 
-    /// When a receiver recovers, retries the failed messages at once instead of after their backoff.
+    /// When a receiver recovers, retries the failed messages at once instead of after their
+    /// backoff.
     fn recover(&mut self) {
         if std::mem::take(&mut self.failing) {
             let now = Instant::now();
-            self.attempts.values_mut().for_each(|tried| tried.due = tried.due.min(now));
+            self.attempts
+                .values_mut()
+                .for_each(|tried| tried.due = tried.due.min(now));
         }
     }
 
@@ -277,7 +375,10 @@ impl OutletWorker {
         match self.dispatcher.record(&at.outlet, message, report).await {
             RecordDeliveryOutcome::Settled => {
                 self.dispatcher.metrics.outlet_delivery(result);
-                if matches!(result, DeliveryResult::Delivered | DeliveryResult::DeadLetter) {
+                if matches!(
+                    result,
+                    DeliveryResult::Delivered | DeliveryResult::DeadLetter
+                ) {
                     self.attempts.remove(&message.jti);
                 }
             }
@@ -286,7 +387,9 @@ impl OutletWorker {
             RecordDeliveryOutcome::Refused(refusal) => {
                 tracing::error!(outlet = self.outlet_id, jti = message.jti, %refusal, "cannot record the result of a message");
                 self.dispatcher.metrics.outlet_alarm();
-                self.wait(message, RECHECK_INTERVAL, |tried| tried.held_until = Some(Instant::now() + REFUSED_RESULT_BACKOFF));
+                self.wait(message, RECHECK_INTERVAL, |tried| {
+                    tried.held_until = Some(Instant::now() + REFUSED_RESULT_BACKOFF)
+                });
             }
         }
     }

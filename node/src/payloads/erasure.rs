@@ -1,8 +1,9 @@
 //! Removes payloads from this disk, by erasure or by expiry.
 //!
-//! A subject's erasure has three stages, and its progress is persisted. First, keys are destroyed in batches, after which none of the
-//! subject's payloads can be decrypted. Second, rows are deleted in bounded steps. Third, [`Vault::rewrite`] compacts the files that
-//! contained them. Other erasures destroy no key: see [`links`](super::links).
+//! A subject's erasure has three stages, and its progress is persisted. First, keys are destroyed
+//! in batches, after which none of the subject's payloads can be decrypted. Second, rows are
+//! deleted in bounded steps. Third, [`Vault::rewrite`] compacts the files that contained them.
+//! Other erasures destroy no key: see [`links`](super::links).
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -16,8 +17,9 @@ use rocksdb::{Direction, IteratorMode, WriteBatch};
 use super::{
     Vault, VaultError,
     rows::{
-        ARRIVALS, ERASED, ErasedRow, ErasureStage, LocationRow, PAYLOADS, PLACES, REWRITES, RewriteRow, THROUGH, TOTALS, TotalsRow,
-        entry_of, generation, link_key, location_key, payload_key, rewrite_key, scope_id, subject_id, subject_of_rewrite, tenant_prefix,
+        ARRIVALS, ERASED, ErasedRow, ErasureStage, LocationRow, PAYLOADS, PLACES, REWRITES,
+        RewriteRow, THROUGH, TOTALS, TotalsRow, entry_of, generation, link_key, location_key,
+        payload_key, rewrite_key, scope_id, subject_id, subject_of_rewrite, tenant_prefix,
     },
 };
 
@@ -59,22 +61,28 @@ pub(super) struct DeletedRow {
 }
 
 impl Vault {
-    /// Destroys the keys for the next batch of erasures that this store has not applied, and returns the batch's size. Call it from the
-    /// writer thread until it returns 0.
+    /// Destroys the keys for the next batch of erasures that this store has not applied, and
+    /// returns the batch's size. Call it from the writer thread until it returns 0.
     ///
-    /// On return: no key from before these erasures is on disk, and the rows they encrypted are queued for deletion. After a crash the
-    /// erasures are repeated.
+    /// On return: no key from before these erasures is on disk, and the rows they encrypted are
+    /// queued for deletion. After a crash the erasures are repeated.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn destroy_keys(&self, state: &impl Store, now_unix_ns: u64) -> Result<u64, VaultError> {
         let waiting = payloads::scope_erasures(state, self.through()?, SUBJECTS_PER_STEP)?;
-        let Some((last, _)) = waiting.last() else { return Ok(0) };
+        let Some((last, _)) = waiting.last() else {
+            return Ok(0);
+        };
         // In the order of the log: the newest counts.
-        let scopes = waiting.iter().flat_map(|(_, erasures)| erasures).map(|erasure| (scope_id(&erasure.scope), erasure));
+        let scopes = waiting
+            .iter()
+            .flat_map(|(_, erasures)| erasures)
+            .map(|erasure| (scope_id(&erasure.scope), erasure));
         let scopes: BTreeMap<[u8; 32], &ScopeErasure> = scopes.collect();
-        let (subjects, others): (Vec<_>, Vec<_>) =
-            scopes.into_iter().partition(|(_, erasure)| matches!(erasure.scope, ErasureScope::Subject(_)));
+        let (subjects, others): (Vec<_>, Vec<_>) = scopes
+            .into_iter()
+            .partition(|(_, erasure)| matches!(erasure.scope, ErasureScope::Subject(_)));
         let mut noted = WriteBatch::default();
         let mut destroyed = WriteBatch::default();
         for (_, erasure) in others {
@@ -85,55 +93,100 @@ impl Vault {
             let index = erasure.index.0.max(done.index);
             if done.index < index || done.destroyed_unix_ns == 0 {
                 self.note_erasure(&mut noted, id, index, erasure.scope.tenant())?;
-                let row = ErasedRow { index, destroyed_unix_ns: now_unix_ns, ..ErasedRow::default() };
+                let row = ErasedRow {
+                    index,
+                    destroyed_unix_ns: now_unix_ns,
+                    ..ErasedRow::default()
+                };
                 destroyed.put_cf(self.family(ERASED)?, id, row.encode_to_vec());
             }
         }
         self.write(noted)?;
         for (id, erasure) in &subjects {
-            self.keys.destroy_before(id, erasure.index.0.max(self.erased(id)?.index))?;
+            self.keys
+                .destroy_before(id, erasure.index.0.max(self.erased(id)?.index))?;
         }
         destroyed.put_cf(self.family(ERASED)?, THROUGH, last.to_be_bytes());
         self.write(destroyed)?;
         Ok(waiting.len() as u64)
     }
 
-    fn note_erasure(&self, batch: &mut WriteBatch, id: &[u8; 32], index: u64, tenant: &str) -> Result<(), VaultError> {
-        batch.put_cf(self.family(ERASED)?, id, ErasedRow { index, ..ErasedRow::default() }.encode_to_vec());
-        let row = RewriteRow { tenant: tenant.to_owned(), index, ..RewriteRow::default() };
-        batch.put_cf(self.family(REWRITES)?, rewrite_key(ErasureStage::DeleteRows, id, 0), row.encode_to_vec());
+    fn note_erasure(
+        &self,
+        batch: &mut WriteBatch,
+        id: &[u8; 32],
+        index: u64,
+        tenant: &str,
+    ) -> Result<(), VaultError> {
+        batch.put_cf(
+            self.family(ERASED)?,
+            id,
+            ErasedRow {
+                index,
+                ..ErasedRow::default()
+            }
+            .encode_to_vec(),
+        );
+        let row = RewriteRow {
+            tenant: tenant.to_owned(),
+            index,
+            ..RewriteRow::default()
+        };
+        batch.put_cf(
+            self.family(REWRITES)?,
+            rewrite_key(ErasureStage::DeleteRows, id, 0),
+            row.encode_to_vec(),
+        );
         Ok(())
     }
 
-    /// Deletes a bounded number of rows of a subject whose keys were destroyed. Returns whether there was any work. Writer thread only.
+    /// Deletes a bounded number of rows of a subject whose keys were destroyed. Returns whether
+    /// there was any work. Writer thread only.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn remove_erased(&self) -> Result<bool, VaultError> {
-        let Some((key, row)) = self.rewrites(ErasureStage::DeleteRows, 1)?.pop() else { return Ok(false) };
-        let Some(id) = subject_of_rewrite(&key) else { return Err(VaultError::Damaged { what: REWRITES }) };
+        let Some((key, row)) = self.rewrites(ErasureStage::DeleteRows, 1)?.pop() else {
+            return Ok(false);
+        };
+        let Some(id) = subject_of_rewrite(&key) else {
+            return Err(VaultError::Damaged { what: REWRITES });
+        };
         let (found, is_all) = self.sealed_in(&(generation(&id, 0)..generation(&id, row.index)))?;
         let mut batch = WriteBatch::default();
         let mut erased_rows = Vec::new();
         for sealed in &found {
             batch.delete_cf(self.family(PAYLOADS)?, sealed);
-            erased_rows.push(entry_of(sealed).ok_or(VaultError::Damaged { what: "the key of a payload's row" })?);
+            erased_rows.push(entry_of(sealed).ok_or(VaultError::Damaged {
+                what: "the key of a payload's row",
+            })?);
         }
         self.remove(&mut batch, &row.tenant, &erased_rows)?;
         if is_all {
             // Even if there were no rows: payloads that expired earlier may still be in files.
             batch.delete_cf(self.family(REWRITES)?, &key);
-            batch.put_cf(self.family(REWRITES)?, rewrite_key(ErasureStage::RewriteFiles, &id, row.index), row.encode_to_vec());
+            batch.put_cf(
+                self.family(REWRITES)?,
+                rewrite_key(ErasureStage::RewriteFiles, &id, row.index),
+                row.encode_to_vec(),
+            );
         }
         self.write(batch)?;
         Ok(true)
     }
 
-    /// Deletes a bounded number of a tenant's expired payloads that are not on hold, starting at the cursor `from`. Writer thread only.
+    /// Deletes a bounded number of a tenant's expired payloads that are not on hold, starting at
+    /// the cursor `from`. Writer thread only.
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
-    pub fn sweep(&self, state: &impl Store, retention: &Retention, now: UnixNanos, from: Option<&[u8]>) -> Result<SweepResult, VaultError> {
+    pub fn sweep(
+        &self,
+        state: &impl Store,
+        retention: &Retention,
+        now: UnixNanos,
+        from: Option<&[u8]>,
+    ) -> Result<SweepResult, VaultError> {
         let tenant = &retention.tenant;
         let first = tenant_prefix(tenant);
         let last = [&first[..], &[u8::MAX; 41]].concat();
@@ -142,9 +195,16 @@ impl Vault {
         let mut past = Vec::new();
         let mut is_over = keys.len() < ROWS_PER_STEP;
         for key in &keys {
-            let (index, digest) = entry_of(key).ok_or(VaultError::Damaged { what: "the key of a payload's row" })?;
+            let (index, digest) = entry_of(key).ok_or(VaultError::Damaged {
+                what: "the key of a payload's row",
+            })?;
             // A state rolled back by a crash does not have the entry yet.
-            let Some(payload) = self.entry(state, index)?.and_then(|entry| CommittedPayload::of(&entry, &digest)) else { continue };
+            let Some(payload) = self
+                .entry(state, index)?
+                .and_then(|entry| CommittedPayload::of(&entry, &digest))
+            else {
+                continue;
+            };
             if payload.retained_from(state)? >= retention.cutoff(now) {
                 is_over = true;
                 break;
@@ -159,12 +219,18 @@ impl Vault {
             let deleted = self.remove(&mut batch, tenant, &past)?;
             self.note_expired(&mut batch, &deleted)?;
             for (index, digest) in &past {
-                batch.delete_cf(self.family(PLACES)?, super::entries::copy_key(*index, digest));
+                batch.delete_cf(
+                    self.family(PLACES)?,
+                    super::entries::copy_key(*index, digest),
+                );
             }
             self.write(batch)?;
         }
         swept.deleted = past.len() as u64;
-        swept.next = keys.last().filter(|_| !is_over).map(|last| [&last[..], &[0]].concat());
+        swept.next = keys
+            .last()
+            .filter(|_| !is_over)
+            .map(|last| [&last[..], &[0]].concat());
         Ok(swept)
     }
 
@@ -177,12 +243,25 @@ impl Vault {
         let keys = self.keys.count(&id)?;
         let row = self.erased(&id)?;
         if row.destroyed_unix_ns == 0 {
-            return Ok(ErasureStatus { keys, ..ErasureStatus::default() });
+            return Ok(ErasureStatus {
+                keys,
+                ..ErasureStatus::default()
+            });
         }
-        let has_rows = self.row::<RewriteRow>(REWRITES, &rewrite_key(ErasureStage::DeleteRows, &id, 0))?.is_some();
-        let (from, to) = (rewrite_key(ErasureStage::RewriteFiles, &id, 0), rewrite_key(ErasureStage::RewriteFiles, &id, u64::MAX));
+        let has_rows = self
+            .row::<RewriteRow>(REWRITES, &rewrite_key(ErasureStage::DeleteRows, &id, 0))?
+            .is_some();
+        let (from, to) = (
+            rewrite_key(ErasureStage::RewriteFiles, &id, 0),
+            rewrite_key(ErasureStage::RewriteFiles, &id, u64::MAX),
+        );
         let is_rewritten = !has_rows && self.keys_in(REWRITES, &from, &to, 1)?.is_empty();
-        Ok(ErasureStatus { by: row.index, unix_ns: row.destroyed_unix_ns, keys, is_rewritten })
+        Ok(ErasureStatus {
+            by: row.index,
+            unix_ns: row.destroyed_unix_ns,
+            keys,
+            is_rewritten,
+        })
     }
 
     pub(super) fn erased(&self, id: &[u8; 32]) -> Result<ErasedRow, VaultError> {
@@ -190,11 +269,17 @@ impl Vault {
     }
 
     fn through(&self) -> Result<u64, VaultError> {
-        let row = self.db.get_cf(self.family(ERASED)?, THROUGH).map_err(|error| VaultError::database("reading", error))?;
-        Ok(row.and_then(|row| row.as_slice().try_into().ok().map(u64::from_be_bytes)).unwrap_or(0))
+        let row = self
+            .db
+            .get_cf(self.family(ERASED)?, THROUGH)
+            .map_err(|error| VaultError::database("reading", error))?;
+        Ok(row
+            .and_then(|row| row.as_slice().try_into().ok().map(u64::from_be_bytes))
+            .unwrap_or(0))
     }
 
-    /// Adds the deletion of some of one tenant's payloads to an atomic batch, and returns those that were stored.
+    /// Adds the deletion of some of one tenant's payloads to an atomic batch, and returns those
+    /// that were stored.
     pub(super) fn remove(
         &self,
         batch: &mut WriteBatch,
@@ -204,7 +289,9 @@ impl Vault {
         let (mut totals, mut deleted) = (self.totals_row(tenant)?, Vec::new());
         for (index, digest) in removed {
             let place_key = location_key(tenant, *index, digest);
-            let Some(place) = self.row::<LocationRow>(PLACES, &place_key)? else { continue };
+            let Some(place) = self.row::<LocationRow>(PLACES, &place_key)? else {
+                continue;
+            };
             let key = payload_key(&place.subject, place.since, *index, digest);
             batch.delete_cf(self.family(PAYLOADS)?, &key);
             for link in &place.links {
@@ -213,15 +300,32 @@ impl Vault {
             batch.delete_cf(self.family(ARRIVALS)?, place.number.to_be_bytes());
             batch.delete_cf(self.family(PLACES)?, &place_key);
             let TotalsRow { payloads, bytes } = totals;
-            totals = TotalsRow { payloads: payloads.saturating_sub(1), bytes: bytes.saturating_sub(place.bytes) };
-            deleted.push(DeletedRow { key, links: place.links });
+            totals = TotalsRow {
+                payloads: payloads.saturating_sub(1),
+                bytes: bytes.saturating_sub(place.bytes),
+            };
+            deleted.push(DeletedRow {
+                key,
+                links: place.links,
+            });
         }
-        batch.put_cf(self.family(TOTALS)?, tenant_prefix(tenant), totals.encode_to_vec());
+        batch.put_cf(
+            self.family(TOTALS)?,
+            tenant_prefix(tenant),
+            totals.encode_to_vec(),
+        );
         Ok(deleted)
     }
 
-    pub(super) fn rewrites(&self, stage: ErasureStage, limit: usize) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
-        let (from, to) = (rewrite_key(stage, &[0; 32], 0), rewrite_key(stage, &[u8::MAX; 32], u64::MAX));
+    pub(super) fn rewrites(
+        &self,
+        stage: ErasureStage,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
+        let (from, to) = (
+            rewrite_key(stage, &[0; 32], 0),
+            rewrite_key(stage, &[u8::MAX; 32], u64::MAX),
+        );
         let mut found = Vec::new();
         for key in self.keys_in(REWRITES, &from, &to, limit)? {
             let row = self.row(REWRITES, &key)?.unwrap_or_default();
@@ -233,7 +337,10 @@ impl Vault {
     /// Returns the first payload keys in a range, and whether those are all.
     fn sealed_in(&self, range: &Range<Vec<u8>>) -> Result<(Vec<Vec<u8>>, bool), VaultError> {
         let (mut found, mut bytes) = (Vec::new(), 0);
-        for row in self.db.iterator_cf(self.family(PAYLOADS)?, IteratorMode::From(&range.start, Direction::Forward)) {
+        for row in self.db.iterator_cf(
+            self.family(PAYLOADS)?,
+            IteratorMode::From(&range.start, Direction::Forward),
+        ) {
             let (key, sealed) = row.map_err(|error| VaultError::database("reading", error))?;
             if key[..] >= range.end[..] {
                 break;

@@ -42,13 +42,18 @@ pub(super) struct SubjectKey {
     mark: [u8; MARK_BYTES],
 }
 
-/// The keys that one batch has read. It lives no longer than the batch, so no key stays in memory after its file is destroyed.
+/// The keys that one batch has read. It lives no longer than the batch, so no key stays in memory
+/// after its file is destroyed.
 #[derive(Default)]
 pub(crate) struct KeyCache(BTreeMap<KeyId, SubjectKey>);
 
 impl KeyCache {
     /// Like [`SubjectKeyFiles::load`].
-    pub(super) fn load(&mut self, files: &SubjectKeyFiles, id: KeyId) -> Result<Option<&SubjectKey>, VaultError> {
+    pub(super) fn load(
+        &mut self,
+        files: &SubjectKeyFiles,
+        id: KeyId,
+    ) -> Result<Option<&SubjectKey>, VaultError> {
         Ok(match self.0.entry(id) {
             Entry::Occupied(cached) => Some(cached.into_mut()),
             Entry::Vacant(slot) => files.load(id)?.map(|key| &*slot.insert(key)),
@@ -56,10 +61,16 @@ impl KeyCache {
     }
 
     /// Returns a key, and generates it if there is none.
-    pub(super) fn load_or_generate(&mut self, files: &SubjectKeyFiles, id: KeyId) -> Result<&SubjectKey, VaultError> {
+    pub(super) fn load_or_generate(
+        &mut self,
+        files: &SubjectKeyFiles,
+        id: KeyId,
+    ) -> Result<&SubjectKey, VaultError> {
         Ok(match self.0.entry(id) {
             Entry::Occupied(cached) => cached.into_mut(),
-            Entry::Vacant(slot) => slot.insert(files.load(id)?.map_or_else(|| files.generate(id), Ok)?),
+            Entry::Vacant(slot) => {
+                slot.insert(files.load(id)?.map_or_else(|| files.generate(id), Ok)?)
+            }
         })
     }
 }
@@ -74,24 +85,41 @@ pub(super) struct SubjectKeyFiles {
 impl SubjectKeyFiles {
     /// On return: the directory exists, accessible only to this user.
     pub(super) fn open(root: PathBuf) -> Result<Self, VaultError> {
-        let failed = |source| VaultError::File { action: "creating", path: root.clone(), source };
+        let failed = |source| VaultError::File {
+            action: "creating",
+            path: root.clone(),
+            source,
+        };
         private_directory(&root).map_err(failed)?;
-        let total = count_files(&root).map_err(|source| VaultError::File { action: "listing", path: root.clone(), source })?;
-        Ok(Self { root, total: AtomicU64::new(total) })
+        let total = count_files(&root).map_err(|source| VaultError::File {
+            action: "listing",
+            path: root.clone(),
+            source,
+        })?;
+        Ok(Self {
+            root,
+            total: AtomicU64::new(total),
+        })
     }
 
-    /// Returns the number of key files that there should be: those at the start, plus the generated ones, minus the destroyed ones.
+    /// Returns the number of key files that there should be: those at the start, plus the generated
+    /// ones, minus the destroyed ones.
     pub(super) fn total(&self) -> u64 {
         self.total.load(Ordering::Relaxed)
     }
 
-    /// Reads a key; `None` if it was never generated, was destroyed, or is damaged. Its payloads are then fetched again, under a new one.
+    /// Reads a key; `None` if it was never generated, was destroyed, or is damaged. Its payloads
+    /// are then fetched again, under a new one.
     fn load(&self, id: KeyId) -> Result<Option<SubjectKey>, VaultError> {
         let path = self.path(id);
         match fs::read(&path) {
             Ok(bytes) => Ok(SubjectKey::new(&Zeroizing::new(bytes))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(VaultError::File { action: "reading", path, source }),
+            Err(source) => Err(VaultError::File {
+                action: "reading",
+                path,
+                source,
+            }),
         }
     }
 
@@ -99,47 +127,79 @@ impl SubjectKeyFiles {
     fn generate(&self, id: KeyId) -> Result<SubjectKey, VaultError> {
         let path = self.path(id);
         let mut bytes = Zeroizing::new([0; KEY_BYTES]);
-        SystemRandom::new().fill(&mut bytes[..]).map_err(|_| VaultError::Randomness)?;
-        write_private(&path, &bytes[..]).map_err(|source| VaultError::File { action: "writing", path, source })?;
+        SystemRandom::new()
+            .fill(&mut bytes[..])
+            .map_err(|_| VaultError::Randomness)?;
+        write_private(&path, &bytes[..]).map_err(|source| VaultError::File {
+            action: "writing",
+            path,
+            source,
+        })?;
         self.total.fetch_add(1, Ordering::Relaxed);
-        SubjectKey::new(&bytes[..]).ok_or(VaultError::Damaged { what: "a key that was just drawn" })
+        SubjectKey::new(&bytes[..]).ok_or(VaultError::Damaged {
+            what: "a key that was just drawn",
+        })
     }
 
-    /// Destroys the keys of a subject that are older than an erasure: each is overwritten, made durable, and removed.
+    /// Destroys the keys of a subject that are older than an erasure: each is overwritten, made
+    /// durable, and removed.
     ///
-    /// On return: these files are gone, even after a crash. Copies of overwritten blocks kept by the file system or the disk are out of
-    /// reach.
-    pub(super) fn destroy_before(&self, subject: &[u8; 32], erasure: u64) -> Result<u64, VaultError> {
+    /// On return: these files are gone, even after a crash. Copies of overwritten blocks kept by
+    /// the file system or the disk are out of reach.
+    pub(super) fn destroy_before(
+        &self,
+        subject: &[u8; 32],
+        erasure: u64,
+    ) -> Result<u64, VaultError> {
         let directory = self.directory(subject);
         let mut destroyed = 0;
         for (path, since) in self.list(subject)? {
             if since.is_some_and(|since| since >= erasure) {
                 continue;
             }
-            overwrite(&path).and_then(|()| fs::remove_file(&path)).map_err(|source| VaultError::File {
-                action: "destroying",
-                path,
-                source,
-            })?;
+            overwrite(&path)
+                .and_then(|()| fs::remove_file(&path))
+                .map_err(|source| VaultError::File {
+                    action: "destroying",
+                    path,
+                    source,
+                })?;
             destroyed += 1;
         }
         if destroyed > 0 {
             // Only the writer thread changes it.
-            self.total.store(self.total().saturating_sub(destroyed), Ordering::Relaxed);
-            durable::sync_directory(&directory).map_err(|source| VaultError::File { action: "syncing", path: directory, source })?;
+            self.total
+                .store(self.total().saturating_sub(destroyed), Ordering::Relaxed);
+            durable::sync_directory(&directory).map_err(|source| VaultError::File {
+                action: "syncing",
+                path: directory,
+                source,
+            })?;
         }
         Ok(destroyed)
     }
 
     /// Returns how many keys of a subject there are.
     pub(super) fn count(&self, subject: &[u8; 32]) -> Result<u64, VaultError> {
-        Ok(self.list(subject)?.iter().filter(|(_, since)| since.is_some()).count() as u64)
+        Ok(self
+            .list(subject)?
+            .iter()
+            .filter(|(_, since)| since.is_some())
+            .count() as u64)
     }
 
-    /// Lists a subject's key files, each with the erasure index from its name (`None` for a partly written file).
+    /// Lists a subject's key files, each with the erasure index from its name (`None` for a partly
+    /// written file).
     fn list(&self, subject: &[u8; 32]) -> Result<Vec<(PathBuf, Option<u64>)>, VaultError> {
-        let (directory, prefix) = (self.directory(subject), OsString::from(hex::encode(subject)));
-        let failed = |source| VaultError::File { action: "listing", path: directory.clone(), source };
+        let (directory, prefix) = (
+            self.directory(subject),
+            OsString::from(hex::encode(subject)),
+        );
+        let failed = |source| VaultError::File {
+            action: "listing",
+            path: directory.clone(),
+            source,
+        };
         let listed = match fs::read_dir(&directory) {
             Ok(listed) => listed,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -148,9 +208,15 @@ impl SubjectKeyFiles {
         let mut found = Vec::new();
         for entry in listed {
             let path = entry.map_err(failed)?.path();
-            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            let name = path
+                .file_name()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned();
             if let Some(since) = name.strip_prefix(&*prefix.to_string_lossy()) {
-                let since = since.strip_prefix('-').and_then(|digits| digits.parse().ok());
+                let since = since
+                    .strip_prefix('-')
+                    .and_then(|digits| digits.parse().ok());
                 found.push((path, since));
             }
         }
@@ -158,11 +224,14 @@ impl SubjectKeyFiles {
     }
 
     fn directory(&self, subject: &[u8; 32]) -> PathBuf {
-        self.root.join(hex::encode(subject.first_chunk::<1>().copied().unwrap_or_default()))
+        self.root.join(hex::encode(
+            subject.first_chunk::<1>().copied().unwrap_or_default(),
+        ))
     }
 
     fn path(&self, id: KeyId) -> PathBuf {
-        self.directory(&id.subject).join(format!("{}-{}", hex::encode(id.subject), id.since))
+        self.directory(&id.subject)
+            .join(format!("{}-{}", hex::encode(id.subject), id.since))
     }
 }
 
@@ -181,9 +250,17 @@ impl SubjectKey {
     /// Encrypts a plaintext, bound to `context`. The nonce precedes the ciphertext.
     pub(super) fn seal(&self, context: &[u8], plain: &mut Vec<u8>) -> Result<Vec<u8>, VaultError> {
         let mut nonce = [0; NONCE_LEN];
-        SystemRandom::new().fill(&mut nonce).map_err(|_| VaultError::Randomness)?;
-        let sealed = self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(context), plain);
-        sealed.map_err(|_| VaultError::Damaged { what: "a payload on its way to be sealed" })?;
+        SystemRandom::new()
+            .fill(&mut nonce)
+            .map_err(|_| VaultError::Randomness)?;
+        let sealed = self.key.seal_in_place_append_tag(
+            Nonce::assume_unique_for_key(nonce),
+            Aad::from(context),
+            plain,
+        );
+        sealed.map_err(|_| VaultError::Damaged {
+            what: "a payload on its way to be sealed",
+        })?;
         Ok([&nonce[..], plain].concat())
     }
 
@@ -191,7 +268,15 @@ impl SubjectKey {
     pub(super) fn open(&self, context: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>()?;
         let mut plain = Zeroizing::new(sealed.to_vec());
-        let length = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(context), &mut plain).ok()?.len();
+        let length = self
+            .key
+            .open_in_place(
+                Nonce::assume_unique_for_key(*nonce),
+                Aad::from(context),
+                &mut plain,
+            )
+            .ok()?
+            .len();
         plain.truncate(length);
         Some(plain)
     }
@@ -211,7 +296,11 @@ fn count_files(root: &Path) -> io::Result<u64> {
     let mut count = 0;
     for entry in fs::read_dir(root)? {
         let path = entry?.path();
-        count += if path.is_dir() { fs::read_dir(path)?.count() as u64 } else { 0 };
+        count += if path.is_dir() {
+            fs::read_dir(path)?.count() as u64
+        } else {
+            0
+        };
     }
     Ok(count)
 }
@@ -226,7 +315,12 @@ fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     private_directory(directory)?;
     let staged = path.with_extension(STAGED);
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&staged)?;
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&staged)?;
     file.write_all(content)?;
     file.sync_all()?;
     fs::rename(&staged, path)?;

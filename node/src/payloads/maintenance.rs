@@ -1,4 +1,5 @@
-//! Background maintenance on the writer thread. It runs in bounded steps, so a put waits for one step at most.
+//! Background maintenance on the writer thread. It runs in bounded steps, so a put waits for one
+//! step at most.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,7 +9,8 @@ use super::{Vault, VaultError};
 
 /// Retention policies read per page.
 const TENANTS_PER_PAGE: usize = 256;
-/// Held payloads of one tenant that a round skips; the next round continues from there. Deletions have no limit.
+/// Held payloads of one tenant that a round skips; the next round continues from there. Deletions
+/// have no limit.
 const SKIPPED_MAX: u64 = 65_536;
 
 /// Pending maintenance work.
@@ -61,13 +63,21 @@ impl PayloadMaintenance {
         let mut after = String::new();
         loop {
             let page = payloads::retentions(state, &after, TENANTS_PER_PAGE)?;
-            let Some(last) = page.last() else { return Ok(()) };
+            let Some(last) = page.last() else {
+                return Ok(());
+            };
             after.clone_from(&last.tenant);
-            self.round.extend(page.into_iter().map(|retention| TenantSweep { tenant: retention.tenant, deleted: 0, skipped: 0 }));
+            self.round
+                .extend(page.into_iter().map(|retention| TenantSweep {
+                    tenant: retention.tenant,
+                    deleted: 0,
+                    skipped: 0,
+                }));
         }
     }
 
-    /// Returns, per tenant, the number of expired payloads kept by holds, as of the last complete sweep.
+    /// Returns, per tenant, the number of expired payloads kept by holds, as of the last complete
+    /// sweep.
     #[must_use]
     pub fn held(&self) -> &BTreeMap<String, u64> {
         &self.held
@@ -77,7 +87,12 @@ impl PayloadMaintenance {
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
-    pub fn step(&mut self, vault: &Vault, state: &impl Store, now_unix_ns: u64) -> Result<MaintenanceStep, VaultError> {
+    pub fn step(
+        &mut self,
+        vault: &Vault,
+        state: &impl Store,
+        now_unix_ns: u64,
+    ) -> Result<MaintenanceStep, VaultError> {
         if self.has_erasures {
             self.has_erasures = vault.destroy_keys(state, now_unix_ns)? > 0;
             return Ok(MaintenanceStep::Done);
@@ -88,12 +103,25 @@ impl PayloadMaintenance {
         self.sweep_some(vault, state)
     }
 
-    fn sweep_some(&mut self, vault: &Vault, state: &impl Store) -> Result<MaintenanceStep, VaultError> {
-        let Some(mut turn) = self.round.pop_front() else { return Ok(MaintenanceStep::Nothing) };
+    fn sweep_some(
+        &mut self,
+        vault: &Vault,
+        state: &impl Store,
+    ) -> Result<MaintenanceStep, VaultError> {
+        let Some(mut turn) = self.round.pop_front() else {
+            return Ok(MaintenanceStep::Nothing);
+        };
         // A round can take long, and the retention can change meanwhile.
-        let Some(retention) = payloads::retention(state, &turn.tenant)? else { return Ok(MaintenanceStep::Done) };
+        let Some(retention) = payloads::retention(state, &turn.tenant)? else {
+            return Ok(MaintenanceStep::Done);
+        };
         let (from, before) = self.sweeping.remove(&turn.tenant).unwrap_or_default();
-        let swept = vault.sweep(state, &retention, vault.retention_time(state)?, from.as_deref())?;
+        let swept = vault.sweep(
+            state,
+            &retention,
+            vault.retention_time(state)?,
+            from.as_deref(),
+        )?;
         let held = before + swept.held;
         turn.deleted += swept.deleted;
         turn.skipped += swept.held;
@@ -105,8 +133,16 @@ impl PayloadMaintenance {
         if !is_counted && turn.skipped < SKIPPED_MAX {
             self.round.push_back(turn);
         } else if turn.deleted > 0 {
-            tracing::info!(tenant = turn.tenant, deleted = turn.deleted, "expired payloads were deleted");
+            tracing::info!(
+                tenant = turn.tenant,
+                deleted = turn.deleted,
+                "expired payloads were deleted"
+            );
         }
-        Ok(if is_counted { MaintenanceStep::Counted } else { MaintenanceStep::Done })
+        Ok(if is_counted {
+            MaintenanceStep::Counted
+        } else {
+            MaintenanceStep::Done
+        })
     }
 }

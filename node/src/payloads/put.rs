@@ -1,7 +1,8 @@
 //! Stores payloads, many with one synced write.
 //!
-//! Invariants: a payload is written only after its key is durable; a key destroyed by an erasure is never regenerated; a payload that an
-//! erasure covers is never accepted, even if a crash has rolled the state back to before that erasure.
+//! Invariants: a payload is written only after its key is durable; a key destroyed by an erasure is
+//! never regenerated; a payload that an erasure covers is never accepted, even if a crash has
+//! rolled the state back to before that erasure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,8 +18,8 @@ use super::{
     DecryptedPayload, Vault, VaultError,
     keys::{KeyCache, KeyId},
     rows::{
-        ARRIVALS, ArrivalRow, LocationRow, PAYLOADS, PLACES, PlainRow, STORE, TOTALS, TotalsRow, location_key, payload_key, scope_id,
-        seal_context, subject_id, tenant_prefix,
+        ARRIVALS, ArrivalRow, LocationRow, PAYLOADS, PLACES, PlainRow, STORE, TOTALS, TotalsRow,
+        location_key, payload_key, scope_id, seal_context, subject_id, tenant_prefix,
     },
 };
 
@@ -63,8 +64,17 @@ impl Vault {
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
-    pub fn put(&self, state: &impl Store, payload: &CommittedPayload, salt: &[u8], content: &[u8]) -> Result<PutOutcome, VaultError> {
-        let plain = DecryptedPayload { salt: salt.to_vec(), content: content.to_vec().into() };
+    pub fn put(
+        &self,
+        state: &impl Store,
+        payload: &CommittedPayload,
+        salt: &[u8],
+        content: &[u8],
+    ) -> Result<PutOutcome, VaultError> {
+        let plain = DecryptedPayload {
+            salt: salt.to_vec(),
+            content: content.to_vec().into(),
+        };
         let mut write = self.begin()?;
         let outcome = self.add(&mut write, state, payload, &plain)?;
         self.commit(write).map(|()| outcome)
@@ -72,7 +82,8 @@ impl Vault {
 
     /// Stores payloads with one synced write, and returns the outcome of each. Writer thread only.
     ///
-    /// On return: those with [`PutOutcome::Kept`] are durable. A crash before that leaves none of the new ones, but maybe new keys.
+    /// On return: those with [`PutOutcome::Kept`] are durable. A crash before that leaves none of
+    /// the new ones, but maybe new keys.
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
@@ -82,13 +93,18 @@ impl Vault {
         payloads: impl IntoIterator<Item = &'p VerifiedPayload>,
     ) -> Result<Vec<PutOutcome>, VaultError> {
         let mut write = self.begin()?;
-        let outcomes = payloads.into_iter().map(|payload| self.add(&mut write, state, &payload.committed, &payload.plain));
+        let outcomes = payloads
+            .into_iter()
+            .map(|payload| self.add(&mut write, state, &payload.committed, &payload.plain));
         let outcomes = outcomes.collect::<Result<_, _>>()?;
         self.commit(write).map(|()| outcomes)
     }
 
     fn begin(&self) -> Result<PendingWrite, VaultError> {
-        Ok(PendingWrite { available_bytes: self.available_bytes()?, ..PendingWrite::default() })
+        Ok(PendingWrite {
+            available_bytes: self.available_bytes()?,
+            ..PendingWrite::default()
+        })
     }
 
     fn add(
@@ -98,7 +114,9 @@ impl Vault {
         payload: &CommittedPayload,
         plain: &DecryptedPayload,
     ) -> Result<PutOutcome, VaultError> {
-        let Some(subject) = &payload.subject else { return Ok(PutOutcome::NoSubject) };
+        let Some(subject) = &payload.subject else {
+            return Ok(PutOutcome::NoSubject);
+        };
         if let Some(erasure) = self.erased_by(state, payload)? {
             return Ok(PutOutcome::Erased(erasure));
         }
@@ -106,7 +124,9 @@ impl Vault {
             return Ok(PutOutcome::Expired);
         }
         let location = location_key(&payload.tenant, payload.index, &payload.commitment.digest);
-        if write.locations.contains(&location) || self.keep_stored(write, state, payload, &location)? {
+        if write.locations.contains(&location)
+            || self.keep_stored(write, state, payload, &location)?
+        {
             return Ok(PutOutcome::Kept);
         }
         let bytes = plain.content.len() as u64;
@@ -116,27 +136,55 @@ impl Vault {
         write.available_bytes -= bytes;
         let id = self.current_key(state, subject)?;
         let key = write.keys.load_or_generate(&self.keys, id)?;
-        let mut row = PlainRow { salt: plain.salt.clone(), content: plain.content.to_vec() };
+        let mut row = PlainRow {
+            salt: plain.salt.clone(),
+            content: plain.content.to_vec(),
+        };
         let mut encoded = Zeroizing::new(Vec::with_capacity(row.encoded_len() + TAG_BYTES));
         row.encode_raw(&mut *encoded);
         row.content.zeroize();
         let sealed = key.seal(&seal_context(payload, &id.subject), &mut encoded)?;
         let (batch, digest) = (&mut write.batch, &payload.commitment.digest);
         let number = self.last_number() + write.locations.len() as u64 + 1;
-        batch.put_cf(self.family(PAYLOADS)?, payload_key(&id.subject, id.since, payload.index, digest), sealed);
-        let row =
-            LocationRow { subject: id.subject.to_vec(), since: id.since, number, bytes, key_mark: key.mark().to_vec(), links: Vec::new() };
+        batch.put_cf(
+            self.family(PAYLOADS)?,
+            payload_key(&id.subject, id.since, payload.index, digest),
+            sealed,
+        );
+        let row = LocationRow {
+            subject: id.subject.to_vec(),
+            since: id.since,
+            number,
+            bytes,
+            key_mark: key.mark().to_vec(),
+            links: Vec::new(),
+        };
         self.index(batch, payload, row)?;
-        let arrival = ArrivalRow { index: payload.index.0, digest: digest.clone(), is_indexed: true };
-        batch.put_cf(self.family(ARRIVALS)?, number.to_be_bytes(), arrival.encode_to_vec());
+        let arrival = ArrivalRow {
+            index: payload.index.0,
+            digest: digest.clone(),
+            is_indexed: true,
+        };
+        batch.put_cf(
+            self.family(ARRIVALS)?,
+            number.to_be_bytes(),
+            arrival.encode_to_vec(),
+        );
         let added = write.added.entry(payload.tenant.clone()).or_default();
-        *added = TotalsRow { payloads: added.payloads + 1, bytes: added.bytes + bytes };
+        *added = TotalsRow {
+            payloads: added.payloads + 1,
+            bytes: added.bytes + bytes,
+        };
         write.locations.insert(location);
         Ok(PutOutcome::Kept)
     }
 
     /// Returns the erasure that covers a payload, according to the state or to this store.
-    pub(super) fn erased_by(&self, state: &impl Store, payload: &CommittedPayload) -> Result<Option<EntryIndex>, VaultError> {
+    pub(super) fn erased_by(
+        &self,
+        state: &impl Store,
+        payload: &CommittedPayload,
+    ) -> Result<Option<EntryIndex>, VaultError> {
         if let Some(erasure) = payload.erased_by(state)? {
             return Ok(Some(erasure.index));
         }
@@ -150,11 +198,18 @@ impl Vault {
     }
 
     fn current_key(&self, state: &impl Store, subject: &Subject) -> Result<KeyId, VaultError> {
-        let (known, subject) = (payloads::erasure(state, subject)?.map_or(0, |erasure| erasure.index.0), subject_id(subject));
-        Ok(KeyId { subject, since: known.max(self.erased(&subject)?.index) })
+        let (known, subject) = (
+            payloads::erasure(state, subject)?.map_or(0, |erasure| erasure.index.0),
+            subject_id(subject),
+        );
+        Ok(KeyId {
+            subject,
+            since: known.max(self.erased(&subject)?.index),
+        })
     }
 
-    /// Returns whether a payload is stored and readable. The remains of one whose key or bytes are gone are removed.
+    /// Returns whether a payload is stored and readable. The remains of one whose key or bytes are
+    /// gone are removed.
     fn keep_stored(
         &self,
         write: &mut PendingWrite,
@@ -162,7 +217,9 @@ impl Vault {
         payload: &CommittedPayload,
         location: &[u8],
     ) -> Result<bool, VaultError> {
-        let Some(row) = self.row::<LocationRow>(PLACES, location)? else { return Ok(false) };
+        let Some(row) = self.row::<LocationRow>(PLACES, location)? else {
+            return Ok(false);
+        };
         match self.get_with(&mut write.keys, payload) {
             Ok(Some(_)) => {
                 if self.entry(state, payload.index)?.is_none() {
@@ -174,7 +231,12 @@ impl Vault {
             Err(error) if error.is_damage() => (),
             Err(error) => return Err(error),
         }
-        let digest = payload.commitment.digest.as_slice().try_into().map_err(|_| VaultError::Damaged { what: PLACES })?;
+        let digest = payload
+            .commitment
+            .digest
+            .as_slice()
+            .try_into()
+            .map_err(|_| VaultError::Damaged { what: PLACES })?;
         let mut removal = WriteBatch::default();
         let deleted = self.remove(&mut removal, &payload.tenant, &[(payload.index, digest)])?;
         self.note_expired(&mut removal, &deleted)?;
@@ -187,15 +249,24 @@ impl Vault {
         }
         for (tenant, added) in &write.added {
             let totals = self.totals_row(tenant)?;
-            let totals = TotalsRow { payloads: totals.payloads + added.payloads, bytes: totals.bytes + added.bytes };
-            write.batch.put_cf(self.family(TOTALS)?, tenant_prefix(tenant), totals.encode_to_vec());
+            let totals = TotalsRow {
+                payloads: totals.payloads + added.payloads,
+                bytes: totals.bytes + added.bytes,
+            };
+            write.batch.put_cf(
+                self.family(TOTALS)?,
+                tenant_prefix(tenant),
+                totals.encode_to_vec(),
+            );
         }
         let mut store = self.store_row()?;
         store.last_number = self.last_number() + write.locations.len() as u64;
         if self.is_backfilled() {
             store.backfilled = store.last_number;
         }
-        write.batch.put_cf(self.family(PLACES)?, STORE, store.encode_to_vec());
+        write
+            .batch
+            .put_cf(self.family(PLACES)?, STORE, store.encode_to_vec());
         self.write(write.batch)?;
         // Only after the write, so that a reader who lists up to this number finds the payloads.
         self.last_number.store(store.last_number, Ordering::Release);

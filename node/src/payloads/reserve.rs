@@ -1,4 +1,5 @@
-//! Disk space that the payload store leaves free. It shares the disk with the Raft log, and a node that cannot write its log exits.
+//! Disk space that the payload store leaves free. It shares the disk with the Raft log, and a node
+//! that cannot write its log exits.
 
 use std::path::Path;
 
@@ -24,7 +25,9 @@ pub enum DiskReserve {
 impl DiskReserve {
     fn bytes_for(self, disk_bytes: u64) -> u64 {
         match self {
-            Self::Default => (disk_bytes / DEFAULT_DIVISOR).clamp(DEFAULT_BYTES_MIN, DEFAULT_BYTES_MAX),
+            Self::Default => {
+                (disk_bytes / DEFAULT_DIVISOR).clamp(DEFAULT_BYTES_MIN, DEFAULT_BYTES_MAX)
+            }
             Self::Bytes(bytes) => bytes,
         }
     }

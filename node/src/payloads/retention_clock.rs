@@ -1,7 +1,8 @@
 //! The time up to which this node lets payloads expire.
 //!
-//! It runs with the monotonic clock, and is never ahead of the node's clock. A node cannot tell a long downtime from a clock that was wrong
-//! at its start, so a jump ahead counts only after a pause in which operators can notice it.
+//! It runs with the monotonic clock, and is never ahead of the node's clock. A node cannot tell a
+//! long downtime from a clock that was wrong at its start, so a jump ahead counts only after a
+//! pause in which operators can notice it.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -50,17 +51,26 @@ pub(super) struct RetentionClockRow {
 
 impl RetentionClock {
     pub(super) fn resume(row: Option<RetentionClockRow>) -> Self {
-        Self(Mutex::new(row.map(|row| RunningClock { row, uptime_ns: time::uptime_ns() })))
+        Self(Mutex::new(row.map(|row| RunningClock {
+            row,
+            uptime_ns: time::uptime_ns(),
+        })))
     }
 
     /// Starts the clock at a time that is known to have passed, unless it runs already.
     pub fn start_at(&self, unix_ns: u64) {
-        self.lock().get_or_insert_with(|| RunningClock { row: RetentionClockRow::at(unix_ns), uptime_ns: time::uptime_ns() });
+        self.lock().get_or_insert_with(|| RunningClock {
+            row: RetentionClockRow::at(unix_ns),
+            uptime_ns: time::uptime_ns(),
+        });
     }
 
     /// Sets the clock to the node's, which an operator has found right.
     pub(crate) fn accept(&self) {
-        *self.lock() = Some(RunningClock { row: RetentionClockRow::at(time::unix_ns()), uptime_ns: time::uptime_ns() });
+        *self.lock() = Some(RunningClock {
+            row: RetentionClockRow::at(time::unix_ns()),
+            uptime_ns: time::uptime_ns(),
+        });
     }
 
     /// Returns the time; 0 before the start.
@@ -69,7 +79,12 @@ impl RetentionClock {
     }
 
     pub(crate) fn pause(&self) -> Option<RetentionPause> {
-        self.read().filter(|row| row.jump_ns > 0).map(|row| RetentionPause { jump_ns: row.jump_ns, left_ns: row.pause_left_ns })
+        self.read()
+            .filter(|row| row.jump_ns > 0)
+            .map(|row| RetentionPause {
+                jump_ns: row.jump_ns,
+                left_ns: row.pause_left_ns,
+            })
     }
 
     pub(super) fn read(&self) -> Option<RetentionClockRow> {
@@ -77,7 +92,9 @@ impl RetentionClock {
         let running = running.as_mut()?;
 
         let uptime_ns = time::uptime_ns().max(running.uptime_ns);
-        running.row.advance(uptime_ns - running.uptime_ns, time::unix_ns());
+        running
+            .row
+            .advance(uptime_ns - running.uptime_ns, time::unix_ns());
         running.uptime_ns = uptime_ns;
         Some(running.row)
     }
@@ -89,15 +106,22 @@ impl RetentionClock {
 
 impl RetentionClockRow {
     fn at(unix_ns: u64) -> Self {
-        Self { unix_ns, jump_ns: 0, pause_left_ns: 0 }
+        Self {
+            unix_ns,
+            jump_ns: 0,
+            pause_left_ns: 0,
+        }
     }
 
-    /// A jump during a pause gets a pause of its own afterwards. So a machine that is off every night falls behind by a bounded time.
+    /// A jump during a pause gets a pause of its own afterwards. So a machine that is off every
+    /// night falls behind by a bounded time.
     fn advance(&mut self, elapsed_ns: u64, clock_ns: u64) {
         self.unix_ns = self.unix_ns.saturating_add(elapsed_ns);
         self.pause_left_ns = self.pause_left_ns.saturating_sub(elapsed_ns);
         if self.pause_left_ns == 0 {
-            self.unix_ns = self.unix_ns.saturating_add(std::mem::take(&mut self.jump_ns));
+            self.unix_ns = self
+                .unix_ns
+                .saturating_add(std::mem::take(&mut self.jump_ns));
         }
 
         match clock_ns.saturating_sub(self.unix_ns) {
@@ -117,7 +141,8 @@ mod tests {
     const HOUR: u64 = 3_600 * 1_000_000_000;
     const START: u64 = 400_000 * HOUR;
 
-    /// Returns the retention time after each step, in hours since the start. A step is the hours that ran, and the clock after them.
+    /// Returns the retention time after each step, in hours since the start. A step is the hours
+    /// that ran, and the clock after them.
     fn hours<const N: usize>(steps: [(u64, u64); N]) -> [u64; N] {
         let mut row = RetentionClockRow::at(START);
         steps.map(|(ran, clock)| {
@@ -138,7 +163,10 @@ mod tests {
 
     #[test]
     fn a_second_jump_has_its_own_pause() {
-        assert_eq!(hours([(0, 100), (71, 9_171), (1, 9_172), (71, 9_243), (1, 9_244)]), [0, 71, 172, 243, 9_244]);
+        assert_eq!(
+            hours([(0, 100), (71, 9_171), (1, 9_172), (71, 9_243), (1, 9_244)]),
+            [0, 71, 172, 243, 9_244]
+        );
     }
 
     proptest! {

@@ -19,7 +19,8 @@ pub(super) const FAMILIES: [&str; 6] = [PAYLOADS, PLACES, ARRIVALS, ERASED, TOTA
 /// Under this key [`ERASED`] has the ordinal through which every erasure was carried out.
 pub(super) const THROUGH: &[u8] = b"through";
 
-// More rows of [`PLACES`], under prefixes that no tenant has: release 0.1.0 could not open a store with another column family.
+// More rows of [`PLACES`], under prefixes that no tenant has: release 0.1.0 could not open a store
+// with another column family.
 /// Begins the keys of entry copies.
 pub(super) const COPY_PREFIX: [u8; 2] = [0xff, 0xff];
 /// Begins the keys of links.
@@ -128,8 +129,8 @@ pub(super) struct RewriteRow {
     /// The erasure: keys from before it are destroyed.
     #[prost(uint64, tag = "2")]
     pub(super) index: u64,
-    /// For [`ErasureStage::DeleteLinked`], the keys of [`PLACES`] that are left to visit; for the later stages, the keys of
-    /// [`PAYLOADS`] to compact.
+    /// For [`ErasureStage::DeleteLinked`], the keys of [`PLACES`] that are left to visit; for the
+    /// later stages, the keys of [`PAYLOADS`] to compact.
     #[prost(bytes = "vec", tag = "3")]
     pub(super) from: Vec<u8>,
     #[prost(bytes = "vec", tag = "4")]
@@ -145,14 +146,15 @@ pub(super) struct RewriteRow {
 pub(super) enum ErasureStage {
     /// The subject's rows must be deleted. One row of [`REWRITES`] per subject.
     DeleteRows = 0,
-    /// The files that contained them must be compacted. One row per erasure, so the rewriter deletes only the rows it has seen.
+    /// The files that contained them must be compacted. One row per erasure, so the rewriter
+    /// deletes only the rows it has seen.
     RewriteFiles = 1,
     /// The rows of a scope other than a subject must be deleted. One row per scope.
     DeleteLinked = 2,
     /// The files that contained such rows must be compacted. One row per key range.
     RewriteRange = 3,
-    /// Expired rows that files may still contain, until a purge or an erasure compacts them. One row per day, link prefix and encryption
-    /// key.
+    /// Expired rows that files may still contain, until a purge or an erasure compacts them. One
+    /// row per day, link prefix and encryption key.
     Expired = 4,
 }
 
@@ -177,7 +179,10 @@ pub(super) fn subject_id(subject: &Subject) -> [u8; 32] {
 
 /// Returns the key prefix of the links from a session or an owner to its payloads.
 pub(super) fn link_prefix(scope: &ErasureScope) -> Vec<u8> {
-    LINK_PREFIX.into_iter().chain(scope_id(scope).into_iter().take(16)).collect()
+    LINK_PREFIX
+        .into_iter()
+        .chain(scope_id(scope).into_iter().take(16))
+        .collect()
 }
 
 pub(super) fn link_key(prefix: &[u8], index: EntryIndex, digest: &[u8]) -> Vec<u8> {
@@ -193,7 +198,10 @@ pub(super) fn subject_of_rewrite(key: &[u8]) -> Option<[u8; 32]> {
 }
 
 pub(super) fn tenant_prefix(tenant: &str) -> Vec<u8> {
-    let mut key = u16::try_from(tenant.len()).unwrap_or(u16::MAX).to_be_bytes().to_vec();
+    let mut key = u16::try_from(tenant.len())
+        .unwrap_or(u16::MAX)
+        .to_be_bytes()
+        .to_vec();
     key.extend_from_slice(tenant.as_bytes());
     key
 }
@@ -203,7 +211,12 @@ pub(super) fn location_key(tenant: &str, index: EntryIndex, digest: &[u8]) -> Ve
 }
 
 pub(super) fn payload_key(subject: &[u8], since: u64, index: EntryIndex, digest: &[u8]) -> Vec<u8> {
-    [&generation(subject, since)[..], &index.0.to_be_bytes(), digest].concat()
+    [
+        &generation(subject, since)[..],
+        &index.0.to_be_bytes(),
+        digest,
+    ]
+    .concat()
 }
 
 /// Returns the row key prefix of a subject's payloads under one encryption key.
@@ -220,5 +233,10 @@ pub(super) fn entry_of(key: &[u8]) -> Option<(EntryIndex, [u8; 32])> {
 
 /// Returns the associated data of an encrypted payload: it cannot be decrypted at another location.
 pub(super) fn seal_context(payload: &CommittedPayload, subject: &[u8; 32]) -> Vec<u8> {
-    [&b"proofline/v1 sealed payload"[..], subject, &location_key(&payload.tenant, payload.index, &payload.commitment.digest)].concat()
+    [
+        &b"proofline/v1 sealed payload"[..],
+        subject,
+        &location_key(&payload.tenant, payload.index, &payload.commitment.digest),
+    ]
+    .concat()
 }

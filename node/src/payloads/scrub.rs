@@ -1,7 +1,8 @@
-//! Finds payloads that this node stored and can no longer read, because their bytes or their key are damaged, and fetches them again.
+//! Finds payloads that this node stored and can no longer read, because their bytes or their key
+//! are damaged, and fetches them again.
 //!
-//! A pass decrypts every payload. One runs at the start and then daily, and begins anywhere, so that frequent restarts leave no part
-//! unread.
+//! A pass decrypts every payload. One runs at the start and then daily, and begins anywhere, so
+//! that frequent restarts leave no part unread.
 
 use std::time::Duration;
 
@@ -56,15 +57,24 @@ impl PayloadRepair {
         for (mut after, through) in [(start, last), (0, start)] {
             while after < through {
                 let began = Instant::now();
-                let (reached, damaged) = self.blocking(move |vault, state| vault.scrub_page(state, after, through)).await?;
+                let (reached, damaged) = self
+                    .blocking(move |vault, state| vault.scrub_page(state, after, through))
+                    .await?;
                 after = reached;
 
                 if damaged.is_empty() {
                     tokio::time::sleep(began.elapsed() * IDLE_RATIO).await;
                     continue;
                 }
-                tracing::error!(payloads = damaged.len(), "payloads or their keys are damaged on this node: fetching them again");
-                self.payloads.set_damaged(self.payloads.damaged().max(pending.count() + damaged.len() as u64));
+                tracing::error!(
+                    payloads = damaged.len(),
+                    "payloads or their keys are damaged on this node: fetching them again"
+                );
+                self.payloads.set_damaged(
+                    self.payloads
+                        .damaged()
+                        .max(pending.count() + damaged.len() as u64),
+                );
                 pending.extend(self.fetch_again(damaged).await?);
             }
         }
@@ -74,31 +84,65 @@ impl PayloadRepair {
     }
 
     /// Asks each other node in turn, and returns the payloads that are still damaged.
-    async fn fetch_again(&self, payloads: Vec<CommittedPayload>) -> Result<Vec<CommittedPayload>, VaultError> {
-        let mut left = self.blocking(move |vault, state| vault.only_damaged(state, payloads)).await?;
+    async fn fetch_again(
+        &self,
+        payloads: Vec<CommittedPayload>,
+    ) -> Result<Vec<CommittedPayload>, VaultError> {
+        let mut left = self
+            .blocking(move |vault, state| vault.only_damaged(state, payloads))
+            .await?;
 
-        for node in self.peers.members().into_keys().filter(|node| *node != self.peers.node_id()) {
+        for node in self
+            .peers
+            .members()
+            .into_keys()
+            .filter(|node| *node != self.peers.node_id())
+        {
             let mut unasked = std::mem::take(&mut left);
             while !unasked.is_empty() {
-                let count = batch_len(unasked.iter().map(|payload| content_bytes(&payload.commitment)));
-                left.extend(self.fetch_batch_again(node, unasked.drain(..count).collect()).await?);
+                let count = batch_len(
+                    unasked
+                        .iter()
+                        .map(|payload| content_bytes(&payload.commitment)),
+                );
+                left.extend(
+                    self.fetch_batch_again(node, unasked.drain(..count).collect())
+                        .await?,
+                );
             }
         }
         Ok(left)
     }
 
-    async fn fetch_batch_again(&self, node: u64, batch: Vec<CommittedPayload>) -> Result<Vec<CommittedPayload>, VaultError> {
+    async fn fetch_batch_again(
+        &self,
+        node: u64,
+        batch: Vec<CommittedPayload>,
+    ) -> Result<Vec<CommittedPayload>, VaultError> {
         let (mut arrived, mut left) = (Vec::new(), Vec::new());
-        for (fetched, committed) in fetch_from(&self.peers, node, &batch).await.into_iter().zip(batch) {
+        for (fetched, committed) in fetch_from(&self.peers, node, &batch)
+            .await
+            .into_iter()
+            .zip(batch)
+        {
             match fetched {
                 Ok(Some(plain)) => arrived.push(VerifiedPayload { committed, plain }),
                 Ok(None) | Err(_) => left.push(committed),
             }
         }
 
-        let stored: Vec<_> = arrived.iter().map(|payload| payload.committed.clone()).collect();
+        let stored: Vec<_> = arrived
+            .iter()
+            .map(|payload| payload.committed.clone())
+            .collect();
         let outcomes = self.payloads.put_all(arrived).await?;
-        left.extend(stored.into_iter().zip(outcomes).filter(|(_, outcome)| *outcome == PutOutcome::Full).map(|(payload, _)| payload));
+        left.extend(
+            stored
+                .into_iter()
+                .zip(outcomes)
+                .filter(|(_, outcome)| *outcome == PutOutcome::Full)
+                .map(|(payload, _)| payload),
+        );
         Ok(left)
     }
 }
@@ -116,22 +160,39 @@ impl PendingRepairs {
 }
 
 impl Vault {
-    /// Reads a page of the payloads with numbers after one, up to another. Returns the number that it reached, and those that are damaged.
-    fn scrub_page(&self, state: &StateDb, after: u64, through: u64) -> Result<(u64, Vec<CommittedPayload>), VaultError> {
+    /// Reads a page of the payloads with numbers after one, up to another. Returns the number that
+    /// it reached, and those that are damaged.
+    fn scrub_page(
+        &self,
+        state: &StateDb,
+        after: u64,
+        through: u64,
+    ) -> Result<(u64, Vec<CommittedPayload>), VaultError> {
         let mut page = self.list_after(after, PAGE)?;
         page.retain(|(number, ..)| *number <= through);
         let reached = page.last().map_or(through, |(number, ..)| *number);
 
-        // A state that a crash has rolled back lacks the newest entries for a moment. The next pass reads their payloads.
+        // A state that a crash has rolled back lacks the newest entries for a moment. The next pass
+        // reads their payloads.
         let committed = |(_, index, digest): (u64, EntryIndex, Vec<u8>)| {
-            Ok(self.entry(state, index)?.and_then(|entry| CommittedPayload::of(&entry, &digest)))
+            Ok(self
+                .entry(state, index)?
+                .and_then(|entry| CommittedPayload::of(&entry, &digest)))
         };
-        let payloads = page.into_iter().map(committed).filter_map(Result::transpose).collect::<Result<_, VaultError>>()?;
+        let payloads = page
+            .into_iter()
+            .map(committed)
+            .filter_map(Result::transpose)
+            .collect::<Result<_, VaultError>>()?;
         Ok((reached, self.only_damaged(state, payloads)?))
     }
 
     /// Returns those that cannot be read, and are neither erased nor expired.
-    fn only_damaged(&self, state: &StateDb, payloads: Vec<CommittedPayload>) -> Result<Vec<CommittedPayload>, VaultError> {
+    fn only_damaged(
+        &self,
+        state: &StateDb,
+        payloads: Vec<CommittedPayload>,
+    ) -> Result<Vec<CommittedPayload>, VaultError> {
         let (mut keys, mut damaged) = (KeyCache::default(), Vec::new());
         for payload in payloads {
             let is_readable = match self.get_with(&mut keys, &payload) {

@@ -1,4 +1,5 @@
-//! Moves batches of payloads between nodes. Nodes of releases 0.1.0 and 0.2.0 get one call for each payload.
+//! Moves batches of payloads between nodes. Nodes of releases 0.1.0 and 0.2.0 get one call for each
+//! payload.
 
 use std::time::Duration;
 
@@ -22,48 +23,98 @@ const SINGLE_CALLS_MAX: usize = 4;
 type SaltAndContent = (Vec<u8>, Vec<u8>);
 
 /// Stores a batch on another node, and returns one result for each payload.
-pub(crate) async fn store_on(peers: &Peers, node: u64, payloads: Vec<HeldPayload>) -> Vec<Result<(), Status>> {
+pub(crate) async fn store_on(
+    peers: &Peers,
+    node: u64,
+    payloads: Vec<HeldPayload>,
+) -> Vec<Result<(), Status>> {
     let (count, until) = (payloads.len(), Instant::now() + PEER_TIMEOUT);
-    match with_deadline(until, peers.store_payloads(node, payloads.clone())).await.and_then(|statuses| one_each(statuses, count)) {
+    match with_deadline(until, peers.store_payloads(node, payloads.clone()))
+        .await
+        .and_then(|statuses| one_each(statuses, count))
+    {
         Ok(statuses) => statuses.into_iter().map(decode_status).collect(),
         Err(status) if status.code() == Code::Unimplemented => {
-            let store = |payload| async move { with_deadline(until, peers.store_payload(node, payload)).await.map(drop) };
-            stream::iter(payloads).map(store).buffered(SINGLE_CALLS_MAX).collect().await
+            let store = |payload| async move {
+                with_deadline(until, peers.store_payload(node, payload))
+                    .await
+                    .map(drop)
+            };
+            stream::iter(payloads)
+                .map(store)
+                .buffered(SINGLE_CALLS_MAX)
+                .collect()
+                .await
         }
         Err(status) => vec![Err(status); count],
     }
 }
 
-/// Fetches a batch from another node, and verifies it. Returns one result for each payload: `None` if the node lacks it or sent wrong data.
-pub(crate) async fn fetch_from(peers: &Peers, node: u64, payloads: &[CommittedPayload]) -> Vec<Result<Option<DecryptedPayload>, Status>> {
-    let place = |payload: &CommittedPayload| PayloadPlace { index: payload.index.0, digest: payload.commitment.digest.clone() };
-    let (places, until): (Vec<_>, _) = (payloads.iter().map(place).collect(), Instant::now() + PEER_TIMEOUT);
+/// Fetches a batch from another node, and verifies it. Returns one result for each payload: `None`
+/// if the node lacks it or sent wrong data.
+pub(crate) async fn fetch_from(
+    peers: &Peers,
+    node: u64,
+    payloads: &[CommittedPayload],
+) -> Vec<Result<Option<DecryptedPayload>, Status>> {
+    let place = |payload: &CommittedPayload| PayloadPlace {
+        index: payload.index.0,
+        digest: payload.commitment.digest.clone(),
+    };
+    let (places, until): (Vec<_>, _) = (
+        payloads.iter().map(place).collect(),
+        Instant::now() + PEER_TIMEOUT,
+    );
     let response = with_deadline(until, peers.fetch_payloads(node, places.clone())).await;
     let fetched: Vec<_> = match response.and_then(|results| one_each(results, places.len())) {
-        Ok(results) => results.into_iter().map(|it| decode_status(it.status.unwrap_or_default()).map(|()| (it.salt, it.content))).collect(),
+        Ok(results) => results
+            .into_iter()
+            .map(|it| decode_status(it.status.unwrap_or_default()).map(|()| (it.salt, it.content)))
+            .collect(),
         Err(status) if status.code() == Code::Unimplemented => {
-            let fetch = |place| async move { with_deadline(until, peers.fetch_payload(node, place)).await.map(|it| (it.salt, it.content)) };
-            stream::iter(places).map(fetch).buffered(SINGLE_CALLS_MAX).collect().await
+            let fetch = |place| async move {
+                with_deadline(until, peers.fetch_payload(node, place))
+                    .await
+                    .map(|it| (it.salt, it.content))
+            };
+            stream::iter(places)
+                .map(fetch)
+                .buffered(SINGLE_CALLS_MAX)
+                .collect()
+                .await
         }
         Err(status) => vec![Err(status); places.len()],
     };
-    let verified = |(payload, fetched): (&CommittedPayload, Result<SaltAndContent, Status>)| match fetched {
-        Ok((salt, content)) => match payload.check(&salt, &content) {
-            Ok(()) => Ok(Some(DecryptedPayload { salt, content: content.into() })),
-            Err(wrong) => {
-                tracing::error!(node, entry = payload.index.0, %wrong, "another node sent a wrong payload");
-                Ok(None)
-            }
-        },
-        Err(status) if status.code() == Code::NotFound => Ok(None),
-        Err(status) => Err(status),
+    let verified = |(payload, fetched): (&CommittedPayload, Result<SaltAndContent, Status>)| {
+        match fetched {
+            Ok((salt, content)) => match payload.check(&salt, &content) {
+                Ok(()) => Ok(Some(DecryptedPayload {
+                    salt,
+                    content: content.into(),
+                })),
+                Err(wrong) => {
+                    tracing::error!(node, entry = payload.index.0, %wrong, "another node sent a wrong payload");
+                    Ok(None)
+                }
+            },
+            Err(status) if status.code() == Code::NotFound => Ok(None),
+            Err(status) => Err(status),
+        }
     };
     payloads.iter().zip(fetched).map(verified).collect()
 }
 
-/// Fetches the entry of a payload of an ended log from another node; `None` when it has no such payload.
-pub(crate) async fn fetch_entry(peers: &Peers, node: u64, location: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
-    let is_there = |entry: &Vec<u8>| CommittedPayload::of(entry, &location.digest).is_some_and(|payload| payload.index.0 == location.index);
+/// Fetches the entry of a payload of an ended log from another node; `None` when it has no such
+/// payload.
+pub(crate) async fn fetch_entry(
+    peers: &Peers,
+    node: u64,
+    location: &PayloadPlace,
+) -> Result<Option<Vec<u8>>, Status> {
+    let is_there = |entry: &Vec<u8>| {
+        CommittedPayload::of(entry, &location.digest)
+            .is_some_and(|payload| payload.index.0 == location.index)
+    };
     match with_peer_timeout(peers.fetch_payload(node, location.clone())).await {
         Ok(held) => Ok(Some(held.entry).filter(is_there)),
         Err(status) if matches!(status.code(), Code::NotFound | Code::DataLoss) => Ok(None),
@@ -72,27 +123,50 @@ pub(crate) async fn fetch_entry(peers: &Peers, node: u64, location: &PayloadPlac
 }
 
 /// Applies the peer timeout to a request.
-pub(crate) async fn with_peer_timeout<T>(request: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+pub(crate) async fn with_peer_timeout<T>(
+    request: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
     with_deadline(Instant::now() + PEER_TIMEOUT, request).await
 }
 
-async fn with_deadline<T>(until: Instant, request: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    let late = |_| Status::deadline_exceeded(format!("no answer within {} s", PEER_TIMEOUT.as_secs()));
-    tokio::time::timeout_at(until, request).await.map_err(late)?
+async fn with_deadline<T>(
+    until: Instant,
+    request: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let late =
+        |_| Status::deadline_exceeded(format!("no answer within {} s", PEER_TIMEOUT.as_secs()));
+    tokio::time::timeout_at(until, request)
+        .await
+        .map_err(late)?
 }
 
 /// Encodes the failure of one payload of a batch.
 pub(crate) fn encode_status(status: &Status) -> PayloadStatus {
-    PayloadStatus { code: status.code().into(), message: status.message().to_owned(), details: status.details().to_vec() }
+    PayloadStatus {
+        code: status.code().into(),
+        message: status.message().to_owned(),
+        details: status.details().to_vec(),
+    }
 }
 
 fn decode_status(status: PayloadStatus) -> Result<(), Status> {
     match Code::from(status.code) {
         Code::Ok => Ok(()),
-        code => Err(Status::with_details(code, status.message, status.details.into())),
+        code => Err(Status::with_details(
+            code,
+            status.message,
+            status.details.into(),
+        )),
     }
 }
 
 fn one_each<T>(results: Vec<T>, count: usize) -> Result<Vec<T>, Status> {
-    if results.len() == count { Ok(results) } else { Err(Status::internal(format!("{} results for {count} payloads", results.len()))) }
+    if results.len() == count {
+        Ok(results)
+    } else {
+        Err(Status::internal(format!(
+            "{} results for {count} payloads",
+            results.len()
+        )))
+    }
 }

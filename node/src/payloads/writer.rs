@@ -1,5 +1,5 @@
-//! The payload store's writer thread. It serializes puts with erasure and sweep steps, so nothing is stored under a key that is being
-//! destroyed.
+//! The payload store's writer thread. It serializes puts with erasure and sweep steps, so nothing
+//! is stored under a key that is being destroyed.
 
 use std::{
     collections::BTreeMap,
@@ -16,10 +16,15 @@ use std::{
 use arc_swap::ArcSwap;
 use proofline_ledger::listing;
 use proofline_proto::{clock, content::PAYLOAD_BATCH_MAX, v1};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TryRecvError, oneshot, watch};
+use tokio::sync::{
+    OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TryRecvError, oneshot, watch,
+};
 use tokio_util::sync::CancellationToken;
 
-use super::{MaintenanceStep, PayloadMaintenance, PutOutcome, VaultError, VerifiedPayload, approval_quota::ApprovalQuota, vault::Vault};
+use super::{
+    MaintenanceStep, PayloadMaintenance, PutOutcome, VaultError, VerifiedPayload,
+    approval_quota::ApprovalQuota, vault::Vault,
+};
 use crate::{
     failure::FailureReporter,
     raft::{clock_guard::unix_ns, replica::Progress},
@@ -78,7 +83,11 @@ impl PayloadWriter {
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
-    pub fn open(vault: Vault, state: StateStore, failures: FailureReporter) -> Result<(Self, Payloads), VaultError> {
+    pub fn open(
+        vault: Vault,
+        state: StateStore,
+        failures: FailureReporter,
+    ) -> Result<(Self, Payloads), VaultError> {
         loop {
             let erased = vault.destroy_keys(&*state.view(), unix_ns())?;
             if erased == 0 {
@@ -87,7 +96,10 @@ impl PayloadWriter {
             tracing::info!(erased, "erasures were carried out before serving");
         }
         // A store that was upgraded has deleted by the committed time so far.
-        if let (None, committed @ 1..) = (vault.retention_clock().read(), listing::last_committed(&*state.view())?.0) {
+        if let (None, committed @ 1..) = (
+            vault.retention_clock().read(),
+            listing::last_committed(&*state.view())?.0,
+        ) {
             if vault.last_number() > 0 {
                 vault.note_all_expired()?;
             }
@@ -107,24 +119,39 @@ impl PayloadWriter {
             repair_cursors: Arc::default(),
             damaged: Arc::default(),
         };
-        Ok((Self { vault, state, requests, failures, chores: PayloadMaintenance::default(), held }, payloads))
+        Ok((
+            Self {
+                vault,
+                state,
+                requests,
+                failures,
+                chores: PayloadMaintenance::default(),
+                held,
+            },
+            payloads,
+        ))
     }
 
-    /// Starts the writer and rewriter threads. They exit when the last [`Payloads`] is dropped, or on the first error.
+    /// Starts the writer and rewriter threads. They exit when the last [`Payloads`] is dropped, or
+    /// on the first error.
     ///
     /// # Errors
     /// When a thread cannot be spawned.
     pub fn start(self) -> io::Result<JoinHandle<()>> {
         let rewriter = Rewriter::start(Arc::clone(&self.vault), self.failures.clone())?;
         let inherit_clock = clock::inheritance();
-        thread::Builder::new().name("payloads".to_owned()).spawn(move || {
-            inherit_clock();
-            self.serve(rewriter);
-        })
+        thread::Builder::new()
+            .name("payloads".to_owned())
+            .spawn(move || {
+                inherit_clock();
+                self.serve(rewriter);
+            })
     }
 
     fn serve(mut self, rewriter: Rewriter) {
-        let worked = self.work(&rewriter).and_then(|()| self.vault.save_retention_clock());
+        let worked = self
+            .work(&rewriter)
+            .and_then(|()| self.vault.save_retention_clock());
         rewriter.stop(&self.vault);
         if let Err(error) = worked {
             tracing::error!(%error, "the payload store stopped");
@@ -132,17 +159,19 @@ impl PayloadWriter {
         }
     }
 
-    /// Puts have priority, and all that wait share one write. After it come as many maintenance steps as it had full batches, and at least
-    /// one, so that deletion keeps up. Steps continue while the queue is empty.
+    /// Puts have priority, and all that wait share one write. After it come as many maintenance
+    /// steps as it had full batches, and at least one, so that deletion keeps up. Steps continue
+    /// while the queue is empty.
     fn work(&mut self, rewriter: &Rewriter) -> Result<(), VaultError> {
         // What was removed before this process began may still be in files.
         rewriter.wake();
         let mut step = MaintenanceStep::Done;
         loop {
             let mut request = match self.requests.try_recv() {
-                Err(TryRecvError::Empty) if step == MaintenanceStep::Nothing => {
-                    self.requests.blocking_recv().ok_or(TryRecvError::Disconnected)
-                }
+                Err(TryRecvError::Empty) if step == MaintenanceStep::Nothing => self
+                    .requests
+                    .blocking_recv()
+                    .ok_or(TryRecvError::Disconnected),
                 other => other,
             };
             let (mut puts, mut bytes) = (Vec::new(), 0);
@@ -155,7 +184,11 @@ impl PayloadWriter {
                     }
                     Ok(WriterRequest::CatchUp) => self.chores.erase(),
                     Ok(WriterRequest::Put(put)) => {
-                        bytes += put.0.iter().map(|payload| payload.plain.content.len()).sum::<usize>();
+                        bytes += put
+                            .0
+                            .iter()
+                            .map(|payload| payload.plain.content.len())
+                            .sum::<usize>();
                         puts.push(put);
                     }
                     Err(TryRecvError::Disconnected) if puts.is_empty() => return Ok(()),
@@ -177,7 +210,10 @@ impl PayloadWriter {
         if puts.is_empty() {
             return Ok(0);
         }
-        let outcomes = self.vault.put_all(&*self.state.view(), puts.iter().flat_map(|(payloads, _)| payloads))?;
+        let outcomes = self.vault.put_all(
+            &*self.state.view(),
+            puts.iter().flat_map(|(payloads, _)| payloads),
+        )?;
         let mut rest = outcomes.iter().copied();
         for (payloads, done) in puts {
             // The caller may be gone.
@@ -186,8 +222,14 @@ impl PayloadWriter {
         Ok(outcomes.len())
     }
 
-    fn maintain(&mut self, rewriter: &Rewriter, before: MaintenanceStep) -> Result<MaintenanceStep, VaultError> {
-        let step = self.chores.step(&self.vault, &*self.state.view(), unix_ns())?;
+    fn maintain(
+        &mut self,
+        rewriter: &Rewriter,
+        before: MaintenanceStep,
+    ) -> Result<MaintenanceStep, VaultError> {
+        let step = self
+            .chores
+            .step(&self.vault, &*self.state.view(), unix_ns())?;
         if before == MaintenanceStep::RowsGone && step != MaintenanceStep::RowsGone {
             rewriter.wake();
         }
@@ -195,7 +237,11 @@ impl PayloadWriter {
             self.held.store(Arc::new(self.chores.held().clone()));
         }
         let has_backfilled = self.vault.backfill(&self.state)?;
-        Ok(if step == MaintenanceStep::Nothing && has_backfilled { MaintenanceStep::Done } else { step })
+        Ok(if step == MaintenanceStep::Nothing && has_backfilled {
+            MaintenanceStep::Done
+        } else {
+            step
+        })
     }
 }
 
@@ -217,7 +263,10 @@ impl Rewriter {
             while woken.recv().is_ok() {
                 match vault.rewrite() {
                     Ok(true) => (),
-                    Ok(false) => tracing::info!("files with erased or expired payloads still exist: they will be rewritten later"),
+                    Ok(false) => tracing::info!(
+                        "files with erased or expired payloads still exist: they will be \
+                         rewritten later"
+                    ),
                     Err(_) if is_stopping.is_cancelled() => return,
                     Err(error) => {
                         tracing::error!(%error, "cannot rewrite files of the payload store");
@@ -226,8 +275,14 @@ impl Rewriter {
                 }
             }
         };
-        let thread = thread::Builder::new().name("payload-files".to_owned()).spawn(work)?;
-        Ok(Self { wake, stopping, thread })
+        let thread = thread::Builder::new()
+            .name("payload-files".to_owned())
+            .spawn(work)?;
+        Ok(Self {
+            wake,
+            stopping,
+            thread,
+        })
     }
 
     /// Wakes the thread, or schedules another pass if it is busy.
@@ -264,7 +319,11 @@ impl Payloads {
     #[must_use]
     pub fn progress(&self) -> v1::PayloadProgress {
         let reached = self.repair_cursors.load().to_vec();
-        v1::PayloadProgress { incarnation: self.vault.incarnation().to_vec(), last: self.vault.last_number(), reached }
+        v1::PayloadProgress {
+            incarnation: self.vault.incarnation().to_vec(),
+            last: self.vault.last_number(),
+            reached,
+        }
     }
 
     /// Returns how many payloads are known to be damaged here.
@@ -292,29 +351,43 @@ impl Payloads {
     ///
     /// # Errors
     /// [`VaultError::Stopped`] when the thread has ended: the node does, too.
-    pub async fn put_all(&self, payloads: Vec<VerifiedPayload>) -> Result<Vec<PutOutcome>, VaultError> {
+    pub async fn put_all(
+        &self,
+        payloads: Vec<VerifiedPayload>,
+    ) -> Result<Vec<PutOutcome>, VaultError> {
         if payloads.is_empty() {
             return Ok(Vec::new());
         }
         let (done, outcomes) = oneshot::channel();
-        self.requests.send(WriterRequest::Put((payloads, done))).await.map_err(|_| VaultError::Stopped)?;
+        self.requests
+            .send(WriterRequest::Put((payloads, done)))
+            .await
+            .map_err(|_| VaultError::Stopped)?;
         outcomes.await.map_err(|_| VaultError::Stopped)
     }
 
-    /// Returns the number of a tenant's expired payloads kept by holds, as of the last complete sweep.
+    /// Returns the number of a tenant's expired payloads kept by holds, as of the last complete
+    /// sweep.
     #[must_use]
     pub fn held(&self, tenant: &str) -> u64 {
         self.held.load().get(tenant).copied().unwrap_or(0)
     }
 
-    /// Triggers erasures as they are applied, and a sweep whenever a minute has passed, until shutdown.
-    pub async fn follow(self, mut progress: watch::Receiver<Progress>, shutdown: CancellationToken) {
+    /// Triggers erasures as they are applied, and a sweep whenever a minute has passed, until
+    /// shutdown.
+    pub async fn follow(
+        self,
+        mut progress: watch::Receiver<Progress>,
+        shutdown: CancellationToken,
+    ) {
         let clock = self.vault.retention_clock();
         let (mut known, mut swept) = (None, (clock.now(), progress.borrow().last_committed.0));
         loop {
             let now = *progress.borrow_and_update();
             let seen = (now.erasures, now.taken);
-            if known.replace(seen) != Some(seen) && self.requests.send(WriterRequest::CatchUp).await.is_err() {
+            if known.replace(seen) != Some(seen)
+                && self.requests.send(WriterRequest::CatchUp).await.is_err()
+            {
                 return;
             }
 

@@ -1,8 +1,10 @@
-//! The clock guard: a node whose clock disagrees with its peers' accepts no writes and steps down as leader.
+//! The clock guard: a node whose clock disagrees with its peers' accepts no writes and steps down
+//! as leader.
 //!
-//! Committed time never goes backwards, so one write under a clock that is a year ahead would freeze time for a year. A verdict is valid
-//! only until this clock follows a step; then the skew is measured again. A large step is held back (`time.rs`), unless the other voters
-//! show that it is a correction.
+//! Committed time never goes backwards, so one write under a clock that is a year ahead would
+//! freeze time for a year. A verdict is valid only until this clock follows a step; then the skew
+//! is measured again. A large step is held back (`time.rs`), unless the other voters show that it
+//! is a correction.
 
 use std::{
     collections::BTreeMap,
@@ -59,7 +61,11 @@ impl ClockStatus {
     /// Returns a verdict dated now.
     #[must_use]
     pub fn judged(verdict: ClockVerdict) -> Self {
-        Self { verdict, at: ClockInstant::now(), median_ns: None }
+        Self {
+            verdict,
+            at: ClockInstant::now(),
+            median_ns: None,
+        }
     }
 
     /// Returns how far this clock was ahead of the median; `None` if too few voters responded.
@@ -75,7 +81,11 @@ impl ClockStatus {
     }
 
     fn at(&self, now: ClockInstant) -> ClockVerdict {
-        if self.at.was_stepped_before(now) { ClockVerdict::Disagrees } else { self.verdict }
+        if self.at.was_stepped_before(now) {
+            ClockVerdict::Disagrees
+        } else {
+            self.verdict
+        }
     }
 }
 
@@ -86,7 +96,8 @@ struct ClockOffsetSample {
     at: Instant,
 }
 
-/// The time source for group timestamps: the system clock in a node, a fake one in a simulation. Clones share the source.
+/// The time source for group timestamps: the system clock in a node, a fake one in a simulation.
+/// Clones share the source.
 #[derive(Clone)]
 pub struct WallClock(Arc<dyn Fn() -> UnixNanos + Send + Sync>);
 
@@ -132,24 +143,50 @@ pub async fn guard(
             changed = rounds.changed() => if changed.is_err() { return },
         }
         let voters = peers.voters();
-        let ProbeRound { begun: at, responses: answers, .. } = rounds.borrow_and_update().clone();
+        let ProbeRound {
+            begun: at,
+            responses: answers,
+            ..
+        } = rounds.borrow_and_update().clone();
         if std::mem::replace(&mut before, at).was_stepped_before(at) {
             tracing::warn!("this machine's clock was set: measuring the other clocks again");
             offsets.clear();
         }
-        offsets.extend(answers.iter().map(|(node, answer)| (*node, ClockOffsetSample { offset_ns: answer.offset_ns, at: answer.at })));
-        offsets.retain(|node_id, measured: &mut ClockOffsetSample| voters.contains(node_id) && measured.at.elapsed() < SAMPLE_TTL);
-        let seen: Vec<i128> = offsets.values().map(|measured| measured.offset_ns).collect();
-        reading.send_replace(ClockStatus { verdict: judge(&seen, voters.len()), at, median_ns: median(&seen, voters.len()) });
+        offsets.extend(answers.iter().map(|(node, answer)| {
+            (
+                *node,
+                ClockOffsetSample {
+                    offset_ns: answer.offset_ns,
+                    at: answer.at,
+                },
+            )
+        }));
+        offsets.retain(|node_id, measured: &mut ClockOffsetSample| {
+            voters.contains(node_id) && measured.at.elapsed() < SAMPLE_TTL
+        });
+        let seen: Vec<i128> = offsets
+            .values()
+            .map(|measured| measured.offset_ns)
+            .collect();
+        reading.send_replace(ClockStatus {
+            verdict: judge(&seen, voters.len()),
+            at,
+            median_ns: median(&seen, voters.len()),
+        });
 
         let committed_ns = i128::from(progress.borrow().last_committed.0) - i128::from(unix_ns());
-        if time::held_step_ns().is_some_and(|step| is_correction(step, &seen, voters.len(), committed_ns) && time::accept_step(step)) {
-            tracing::info!("this machine's clock was set to the time of the other voters: following it");
+        if time::held_step_ns().is_some_and(|step| {
+            is_correction(step, &seen, voters.len(), committed_ns) && time::accept_step(step)
+        }) {
+            tracing::info!(
+                "this machine's clock was set to the time of the other voters: following it"
+            );
         }
     }
 }
 
-/// Steps down and stays out of elections while this node's clock is skewed, so that another node can lead.
+/// Steps down and stays out of elections while this node's clock is skewed, so that another node
+/// can lead.
 pub async fn step_down_on_skew(
     raft: Raft,
     aside: watch::Sender<bool>,
@@ -171,22 +208,33 @@ pub async fn step_down_on_skew(
         stands_aside = disagrees;
         if disagrees {
             tracing::error!(
-                "this node's clock differs from the other voters' by more than 5 s: it accepts no writes and steps down as leader"
+                "this node's clock differs from the other voters' by more than 5 s: it accepts no \
+                 writes and steps down as leader"
             );
         } else {
             tracing::info!("this node's clock agrees with the other voters' again");
         }
-        // Without heartbeats the others elect one of themselves; until they do, this node refuses every write.
+        // Without heartbeats the others elect one of themselves; until they do, this node refuses
+        // every write.
         raft.runtime_config().heartbeat(!disagrees);
         aside.send_replace(disagrees);
     }
 }
 
-/// Returns whether a step leads to the time that the other voters keep. One of them suffices for a step back that does not lead before the
-/// committed time, which is `committed_ns` ahead of this clock.
+/// Returns whether a step leads to the time that the other voters keep. One of them suffices for a
+/// step back that does not lead before the committed time, which is `committed_ns` ahead of this
+/// clock.
 fn is_correction(step_ns: i128, offsets: &[i128], voters: usize, committed_ns: i128) -> bool {
-    let agreeing = offsets.iter().filter(|offset| (**offset - step_ns).abs() <= CLOCK_SKEW_MAX_NS).count();
-    agreeing > if (committed_ns - CLOCK_SKEW_MAX_NS..0).contains(&step_ns) { 0 } else { voters / 2 }
+    let agreeing = offsets
+        .iter()
+        .filter(|offset| (**offset - step_ns).abs() <= CLOCK_SKEW_MAX_NS)
+        .count();
+    agreeing
+        > if (committed_ns - CLOCK_SKEW_MAX_NS..0).contains(&step_ns) {
+            0
+        } else {
+            voters / 2
+        }
 }
 
 /// Judges the offsets of the other voters' clocks against this one, whose own offset is 0.
@@ -207,7 +255,11 @@ fn median(offsets: &[i128], voters: usize) -> Option<i128> {
     all.sort_unstable();
     let middle = all.len() / 2;
     let upper = all.get(middle).copied().unwrap_or(0);
-    let lower = if all.len().is_multiple_of(2) { all.get(middle.saturating_sub(1)).copied().unwrap_or(0) } else { upper };
+    let lower = if all.len().is_multiple_of(2) {
+        all.get(middle.saturating_sub(1)).copied().unwrap_or(0)
+    } else {
+        upper
+    };
     Some(i128::midpoint(lower, upper))
 }
 
@@ -220,7 +272,11 @@ mod tests {
     #[test]
     fn a_clock_that_was_set_since_it_was_judged_is_not_trusted() {
         let judged = ClockInstant::now();
-        let reading = ClockStatus { verdict: ClockVerdict::Agrees, at: judged, median_ns: None };
+        let reading = ClockStatus {
+            verdict: ClockVerdict::Agrees,
+            at: judged,
+            median_ns: None,
+        };
         let after = |ran: u64, shown: i128| ClockInstant {
             monotonic: judged.monotonic + Duration::from_secs(ran),
             wall_ns: judged.wall_ns + shown,
@@ -228,7 +284,10 @@ mod tests {
         assert_eq!(reading.at(after(9, 9_000_000_000)), ClockVerdict::Agrees);
         assert_eq!(reading.at(after(1, YEAR)), ClockVerdict::Disagrees);
         assert_eq!(reading.at(after(1, -YEAR)), ClockVerdict::Disagrees);
-        assert_eq!(reading.at(after(20, 9_000_000_000)), ClockVerdict::Disagrees);
+        assert_eq!(
+            reading.at(after(20, 9_000_000_000)),
+            ClockVerdict::Disagrees
+        );
     }
 
     #[test]
@@ -251,10 +310,23 @@ mod tests {
 
     #[test]
     fn a_step_is_followed_only_to_the_time_that_others_keep() {
-        assert!(!is_correction(YEAR, &[0, 0], 3, -YEAR) && !is_correction(-YEAR, &[0, 0], 3, -YEAR) && !is_correction(YEAR, &[], 1, -YEAR));
-        assert!(!is_correction(YEAR, &[YEAR, 0], 3, -YEAR), "one node has started under the wrong clock");
-        assert!(is_correction(YEAR, &[YEAR, YEAR], 3, -YEAR) && is_correction(-YEAR, &[-YEAR], 3, -YEAR));
-        assert!(!is_correction(-YEAR, &[-YEAR, 0], 3, 0), "one node has started under a clock that is behind the ledger");
+        assert!(
+            !is_correction(YEAR, &[0, 0], 3, -YEAR)
+                && !is_correction(-YEAR, &[0, 0], 3, -YEAR)
+                && !is_correction(YEAR, &[], 1, -YEAR)
+        );
+        assert!(
+            !is_correction(YEAR, &[YEAR, 0], 3, -YEAR),
+            "one node has started under the wrong clock"
+        );
+        assert!(
+            is_correction(YEAR, &[YEAR, YEAR], 3, -YEAR)
+                && is_correction(-YEAR, &[-YEAR], 3, -YEAR)
+        );
+        assert!(
+            !is_correction(-YEAR, &[-YEAR, 0], 3, 0),
+            "one node has started under a clock that is behind the ledger"
+        );
     }
 
     #[test]

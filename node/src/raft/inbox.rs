@@ -1,7 +1,9 @@
-//! The bounded queue in which submissions wait for the next group. Each is admitted or rejected at once.
+//! The bounded queue in which submissions wait for the next group. Each is admitted or rejected at
+//! once.
 //!
-//! Invariants: every admitted submission gets exactly one response; queued bytes are bounded; commands have their own queue and are drained
-//! first, so that no load keeps an operator from acting.
+//! Invariants: every admitted submission gets exactly one response; queued bytes are bounded;
+//! commands have their own queue and are drained first, so that no load keeps an operator from
+//! acting.
 
 use std::sync::Arc;
 
@@ -44,8 +46,12 @@ pub enum SubmissionError {
     /// This node is not the leader; nothing was appended here.
     #[error("this node is not the leader")]
     NotLeader,
-    /// This node would have to timestamp the submission, and its clock is not trusted; nothing was appended.
-    #[error("this node's clock differs from the other voters' by more than 5 s, or too few of them answer: nothing was appended")]
+    /// This node would have to timestamp the submission, and its clock is not trusted; nothing was
+    /// appended.
+    #[error(
+        "this node's clock differs from the other voters' by more than 5 s, or too few of them \
+         answer: nothing was appended"
+    )]
     ClockNotTrusted,
     /// The leader changed while the submission was in flight: it may or may not be in the log.
     #[error("the leader changed during the request, which may have succeeded: it is safe to retry")]
@@ -82,7 +88,11 @@ impl Submission {
             Some(item::Item::Batch(batch)) => batch.events.len(),
             Some(_) | None => 0,
         };
-        Self { bytes: item.encoded_len() + events * EVENT_FRAME_BYTES, item, prepared }
+        Self {
+            bytes: item.encoded_len() + events * EVENT_FRAME_BYTES,
+            item,
+            prepared,
+        }
     }
 }
 
@@ -164,7 +174,18 @@ pub fn inbox() -> (Inbox, InboxReceiver) {
     let (batches, waiting_batches) = mpsc::channel(BATCHES_MAX);
     let (commands, waiting_commands) = mpsc::channel(COMMANDS_MAX);
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
-    (Inbox { batches, commands, bytes }, InboxReceiver { batches: waiting_batches, commands: waiting_commands, is_busy: false })
+    (
+        Inbox {
+            batches,
+            commands,
+            bytes,
+        },
+        InboxReceiver {
+            batches: waiting_batches,
+            commands: waiting_commands,
+            is_busy: false,
+        },
+    )
 }
 
 impl Inbox {
@@ -173,18 +194,30 @@ impl Inbox {
     /// # Errors
     /// [`AdmissionError`]: nothing happened.
     pub fn admit(&self, submission: Submission) -> Result<SubmissionTicket, AdmissionError> {
-        let held = Arc::clone(&self.bytes).try_acquire_many_owned(weight(&submission)).map_err(|_| AdmissionError::Full)?;
+        let held = Arc::clone(&self.bytes)
+            .try_acquire_many_owned(weight(&submission))
+            .map_err(|_| AdmissionError::Full)?;
         send(&self.batches, submission, Some(held))
     }
 
-    /// Admits a batch as soon as there is capacity: streams get backpressure instead of a rejection.
+    /// Admits a batch as soon as there is capacity: streams get backpressure instead of a
+    /// rejection.
     ///
     /// # Errors
     /// [`AdmissionError::ShuttingDown`]: nothing happened.
-    pub async fn admit_with_backpressure(&self, submission: Submission) -> Result<SubmissionTicket, AdmissionError> {
-        let held = Arc::clone(&self.bytes).acquire_many_owned(weight(&submission)).await;
+    pub async fn admit_with_backpressure(
+        &self,
+        submission: Submission,
+    ) -> Result<SubmissionTicket, AdmissionError> {
+        let held = Arc::clone(&self.bytes)
+            .acquire_many_owned(weight(&submission))
+            .await;
         let held = held.map_err(|_| AdmissionError::ShuttingDown)?;
-        let permit = self.batches.reserve().await.map_err(|_| AdmissionError::ShuttingDown)?;
+        let permit = self
+            .batches
+            .reserve()
+            .await
+            .map_err(|_| AdmissionError::ShuttingDown)?;
         let (waiting, ticket) = queued(submission, Some(held));
         permit.send(waiting);
         Ok(ticket)
@@ -194,14 +227,18 @@ impl Inbox {
     ///
     /// # Errors
     /// [`AdmissionError`]: nothing happened.
-    pub fn admit_command(&self, submission: Submission) -> Result<SubmissionTicket, AdmissionError> {
+    pub fn admit_command(
+        &self,
+        submission: Submission,
+    ) -> Result<SubmissionTicket, AdmissionError> {
         send(&self.commands, submission, None)
     }
 
     /// Returns the number of queued submissions.
     #[must_use]
     pub fn depth(&self) -> usize {
-        (self.batches.max_capacity() - self.batches.capacity()) + (self.commands.max_capacity() - self.commands.capacity())
+        (self.batches.max_capacity() - self.batches.capacity())
+            + (self.commands.max_capacity() - self.commands.capacity())
     }
 }
 
@@ -209,9 +246,21 @@ fn weight(submission: &Submission) -> u32 {
     u32::try_from(submission.bytes).unwrap_or(u32::MAX)
 }
 
-fn queued(submission: Submission, held: Option<OwnedSemaphorePermit>) -> (QueuedSubmission, SubmissionTicket) {
+fn queued(
+    submission: Submission,
+    held: Option<OwnedSemaphorePermit>,
+) -> (QueuedSubmission, SubmissionTicket) {
     let (sender, ticket) = oneshot::channel();
-    (QueuedSubmission { submission, reply: SubmissionReply { sender, _bytes_held: held } }, SubmissionTicket(ticket))
+    (
+        QueuedSubmission {
+            submission,
+            reply: SubmissionReply {
+                sender,
+                _bytes_held: held,
+            },
+        },
+        SubmissionTicket(ticket),
+    )
 }
 
 fn send(
@@ -228,8 +277,8 @@ fn send(
 }
 
 impl InboxReceiver {
-    /// Waits for a submission, then drains the queues into one group, up to its size limit, commands first. `None` when every sender is
-    /// gone.
+    /// Waits for a submission, then drains the queues into one group, up to its size limit,
+    /// commands first. `None` when every sender is gone.
     pub async fn group(&mut self) -> Option<SubmissionGroup> {
         let first = tokio::select! {
             biased;
@@ -239,11 +288,15 @@ impl InboxReceiver {
         };
         let mut group = SubmissionGroup::default();
         group.push(first);
-        // Callers of the last group send again at once: a few yields to the runtime let them join this one. For a lone caller that would
-        // only add latency.
+        // Callers of the last group send again at once: a few yields to the runtime let them join
+        // this one. For a lone caller that would only add latency.
         let mut turns = 0;
         while group.bytes < GROUP_BYTES_MAX && turns < IDLE_YIELDS_MAX {
-            match self.commands.try_recv().or_else(|_| self.batches.try_recv()) {
+            match self
+                .commands
+                .try_recv()
+                .or_else(|_| self.batches.try_recv())
+            {
                 Ok(next) => {
                     group.push(next);
                     turns = 0;
@@ -263,7 +316,11 @@ impl InboxReceiver {
     pub fn close(&mut self) {
         self.commands.close();
         self.batches.close();
-        while let Ok(waiting) = self.commands.try_recv().or_else(|_| self.batches.try_recv()) {
+        while let Ok(waiting) = self
+            .commands
+            .try_recv()
+            .or_else(|_| self.batches.try_recv())
+        {
             waiting.reply.resolve(Err(SubmissionError::ShuttingDown));
         }
     }
@@ -276,13 +333,24 @@ mod tests {
     use proofline_proto::v1;
 
     fn submission(bytes: usize) -> Submission {
-        let batch = v1::Batch { events: vec![vec![0_u8; bytes].into()], ..Default::default() };
-        let item = Item { item: Some(item::Item::Batch(batch)) };
-        Submission::new(item, PreparedItem::Refused(Refusal::Malformed("only its size matters here")))
+        let batch = v1::Batch {
+            events: vec![vec![0_u8; bytes].into()],
+            ..Default::default()
+        };
+        let item = Item {
+            item: Some(item::Item::Batch(batch)),
+        };
+        Submission::new(
+            item,
+            PreparedItem::Refused(Refusal::Malformed("only its size matters here")),
+        )
     }
 
     fn applied() -> SubmissionResult {
-        Ok(AppliedSubmission { log_index: LogIndex(1), outcome: Outcome::Began })
+        Ok(AppliedSubmission {
+            log_index: LogIndex(1),
+            outcome: Outcome::Began,
+        })
     }
 
     #[tokio::test]
@@ -295,10 +363,21 @@ mod tests {
                 Err(refused) => break refused,
             }
         };
-        assert_eq!((refused, tickets.len()), (AdmissionError::Full, 3), "16 MiB hold three batches of 4 MiB and their frames");
+        assert_eq!(
+            (refused, tickets.len()),
+            (AdmissionError::Full, 3),
+            "16 MiB hold three batches of 4 MiB and their frames"
+        );
         let group = outbox.group().await.unwrap();
-        assert_eq!(inbox.admit(submission(4 << 20)).unwrap_err(), AdmissionError::Full, "what is under way counts too");
-        group.replies.into_iter().for_each(|reply| reply.resolve(applied()));
+        assert_eq!(
+            inbox.admit(submission(4 << 20)).unwrap_err(),
+            AdmissionError::Full,
+            "what is under way counts too"
+        );
+        group
+            .replies
+            .into_iter()
+            .for_each(|reply| reply.resolve(applied()));
         inbox.admit(submission(4 << 20)).unwrap();
     }
 
@@ -308,22 +387,37 @@ mod tests {
         while inbox.admit(submission(4 << 20)).is_ok() {}
         inbox.admit_command(submission(7)).unwrap();
         let group = outbox.group().await.unwrap();
-        let sizes: Vec<usize> = group.items.iter().map(prost::Message::encoded_len).collect();
+        let sizes: Vec<usize> = group
+            .items
+            .iter()
+            .map(prost::Message::encoded_len)
+            .collect();
         assert!(sizes[0] < 100 && sizes[1] > 4 << 20, "{sizes:?}");
     }
 
     #[tokio::test]
     async fn everything_that_waited_becomes_one_group_within_its_bytes() {
         let (inbox, mut outbox) = inbox();
-        let tickets: Vec<_> = (0..1000).map(|_| inbox.admit(submission(100)).unwrap()).collect();
+        let tickets: Vec<_> = (0..1000)
+            .map(|_| inbox.admit(submission(100)).unwrap())
+            .collect();
         let group = outbox.group().await.unwrap();
         assert_eq!(group.items.len(), 1000);
-        group.replies.into_iter().for_each(|reply| reply.resolve(applied()));
+        group
+            .replies
+            .into_iter()
+            .for_each(|reply| reply.resolve(applied()));
         for ticket in tickets {
             ticket.result().await.unwrap();
         }
-        let _held: Vec<_> = (0..4).map(|_| inbox.admit(submission(2 << 20)).unwrap()).collect();
-        assert_eq!(outbox.group().await.unwrap().items.len(), 1, "a group is closed once it holds 1 MiB");
+        let _held: Vec<_> = (0..4)
+            .map(|_| inbox.admit(submission(2 << 20)).unwrap())
+            .collect();
+        assert_eq!(
+            outbox.group().await.unwrap().items.len(),
+            1,
+            "a group is closed once it holds 1 MiB"
+        );
     }
 
     #[tokio::test]
@@ -331,9 +425,21 @@ mod tests {
         let (inbox, mut outbox) = inbox();
         let ticket = inbox.admit(submission(1)).unwrap();
         outbox.close();
-        assert_eq!(ticket.result().await.unwrap_err(), SubmissionError::ShuttingDown);
-        assert_eq!(inbox.admit(submission(1)).unwrap_err(), AdmissionError::ShuttingDown);
-        assert_eq!(inbox.admit_with_backpressure(submission(1)).await.unwrap_err(), AdmissionError::ShuttingDown);
+        assert_eq!(
+            ticket.result().await.unwrap_err(),
+            SubmissionError::ShuttingDown
+        );
+        assert_eq!(
+            inbox.admit(submission(1)).unwrap_err(),
+            AdmissionError::ShuttingDown
+        );
+        assert_eq!(
+            inbox
+                .admit_with_backpressure(submission(1))
+                .await
+                .unwrap_err(),
+            AdmissionError::ShuttingDown
+        );
     }
 
     #[tokio::test]
@@ -343,7 +449,13 @@ mod tests {
         let waiting = inbox.admit_with_backpressure(submission(4 << 20));
         tokio::pin!(waiting);
         assert!(futures::poll!(waiting.as_mut()).is_pending());
-        outbox.group().await.unwrap().replies.into_iter().for_each(|reply| reply.resolve(applied()));
+        outbox
+            .group()
+            .await
+            .unwrap()
+            .replies
+            .into_iter()
+            .for_each(|reply| reply.resolve(applied()));
         waiting.await.unwrap();
     }
 }

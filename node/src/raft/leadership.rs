@@ -1,7 +1,8 @@
 //! Whether this node may serve as the leader now.
 //!
-//! openraft restores a restarted leader in its old term without an election, and its commit index may then lag what was acknowledged. So
-//! leadership counts only once an empty entry that this process proposed was applied here.
+//! openraft restores a restarted leader in its old term without an election, and its commit index
+//! may then lag what was acknowledged. So leadership counts only once an empty entry that this
+//! process proposed was applied here.
 
 use std::time::Duration;
 
@@ -31,8 +32,8 @@ pub enum Leadership {
     NoQuorum,
 }
 
-/// Follows Raft's metrics until shutdown, and commits the barrier entry after each election of this node. While this node
-/// `is_handing_over`, it does not serve.
+/// Follows Raft's metrics until shutdown, and commits the barrier entry after each election of this
+/// node. While this node `is_handing_over`, it does not serve.
 pub async fn follow(
     raft: Raft,
     node_id: u64,
@@ -46,14 +47,25 @@ pub async fn follow(
     loop {
         let (leader, term, silent) = {
             let seen = metrics.borrow_and_update();
-            (seen.current_leader, seen.current_term, seen.millis_since_quorum_ack.map(Duration::from_millis))
+            (
+                seen.current_leader,
+                seen.current_term,
+                seen.millis_since_quorum_ack.map(Duration::from_millis),
+            )
         };
         let now = match leader {
             None => Leadership::NoLeader,
-            Some(leader) if leader != node_id && *silence.borrow_and_update() => Leadership::NoLeader,
+            Some(leader) if leader != node_id && *silence.borrow_and_update() => {
+                Leadership::NoLeader
+            }
             Some(leader) if leader != node_id => Leadership::Other(leader),
             Some(_) if *is_handing_over.borrow_and_update() => Leadership::NoLeader,
-            Some(_) if served_term == Some(term) && silent.is_some_and(|silent| silent > quorum_timeout) => Leadership::NoQuorum,
+            Some(_)
+                if served_term == Some(term)
+                    && silent.is_some_and(|silent| silent > quorum_timeout) =>
+            {
+                Leadership::NoQuorum
+            }
             Some(_) if served_term == Some(term) => Leadership::Here,
             Some(_) => Leadership::Elected,
         };

@@ -1,10 +1,12 @@
 //! The Raft log of this node.
 //!
-//! Holds the entries, the vote and the commit position, in a database and a high-water file of its own. A node acknowledges entries based
-//! on this log, hence the invariants: an entry is on disk before it is acknowledged; a log that changed, or lost what its mark covers, is
-//! refused at the next start; after a failed write nothing more is written.
+//! Holds the entries, the vote and the commit position, in a database and a high-water file of its
+//! own. A node acknowledges entries based on this log, hence the invariants: an entry is on disk
+//! before it is acknowledged; a log that changed, or lost what its mark covers, is refused at the
+//! next start; after a failed write nothing more is written.
 //!
-//! It does not parse groups, and it never repairs. A node whose Raft log is refused rejoins the cluster as a new one.
+//! It does not parse groups, and it never repairs. A node whose Raft log is refused rejoins the
+//! cluster as a new one.
 
 mod cache;
 mod error;
@@ -22,7 +24,8 @@ use std::{fmt::Debug, ops::RangeBounds, sync::Arc, thread::JoinHandle};
 
 use arc_swap::ArcSwap;
 use openraft::{
-    AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
+    AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError,
+    Vote,
     storage::{LogFlushed, RaftLogStorage},
 };
 use tokio::sync::watch;
@@ -96,20 +99,41 @@ impl RaftLog {
         HighWaterFile::create(&dir.high_water())
     }
 
-    /// Opens the Raft log of `dir` and verifies all of it, or creates an empty one. `flush_state` is called on the writer thread before
-    /// records are purged; the thread ends when the log is dropped.
+    /// Opens the Raft log of `dir` and verifies all of it, or creates an empty one. `flush_state`
+    /// is called on the writer thread before records are purged; the thread ends when the log is
+    /// dropped.
     ///
     /// # Errors
-    /// [`RaftLogError`] when the log is damaged, shorter than what was acknowledged, or not accessible.
-    pub fn open(dir: &DataDir, flush_state: FlushState, failures: FailureReporter) -> Result<(Self, JoinHandle<()>), RaftLogError> {
+    /// [`RaftLogError`] when the log is damaged, shorter than what was acknowledged, or not
+    /// accessible.
+    pub fn open(
+        dir: &DataDir,
+        flush_state: FlushState,
+        failures: FailureReporter,
+    ) -> Result<(Self, JoinHandle<()>), RaftLogError> {
         let recent = EntryCache::new();
         let opened = open::open(&dir.raft_log(), &dir.high_water())?;
         let committed = opened.committed;
         let (thread, writer) = RaftLogWriter::new(opened, flush_state, failures);
-        let reader = RaftEntryReader { records: Arc::clone(&thread.records), recent: recent.clone(), bounds: Arc::clone(&thread.bounds) };
+        let reader = RaftEntryReader {
+            records: Arc::clone(&thread.records),
+            recent: recent.clone(),
+            bounds: Arc::clone(&thread.bounds),
+        };
         let (recent, unsynced) = (EntryCacheWriter::new(recent), writer.unsynced());
         let vote = watch::Sender::new(reader.bounds().vote);
-        Ok((Self { reader, writer, recent, dir: dir.clone(), committed, unsynced, vote }, thread.start()?))
+        Ok((
+            Self {
+                reader,
+                writer,
+                recent,
+                dir: dir.clone(),
+                committed,
+                unsynced,
+                vote,
+            },
+            thread.start()?,
+        ))
     }
 
     /// Returns the sync barrier that a commit must pass before it is sent to another node.
@@ -117,7 +141,8 @@ impl RaftLog {
         self.unsynced.clone()
     }
 
-    /// Returns the newest vote. It changes before any entry does that was written under an older one.
+    /// Returns the newest vote. It changes before any entry does that was written under an older
+    /// one.
     pub fn vote(&self) -> watch::Receiver<Option<Vote<u64>>> {
         self.vote.subscribe()
     }
@@ -134,8 +159,9 @@ impl RaftLog {
         self.committed
     }
 
-    /// Reconciles the log with a state that ends at `applied`: a crash between the installation of a snapshot and the purge after it leaves
-    /// a log that ends before the state, or contradicts it. Raft itself misses the case of a contradicting log whose last term is higher.
+    /// Reconciles the log with a state that ends at `applied`: a crash between the installation of
+    /// a snapshot and the purge after it leaves a log that ends before the state, or contradicts
+    /// it. Raft itself misses the case of a contradicting log whose last term is higher.
     ///
     /// On return: the log holds `applied`, or begins right after it.
     ///
@@ -143,7 +169,10 @@ impl RaftLog {
     /// [`RaftLogError::StateBehind`] when the state ends before the log begins.
     pub async fn follow_state(&mut self, applied: Option<LogId<u64>>) -> Result<(), RaftLogError> {
         let bounds = self.reader.bounds();
-        if let Some(purged) = bounds.purged.filter(|purged| applied.is_none_or(|applied| applied.index < purged.index)) {
+        if let Some(purged) = bounds
+            .purged
+            .filter(|purged| applied.is_none_or(|applied| applied.index < purged.index))
+        {
             return Err(RaftLogError::StateBehind { applied, purged });
         }
         match applied {
@@ -155,13 +184,24 @@ impl RaftLog {
     async fn add(&mut self, entries: Vec<Entry<TypeConfig>>) -> Result<(), RaftLogError> {
         self.writer.synced().await?;
         let bounds = self.reader.bounds();
-        let may_go_ahead = UnsyncedIndex::is_allowed(&entries, bounds.vote, self.dir.identity().node_id);
-        match entries.first().filter(|entry| may_go_ahead && entry.log_id.index == bounds.next()) {
+        let may_go_ahead =
+            UnsyncedIndex::is_allowed(&entries, bounds.vote, self.dir.identity().node_id);
+        match entries
+            .first()
+            .filter(|entry| may_go_ahead && entry.log_id.index == bounds.next())
+        {
             Some(entry) => self.writer.append_ahead(entry.clone())?,
-            None => self.writer.run(RaftLogCommand::Append(entries.clone())).await?,
+            None => {
+                self.writer
+                    .run(RaftLogCommand::Append(entries.clone()))
+                    .await?
+            }
         }
-        // The cache always keeps its newest entry, so no reader queries the database for one that is not synced yet.
-        entries.into_iter().for_each(|entry| self.recent.push(entry));
+        // The cache always keeps its newest entry, so no reader queries the database for one that
+        // is not synced yet.
+        entries
+            .into_iter()
+            .for_each(|entry| self.recent.push(entry));
         Ok(())
     }
 
@@ -195,32 +235,59 @@ impl RaftEntryReader {
         if self.bounds().purged == Some(*log_id) {
             return Ok(true);
         }
-        Ok(self.entry(log_id.index)?.is_some_and(|entry| entry.log_id == *log_id))
+        Ok(self
+            .entry(log_id.index)?
+            .is_some_and(|entry| entry.log_id == *log_id))
     }
 
     /// Returns the entries in `from..to`, up to `bytes_max`, but at least one if there is one.
-    async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
+    async fn read(
+        &self,
+        from: u64,
+        to: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
         let bounds = self.bounds();
         let from = from.max(bounds.purged.map_or(0, |at| at.index.saturating_add(1)));
         // A leader's newest entry may be only in the cache.
-        let to = to.min(bounds.next().saturating_add(self.recent.entry(bounds.next()).is_some().into()));
-        let mut batch = EntryBatch { entries: Vec::new(), bytes: 0, bytes_max };
+        let to = to.min(
+            bounds
+                .next()
+                .saturating_add(self.recent.entry(bounds.next()).is_some().into()),
+        );
+        let mut batch = EntryBatch {
+            entries: Vec::new(),
+            bytes: 0,
+            bytes_max,
+        };
         let missing = (from..to).find(|index| match self.recent.entry(*index) {
             Some(entry) => !batch.take(Entry::clone(&entry)),
             None => true,
         });
-        let Some(from) = missing.filter(|_| !batch.is_full()) else { return Ok(batch.entries) };
+        let Some(from) = missing.filter(|_| !batch.is_full()) else {
+            return Ok(batch.entries);
+        };
         let reader = self.clone();
         let removals = bounds.removals;
-        tokio::task::spawn_blocking(move || reader.read_on(batch, from, to, removals)).await.map_err(|_| RaftLogError::Stopped)?
+        tokio::task::spawn_blocking(move || reader.read_on(batch, from, to, removals))
+            .await
+            .map_err(|_| RaftLogError::Stopped)?
     }
 
-    fn read_on(&self, mut batch: EntryBatch, from: u64, to: u64, removals: u64) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
+    fn read_on(
+        &self,
+        mut batch: EntryBatch,
+        from: u64,
+        to: u64,
+        removals: u64,
+    ) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
         for index in from..to {
             let taken = match self.entry(index)? {
                 Some(entry) => batch.take(entry),
                 // A record that is missing although nothing was removed since this read began.
-                None if self.bounds().removals == removals => return Err(RaftLogError::Hole { missing: index }),
+                None if self.bounds().removals == removals => {
+                    return Err(RaftLogError::Hole { missing: index });
+                }
                 None => false,
             };
             if !taken {
@@ -234,8 +301,12 @@ impl RaftEntryReader {
         if let Some(entry) = self.recent.entry(index) {
             return Ok(Some(Entry::clone(&entry)));
         }
-        let Some(bytes) = self.records.record(index)? else { return Ok(None) };
-        record::decode(index, bytes).map(Some).map_err(|damage| RaftLogError::RecordDamaged { index, damage })
+        let Some(bytes) = self.records.record(index)? else {
+            return Ok(None);
+        };
+        record::decode(index, bytes)
+            .map(Some)
+            .map_err(|damage| RaftLogError::RecordDamaged { index, damage })
     }
 }
 
@@ -268,14 +339,25 @@ impl RaftLogReader<TypeConfig> for RaftEntryReader {
         range: RB,
     ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
         let (from, to) = half_open(&range);
-        self.read(from, to, usize::MAX).await.map_err(|error| read_error(&error))
+        self.read(from, to, usize::MAX)
+            .await
+            .map_err(|error| read_error(&error))
     }
 
-    /// Returns nothing when the entry `start` was purged: a replication task may still request it, after losing leadership or during the
-    /// purge, and entries after a gap must not be sent.
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        let entries = self.read(start, end, APPEND_BYTES_MAX).await.map_err(|error| read_error(&error))?;
-        let is_whole = entries.first().is_some_and(|first| first.log_id.index == start);
+    /// Returns nothing when the entry `start` was purged: a replication task may still request it,
+    /// after losing leadership or during the purge, and entries after a gap must not be sent.
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+        let entries = self
+            .read(start, end, APPEND_BYTES_MAX)
+            .await
+            .map_err(|error| read_error(&error))?;
+        let is_whole = entries
+            .first()
+            .is_some_and(|first| first.log_id.index == start);
         Ok(if is_whole { entries } else { Vec::new() })
     }
 }
@@ -288,7 +370,11 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         self.reader.try_get_log_entries(range).await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
         self.reader.limited_get_log_entries(start, end).await
     }
 }
@@ -297,9 +383,15 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = RaftEntryReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
-        self.writer.synced().await.map_err(|error| read_error(&error))?;
+        self.writer
+            .synced()
+            .await
+            .map_err(|error| read_error(&error))?;
         let LogBounds { purged, last, .. } = self.reader.bounds();
-        Ok(LogState { last_purged_log_id: purged, last_log_id: last })
+        Ok(LogState {
+            last_purged_log_id: purged,
+            last_log_id: last,
+        })
     }
 
     async fn get_log_reader(&mut self) -> RaftEntryReader {
@@ -314,45 +406,68 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     /// Returns the saved vote; this node's own committed vote is downgraded to a candidacy.
     ///
-    /// Raft calls this once, at startup. With the committed vote it would continue as leader of the same term without an election, and
-    /// serve linearizable reads from a state that has not caught up with what was acknowledged before the restart. As a candidate it must
-    /// first win a new term and commit an entry in it. That also keeps it from reusing the id of an entry that it replicated before syncing
-    /// and then lost.
+    /// Raft calls this once, at startup. With the committed vote it would continue as leader of the
+    /// same term without an election, and serve linearizable reads from a state that has not caught
+    /// up with what was acknowledged before the restart. As a candidate it must first win a new
+    /// term and commit an entry in it. That also keeps it from reusing the id of an entry that it
+    /// replicated before syncing and then lost.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = self.reader.bounds().vote;
-        Ok(vote.map(|vote| match vote.leader_id.node_id == self.dir.identity().node_id {
-            true => Vote::new(vote.leader_id.term, vote.leader_id.node_id),
-            false => vote,
-        }))
+        Ok(vote.map(
+            |vote| match vote.leader_id.node_id == self.dir.identity().node_id {
+                true => Vote::new(vote.leader_id.term, vote.leader_id.node_id),
+                false => vote,
+            },
+        ))
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
-        self.unsynced.wait_for(committed).await.map_err(|error| write_error(&error))?;
+    async fn save_committed(
+        &mut self,
+        committed: Option<LogId<u64>>,
+    ) -> Result<(), StorageError<u64>> {
+        self.unsynced
+            .wait_for(committed)
+            .await
+            .map_err(|error| write_error(&error))?;
         self.committed = committed;
-        let Some(committed) = committed else { return Ok(()) };
-        self.writer.queue_committed(committed).map_err(|error| write_error(&error))
+        let Some(committed) = committed else {
+            return Ok(());
+        };
+        self.writer
+            .queue_committed(committed)
+            .map_err(|error| write_error(&error))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
         Ok(self.committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError<u64>>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: LogFlushed<TypeConfig>,
+    ) -> Result<(), StorageError<u64>>
     where
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        self.add(entries.into_iter().collect()).await.map_err(|error| write_error(&error))?;
+        self.add(entries.into_iter().collect())
+            .await
+            .map_err(|error| write_error(&error))?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, since: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.truncate_since(since).await.map_err(|error| write_error(&error))
+        self.truncate_since(since)
+            .await
+            .map_err(|error| write_error(&error))
     }
 
     async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.purge_through(upto).await.map_err(|error| write_error(&error))
+        self.purge_through(upto)
+            .await
+            .map_err(|error| write_error(&error))
     }
 }
 
@@ -381,6 +496,8 @@ fn write_error(error: &RaftLogError) -> StorageError<u64> {
 
 impl Debug for RaftEntryReader {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("JournalReader").field("bounds", &self.bounds()).finish_non_exhaustive()
+        out.debug_struct("JournalReader")
+            .field("bounds", &self.bounds())
+            .finish_non_exhaustive()
     }
 }

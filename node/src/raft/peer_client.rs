@@ -1,17 +1,22 @@
-//! The client for non-Raft calls to other nodes: forwarded submissions, cosignatures, clocks and status.
+//! The client for non-Raft calls to other nodes: forwarded submissions, cosignatures, clocks and
+//! status.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use openraft::raft::VoteRequest;
 use proofline_proto::peer::{
-    CheckCommitmentRequest, CosignRequest, CosignResponse, GetStatusRequest, GetStatusResponse, HeldPayload, ListPayloadsRequest,
-    ListPayloadsResponse, Opinion, OutletProblem, PayloadPlace, ProposeRequest, ProposeResponse, PublishedCheckpoint, StorePayloadResponse,
+    CheckCommitmentRequest, CosignRequest, CosignResponse, GetStatusRequest, GetStatusResponse,
+    HeldPayload, ListPayloadsRequest, ListPayloadsResponse, Opinion, OutletProblem, PayloadPlace,
+    ProposeRequest, ProposeResponse, PublishedCheckpoint, StorePayloadResponse,
     peer_client::PeerClient,
 };
 use proofline_proto::{
     Reason, peer,
-    v1::{AcceptClockRequest, GetErasureRequest, NodeClock, NodeErasure, PayloadResult, PayloadStatus, StateCommitment},
+    v1::{
+        AcceptClockRequest, GetErasureRequest, NodeClock, NodeErasure, PayloadResult,
+        PayloadStatus, StateCommitment,
+    },
 };
 use tonic::{Status, Streaming, transport::Channel};
 
@@ -62,10 +67,25 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Creates the client for the node `node_id`. Membership comes from `raft`; `silence` tells whether the leader is silent.
+    /// Creates the client for the node `node_id`. Membership comes from `raft`; `silence` tells
+    /// whether the leader is silent.
     #[must_use]
-    pub fn new(node_id: u64, raft: Raft, transport: Transport, directories: DirectoryIds, silence: LeaderSilence) -> Self {
-        Self { node_id, raft, transport, directories, silence, addresses: AddressBook::default(), channels: Arc::default() }
+    pub fn new(
+        node_id: u64,
+        raft: Raft,
+        transport: Transport,
+        directories: DirectoryIds,
+        silence: LeaderSilence,
+    ) -> Self {
+        Self {
+            node_id,
+            raft,
+            transport,
+            directories,
+            silence,
+            addresses: AddressBook::default(),
+            channels: Arc::default(),
+        }
     }
 
     /// Calls the members at their configured addresses.
@@ -87,20 +107,36 @@ impl Peers {
     /// Returns the ids of the voters, as this node knows the membership.
     #[must_use]
     pub fn voters(&self) -> Vec<u64> {
-        self.raft.metrics().borrow().membership_config.membership().voter_ids().collect()
+        self.raft
+            .metrics()
+            .borrow()
+            .membership_config
+            .membership()
+            .voter_ids()
+            .collect()
     }
 
     /// Returns every member with its address, as this node knows the membership.
     #[must_use]
     pub fn members(&self) -> BTreeMap<u64, Member> {
-        self.raft.metrics().borrow().membership_config.nodes().map(|(id, member)| (*id, self.addresses.locate(*id, member))).collect()
+        self.raft
+            .metrics()
+            .borrow()
+            .membership_config
+            .nodes()
+            .map(|(id, member)| (*id, self.addresses.locate(*id, member)))
+            .collect()
     }
 
     /// Forwards a submission to the leader.
     ///
     /// # Errors
     /// The leader's refusal, or `UNAVAILABLE` when it cannot be reached.
-    pub async fn propose(&self, leader: u64, request: ProposeRequest) -> Result<ProposeResponse, Status> {
+    pub async fn propose(
+        &self,
+        leader: u64,
+        request: ProposeRequest,
+    ) -> Result<ProposeResponse, Status> {
         Ok(self.client(leader)?.propose(request).await?.into_inner())
     }
 
@@ -113,16 +149,31 @@ impl Peers {
         leader: u64,
         requests: impl futures::Stream<Item = ProposeRequest> + Send + 'static,
     ) -> Result<Streaming<ProposeResponse>, Status> {
-        Ok(self.client(leader)?.propose_stream(requests).await?.into_inner())
+        Ok(self
+            .client(leader)?
+            .propose_stream(requests)
+            .await?
+            .into_inner())
     }
 
     /// Asks a voter to start an election.
-    pub(crate) async fn take_over(&self, voter: u64, request: peer::TakeOverRequest) -> Result<(), Status> {
-        self.client(voter)?.take_over(self.directories.request(voter, request)).await.map(drop)
+    pub(crate) async fn take_over(
+        &self,
+        voter: u64,
+        request: peer::TakeOverRequest,
+    ) -> Result<(), Status> {
+        self.client(voter)?
+            .take_over(self.directories.request(voter, request))
+            .await
+            .map(drop)
     }
 
     /// Tells a member that its system clock is right.
-    pub(crate) async fn accept_clock(&self, node: u64, request: AcceptClockRequest) -> Result<NodeClock, Status> {
+    pub(crate) async fn accept_clock(
+        &self,
+        node: u64,
+        request: AcceptClockRequest,
+    ) -> Result<NodeClock, Status> {
         Ok(self.client(node)?.accept_clock(request).await?.into_inner())
     }
 
@@ -130,7 +181,11 @@ impl Peers {
     ///
     /// # Errors
     /// The voter's refusal, or `UNAVAILABLE` when it cannot be reached.
-    pub async fn cosign(&self, voter: u64, request: CosignRequest) -> Result<CosignResponse, Status> {
+    pub async fn cosign(
+        &self,
+        voter: u64,
+        request: CosignRequest,
+    ) -> Result<CosignResponse, Status> {
         Ok(self.client(voter)?.cosign(request).await?.into_inner())
     }
 
@@ -138,9 +193,20 @@ impl Peers {
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached, or has no opinion.
-    pub async fn check_commitment(&self, voter: u64, commitment: StateCommitment) -> Result<Opinion, Status> {
-        let request = CheckCommitmentRequest { commitment: Some(commitment) };
-        Ok(self.client(voter)?.check_commitment(request).await?.into_inner().opinion())
+    pub async fn check_commitment(
+        &self,
+        voter: u64,
+        commitment: StateCommitment,
+    ) -> Result<Opinion, Status> {
+        let request = CheckCommitmentRequest {
+            commitment: Some(commitment),
+        };
+        Ok(self
+            .client(voter)?
+            .check_commitment(request)
+            .await?
+            .into_inner()
+            .opinion())
     }
 
     /// Fetches a node's status.
@@ -148,15 +214,27 @@ impl Peers {
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
     pub async fn status(&self, node: u64) -> Result<GetStatusResponse, Status> {
-        Ok(self.client(node)?.get_status(GetStatusRequest { outlets: false }).await?.into_inner())
+        Ok(self
+            .client(node)?
+            .get_status(GetStatusRequest { outlets: false })
+            .await?
+            .into_inner())
     }
 
     /// Sends this node's published checkpoint to another node, and returns that node's.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
-    pub async fn exchange(&self, node: u64, own: PublishedCheckpoint) -> Result<PublishedCheckpoint, Status> {
-        Ok(self.client(node)?.exchange_checkpoint(own).await?.into_inner())
+    pub async fn exchange(
+        &self,
+        node: u64,
+        own: PublishedCheckpoint,
+    ) -> Result<PublishedCheckpoint, Status> {
+        Ok(self
+            .client(node)?
+            .exchange_checkpoint(own)
+            .await?
+            .into_inner())
     }
 
     /// Asks a node which outlets it could not send to.
@@ -164,75 +242,163 @@ impl Peers {
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
     pub async fn outlet_problems(&self, node: u64) -> Result<Vec<OutletProblem>, Status> {
-        Ok(self.client(node)?.get_status(GetStatusRequest { outlets: true }).await?.into_inner().outlets)
+        Ok(self
+            .client(node)?
+            .get_status(GetStatusRequest { outlets: true })
+            .await?
+            .into_inner()
+            .outlets)
     }
 
     /// Replicates a payload to a node. On return: it is on that node's disk.
     ///
     /// # Errors
     /// The node's refusal, or `UNAVAILABLE` when it cannot be reached.
-    pub async fn store_payload(&self, node: u64, payload: HeldPayload) -> Result<StorePayloadResponse, Status> {
-        Ok(self.client(node)?.store_payload(payload).await?.into_inner())
+    pub async fn store_payload(
+        &self,
+        node: u64,
+        payload: HeldPayload,
+    ) -> Result<StorePayloadResponse, Status> {
+        Ok(self
+            .client(node)?
+            .store_payload(payload)
+            .await?
+            .into_inner())
     }
 
     /// Fetches a payload from a node.
     ///
     /// # Errors
     /// `NOT_FOUND` when it has none, or `UNAVAILABLE` when it cannot be reached.
-    pub async fn fetch_payload(&self, node: u64, location: PayloadPlace) -> Result<HeldPayload, Status> {
-        Ok(self.client(node)?.fetch_payload(location).await?.into_inner())
+    pub async fn fetch_payload(
+        &self,
+        node: u64,
+        location: PayloadPlace,
+    ) -> Result<HeldPayload, Status> {
+        Ok(self
+            .client(node)?
+            .fetch_payload(location)
+            .await?
+            .into_inner())
     }
 
-    /// Like [`Self::store_payload`], for a batch. Nodes before release 0.3.0 return `UNIMPLEMENTED`.
-    pub(crate) async fn store_payloads(&self, node: u64, payloads: Vec<HeldPayload>) -> Result<Vec<PayloadStatus>, Status> {
-        Ok(self.client(node)?.store_payloads(peer::StorePayloadsRequest { payloads }).await?.into_inner().statuses)
+    /// Like [`Self::store_payload`], for a batch. Nodes before release 0.3.0 return
+    /// `UNIMPLEMENTED`.
+    pub(crate) async fn store_payloads(
+        &self,
+        node: u64,
+        payloads: Vec<HeldPayload>,
+    ) -> Result<Vec<PayloadStatus>, Status> {
+        Ok(self
+            .client(node)?
+            .store_payloads(peer::StorePayloadsRequest { payloads })
+            .await?
+            .into_inner()
+            .statuses)
     }
 
-    /// Like [`Self::fetch_payload`], for a batch. Nodes before release 0.3.0 return `UNIMPLEMENTED`.
-    pub(crate) async fn fetch_payloads(&self, node: u64, places: Vec<PayloadPlace>) -> Result<Vec<PayloadResult>, Status> {
-        Ok(self.client(node)?.fetch_payloads(peer::FetchPayloadsRequest { places }).await?.into_inner().results)
+    /// Like [`Self::fetch_payload`], for a batch. Nodes before release 0.3.0 return
+    /// `UNIMPLEMENTED`.
+    pub(crate) async fn fetch_payloads(
+        &self,
+        node: u64,
+        places: Vec<PayloadPlace>,
+    ) -> Result<Vec<PayloadResult>, Status> {
+        Ok(self
+            .client(node)?
+            .fetch_payloads(peer::FetchPayloadsRequest { places })
+            .await?
+            .into_inner()
+            .results)
     }
 
     /// Lists the payloads that a node has stored.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
-    pub async fn list_payloads(&self, node: u64, request: ListPayloadsRequest) -> Result<ListPayloadsResponse, Status> {
-        Ok(self.client(node)?.list_payloads(request).await?.into_inner())
+    pub async fn list_payloads(
+        &self,
+        node: u64,
+        request: ListPayloadsRequest,
+    ) -> Result<ListPayloadsResponse, Status> {
+        Ok(self
+            .client(node)?
+            .list_payloads(request)
+            .await?
+            .into_inner())
     }
 
     /// Fetches a node's progress on an erasure.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
-    pub async fn node_erasure(&self, node: u64, request: GetErasureRequest) -> Result<NodeErasure, Status> {
-        Ok(self.client(node)?.get_node_erasure(request).await?.into_inner())
+    pub async fn node_erasure(
+        &self,
+        node: u64,
+        request: GetErasureRequest,
+    ) -> Result<NodeErasure, Status> {
+        Ok(self
+            .client(node)?
+            .get_node_erasure(request)
+            .await?
+            .into_inner())
     }
 
     /// Returns the digests of the root certificates for peers.
     pub(crate) fn root_digests(&self) -> Result<Vec<Vec<u8>>, tls::CredentialsError> {
-        let Transport::Mutual { credentials, .. } = &self.transport else { return Ok(Vec::new()) };
+        let Transport::Mutual { credentials, .. } = &self.transport else {
+            return Ok(Vec::new());
+        };
         credentials.files().root_digests()
     }
 
     /// Returns a number that rises while a member writes or checks a snapshot.
     pub(crate) async fn snapshot_steps(&self, node: u64) -> Result<u64, Status> {
-        Ok(self.client(node)?.get_arrivals(peer::GetArrivalsRequest::default()).await?.into_inner().steps)
+        Ok(self
+            .client(node)?
+            .get_arrivals(peer::GetArrivalsRequest::default())
+            .await?
+            .into_inner()
+            .steps)
     }
 
     /// Asks a member to prepare for the next log.
-    pub(crate) async fn prepare_log(&self, node: u64, log_public_key: Vec<u8>) -> Result<proofline_proto::v1::Readiness, Status> {
-        Ok(self.client(node)?.prepare_log(peer::PrepareLogRequest { log_public_key }).await?.into_inner())
+    pub(crate) async fn prepare_log(
+        &self,
+        node: u64,
+        log_public_key: Vec<u8>,
+    ) -> Result<proofline_proto::v1::Readiness, Status> {
+        Ok(self
+            .client(node)?
+            .prepare_log(peer::PrepareLogRequest { log_public_key })
+            .await?
+            .into_inner())
     }
 
     /// Asks a member for the files of an ended log.
-    pub(crate) async fn fetch_ended_log(&self, node: u64, log: u32) -> Result<Streaming<peer::SnapshotChunk>, Status> {
-        Ok(self.client(node)?.fetch_ended_log(peer::FetchEndedLogRequest { log }).await?.into_inner())
+    pub(crate) async fn fetch_ended_log(
+        &self,
+        node: u64,
+        log: u32,
+    ) -> Result<Streaming<peer::SnapshotChunk>, Status> {
+        Ok(self
+            .client(node)?
+            .fetch_ended_log(peer::FetchEndedLogRequest { log })
+            .await?
+            .into_inner())
     }
 
     /// Asks a member for the keys that every node has.
-    pub(crate) async fn shared_keys(&self, node: u64, request: peer::GetSharedKeysRequest) -> Result<peer::GetSharedKeysResponse, Status> {
-        Ok(self.client(node)?.get_shared_keys(request).await?.into_inner())
+    pub(crate) async fn shared_keys(
+        &self,
+        node: u64,
+        request: peer::GetSharedKeysRequest,
+    ) -> Result<peer::GetSharedKeysResponse, Status> {
+        Ok(self
+            .client(node)?
+            .get_shared_keys(request)
+            .await?
+            .into_inner())
     }
 
     /// Fetches the status of a node that is not a member yet.
@@ -240,11 +406,18 @@ impl Peers {
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached, or is not the node that its certificate must name.
     pub async fn probe(&self, member: &Member) -> Result<GetStatusResponse, Status> {
-        let channel = self.transport.channel(member).map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
-        Ok(PeerClient::new(channel).get_status(GetStatusRequest { outlets: false }).await?.into_inner())
+        let channel = self
+            .transport
+            .channel(member)
+            .map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
+        Ok(PeerClient::new(channel)
+            .get_status(GetStatusRequest { outlets: false })
+            .await?
+            .into_inner())
     }
 
-    /// Tells whether a caller's certificate names a node of this node's trust domain, or there are no certificates.
+    /// Tells whether a caller's certificate names a node of this node's trust domain, or there are
+    /// no certificates.
     #[must_use]
     pub fn is_node_of_domain(&self, caller: &tls::Caller) -> bool {
         match (&self.transport, &caller.identity) {
@@ -268,24 +441,45 @@ impl Peers {
         if members.nodes().any(|(_, member)| member.name == name) {
             return PeerMembership::Member;
         }
-        let is_led =
-            !*self.silence.watch().borrow() && seen.current_leader.is_some_and(|leader| members.nodes().any(|(id, _)| *id == leader));
-        if is_led { PeerMembership::NonMemberWithLeader } else { PeerMembership::NonMember }
+        let is_led = !*self.silence.watch().borrow()
+            && seen
+                .current_leader
+                .is_some_and(|leader| members.nodes().any(|(id, _)| *id == leader));
+        if is_led {
+            PeerMembership::NonMemberWithLeader
+        } else {
+            PeerMembership::NonMember
+        }
     }
 
     fn client(&self, node: u64) -> Result<PeerClient<Channel>, Status> {
         let members = self.members();
-        let member = members.get(&node).ok_or_else(|| retryable_status(Reason::NotAMember, format!("node {node} is not a member")))?;
-        let channel = match self.channels.load().get(&node).filter(|line| line.member == *member) {
+        let member = members.get(&node).ok_or_else(|| {
+            retryable_status(Reason::NotAMember, format!("node {node} is not a member"))
+        })?;
+        let channel = match self
+            .channels
+            .load()
+            .get(&node)
+            .filter(|line| line.member == *member)
+        {
             Some(line) => line.channel.clone(),
             None => self.connect(node, member)?,
         };
-        Ok(PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+        Ok(PeerClient::new(channel)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn connect(&self, node: u64, member: &Member) -> Result<Channel, Status> {
-        let channel = self.transport.channel(member).map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
-        let line = CachedChannel { member: member.clone(), channel: channel.clone() };
+        let channel = self
+            .transport
+            .channel(member)
+            .map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
+        let line = CachedChannel {
+            member: member.clone(),
+            channel: channel.clone(),
+        };
         self.channels.rcu(|lines| {
             let mut lines = BTreeMap::clone(lines);
             lines.insert(node, line.clone());
@@ -297,8 +491,16 @@ impl Peers {
 
 impl PreVoteClient for Peers {
     async fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> bool {
-        let asked = peer::VoteRequest { only_asks: true, ..convert::vote_request(&request) };
-        let Ok(mut client) = self.client(voter) else { return false };
-        client.request_vote(self.directories.request(voter, asked)).await.is_ok_and(|answer| answer.get_ref().granted)
+        let asked = peer::VoteRequest {
+            only_asks: true,
+            ..convert::vote_request(&request)
+        };
+        let Ok(mut client) = self.client(voter) else {
+            return false;
+        };
+        client
+            .request_vote(self.directories.request(voter, asked))
+            .await
+            .is_ok_and(|answer| answer.get_ref().granted)
     }
 }

@@ -1,8 +1,9 @@
 //! Peer health probes: every node requests the status of each other member once a second.
 //!
-//! From the responses a node learns the members' clock offsets, their directory ids, whose state differs from its own, and which cannot
-//! reach which. A node that can receive calls but not make them follows and votes like any other, but it can never lead, and its own log is
-//! the last that an operator reads: so every node logs it.
+//! From the responses a node learns the members' clock offsets, their directory ids, whose state
+//! differs from its own, and which cannot reach which. A node that can receive calls but not make
+//! them follows and votes like any other, but it can never lead, and its own log is the last that
+//! an operator reads: so every node logs it.
 
 mod divergence;
 
@@ -56,7 +57,12 @@ pub(crate) struct ProbeResponse {
 
 impl Default for ProbeRound {
     fn default() -> Self {
-        Self { begun: ClockInstant::now(), responses: Arc::default(), unreached: Arc::default(), diverged: Arc::default() }
+        Self {
+            begun: ClockInstant::now(),
+            responses: Arc::default(),
+            unreached: Arc::default(),
+            diverged: Arc::default(),
+        }
     }
 }
 
@@ -88,19 +94,33 @@ pub async fn probe_peers(
         let members = peers.members();
         detector.retain(|node| members.contains_key(&node));
         let diverged = Arc::new(compare_states(&mut detector, &responses, &history));
-        let ids = members.into_keys().map(|node| (node, responses.get(&node).and_then(directory)));
+        let ids = members
+            .into_keys()
+            .map(|node| (node, responses.get(&node).and_then(directory)));
         // The membership is empty until Raft reports it: do not forget any ids for that.
         if ids.len() > 0
             && let Err(error) = directories.learn(ids)
         {
             tracing::warn!(%error, "cannot record the data directories of the members; will retry");
         }
-        let unreached = failed.iter().filter(|(node, _)| failed_before.contains(*node));
-        let unreached: Vec<_> = unreached.map(|(node, reason)| Unreached { node_id: *node, reason: reason.clone() }).collect();
+        let unreached = failed
+            .iter()
+            .filter(|(node, _)| failed_before.contains(*node));
+        let unreached: Vec<_> = unreached
+            .map(|(node, reason)| Unreached {
+                node_id: *node,
+                reason: reason.clone(),
+            })
+            .collect();
         told.log_unreachable(peers.node_id(), &responses, &unreached);
         told.log_outdated(&responses, progress.borrow().apply_version);
         failed_before = failed.into_keys().collect();
-        rounds.send_replace(ProbeRound { begun, responses: Arc::new(responses), unreached: Arc::new(unreached), diverged });
+        rounds.send_replace(ProbeRound {
+            begun,
+            responses: Arc::new(responses),
+            unreached: Arc::new(unreached),
+            diverged,
+        });
     }
 }
 
@@ -111,7 +131,10 @@ fn compare_states(
     history: &watch::Receiver<StateHistory>,
 ) -> Vec<Divergence> {
     let known = detector.diverged();
-    for (node, status) in responses.iter().filter_map(|(node, answer)| Some((node, answer.response.status.as_ref()?))) {
+    for (node, status) in responses
+        .iter()
+        .filter_map(|(node, answer)| Some((node, answer.response.status.as_ref()?)))
+    {
         detector.observe(*node, status, &history.borrow());
     }
     let diverged = detector.diverged();
@@ -127,19 +150,30 @@ fn compare_states(
 
 /// Returns the directory of a member that has some of the log: one without may have lost its disk.
 fn directory(answer: &ProbeResponse) -> Option<String> {
-    let has_log = answer.response.status.as_ref().is_some_and(|status| status.applied_log_index > 0);
+    let has_log = answer
+        .response
+        .status
+        .as_ref()
+        .is_some_and(|status| status.applied_log_index > 0);
     Some(answer.response.directory.clone()).filter(|id| has_log && !id.is_empty())
 }
 
 async fn round(peers: &Peers) -> Vec<(u64, Result<ProbeResponse, String>)> {
     let timeout = peers.timeouts().lease();
-    let others = peers.members().into_keys().filter(|node| *node != peers.node_id());
+    let others = peers
+        .members()
+        .into_keys()
+        .filter(|node| *node != peers.node_id());
     let asked = others.map(|node| async move {
         let before = unix_ns();
         let answer = match tokio::time::timeout(timeout, peers.status(node)).await {
             Ok(Ok(said)) => {
                 let middle = i128::midpoint(before.into(), unix_ns().into());
-                Ok(ProbeResponse { offset_ns: i128::from(said.clock_unix_ns) - middle, response: said, at: Instant::now() })
+                Ok(ProbeResponse {
+                    offset_ns: i128::from(said.clock_unix_ns) - middle,
+                    response: said,
+                    at: Instant::now(),
+                })
             }
             Ok(Err(status)) => Err(root_cause(&status)),
             Err(_) => Err(format!("no response within {} ms", timeout.as_millis())),
@@ -165,39 +199,86 @@ struct PeerProblemLog {
 impl PeerProblemLog {
     /// Logs the members whose release does not know the apply version in force.
     fn log_outdated(&mut self, responses: &BTreeMap<u64, ProbeResponse>, in_force: u32) {
-        let is_old =
-            |answer: &ProbeResponse| answer.response.status.as_ref().is_some_and(|status| status.apply_version_known.max(1) < in_force);
-        let old: BTreeSet<u64> = responses.iter().filter(|(_, answer)| is_old(answer)).map(|(node, _)| *node).collect();
+        let is_old = |answer: &ProbeResponse| {
+            answer
+                .response
+                .status
+                .as_ref()
+                .is_some_and(|status| status.apply_version_known.max(1) < in_force)
+        };
+        let old: BTreeSet<u64> = responses
+            .iter()
+            .filter(|(_, answer)| is_old(answer))
+            .map(|(node, _)| *node)
+            .collect();
         for node in old.difference(&self.old) {
             tracing::error!(
                 node,
                 in_force,
-                "a member runs a release that does not know the apply version in force: install a newer release there"
+                "a member runs a release that does not know the apply version in force: install a \
+                 newer release there"
             );
         }
         self.old = old;
     }
 
-    /// Logs the members that this node cannot call, and each running member that cannot call another running one.
-    fn log_unreachable(&mut self, node_id: u64, responses: &BTreeMap<u64, ProbeResponse>, unreached: &[Unreached]) {
+    /// Logs the members that this node cannot call, and each running member that cannot call
+    /// another running one.
+    fn log_unreachable(
+        &mut self,
+        node_id: u64,
+        responses: &BTreeMap<u64, ProbeResponse>,
+        unreached: &[Unreached],
+    ) {
         let own = unreached.iter().map(|of| (node_id, of));
         let theirs = responses.iter().flat_map(|(node, answer)| {
-            let of_node = answer.response.status.iter().flat_map(|status| &status.unreached);
-            let is_up = |of: &&Unreached| of.node_id == node_id || responses.contains_key(&of.node_id);
+            let of_node = answer
+                .response
+                .status
+                .iter()
+                .flat_map(|status| &status.unreached);
+            let is_up =
+                |of: &&Unreached| of.node_id == node_id || responses.contains_key(&of.node_id);
             of_node.filter(is_up).map(|of| (*node, of))
         });
-        let now: BTreeMap<NodePair, &str> = own.chain(theirs).map(|(node, of)| ((node, of.node_id), of.reason.as_str())).collect();
+        let now: BTreeMap<NodePair, &str> = own
+            .chain(theirs)
+            .map(|(node, of)| ((node, of.node_id), of.reason.as_str()))
+            .collect();
         let seen = std::mem::replace(&mut self.seen, now.keys().copied().collect());
-        let lasting: BTreeMap<NodePair, &str> = now.into_iter().filter(|(pair, _)| seen.contains(pair)).collect();
-        for ((node, cannot_call), reason) in lasting.iter().filter(|(pair, _)| !self.logged.contains(pair)) {
+        let lasting: BTreeMap<NodePair, &str> = now
+            .into_iter()
+            .filter(|(pair, _)| seen.contains(pair))
+            .collect();
+        for ((node, cannot_call), reason) in lasting
+            .iter()
+            .filter(|(pair, _)| !self.logged.contains(pair))
+        {
             if *node == node_id {
-                tracing::warn!(node = cannot_call, reason, "this node cannot call another node");
+                tracing::warn!(
+                    node = cannot_call,
+                    reason,
+                    "this node cannot call another node"
+                );
             } else {
-                tracing::warn!(node, cannot_call, reason, "a node cannot call another running node, so it cannot lead");
+                tracing::warn!(
+                    node,
+                    cannot_call,
+                    reason,
+                    "a node cannot call another running node, so it cannot lead"
+                );
             }
         }
-        for (node, called) in self.logged.iter().filter(|pair| !lasting.contains_key(pair)) {
-            tracing::info!(node, called, "a node can call the other node again, or one of them is gone");
+        for (node, called) in self
+            .logged
+            .iter()
+            .filter(|pair| !lasting.contains_key(pair))
+        {
+            tracing::info!(
+                node,
+                called,
+                "a node can call the other node again, or one of them is gone"
+            );
         }
         self.logged = lasting.into_keys().collect();
     }

@@ -1,4 +1,5 @@
-//! Group commit: everything that queued up while the last group was in flight becomes the next Raft entry.
+//! Group commit: everything that queued up while the last group was in flight becomes the next Raft
+//! entry.
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ use crate::raft::{
 };
 
 /// Receives the result of a Raft write.
-type WriteReceiver = oneshot::Receiver<Result<ClientWriteResponse<TypeConfig>, ClientWriteError<u64, Member>>>;
+type WriteReceiver =
+    oneshot::Receiver<Result<ClientWriteResponse<TypeConfig>, ClientWriteError<u64, Member>>>;
 
 /// The conditions that the proposer checks before it proposes.
 #[derive(Clone, Debug)]
@@ -35,10 +37,16 @@ impl ProposalGates {
     fn closed(&self) -> Option<SubmissionError> {
         match (*self.leadership.borrow(), self.clock.borrow().now()) {
             (Leadership::Here, ClockVerdict::Agrees) => None,
-            (Leadership::Here, ClockVerdict::Disagrees | ClockVerdict::Unknown) => Some(SubmissionError::ClockNotTrusted),
-            (Leadership::NoLeader | Leadership::Other(_) | Leadership::Elected | Leadership::NoQuorum, _) => {
-                Some(SubmissionError::NotLeader)
+            (Leadership::Here, ClockVerdict::Disagrees | ClockVerdict::Unknown) => {
+                Some(SubmissionError::ClockNotTrusted)
             }
+            (
+                Leadership::NoLeader
+                | Leadership::Other(_)
+                | Leadership::Elected
+                | Leadership::NoQuorum,
+                _,
+            ) => Some(SubmissionError::NotLeader),
         }
     }
 }
@@ -47,7 +55,12 @@ impl ProposalGates {
 const IN_FLIGHT_MAX: usize = 2;
 
 /// Proposes groups until shutdown, in the order in which they were gathered.
-pub async fn propose(raft: Raft, mut outbox: InboxReceiver, gates: ProposalGates, shutdown: CancellationToken) {
+pub async fn propose(
+    raft: Raft,
+    mut outbox: InboxReceiver,
+    gates: ProposalGates,
+    shutdown: CancellationToken,
+) {
     let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let answering = TaskTracker::new();
     loop {
@@ -59,7 +72,9 @@ pub async fn propose(raft: Raft, mut outbox: InboxReceiver, gates: ProposalGates
             () = shutdown.cancelled() => break,
             next = next => next,
         };
-        let Some((permit, gathered)) = next else { break };
+        let Some((permit, gathered)) = next else {
+            break;
+        };
         if let Some(lost) = gates.closed() {
             resolve_all(gathered.replies, lost);
             continue;
@@ -83,15 +98,38 @@ pub async fn propose(raft: Raft, mut outbox: InboxReceiver, gates: ProposalGates
 
 /// Builds a group from the queued submissions, with the current time.
 fn timestamped_group(gathered: SubmissionGroup, wall: &WallClock) -> (Group, Vec<SubmissionReply>) {
-    let SubmissionGroup { items, prepared, replies, .. } = gathered;
+    let SubmissionGroup {
+        items,
+        prepared,
+        replies,
+        ..
+    } = gathered;
     let proposed = wall.now();
-    let bytes = GroupMessage { proposed_unix_ns: proposed.0, items }.encode_to_vec().into();
-    (Group::with_prepared(bytes, Arc::new(PreparedGroup { proposed, items: prepared })), replies)
+    let bytes = GroupMessage {
+        proposed_unix_ns: proposed.0,
+        items,
+    }
+    .encode_to_vec()
+    .into();
+    (
+        Group::with_prepared(
+            bytes,
+            Arc::new(PreparedGroup {
+                proposed,
+                items: prepared,
+            }),
+        ),
+        replies,
+    )
 }
 
-/// Responds to a group's submissions. Raft drops the response to an entry that a snapshot overtook, so the wait ends when this node loses
-/// leadership.
-async fn respond(written: WriteReceiver, replies: Vec<SubmissionReply>, mut leadership: watch::Receiver<Leadership>) {
+/// Responds to a group's submissions. Raft drops the response to an entry that a snapshot overtook,
+/// so the wait ends when this node loses leadership.
+async fn respond(
+    written: WriteReceiver,
+    replies: Vec<SubmissionReply>,
+    mut leadership: watch::Receiver<Leadership>,
+) {
     let written = tokio::select! {
         written = written => written,
         _ = leadership.wait_for(|seen| *seen != Leadership::Here) => return resolve_all(replies, SubmissionError::FateUnknown),
@@ -103,8 +141,12 @@ async fn respond(written: WriteReceiver, replies: Vec<SubmissionReply>, mut lead
                 reply.resolve(Ok(AppliedSubmission { log_index, outcome }));
             }
         }
-        // Raft returns this before it appends, but also when it loses leadership with the entry in flight.
-        Ok(Err(ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_))) | Err(_) => {
+        // Raft returns this before it appends, but also when it loses leadership with the entry in
+        // flight.
+        Ok(Err(
+            ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_),
+        ))
+        | Err(_) => {
             resolve_all(replies, SubmissionError::FateUnknown);
         }
     }

@@ -1,4 +1,5 @@
-//! The newest published checkpoint, as it is replicated: every node compares it with its own tree before it serves it.
+//! The newest published checkpoint, as it is replicated: every node compares it with its own tree
+//! before it serves it.
 
 use proofline_ledger::{Hash, LogTree, StoreFault, TreeSize, listing};
 use proofline_verifier::{Checkpoint, LogHash, SignedNote, TreeHash as _};
@@ -25,7 +26,9 @@ pub struct LatestCheckpoint {
 #[derive(Debug, Error)]
 pub enum DivergenceError {
     /// A majority signed another tree than this node has.
-    #[error("at size {size} the cluster published {published}, but this node computed {computed:?}")]
+    #[error(
+        "at size {size} the cluster published {published}, but this node computed {computed:?}"
+    )]
     OtherTree {
         /// Size in question.
         size: TreeSize,
@@ -54,21 +57,30 @@ impl From<StoreFault> for CheckpointCheckError {
 }
 
 impl LatestCheckpoint {
-    fn check(state: &crate::storage::state::StateDb, note: Vec<u8>) -> Result<Self, CheckpointCheckError> {
+    fn check(
+        state: &crate::storage::state::StateDb,
+        note: Vec<u8>,
+    ) -> Result<Self, CheckpointCheckError> {
         let parsed = SignedNote::parse(&note).map_err(|_| CheckpointCheckError::Unreadable)?;
-        let checkpoint = Checkpoint::parse_text(parsed.text()).map_err(|_| CheckpointCheckError::Unreadable)?;
+        let checkpoint =
+            Checkpoint::parse_text(parsed.text()).map_err(|_| CheckpointCheckError::Unreadable)?;
         let size = TreeSize(checkpoint.size.0);
         let computed = LogTree::new(state, size).root()?;
         if computed.0 == *checkpoint.root.as_bytes() {
             Ok(Self { note, size })
         } else {
-            Err(CheckpointCheckError::Diverged(DivergenceError::OtherTree { size, published: checkpoint.root, computed }))
+            Err(CheckpointCheckError::Diverged(DivergenceError::OtherTree {
+                size,
+                published: checkpoint.root,
+                computed,
+            }))
         }
     }
 }
 
-/// Follows what is published, as it is applied, until shutdown. A node whose own tree is not the published one has diverged.
-/// A note that cannot be read is not served; the one before it is, until the next one comes.
+/// Follows what is published, as it is applied, until shutdown. A node whose own tree is not the
+/// published one has diverged. A note that cannot be read is not served; the one before it is,
+/// until the next one comes.
 pub async fn follow_published(
     state: StateStore,
     mut progress: watch::Receiver<Progress>,
@@ -83,9 +95,14 @@ pub async fn follow_published(
         let note = listing::checkpoint(&*view)?;
         if note != seen {
             seen.clone_from(&note);
-            match note.map(|note| LatestCheckpoint::check(&view, note)).transpose() {
+            match note
+                .map(|note| LatestCheckpoint::check(&view, note))
+                .transpose()
+            {
                 Ok(news) => drop(published.send_replace(news)),
-                Err(CheckpointCheckError::Unreadable) => tracing::error!("cannot read the replicated checkpoint, so it is not served"),
+                Err(CheckpointCheckError::Unreadable) => {
+                    tracing::error!("cannot read the replicated checkpoint, so it is not served")
+                }
                 Err(CheckpointCheckError::Diverged(diverged)) => return Err(diverged),
             }
         }
@@ -97,7 +114,8 @@ pub async fn follow_published(
     }
 }
 
-/// Serves what is published, as it is applied, until shutdown; a tree that is not the published one ends the process.
+/// Serves what is published, as it is applied, until shutdown; a tree that is not the published one
+/// ends the process.
 pub(crate) async fn watch_published(
     state: StateStore,
     progress: watch::Receiver<Progress>,
@@ -110,7 +128,10 @@ pub(crate) async fn watch_published(
     if let Err(error) = followed {
         let reason = error.to_string();
         failures.report(match error {
-            DivergenceError::OtherTree { .. } => Failure::Diverged { reason, checkpoints: kept(&state, own.borrow().as_ref()) },
+            DivergenceError::OtherTree { .. } => Failure::Diverged {
+                reason,
+                checkpoints: kept(&state, own.borrow().as_ref()),
+            },
             DivergenceError::Store(_) => Failure::StorageDamaged { reason },
         });
     }
@@ -119,6 +140,10 @@ pub(crate) async fn watch_published(
 /// The checkpoint that the cluster published, and the one before it that this node served.
 fn kept(state: &StateStore, own: Option<&LatestCheckpoint>) -> Vec<String> {
     let replicated = listing::checkpoint(&*state.view()).ok().flatten();
-    let notes = replicated.into_iter().chain(own.map(|own| own.note.clone()));
-    notes.map(|note| String::from_utf8_lossy(&note).into_owned()).collect()
+    let notes = replicated
+        .into_iter()
+        .chain(own.map(|own| own.note.clone()));
+    notes
+        .map(|note| String::from_utf8_lossy(&note).into_owned())
+        .collect()
 }

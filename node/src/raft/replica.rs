@@ -1,7 +1,8 @@
 //! The replicated state machine as Raft sees it: application of committed entries, snapshots.
 //!
-//! openraft's types stay in this module, in `raft_types`, in [`journal`](crate::raft::log) (the Raft log) and in [`peer`](crate::raft::transport).
-//! `proofline-ledger` interprets groups; nothing here looks into one, except to check its signatures early.
+//! openraft's types stay in this module, in `raft_types`, in [`journal`](crate::raft::log) (the
+//! Raft log) and in [`peer`](crate::raft::transport). `proofline-ledger` interprets groups; nothing
+//! here looks into one, except to check its signatures early.
 
 mod applier;
 mod compaction;
@@ -32,7 +33,8 @@ pub use crate::{
     raft::types::{Group, Outcomes, Raft, TypeConfig},
 };
 
-/// Resolves when Raft's task has ended. Unlike the other metrics, these change only with the leader or the members.
+/// Resolves when Raft's task has ended. Unlike the other metrics, these change only with the leader
+/// or the members.
 pub fn stopped(raft: &Raft) -> impl Future<Output = ()> + use<> {
     let mut seen = raft.server_metrics();
     async move { while seen.changed().await.is_ok() {} }

@@ -1,9 +1,10 @@
 //! Raft between the nodes, over the `Peer` gRPC service.
 //!
-//! Contains both ends: the client that Raft uses to call other nodes, and the handlers for their calls. The wire messages are the project's
-//! own; only `convert` knows both them and Raft's types.
+//! Contains both ends: the client that Raft uses to call other nodes, and the handlers for their
+//! calls. The wire messages are the project's own; only `convert` knows both them and Raft's types.
 //!
-//! It serves no port. The node's `Peer` service handles more than Raft, and calls these handlers for the Raft RPCs.
+//! It serves no port. The node's `Peer` service handles more than Raft, and calls these handlers
+//! for the Raft RPCs.
 
 mod append_stream;
 pub mod convert;
@@ -22,7 +23,9 @@ use thiserror::Error;
 use tonic::Status;
 
 pub(crate) use self::reachability::root_cause;
-pub(crate) use self::transfer::{header as transfer_header, receive as receive_files, sender::stream_files};
+pub(crate) use self::transfer::{
+    header as transfer_header, receive as receive_files, sender::stream_files,
+};
 pub use self::{
     gate::GatedNetwork,
     inbound::{append_entries, arrivals, install_snapshot, request_vote},

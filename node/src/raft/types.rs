@@ -1,4 +1,5 @@
-//! The types with which Raft is instantiated: what the Raft log stores, peers send and the state machine applies.
+//! The types with which Raft is instantiated: what the Raft log stores, peers send and the state
+//! machine applies.
 
 mod group;
 mod outcomes;

@@ -25,8 +25,9 @@ const BOOTSTRAP: &str = "bootstrap";
 
 /// Initializes the data directory of a new node, and returns a report.
 ///
-/// On return: the directory belongs to this node, and with `bootstrap` the next start bootstraps the cluster. Idempotent: after a crash,
-/// call it again. A complete directory is left unchanged, and files lost by a node that ran before are not recreated.
+/// On return: the directory belongs to this node, and with `bootstrap` the next start bootstraps
+/// the cluster. Idempotent: after a crash, call it again. A complete directory is left unchanged,
+/// and files lost by a node that ran before are not recreated.
 ///
 /// # Errors
 /// [`NodeError`] when the directory is in use, not accessible, or lost something.
@@ -36,13 +37,18 @@ pub fn initialise(config: &Config, founding: InitMode) -> Result<String, NodeErr
     let (signed, high_water) = (dir.root().join(SIGNED_TREE), dir.high_water());
     match (signed.exists(), RaftLog::trace(&dir)?) {
         (true, RaftLogPresence::None) => return Err(RaftLogError::Gone { path: high_water }.into()),
-        (true, RaftLogPresence::Unused | RaftLogPresence::Used) => drop(SignedTreeFile::open(&signed)?),
-        (false, RaftLogPresence::Used) => return Err(SignedTreeError::Missing { path: signed }.into()),
+        (true, RaftLogPresence::Unused | RaftLogPresence::Used) => {
+            drop(SignedTreeFile::open(&signed)?)
+        }
+        (false, RaftLogPresence::Used) => {
+            return Err(SignedTreeError::Missing { path: signed }.into());
+        }
         (false, RaftLogPresence::None | RaftLogPresence::Unused) if StateStore::exists(&dir) => {
             return Err(SignedTreeError::Missing { path: signed }.into());
         }
         (false, trace) => {
-            // In this order, so that a signed-tree file without a high-water file indicates data loss.
+            // In this order, so that a signed-tree file without a high-water file indicates data
+            // loss.
             if trace == RaftLogPresence::None {
                 RaftLog::create(&dir)?;
             }
@@ -50,26 +56,54 @@ pub fn initialise(config: &Config, founding: InitMode) -> Result<String, NodeErr
         }
     }
     if founding == InitMode::Bootstrap {
-        let failed = |source| DataDirError::File { path: dir.root().to_owned(), source };
-        durable::replace(&dir.root().join(BOOTSTRAP), b"founds the cluster at its first start\n").map_err(failed)?;
+        let failed = |source| DataDirError::File {
+            path: dir.root().to_owned(),
+            source,
+        };
+        durable::replace(
+            &dir.root().join(BOOTSTRAP),
+            b"founds the cluster at its first start\n",
+        )
+        .map_err(failed)?;
     }
-    DirectoryIds::open(dir.root()).map_err(|source| DataDirError::File { path: dir.root().to_owned(), source })?;
+    DirectoryIds::open(dir.root()).map_err(|source| DataDirError::File {
+        path: dir.root().to_owned(),
+        source,
+    })?;
     Ok(init_report(config, founding, is_new))
 }
 
 fn init_report(config: &Config, founding: InitMode, is_new: bool) -> String {
-    let (id, origin, path) = (config.node_id, &config.genesis.origin, config.data_dir.display());
-    let done = if is_new { "is prepared" } else { "was prepared before, and has not changed" };
+    let (id, origin, path) = (
+        config.node_id,
+        &config.genesis.origin,
+        config.data_dir.display(),
+    );
+    let done = if is_new {
+        "is prepared"
+    } else {
+        "was prepared before, and has not changed"
+    };
     let next = match founding {
         InitMode::Bootstrap => {
-            let members: Vec<String> = config.members.iter().map(|member| member.node_id.to_string()).collect();
-            format!("Its first start founds a new cluster of the nodes {}.", members.join(", "))
+            let members: Vec<String> = config
+                .members
+                .iter()
+                .map(|member| member.node_id.to_string())
+                .collect();
+            format!(
+                "Its first start founds a new cluster of the nodes {}.",
+                members.join(", ")
+            )
         }
-        InitMode::Join => format!("It waits to be added to its cluster: `proofline cluster node add {id}`."),
+        InitMode::Join => {
+            format!("It waits to be added to its cluster: `proofline cluster node add {id}`.")
+        }
     };
     format!(
-        "{path} {done} for node {id} of {origin}. {next}\nUse this only for a node that has never run. If node {id} ran before and lost its \
-         disk, remove it from the cluster, and add one with a new node id and a new key instead."
+        "{path} {done} for node {id} of {origin}. {next}\n\
+         Use this only for a node that has never run. If node {id} ran before and lost its disk, \
+         remove it from the cluster, and add one with a new node id and a new key instead."
     )
 }
 
@@ -83,22 +117,33 @@ pub enum InitMode {
 }
 
 pub(super) fn identity(config: &Config) -> NodeIdentity {
-    NodeIdentity { origin: config.genesis.origin.clone(), node_id: config.node_id }
+    NodeIdentity {
+        origin: config.genesis.origin.clone(),
+        node_id: config.node_id,
+    }
 }
 
 /// Bootstraps the cluster, if `init --bootstrap` requested it and no other node has done so.
-pub(super) async fn bootstrap_cluster(raft: &Raft, root: &Path, members: &[MemberEntry]) -> Result<(), NodeError> {
+pub(super) async fn bootstrap_cluster(
+    raft: &Raft,
+    root: &Path,
+    members: &[MemberEntry],
+) -> Result<(), NodeError> {
     let marker = root.join(BOOTSTRAP);
     if !marker.exists() {
         return Ok(());
     }
-    let members: std::collections::BTreeMap<u64, Member> = members.iter().map(|it| (it.node_id, it.into())).collect();
+    let members: std::collections::BTreeMap<u64, Member> =
+        members.iter().map(|it| (it.node_id, it.into())).collect();
     match raft.initialize(members).await {
         // Every founder bootstraps with the same members; later ones find it done.
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => (),
         Err(error) => return Err(NodeError::Raft(error.to_string())),
     }
-    let failed = |source| DataDirError::File { path: marker.clone(), source };
+    let failed = |source| DataDirError::File {
+        path: marker.clone(),
+        source,
+    };
     std::fs::remove_file(&marker).map_err(failed)?;
     durable::sync_directory(root).map_err(failed)?;
     Ok(())

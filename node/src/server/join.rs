@@ -1,4 +1,5 @@
-//! Startup of a node without the log key: it fetches the shared keys from another member, then starts as usual.
+//! Startup of a node without the log key: it fetches the shared keys from another member, then
+//! starts as usual.
 
 use std::{
     collections::BTreeMap,
@@ -29,8 +30,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum interval between log lines with the same error.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Returns the log key, from its file or from another member, in which case the files are written. `None` on shutdown.
-pub(super) async fn log_key(config: &Config, secure: &NodeTls, shutdown: &CancellationToken) -> Result<Option<LogKeys>, NodeError> {
+/// Returns the log key, from its file or from another member, in which case the files are written.
+/// `None` on shutdown.
+pub(super) async fn log_key(
+    config: &Config,
+    secure: &NodeTls,
+    shutdown: &CancellationToken,
+) -> Result<Option<LogKeys>, NodeError> {
     let keys = |first| LogKeys::new(first, &config.data_dir);
     let path = match &config.log_key {
         LogKey::Here(key) => return Ok(Some(keys(Some(SigningKey::clone(key))))),
@@ -39,9 +45,15 @@ pub(super) async fn log_key(config: &Config, secure: &NodeTls, shutdown: &Cancel
     };
     // Meanwhile, callers get an error that says what this node is waiting for.
     let address = config.peer_listen;
-    let socket = TcpListener::bind(address).await.map_err(|source| NodeError::Bind { address, source })?;
+    let socket = TcpListener::bind(address)
+        .await
+        .map_err(|source| NodeError::Bind { address, source })?;
     let answering = CancellationToken::new();
-    let answers = tokio::spawn(listeners::serve_waiting(socket, secure.peers.clone(), answering.clone())?);
+    let answers = tokio::spawn(listeners::serve_waiting(
+        socket,
+        secure.peers.clone(),
+        answering.clone(),
+    )?);
     let fetched = tokio::select! {
         () = shutdown.cancelled() => None,
         fetched = fetch(config, secure, path) => Some(fetched.map(keys)),
@@ -52,7 +64,11 @@ pub(super) async fn log_key(config: &Config, secure: &NodeTls, shutdown: &Cancel
 }
 
 /// Tries the members in turn, retrying until one returns the keys.
-async fn fetch(config: &Config, secure: &NodeTls, path: &Path) -> Result<Option<SigningKey>, SharedKeysError> {
+async fn fetch(
+    config: &Config,
+    secure: &NodeTls,
+    path: &Path,
+) -> Result<Option<SigningKey>, SharedKeysError> {
     let others: Vec<&MemberEntry> = config.other_members().collect();
     let names: Vec<&str> = others.iter().map(|member| member.name.as_str()).collect();
     tracing::warn!(
@@ -81,26 +97,64 @@ async fn fetch(config: &Config, secure: &NodeTls, path: &Path) -> Result<Option<
     }
 }
 
-async fn request_keys(config: &Config, secure: &NodeTls, member: &MemberEntry) -> Result<GetSharedKeysResponse, String> {
-    let request = shared_keys::request(&config.node_key, &config.genesis.origin, config.node_id, unix_ns());
-    let channel = secure.transport.channel(&Member::from(member)).map_err(|error| error.to_string())?;
+async fn request_keys(
+    config: &Config,
+    secure: &NodeTls,
+    member: &MemberEntry,
+) -> Result<GetSharedKeysResponse, String> {
+    let request = shared_keys::request(
+        &config.node_key,
+        &config.genesis.origin,
+        config.node_id,
+        unix_ns(),
+    );
+    let channel = secure
+        .transport
+        .channel(&Member::from(member))
+        .map_err(|error| error.to_string())?;
     let mut client = PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     match tokio::time::timeout(REQUEST_TIMEOUT, client.get_shared_keys(request)).await {
-        Ok(answer) => answer.map(tonic::Response::into_inner).map_err(|status| root_cause(&status)),
+        Ok(answer) => answer
+            .map(tonic::Response::into_inner)
+            .map_err(|status| root_cause(&status)),
         Err(_) => Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
     }
 }
 
-async fn keep(config: &Config, log_key: PathBuf, given: GetSharedKeysResponse) -> Result<Option<SigningKey>, SharedKeysError> {
-    let (public, outlets, path) = (config.genesis.log_public_key.clone(), config.outlets.keys.clone(), log_key.clone());
-    let places = move || shared_keys::keep(given, &public, KeyPaths { log_key: &log_key, outlet_keys: outlets.as_deref() });
+async fn keep(
+    config: &Config,
+    log_key: PathBuf,
+    given: GetSharedKeysResponse,
+) -> Result<Option<SigningKey>, SharedKeysError> {
+    let (public, outlets, path) = (
+        config.genesis.log_public_key.clone(),
+        config.outlets.keys.clone(),
+        log_key.clone(),
+    );
+    let places = move || {
+        shared_keys::keep(
+            given,
+            &public,
+            KeyPaths {
+                log_key: &log_key,
+                outlet_keys: outlets.as_deref(),
+            },
+        )
+    };
     let kept = tokio::task::spawn_blocking(places).await;
-    kept.unwrap_or_else(|error| Err(SharedKeysError::File { path, source: error.into() }))
+    kept.unwrap_or_else(|error| {
+        Err(SharedKeysError::File {
+            path,
+            source: error.into(),
+        })
+    })
 }
 
 /// Logs a member's error, unless the same one was logged recently.
 fn log_throttled(logged: &mut BTreeMap<String, (String, Instant)>, member: &str, reason: String) {
-    let is_told = logged.get(member).is_some_and(|(before, at)| *before == reason && at.elapsed() < LOG_INTERVAL);
+    let is_told = logged
+        .get(member)
+        .is_some_and(|(before, at)| *before == reason && at.elapsed() < LOG_INTERVAL);
     if !is_told {
         tracing::warn!(member, reason, "still waiting for the log key");
         logged.insert(member.to_owned(), (reason, Instant::now()));

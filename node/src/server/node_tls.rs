@@ -26,14 +26,19 @@ pub(super) struct NodeTls {
 }
 
 impl NodeTls {
-    /// Returns how to call the client listeners of other nodes; `None` if the certificate for clients names no node.
+    /// Returns how to call the client listeners of other nodes; `None` if the certificate for
+    /// clients names no node.
     pub(super) fn as_client(&self) -> Option<Transport> {
-        self.own.as_ref().map_or(Some(Transport::Plaintext), |own| Transport::mutual(Arc::clone(&own.clients)).ok())
+        self.own.as_ref().map_or(Some(Transport::Plaintext), |own| {
+            Transport::mutual(Arc::clone(&own.clients)).ok()
+        })
     }
 
     /// Asks members which logs ended with a loss.
     pub(super) async fn losses(&self, members: Vec<Member>) -> Vec<Predecessor> {
-        let Some(transport) = self.as_client() else { return Vec::new() };
+        let Some(transport) = self.as_client() else {
+            return Vec::new();
+        };
         superseded::losses(&transport, members).await
     }
 
@@ -51,7 +56,10 @@ impl NodeTls {
                 let clients = Arc::new(Credentials::open(clients.clone())?);
                 Ok(Self {
                     transport: Transport::mutual(Arc::clone(&peers))?,
-                    own: Some(OwnCredentials { peers: Arc::clone(&peers), clients: Arc::clone(&clients) }),
+                    own: Some(OwnCredentials {
+                        peers: Arc::clone(&peers),
+                        clients: Arc::clone(&clients),
+                    }),
                     peers: Security::Mutual(peers),
                     tiles: Security::Optional(Arc::clone(&clients)),
                     clients: Security::Mutual(clients),

@@ -15,7 +15,8 @@ use crate::{
 pub(super) enum PublishMode {
     /// As a server does.
     Periodic,
-    /// Only in the rounds of this schedule. After one, queries cover every entry that was there before it. For a single node.
+    /// Only in the rounds of this schedule. After one, queries cover every entry that was there
+    /// before it. For a single node.
     OnRequest(Schedule),
 }
 
@@ -37,20 +38,40 @@ impl PublishMode {
     pub(super) fn schedules(self, config: &Config) -> Schedules {
         let Self::OnRequest(requests) = self else {
             let commitments = Schedule::every(config.commitment_interval);
-            return Schedules { checkpoints: Schedule::every(publisher::PERIOD), commitments, driver: None };
+            return Schedules {
+                checkpoints: Schedule::every(publisher::PERIOD),
+                commitments,
+                driver: None,
+            };
         };
 
         let (checkpoints, checkpoint) = Schedule::on_request();
         let (commitments, commitment) = Schedule::on_request();
-        Schedules { checkpoints, commitments, driver: Some(Driver { requests, checkpoint, commitment }) }
+        Schedules {
+            checkpoints,
+            commitments,
+            driver: Some(Driver {
+                requests,
+                checkpoint,
+                commitment,
+            }),
+        }
     }
 }
 
 impl Driver {
     /// Returns `None` once a task that it needs has ended.
     pub(super) async fn run(mut self, mut context: NodeContext) -> Option<()> {
-        context.leadership.wait_for(|leadership| *leadership == Leadership::Here).await.ok()?;
-        context.progress.wait_for(|progress| progress.tree_size > TreeSize(0)).await.ok()?;
+        context
+            .leadership
+            .wait_for(|leadership| *leadership == Leadership::Here)
+            .await
+            .ok()?;
+        context
+            .progress
+            .wait_for(|progress| progress.tree_size > TreeSize(0))
+            .await
+            .ok()?;
 
         loop {
             let _round = self.requests.next().await;
@@ -63,7 +84,8 @@ impl Driver {
     }
 
     async fn publish(&self, context: &mut NodeContext) -> Option<()> {
-        // A commitment is proposed only after the indexer has seen a checkpoint over the previous one.
+        // A commitment is proposed only after the indexer has seen a checkpoint over the previous
+        // one.
         self.publish_checkpoint(context).await?;
         self.run_indexer().await?;
         self.run_indexer().await?;
@@ -76,8 +98,16 @@ impl Driver {
     async fn publish_checkpoint(&self, context: &mut NodeContext) -> Option<()> {
         self.checkpoint.run().await.then_some(())?;
 
-        let replicated = listing::checkpoint(&*context.state.view()).ok()?.as_deref().and_then(note_size);
-        context.published.wait_for(|served| served.as_ref().map(|checkpoint| checkpoint.size.0) >= replicated).await.ok().map(drop)
+        let replicated = listing::checkpoint(&*context.state.view())
+            .ok()?
+            .as_deref()
+            .and_then(note_size);
+        context
+            .published
+            .wait_for(|served| served.as_ref().map(|checkpoint| checkpoint.size.0) >= replicated)
+            .await
+            .ok()
+            .map(drop)
     }
 
     async fn run_indexer(&self) -> Option<()> {

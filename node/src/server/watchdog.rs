@@ -1,4 +1,5 @@
-//! Watchdogs for fatal failures that no request reports: Raft stopping, and corruption found by any reader of the state.
+//! Watchdogs for fatal failures that no request reports: Raft stopping, and corruption found by any
+//! reader of the state.
 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -8,7 +9,8 @@ use crate::{
     raft::replica::{Raft, stopped},
 };
 
-/// Reports a Raft that stopped by itself. Usually the Raft log or the state has already reported the storage error; this is the fallback.
+/// Reports a Raft that stopped by itself. Usually the Raft log or the state has already reported
+/// the storage error; this is the fallback.
 pub(super) async fn raft(raft: Raft, failures: FailureReporter, shutdown: CancellationToken) {
     shutdown.run_until_cancelled(stopped(&raft)).await;
     if shutdown.is_cancelled() {
@@ -19,11 +21,19 @@ pub(super) async fn raft(raft: Raft, failures: FailureReporter, shutdown: Cancel
         // Raft ended without an error: its task panicked on a broken invariant.
         Ok(()) => "its task ended unexpectedly".to_owned(),
     };
-    failures.report(Failure::DiskFailed { action: "running Raft", reason });
+    failures.report(Failure::DiskFailed {
+        action: "running Raft",
+        reason,
+    });
 }
 
-/// Stops a node with known corruption: it would otherwise return errors, lead, and spread the corruption in snapshots.
-pub(super) async fn damage(mut found: watch::Receiver<Option<String>>, failures: FailureReporter, shutdown: CancellationToken) {
+/// Stops a node with known corruption: it would otherwise return errors, lead, and spread the
+/// corruption in snapshots.
+pub(super) async fn damage(
+    mut found: watch::Receiver<Option<String>>,
+    failures: FailureReporter,
+    shutdown: CancellationToken,
+) {
     tokio::select! {
         () = shutdown.cancelled() => (),
         Ok(known) = found.wait_for(Option::is_some) => {

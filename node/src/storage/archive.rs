@@ -1,4 +1,5 @@
-//! Reads the entries of one log from an archive of tiles. It checks nothing: callers compare the root.
+//! Reads the entries of one log from an archive of tiles. It checks nothing: callers compare the
+//! root.
 
 use std::{
     fmt::Write as _,
@@ -22,16 +23,33 @@ pub(crate) struct TileArchiveReader {
 
 impl TileArchiveReader {
     pub(crate) fn open(archive: &Path, log: u32) -> io::Result<Self> {
-        let directory = if log == 0 { archive.to_owned() } else { archive.join(format!("log/{log}")) };
+        let directory = if log == 0 {
+            archive.to_owned()
+        } else {
+            archive.join(format!("log/{log}"))
+        };
         let path = directory.join("checkpoint");
         let note = read(&path)?;
         let size = logs::note_size(&note).filter(|size| logs::log_of(*size) == log);
-        let size = size.ok_or_else(|| io::Error::other(format!("{} is not a checkpoint of log {log}", path.display())))?;
-        Ok(Self { directory, note, size })
+        let size = size.ok_or_else(|| {
+            io::Error::other(format!(
+                "{} is not a checkpoint of log {log}",
+                path.display()
+            ))
+        })?;
+        Ok(Self {
+            directory,
+            note,
+            size,
+        })
     }
 
     /// Calls `take` with each entry of a range and its index.
-    pub(crate) fn each<E: From<io::Error>>(&self, range: Range<u64>, mut take: impl FnMut(u64, Bytes) -> Result<(), E>) -> Result<(), E> {
+    pub(crate) fn each<E: From<io::Error>>(
+        &self,
+        range: Range<u64>,
+        mut take: impl FnMut(u64, Bytes) -> Result<(), E>,
+    ) -> Result<(), E> {
         if range.end > self.size {
             let short = format!(
                 "{} ends at {}, and the log at {}: run `proofline evidence archive export` again",
@@ -42,12 +60,26 @@ impl TileArchiveReader {
             return Err(io::Error::other(short).into());
         }
         for first in (range.start / WIDTH..range.end.div_ceil(WIDTH)).map(|bundle| bundle * WIDTH) {
-            let (name, width) = (number_path(logs::within(first) / WIDTH), WIDTH.min(self.size - first));
-            let path = self.directory.join("tile/entries").join(if width == WIDTH { name } else { format!("{name}.p/{width}") });
+            let (name, width) = (
+                number_path(logs::within(first) / WIDTH),
+                WIDTH.min(self.size - first),
+            );
+            let path = self.directory.join("tile/entries").join(if width == WIDTH {
+                name
+            } else {
+                format!("{name}.p/{width}")
+            });
             let mut bundle = Bytes::from(read(&path)?);
             for index in first..first + width {
-                let length = bundle.try_get_u16().ok().map(usize::from).filter(|length| *length <= bundle.len());
-                let entry = bundle.split_to(length.ok_or_else(|| io::Error::other(format!("{} is cut short", path.display())))?);
+                let length = bundle
+                    .try_get_u16()
+                    .ok()
+                    .map(usize::from)
+                    .filter(|length| *length <= bundle.len());
+                let entry =
+                    bundle.split_to(length.ok_or_else(|| {
+                        io::Error::other(format!("{} is cut short", path.display()))
+                    })?);
                 if range.contains(&index) {
                     take(index, entry)?;
                 }
@@ -59,7 +91,12 @@ impl TileArchiveReader {
 
 /// Reads a file. An error names it.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
-    fs::read(path).map_err(|error| io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display())))
+    fs::read(path).map_err(|error| {
+        io::Error::new(
+            error.kind(),
+            format!("cannot read {}: {error}", path.display()),
+        )
+    })
 }
 
 /// Formats a tile number as in its path: `x001/x234/067`.

@@ -1,4 +1,5 @@
-//! Reads a backup that `proofline cluster backup` wrote. A replay checks every entry, signature and state commitment on the way.
+//! Reads a backup that `proofline cluster backup` wrote. A replay checks every entry, signature and
+//! state commitment on the way.
 
 mod replay;
 
@@ -29,13 +30,21 @@ fn decoded<T: Message + Default>(path: &Path) -> io::Result<T> {
 
 impl BackupReader {
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
-        let paths = (0..).map(|log| root.join(logs::backup_head(log))).take_while(|path| path.exists());
+        let paths = (0..)
+            .map(|log| root.join(logs::backup_head(log)))
+            .take_while(|path| path.exists());
         let heads: Vec<_> = paths.map(|path| decoded(&path)).collect::<Result<_, _>>()?;
         if heads.is_empty() {
-            let message = format!("{} is not a backup, or `proofline cluster backup` never finished there", root.display());
+            let message = format!(
+                "{} is not a backup, or `proofline cluster backup` never finished there",
+                root.display()
+            );
             return Err(io::Error::other(message));
         }
-        Ok(Self { root: root.to_owned(), heads })
+        Ok(Self {
+            root: root.to_owned(),
+            heads,
+        })
     }
 
     pub(crate) fn archive(&self) -> PathBuf {
@@ -49,23 +58,34 @@ impl BackupReader {
     /// Returns where each log of the backup ends.
     pub(crate) fn sizes(&self) -> io::Result<Vec<u64>> {
         let size = |(log, head): (u32, &v1::BackupHead)| {
-            let unreadable = format!("{} is damaged: its checkpoint cannot be read", self.root.join(logs::backup_head(log)).display());
+            let unreadable = format!(
+                "{} is damaged: its checkpoint cannot be read",
+                self.root.join(logs::backup_head(log)).display()
+            );
             logs::note_size(&head.checkpoint).ok_or_else(|| io::Error::other(unreadable))
         };
         (0..).zip(&self.heads).map(size).collect()
     }
 
     pub(crate) fn payloads(&self) -> BackupFiles {
-        BackupFiles { root: self.root.clone() }
+        BackupFiles {
+            root: self.root.clone(),
+        }
     }
 
     /// Checks that a directory holds the keys of this backup's payloads.
     pub(crate) fn check_payload_keys(&self, keys: &Path) -> io::Result<()> {
         if !self.payloads().exist() {
-            return Err(io::Error::other(format!("{} was made without --payloads", self.root.display())));
+            return Err(io::Error::other(format!(
+                "{} was made without --payloads",
+                self.root.display()
+            )));
         }
         if !self.payloads().belong_to(keys)? {
-            return Err(io::Error::other(format!("{} does not hold the keys of this backup", keys.display())));
+            return Err(io::Error::other(format!(
+                "{} does not hold the keys of this backup",
+                keys.display()
+            )));
         }
         Ok(())
     }

@@ -13,8 +13,9 @@
 //! payloads/     what the log does not hold, sealed, and the keys to it: of this node alone
 //! certificates/ renewed certificates, for the holders of their keys: may be removed, and does not identify the directory
 //! ```
-//! Invariant: a directory that holds a Raft log or a state also holds the identity of the node that made them. A directory of another
-//! cluster or another node is refused, because a node that votes with the log of another one breaks consensus.
+//! Invariant: a directory that holds a Raft log or a state also holds the identity of the node that
+//! made them. A directory of another cluster or another node is refused, because a node that votes
+//! with the log of another one breaks consensus.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -38,7 +39,8 @@ pub struct NodeIdentity {
     pub node_id: u64,
 }
 
-/// A data directory that belongs to this node, and that no other process uses. Clones share the lock.
+/// A data directory that belongs to this node, and that no other process uses. Clones share the
+/// lock.
 #[derive(Clone, Debug)]
 pub struct DataDir {
     root: PathBuf,
@@ -51,7 +53,8 @@ pub struct DataDir {
 pub enum DataDirError {
     /// It belongs to another node or cluster.
     #[error(
-        "{path} belongs to node {} of {:?}, but this node is {} of {:?}; point --data-dir at this node's own directory",
+        "{path} belongs to node {} of {:?}, but this node is {} of {:?}; point --data-dir at this \
+         node's own directory",
         found.node_id, found.origin, expected.node_id, expected.origin
     )]
     Foreign {
@@ -83,7 +86,10 @@ pub enum DataDirError {
         path: PathBuf,
     },
     /// An I/O operation failed.
-    #[error("cannot use the data directory {path}: {source}{}", permission_hint(source))]
+    #[error(
+        "cannot use the data directory {path}: {source}{}",
+        permission_hint(source)
+    )]
     File {
         /// The directory.
         path: PathBuf,
@@ -92,10 +98,13 @@ pub enum DataDirError {
     },
 }
 
-/// Returns a hint for a permission error, which is probably not a failing disk, though only a person can tell.
+/// Returns a hint for a permission error, which is probably not a failing disk, though only a
+/// person can tell.
 fn permission_hint(source: &io::Error) -> &'static str {
     match source.kind() {
-        io::ErrorKind::PermissionDenied => "; the disk may be fine: check that the directory belongs to the user of this node",
+        io::ErrorKind::PermissionDenied => {
+            "; the disk may be fine: check that the directory belongs to the user of this node"
+        }
         _ => "",
     }
 }
@@ -103,19 +112,27 @@ fn permission_hint(source: &io::Error) -> &'static str {
 impl DataDir {
     /// Opens the directory of `identity`, or initialises an empty directory for it.
     ///
-    /// On return: the identity is durable. A crash inside leaves an empty directory or a finished one.
+    /// On return: the identity is durable. A crash inside leaves an empty directory or a finished
+    /// one.
     ///
     /// # Errors
     /// [`DataDirError`] when the directory is foreign, damaged or not accessible.
     pub fn open(root: &Path, identity: NodeIdentity) -> Result<Self, DataDirError> {
-        let failed = |source| DataDirError::File { path: root.to_owned(), source };
+        let failed = |source| DataDirError::File {
+            path: root.to_owned(),
+            source,
+        };
         fs::create_dir_all(root).map_err(failed)?;
         match fs::read(identity_file(root)) {
             Ok(bytes) => check(root, &identity, &bytes)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => claim(root, &identity)?,
             Err(error) => return Err(failed(error)),
         }
-        let dir = Self { root: root.to_owned(), identity, _lock: lock(root)? };
+        let dir = Self {
+            root: root.to_owned(),
+            identity,
+            _lock: lock(root)?,
+        };
         durable::create_directory(&dir.raft_log()).map_err(failed)?;
         durable::create_directory(&dir.state()).map_err(failed)?;
         durable::create_directory(&dir.payloads()).map_err(failed)?;
@@ -125,10 +142,22 @@ impl DataDir {
     /// Opens the directory of any node of a ledger.
     pub(crate) fn open_any(root: &Path, origin: &str) -> Result<Self, DataDirError> {
         let path = identity_file(root);
-        let bytes = fs::read(&path).map_err(|source| DataDirError::File { path: root.to_owned(), source })?;
+        let bytes = fs::read(&path).map_err(|source| DataDirError::File {
+            path: root.to_owned(),
+            source,
+        })?;
         let found: NodeIdentity =
-            serde_json::from_slice(&bytes).map_err(|error| DataDirError::Damaged { path, reason: error.to_string() })?;
-        Self::open(root, NodeIdentity { origin: origin.to_owned(), ..found })
+            serde_json::from_slice(&bytes).map_err(|error| DataDirError::Damaged {
+                path,
+                reason: error.to_string(),
+            })?;
+        Self::open(
+            root,
+            NodeIdentity {
+                origin: origin.to_owned(),
+                ..found
+            },
+        )
     }
 
     /// Returns whether a directory was initialised for some node.
@@ -138,7 +167,9 @@ impl DataDir {
     pub fn is_initialised(root: &Path) -> Result<bool, DataDirError> {
         match identity_file(root).exists() {
             true => Ok(true),
-            false if holds_data(root) => Err(DataDirError::Unidentified { path: root.to_owned() }),
+            false if holds_data(root) => Err(DataDirError::Unidentified {
+                path: root.to_owned(),
+            }),
             false => Ok(false),
         }
     }
@@ -193,29 +224,44 @@ fn identity_file(root: &Path) -> PathBuf {
 }
 
 fn holds_data(root: &Path) -> bool {
-    ["journal", "high-water", "state", "payloads", "signed-tree"].iter().any(|name| root.join(name).exists())
+    ["journal", "high-water", "state", "payloads", "signed-tree"]
+        .iter()
+        .any(|name| root.join(name).exists())
 }
 
 fn check(root: &Path, expected: &NodeIdentity, bytes: &[u8]) -> Result<(), DataDirError> {
     let found: NodeIdentity =
-        serde_json::from_slice(bytes).map_err(|error| DataDirError::Damaged { path: identity_file(root), reason: error.to_string() })?;
+        serde_json::from_slice(bytes).map_err(|error| DataDirError::Damaged {
+            path: identity_file(root),
+            reason: error.to_string(),
+        })?;
     if found == *expected {
         return Ok(());
     }
-    Err(DataDirError::Foreign { path: root.to_owned(), found, expected: expected.clone() })
+    Err(DataDirError::Foreign {
+        path: root.to_owned(),
+        found,
+        expected: expected.clone(),
+    })
 }
 
 /// On return: the directory belongs to `identity`. A crash inside leaves it empty.
 fn claim(root: &Path, identity: &NodeIdentity) -> Result<(), DataDirError> {
     if holds_data(root) {
-        return Err(DataDirError::Unidentified { path: root.to_owned() });
+        return Err(DataDirError::Unidentified {
+            path: root.to_owned(),
+        });
     }
-    let failed = |source| DataDirError::File { path: root.to_owned(), source };
+    let failed = |source| DataDirError::File {
+        path: root.to_owned(),
+        source,
+    };
     let bytes = serde_json::to_vec(identity).map_err(|error| failed(error.into()))?;
     durable::replace(&identity_file(root), &bytes).map_err(failed)
 }
 
-/// The lock on the identity file. It is released explicitly, because a child process being spawned briefly has the file open too.
+/// The lock on the identity file. It is released explicitly, because a child process being spawned
+/// briefly has the file open too.
 #[derive(Debug)]
 struct DataDirLock(File);
 
@@ -228,11 +274,16 @@ impl Drop for DataDirLock {
 
 /// Locks the directory until the returned file is closed, however the process exits.
 fn lock(root: &Path) -> Result<Arc<DataDirLock>, DataDirError> {
-    let failed = |source| DataDirError::File { path: root.to_owned(), source };
+    let failed = |source| DataDirError::File {
+        path: root.to_owned(),
+        source,
+    };
     let file = File::open(identity_file(root)).map_err(failed)?;
     match file.try_lock() {
         Ok(()) => Ok(Arc::new(DataDirLock(file))),
-        Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: root.to_owned() }),
+        Err(TryLockError::WouldBlock) => Err(DataDirError::InUse {
+            path: root.to_owned(),
+        }),
         Err(TryLockError::Error(source)) => Err(failed(source)),
     }
 }
@@ -242,7 +293,10 @@ mod tests {
     use super::*;
 
     fn identity(origin: &str, node_id: u64) -> NodeIdentity {
-        NodeIdentity { origin: origin.to_owned(), node_id }
+        NodeIdentity {
+            origin: origin.to_owned(),
+            node_id,
+        }
     }
 
     #[test]
@@ -254,7 +308,10 @@ mod tests {
 
     #[test]
     fn a_directory_of_another_cluster_or_node_is_refused() {
-        for other in [identity("example.org/other", 1), identity("example.org/log", 2)] {
+        for other in [
+            identity("example.org/other", 1),
+            identity("example.org/log", 2),
+        ] {
             let root = tempfile::tempdir().unwrap();
             DataDir::open(root.path(), identity("example.org/log", 1)).unwrap();
             let error = DataDir::open(root.path(), other).unwrap_err();
@@ -280,10 +337,16 @@ mod tests {
         fs::remove_file(identity_file(root.path())).unwrap();
         drop(dir);
         let error = DataDir::is_initialised(root.path()).unwrap_err();
-        assert!(matches!(error, DataDirError::Unidentified { .. }), "a node that is started is told so: {error}");
+        assert!(
+            matches!(error, DataDirError::Unidentified { .. }),
+            "a node that is started is told so: {error}"
+        );
         assert!(!DataDir::is_initialised(&root.path().join("nothing")).unwrap());
         let error = DataDir::open(root.path(), identity("example.org/log", 1)).unwrap_err();
-        assert!(matches!(error, DataDirError::Unidentified { .. }), "{error}");
+        assert!(
+            matches!(error, DataDirError::Unidentified { .. }),
+            "{error}"
+        );
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Which data directory belongs to which member.
 //!
-//! A node whose disk was lost and initialised again has forgotten its acknowledgements and votes, and must not take part under its old node
-//! id. So each directory has its own id, every member stores those of the others, and each Raft request names the directory that it
-//! expects. A node with another directory rejects the request.
+//! A node whose disk was lost and initialised again has forgotten its acknowledgements and votes,
+//! and must not take part under its old node id. So each directory has its own id, every member
+//! stores those of the others, and each Raft request names the directory that it expects. A node
+//! with another directory rejects the request.
 
 use std::{
     collections::BTreeMap,
@@ -62,12 +63,16 @@ impl DirectoryIds {
         let own = match read(&root.join(OWN))? {
             Some(own) => String::from_utf8_lossy(&own).trim().to_owned(),
             None => {
-                let own = hex::encode(getrandom::u64()?.to_be_bytes()) + &hex::encode(getrandom::u64()?.to_be_bytes());
+                let own = hex::encode(getrandom::u64()?.to_be_bytes())
+                    + &hex::encode(getrandom::u64()?.to_be_bytes());
                 durable::replace(&root.join(OWN), own.as_bytes())?;
                 own
             }
         };
-        let members = read(&root.join(KNOWN))?.map(|text| serde_json::from_slice(&text)).transpose()?.unwrap_or_default();
+        let members = read(&root.join(KNOWN))?
+            .map(|text| serde_json::from_slice(&text))
+            .transpose()?
+            .unwrap_or_default();
         Ok(Self(Arc::new(DirectoryIdsInner {
             own,
             root: Some(root.to_owned()),
@@ -82,15 +87,21 @@ impl DirectoryIds {
         &self.0.own
     }
 
-    /// Remembers the directory of each member that was not known, and forgets those of nodes that are no members any more.
+    /// Remembers the directory of each member that was not known, and forgets those of nodes that
+    /// are no members any more.
     ///
     /// On return: what is remembered is durable.
     ///
     /// # Errors
     /// The I/O error.
-    pub fn learn(&self, members: impl IntoIterator<Item = (u64, Option<String>)>) -> io::Result<()> {
+    pub fn learn(
+        &self,
+        members: impl IntoIterator<Item = (u64, Option<String>)>,
+    ) -> io::Result<()> {
         let before = self.0.members.load();
-        let known = |(node, said): (u64, Option<String>)| Some((node, before.get(&node).cloned().or(said)?));
+        let known = |(node, said): (u64, Option<String>)| {
+            Some((node, before.get(&node).cloned().or(said)?))
+        };
         let now: BTreeMap<u64, String> = members.into_iter().filter_map(known).collect();
         if now == **before {
             return Ok(());
@@ -105,7 +116,12 @@ impl DirectoryIds {
     /// Builds a request to `node` that names its expected directory, if known.
     pub(crate) fn request<T>(&self, node: u64, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        let named = self.0.members.load().get(&node).and_then(|id| MetadataValue::<Ascii>::try_from(id.as_str()).ok());
+        let named = self
+            .0
+            .members
+            .load()
+            .get(&node)
+            .and_then(|id| MetadataValue::<Ascii>::try_from(id.as_str()).ok());
         if let Some(named) = named {
             request.metadata_mut().insert(NAMED, named);
         }
@@ -115,13 +131,21 @@ impl DirectoryIds {
     /// Returns whether a request with this metadata is addressed to this node's directory.
     #[must_use]
     pub fn match_request(&self, metadata: &MetadataMap) -> DirectoryMatch {
-        let Some(named) = metadata.get(NAMED) else { return DirectoryMatch::This };
-        let mut mistaken = self.0.mistaken.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(named) = metadata.get(NAMED) else {
+            return DirectoryMatch::This;
+        };
+        let mut mistaken = self
+            .0
+            .mistaken
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if named.as_bytes() == self.own().as_bytes() {
             *mistaken = None;
             return DirectoryMatch::This;
         }
-        DirectoryMatch::Another { duration: mistaken.get_or_insert_with(Instant::now).elapsed() }
+        DirectoryMatch::Another {
+            duration: mistaken.get_or_insert_with(Instant::now).elapsed(),
+        }
     }
 }
 
@@ -140,20 +164,37 @@ mod tests {
     #[test]
     fn a_directory_keeps_its_id_and_remembers_those_of_members() {
         let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (first, second) = (DirectoryIds::open(one.path()).unwrap(), DirectoryIds::open(two.path()).unwrap());
+        let (first, second) = (
+            DirectoryIds::open(one.path()).unwrap(),
+            DirectoryIds::open(two.path()).unwrap(),
+        );
         assert_ne!(first.own(), second.own());
-        first.learn([(2, Some(second.own().to_owned())), (3, None)]).unwrap();
+        first
+            .learn([(2, Some(second.own().to_owned())), (3, None)])
+            .unwrap();
         let first = DirectoryIds::open(one.path()).unwrap();
-        first.learn([(2, Some("of an empty disk".to_owned()))]).unwrap();
+        first
+            .learn([(2, Some("of an empty disk".to_owned()))])
+            .unwrap();
         let call = first.request(2, ());
-        assert_eq!(second.match_request(call.metadata()), DirectoryMatch::This, "the first one that was seen counts");
-        assert!(matches!(first.match_request(call.metadata()), DirectoryMatch::Another { .. }));
+        assert_eq!(
+            second.match_request(call.metadata()),
+            DirectoryMatch::This,
+            "the first one that was seen counts"
+        );
+        assert!(matches!(
+            first.match_request(call.metadata()),
+            DirectoryMatch::Another { .. }
+        ));
         assert_eq!(
             first.match_request(first.request(3, ()).metadata()),
             DirectoryMatch::This,
             "nobody knows node 3, so nobody is excluded"
         );
         first.learn([]).unwrap();
-        assert!(first.request(2, ()).metadata().is_empty(), "node 2 is no member any more");
+        assert!(
+            first.request(2, ()).metadata().is_empty(),
+            "node 2 is no member any more"
+        );
     }
 }

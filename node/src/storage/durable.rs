@@ -1,7 +1,7 @@
 //! File-system steps that must survive a power cut.
 //!
-//! Each function returns only after the kernel reported the bytes and the directory entry durable. A crash inside one
-//! leaves the old content or the new, never a mixture.
+//! Each function returns only after the kernel reported the bytes and the directory entry durable.
+//! A crash inside one leaves the old content or the new, never a mixture.
 
 use std::{
     fs::{self, File, OpenOptions, Permissions},
@@ -15,8 +15,8 @@ const OWNER_ONLY: u32 = 0o600;
 
 /// Replaces the content of `path`.
 ///
-/// On return: the file holds `content` after any crash. Before: it holds what it held, and a stray `.new` file may lie
-/// beside it, which the next call overwrites.
+/// On return: the file holds `content` after any crash. Before: it holds what it held, and a stray
+/// `.new` file may lie beside it, which the next call overwrites.
 pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let staged = path.with_extension("new");
     put(path, &staged, File::create(&staged)?, content)
@@ -35,7 +35,12 @@ pub(crate) fn write_secret(path: &Path, content: &[u8]) -> io::Result<()> {
 
 fn write_as(path: &Path, content: &[u8], permissions: Permissions) -> io::Result<()> {
     let staged = path.with_extension("new");
-    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(OWNER_ONLY).open(&staged)?;
+    let file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(OWNER_ONLY)
+        .open(&staged)?;
     file.set_permissions(permissions)?;
     put(path, &staged, file, content)
 }
@@ -58,7 +63,10 @@ pub(crate) fn sync_directory(directory: &Path) -> io::Result<()> {
 }
 
 /// Makes the files of `directory` that `may_have_changed`, and the names of all, durable.
-pub(crate) fn sync_files(directory: &Path, may_have_changed: impl Fn(&Path) -> bool) -> io::Result<()> {
+pub(crate) fn sync_files(
+    directory: &Path,
+    may_have_changed: impl Fn(&Path) -> bool,
+) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_file() && may_have_changed(&entry.path()) {
@@ -75,5 +83,10 @@ pub(crate) fn create_directory(directory: &Path) -> io::Result<()> {
 }
 
 fn parent(path: &Path) -> io::Result<&Path> {
-    path.parent().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a path without a parent directory"))
+    path.parent().ok_or_else(|| {
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "a path without a parent directory",
+        )
+    })
 }

@@ -1,4 +1,5 @@
-//! When the cluster was last backed up. The node that is told stores the time, and the others copy it from that node's status.
+//! When the cluster was last backed up. The node that is told stores the time, and the others copy
+//! it from that node's status.
 
 use std::{
     fs, io,
@@ -23,8 +24,13 @@ impl LastBackup {
     /// An unreadable file counts as no backup, which raises the alert.
     pub(crate) fn open(data_dir: &Path) -> Self {
         let file = data_dir.join("last-backup");
-        let stored = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
-        Self { unix_ns: Arc::new(AtomicU64::new(stored.unwrap_or(0))), file: Arc::new(Mutex::new(file)) }
+        let stored = fs::read_to_string(&file)
+            .ok()
+            .and_then(|text| text.trim().parse().ok());
+        Self {
+            unix_ns: Arc::new(AtomicU64::new(stored.unwrap_or(0))),
+            file: Arc::new(Mutex::new(file)),
+        }
     }
 
     /// Returns 0 if no backup is known.

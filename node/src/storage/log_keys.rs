@@ -1,4 +1,5 @@
-//! The keys that sign checkpoints. The configuration names that of the first log; those of successors are in the data directory.
+//! The keys that sign checkpoints. The configuration names that of the first log; those of
+//! successors are in the data directory.
 
 use std::{
     fs, io,
@@ -11,7 +12,10 @@ use ed25519_dalek::{
     Signer as _, SigningKey,
     pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _},
 };
-use proofline_verifier::{Checkpoint, KeyName, LogHash, NoteSignature, SignatureType, SignedNote, TreeHash as _, TreeSize, VerifierKey};
+use proofline_verifier::{
+    Checkpoint, KeyName, LogHash, NoteSignature, SignatureType, SignedNote, TreeHash as _,
+    TreeSize, VerifierKey,
+};
 use zeroize::Zeroizing;
 
 use crate::storage::{durable, signed_tree::SignedTree, state::StateDb};
@@ -30,7 +34,11 @@ pub struct LogKeys {
 
 impl LogKeys {
     pub(crate) fn new(first: Option<SigningKey>, data_dir: &Path) -> Self {
-        Self { first: first.map(Arc::new), files: LogKeyFiles::of(data_dir), used_last: Arc::default() }
+        Self {
+            first: first.map(Arc::new),
+            files: LogKeyFiles::of(data_dir),
+            used_last: Arc::default(),
+        }
     }
 
     pub(crate) fn first(&self) -> Option<&SigningKey> {
@@ -39,8 +47,13 @@ impl LogKeys {
 
     /// Returns the key of the log that a state belongs to.
     pub(crate) fn of(&self, state: &StateDb) -> Option<Arc<SigningKey>> {
-        let Some(log) = state.successor() else { return self.first.clone() };
-        let known = self.used_last.load_full().filter(|key| log.log_public_key == key.verifying_key().as_bytes());
+        let Some(log) = state.successor() else {
+            return self.first.clone();
+        };
+        let known = self
+            .used_last
+            .load_full()
+            .filter(|key| log.log_public_key == key.verifying_key().as_bytes());
         let key = known.or_else(|| self.files.read(&log.log_public_key).map(Arc::new));
         self.used_last.store(key.clone());
         key
@@ -63,12 +76,16 @@ impl LogKeyFiles {
     /// Returns `None` for a damaged file too: the other members have the key.
     pub(crate) fn read(&self, public_key: &[u8]) -> Option<SigningKey> {
         let pem = Zeroizing::new(fs::read_to_string(self.path(public_key)).ok()?);
-        SigningKey::from_pkcs8_pem(&pem).ok().filter(|key| key.verifying_key().as_bytes() == public_key)
+        SigningKey::from_pkcs8_pem(&pem)
+            .ok()
+            .filter(|key| key.verifying_key().as_bytes() == public_key)
     }
 
     /// On return: the key is durable.
     pub(crate) fn store(&self, key: &SigningKey) -> io::Result<()> {
-        let pem = key.to_pkcs8_pem(Default::default()).map_err(|error| io::Error::other(error.to_string()))?;
+        let pem = key
+            .to_pkcs8_pem(Default::default())
+            .map_err(|error| io::Error::other(error.to_string()))?;
         durable::create_directory(&self.0)?;
         durable::write_secret(&self.path(key.verifying_key().as_bytes()), pem.as_bytes())?;
         tracing::info!("the key of the next log is stored");
@@ -85,7 +102,10 @@ impl LogKeyFiles {
             return Ok(());
         }
         durable::create_directory(&self.0)?;
-        durable::replace(&self.0.join(FIRST_ENDED), b"this node does not need the key of the first log\n")
+        durable::replace(
+            &self.0.join(FIRST_ENDED),
+            b"this node does not need the key of the first log\n",
+        )
     }
 
     /// Generates and stores a new key.
@@ -97,11 +117,27 @@ impl LogKeyFiles {
     }
 }
 
-/// Makes a checkpoint of the log `origin` that only the key of the log `signer` signs. `None` if either is not a valid key name.
-pub(crate) fn signed_alone(origin: &str, tree: SignedTree, signer: &str, key: &SigningKey) -> Option<SignedNote> {
+/// Makes a checkpoint of the log `origin` that only the key of the log `signer` signs. `None` if
+/// either is not a valid key name.
+pub(crate) fn signed_alone(
+    origin: &str,
+    tree: SignedTree,
+    signer: &str,
+    key: &SigningKey,
+) -> Option<SignedNote> {
     let (size, root) = (TreeSize(tree.size.0), LogHash::from_bytes(tree.root.0));
-    let text = Checkpoint { origin: KeyName::parse(origin).ok()?, size, root }.note_text();
-    let public = VerifierKey::new(KeyName::parse(signer).ok()?, SignatureType::Ed25519, key.verifying_key().as_bytes()).ok()?;
+    let text = Checkpoint {
+        origin: KeyName::parse(origin).ok()?,
+        size,
+        root,
+    }
+    .note_text();
+    let public = VerifierKey::new(
+        KeyName::parse(signer).ok()?,
+        SignatureType::Ed25519,
+        key.verifying_key().as_bytes(),
+    )
+    .ok()?;
     let signature = NoteSignature::of_log(&public, &key.sign(text.as_bytes()).to_bytes());
     SignedNote::new(text, vec![signature]).ok()
 }

@@ -1,7 +1,8 @@
-//! Keys that every node has as files: the log key, and those that sign for outlets. A node that joins gets them from another one.
+//! Keys that every node has as files: the log key, and those that sign for outlets. A node that
+//! joins gets them from another one.
 //!
-//! They are in no log, snapshot or state, so only nodes ever have them. A requester signs with its own node key, which must be registered
-//! and not retired.
+//! They are in no log, snapshot or state, so only nodes ever have them. A requester signs with its
+//! own node key, which must be registered and not retired.
 
 use std::{
     fs, io,
@@ -81,27 +82,62 @@ fn signed_bytes(origin: &str, node_id: u64, at_unix_ns: u64) -> Vec<u8> {
 }
 
 /// Builds a node's signed key request.
-pub(crate) fn request(key: &SigningKey, origin: &str, node_id: u64, at_unix_ns: u64) -> GetSharedKeysRequest {
+pub(crate) fn request(
+    key: &SigningKey,
+    origin: &str,
+    node_id: u64,
+    at_unix_ns: u64,
+) -> GetSharedKeysRequest {
     use ed25519_dalek::Signer as _;
-    let signature = key.sign(&signed_bytes(origin, node_id, at_unix_ns)).to_bytes().to_vec();
-    GetSharedKeysRequest { node_id, at_unix_ns, signature, log_public_key: Vec::new() }
+    let signature = key
+        .sign(&signed_bytes(origin, node_id, at_unix_ns))
+        .to_bytes()
+        .to_vec();
+    GetSharedKeysRequest {
+        node_id,
+        at_unix_ns,
+        signature,
+        log_public_key: Vec::new(),
+    }
 }
 
 /// Checks that a request is fresh, and signed by a registered node.
-pub(crate) fn check(request: &GetSharedKeysRequest, origin: &str, registered: &[NodeKey], now_unix_ns: u64) -> Result<(), KeyRequestError> {
+pub(crate) fn check(
+    request: &GetSharedKeysRequest,
+    origin: &str,
+    registered: &[NodeKey],
+    now_unix_ns: u64,
+) -> Result<(), KeyRequestError> {
     if request.at_unix_ns.abs_diff(now_unix_ns) > CLOCK_SKEW_NS_MAX {
         return Err(KeyRequestError::ClockSkew);
     }
-    let node = registered.iter().find(|node| node.node_id == request.node_id).ok_or(KeyRequestError::NotRegistered)?;
-    let key = node.public_key.as_slice().try_into().ok().and_then(|bytes| VerifyingKey::from_bytes(bytes).ok());
-    let (key, signature) = key.zip(Signature::from_slice(&request.signature).ok()).ok_or(KeyRequestError::Forged)?;
+    let node = registered
+        .iter()
+        .find(|node| node.node_id == request.node_id)
+        .ok_or(KeyRequestError::NotRegistered)?;
+    let key = node
+        .public_key
+        .as_slice()
+        .try_into()
+        .ok()
+        .and_then(|bytes| VerifyingKey::from_bytes(bytes).ok());
+    let (key, signature) = key
+        .zip(Signature::from_slice(&request.signature).ok())
+        .ok_or(KeyRequestError::Forged)?;
     let message = signed_bytes(origin, request.node_id, request.at_unix_ns);
-    key.verify_strict(&message, &signature).map_err(|_| KeyRequestError::Forged)
+    key.verify_strict(&message, &signature)
+        .map_err(|_| KeyRequestError::Forged)
 }
 
 /// Reads this node's shared keys. Blocks on the disk.
-pub(crate) fn own(log_key: Option<&SigningKey>, outlet_keys: Option<&Path>) -> io::Result<GetSharedKeysResponse> {
-    let log_key = log_key.map(|key| key.to_pkcs8_der()).transpose().map_err(|error| io::Error::other(error.to_string()))?;
+pub(crate) fn own(
+    log_key: Option<&SigningKey>,
+    outlet_keys: Option<&Path>,
+) -> io::Result<GetSharedKeysResponse> {
+    let log_key = log_key
+        .map(|key| key.to_pkcs8_der())
+        .transpose()
+        .map_err(|error| io::Error::other(error.to_string()))?;
     let mut files = Vec::new();
     // A directory that is not there yet holds nothing.
     let listed = match outlet_keys.map(fs::read_dir).transpose() {
@@ -110,24 +146,42 @@ pub(crate) fn own(log_key: Option<&SigningKey>, outlet_keys: Option<&Path>) -> i
     };
     for file in listed.into_iter().flatten() {
         let file = file?;
-        let Some(name) = file.file_name().to_str().filter(|name| is_name(name)).map(str::to_owned) else { continue };
+        let Some(name) = file
+            .file_name()
+            .to_str()
+            .filter(|name| is_name(name))
+            .map(str::to_owned)
+        else {
+            continue;
+        };
         let metadata = fs::metadata(file.path())?;
         if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX && files.len() < FILES_MAX {
-            files.push(SharedFile { name, content: fs::read(file.path())? });
+            files.push(SharedFile {
+                name,
+                content: fs::read(file.path())?,
+            });
         }
     }
-    Ok(GetSharedKeysResponse { log_key: log_key.map(|der| der.as_bytes().to_vec()).unwrap_or_default(), outlet_keys: files })
+    Ok(GetSharedKeysResponse {
+        log_key: log_key
+            .map(|der| der.as_bytes().to_vec())
+            .unwrap_or_default(),
+        outlet_keys: files,
+    })
 }
 
-/// Writes the received keys, readable only by this node's user, without overwriting existing files. The log key is written last, so an
-/// interrupted start retries. Returns the log key. Blocks on the disk.
+/// Writes the received keys, readable only by this node's user, without overwriting existing files.
+/// The log key is written last, so an interrupted start retries. Returns the log key. Blocks on the
+/// disk.
 pub(crate) fn keep(
     given: GetSharedKeysResponse,
     log_public_key: &[u8],
     paths: KeyPaths<'_>,
 ) -> Result<Option<SigningKey>, SharedKeysError> {
     let der = Zeroizing::new(given.log_key);
-    let key = SigningKey::from_pkcs8_der(&der).ok().filter(|key| key.verifying_key().as_bytes() == log_public_key);
+    let key = SigningKey::from_pkcs8_der(&der)
+        .ok()
+        .filter(|key| key.verifying_key().as_bytes() == log_public_key);
     if key.is_none() && !der.is_empty() {
         return Err(SharedKeysError::OtherLogKey);
     }
@@ -136,14 +190,19 @@ pub(crate) fn keep(
     }
     for file in given.outlet_keys {
         let content = Zeroizing::new(file.content);
-        match paths.outlet_keys.map(|directory| directory.join(&file.name)) {
+        match paths
+            .outlet_keys
+            .map(|directory| directory.join(&file.name))
+        {
             Some(path) if !path.exists() => write(&path, &content)?,
             Some(_) | None => (),
         }
     }
     // Only a member of a successor runs without the first key.
     let Some(key) = key else { return Ok(None) };
-    let pem = key.to_pkcs8_pem(Default::default()).map_err(|_| SharedKeysError::OtherLogKey)?;
+    let pem = key
+        .to_pkcs8_pem(Default::default())
+        .map_err(|_| SharedKeysError::OtherLogKey)?;
     write(paths.log_key, pem.as_bytes())?;
     Ok(Some(key))
 }
@@ -151,13 +210,18 @@ pub(crate) fn keep(
 fn write(path: &Path, content: &[u8]) -> Result<(), SharedKeysError> {
     let directory = path.parent().unwrap_or(Path::new("."));
     let written = fs::create_dir_all(directory).and_then(|()| durable::write_secret(path, content));
-    written.map_err(|source| SharedKeysError::File { path: path.to_owned(), source })
+    written.map_err(|source| SharedKeysError::File {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// Tells whether this is the name of a key or token of an outlet, and no path.
 fn is_name(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-    let has_suffix = SUFFIXES.iter().any(|suffix| name.len() > suffix.len() && name.ends_with(suffix));
+    let has_suffix = SUFFIXES
+        .iter()
+        .any(|suffix| name.len() > suffix.len() && name.ends_with(suffix));
     has_suffix && name.len() <= 255 && !name.starts_with('.') && name.bytes().all(allowed)
 }
 
@@ -176,21 +240,35 @@ mod tests {
 
     #[test]
     fn only_a_registered_node_is_answered_for_a_minute() {
-        let registered =
-            [NodeKey { node_id: 4, name: "example.org/node-4".to_owned(), public_key: key(4).verifying_key().to_bytes().to_vec() }];
+        let registered = [NodeKey {
+            node_id: 4,
+            name: "example.org/node-4".to_owned(),
+            public_key: key(4).verifying_key().to_bytes().to_vec(),
+        }];
         let check = |asked: &GetSharedKeysRequest, now| check(asked, ORIGIN, &registered, now);
         let asked = request(&key(4), ORIGIN, 4, NOW);
-        for (now, answer) in
-            [(NOW, Ok(())), (NOW + CLOCK_SKEW_NS_MAX, Ok(())), (NOW - CLOCK_SKEW_NS_MAX - 1, Err(KeyRequestError::ClockSkew))]
-        {
+        for (now, answer) in [
+            (NOW, Ok(())),
+            (NOW + CLOCK_SKEW_NS_MAX, Ok(())),
+            (NOW - CLOCK_SKEW_NS_MAX - 1, Err(KeyRequestError::ClockSkew)),
+        ] {
             assert_eq!(check(&asked, now), answer, "{now}");
         }
-        assert_eq!(check(&request(&key(4), ORIGIN, 5, NOW), NOW), Err(KeyRequestError::NotRegistered));
+        assert_eq!(
+            check(&request(&key(4), ORIGIN, 5, NOW), NOW),
+            Err(KeyRequestError::NotRegistered)
+        );
         for forged in [
             request(&key(5), ORIGIN, 4, NOW),
             request(&key(4), "example.org/other", 4, NOW),
-            GetSharedKeysRequest { at_unix_ns: NOW + 1, ..asked.clone() },
-            GetSharedKeysRequest { signature: Vec::new(), ..asked },
+            GetSharedKeysRequest {
+                at_unix_ns: NOW + 1,
+                ..asked.clone()
+            },
+            GetSharedKeysRequest {
+                signature: Vec::new(),
+                ..asked
+            },
         ] {
             assert_eq!(check(&forged, NOW), Err(KeyRequestError::Forged));
         }
@@ -201,22 +279,42 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (theirs, ours) = (root.path().join("theirs"), root.path().join("ours"));
         fs::create_dir(&theirs).unwrap();
-        let shared = [("ssf.key.pem", "key"), ("idp.token", "token"), ("hook.secret", "secret"), ("slack.url", "https://hooks.example/1")];
-        for (name, content) in shared.into_iter().chain([("notes.txt", "not a key"), ("old.key.pem", "theirs")]) {
+        let shared = [
+            ("ssf.key.pem", "key"),
+            ("idp.token", "token"),
+            ("hook.secret", "secret"),
+            ("slack.url", "https://hooks.example/1"),
+        ];
+        for (name, content) in shared
+            .into_iter()
+            .chain([("notes.txt", "not a key"), ("old.key.pem", "theirs")])
+        {
             fs::write(theirs.join(name), content).unwrap();
         }
         fs::create_dir(&ours).unwrap();
         fs::write(ours.join("old.key.pem"), "ours").unwrap();
-        let places = KeyPaths { log_key: &root.path().join("keys/log.key.pem"), outlet_keys: Some(&ours) };
+        let places = KeyPaths {
+            log_key: &root.path().join("keys/log.key.pem"),
+            outlet_keys: Some(&ours),
+        };
         let given = own(Some(&key(1)), Some(&theirs)).unwrap();
         let public = key(1).verifying_key();
-        assert!(matches!(keep(given.clone(), key(2).verifying_key().as_bytes(), places), Err(SharedKeysError::OtherLogKey)));
-        assert_eq!(keep(given, public.as_bytes(), places).unwrap(), Some(key(1)));
+        assert!(matches!(
+            keep(given.clone(), key(2).verifying_key().as_bytes(), places),
+            Err(SharedKeysError::OtherLogKey)
+        ));
+        assert_eq!(
+            keep(given, public.as_bytes(), places).unwrap(),
+            Some(key(1))
+        );
         for (name, content) in shared.into_iter().chain([("old.key.pem", "ours")]) {
             assert_eq!(fs::read_to_string(ours.join(name)).unwrap(), content);
         }
         assert!(!ours.join("notes.txt").exists());
-        assert_eq!(fs::metadata(places.log_key).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            fs::metadata(places.log_key).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
     }
 
     #[test]
@@ -225,19 +323,44 @@ mod tests {
         let path = root.path().join("keys");
         assert!(own(None, Some(&path)).unwrap().outlet_keys.is_empty());
         fs::write(&path, "not a directory").unwrap();
-        assert_eq!(own(None, Some(&path)).unwrap_err().kind(), io::ErrorKind::NotADirectory);
+        assert_eq!(
+            own(None, Some(&path)).unwrap_err().kind(),
+            io::ErrorKind::NotADirectory
+        );
     }
 
     #[test]
     fn a_name_that_leads_elsewhere_is_refused() {
         let root = tempfile::tempdir().unwrap();
-        let places = KeyPaths { log_key: &root.path().join("log.key.pem"), outlet_keys: Some(root.path()) };
-        for name in ["../up.key.pem", "/etc/a.key.pem", "a/b.token", "..key.pem", ".key.pem", "", "a.txt", "a\0.token"] {
-            let files = vec![SharedFile { name: name.to_owned(), content: Vec::new() }];
-            let given = GetSharedKeysResponse { outlet_keys: files, ..own(Some(&key(1)), None).unwrap() };
+        let places = KeyPaths {
+            log_key: &root.path().join("log.key.pem"),
+            outlet_keys: Some(root.path()),
+        };
+        for name in [
+            "../up.key.pem",
+            "/etc/a.key.pem",
+            "a/b.token",
+            "..key.pem",
+            ".key.pem",
+            "",
+            "a.txt",
+            "a\0.token",
+        ] {
+            let files = vec![SharedFile {
+                name: name.to_owned(),
+                content: Vec::new(),
+            }];
+            let given = GetSharedKeysResponse {
+                outlet_keys: files,
+                ..own(Some(&key(1)), None).unwrap()
+            };
             let kept = keep(given, key(1).verifying_key().as_bytes(), places);
             assert!(matches!(kept, Err(SharedKeysError::Name(_))), "{name:?}");
         }
-        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0, "nothing is written");
+        assert_eq!(
+            fs::read_dir(root.path()).unwrap().count(),
+            0,
+            "nothing is written"
+        );
     }
 }

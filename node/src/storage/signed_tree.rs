@@ -1,7 +1,7 @@
 //! The largest tree head that this node ever signed, persisted before any signature leaves.
 //!
-//! A node that forgot what it signed could sign a fork. So the file is written first, and a file that cannot be read ends
-//! the node instead of starting from nothing.
+//! A node that forgot what it signed could sign a fork. So the file is written first, and a file
+//! that cannot be read ends the node instead of starting from nothing.
 
 use std::{
     fs, io,
@@ -59,12 +59,18 @@ struct SignedTreeRecord {
 impl SignedTreeRecord {
     fn of(tree: SignedTree) -> Self {
         let root = hex::encode(tree.root.0);
-        Self { check: check(tree.size.0, &root), size: tree.size.0, root }
+        Self {
+            check: check(tree.size.0, &root),
+            size: tree.size.0,
+            root,
+        }
     }
 }
 
 fn check(size: u64, root: &str) -> String {
-    blake3::hash(format!("{size}\n{root}").as_bytes()).to_hex().to_string()
+    blake3::hash(format!("{size}\n{root}").as_bytes())
+        .to_hex()
+        .to_string()
 }
 
 /// The file.
@@ -83,8 +89,15 @@ impl SignedTreeFile {
         if path.exists() {
             return Ok(());
         }
-        let newest = SignedTree { size: TreeSize(0), root: LogHash::empty() };
-        Self { path: path.to_owned(), newest }.advance(newest)
+        let newest = SignedTree {
+            size: TreeSize(0),
+            root: LogHash::empty(),
+        };
+        Self {
+            path: path.to_owned(),
+            newest,
+        }
+        .advance(newest)
     }
 
     /// Reads the file.
@@ -93,11 +106,25 @@ impl SignedTreeFile {
     /// [`SignedTreeError`] when it is damaged or not accessible.
     pub fn open(path: &Path) -> Result<Self, SignedTreeError> {
         let newest = match fs::read(path) {
-            Ok(bytes) => parse(&bytes).ok_or_else(|| SignedTreeError::Damaged { path: path.to_owned() })?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(SignedTreeError::Missing { path: path.to_owned() }),
-            Err(source) => return Err(SignedTreeError::File { path: path.to_owned(), source }),
+            Ok(bytes) => parse(&bytes).ok_or_else(|| SignedTreeError::Damaged {
+                path: path.to_owned(),
+            })?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(SignedTreeError::Missing {
+                    path: path.to_owned(),
+                });
+            }
+            Err(source) => {
+                return Err(SignedTreeError::File {
+                    path: path.to_owned(),
+                    source,
+                });
+            }
         };
-        Ok(Self { path: path.to_owned(), newest })
+        Ok(Self {
+            path: path.to_owned(),
+            newest,
+        })
     }
 
     /// Returns what was signed last.
@@ -108,13 +135,18 @@ impl SignedTreeFile {
 
     /// Records that `tree` is about to be signed.
     ///
-    /// On return: the record is durable. A crash inside leaves the previous record, and nothing was signed yet.
+    /// On return: the record is durable. A crash inside leaves the previous record, and nothing was
+    /// signed yet.
     ///
     /// # Errors
     /// [`SignedTreeError::File`] when the disk failed.
     pub fn advance(&mut self, tree: SignedTree) -> Result<(), SignedTreeError> {
-        let failed = |source| SignedTreeError::File { path: self.path.clone(), source };
-        let bytes = serde_json::to_vec(&SignedTreeRecord::of(tree)).map_err(|error| failed(error.into()))?;
+        let failed = |source| SignedTreeError::File {
+            path: self.path.clone(),
+            source,
+        };
+        let bytes = serde_json::to_vec(&SignedTreeRecord::of(tree))
+            .map_err(|error| failed(error.into()))?;
         durable::replace(&self.path, &bytes).map_err(failed)?;
         self.newest = tree;
         Ok(())
@@ -124,7 +156,10 @@ impl SignedTreeFile {
 fn parse(bytes: &[u8]) -> Option<SignedTree> {
     let record: SignedTreeRecord = serde_json::from_slice(bytes).ok()?;
     let root = Hash::from_slice(&hex::decode(&record.root).ok()?)?;
-    (record.check == check(record.size, &record.root)).then_some(SignedTree { size: TreeSize(record.size), root })
+    (record.check == check(record.size, &record.root)).then_some(SignedTree {
+        size: TreeSize(record.size),
+        root,
+    })
 }
 
 #[cfg(test)]
@@ -135,11 +170,17 @@ mod tests {
     fn what_was_signed_survives() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("signed-tree");
-        assert!(matches!(SignedTreeFile::open(&path), Err(SignedTreeError::Missing { .. })));
+        assert!(matches!(
+            SignedTreeFile::open(&path),
+            Err(SignedTreeError::Missing { .. })
+        ));
         SignedTreeFile::create(&path).unwrap();
         let mut file = SignedTreeFile::open(&path).unwrap();
         assert_eq!(file.newest().size, TreeSize(0));
-        let tree = SignedTree { size: TreeSize(7), root: Hash([9; 32]) };
+        let tree = SignedTree {
+            size: TreeSize(7),
+            root: Hash([9; 32]),
+        };
         file.advance(tree).unwrap();
         SignedTreeFile::create(&path).unwrap();
         assert_eq!(SignedTreeFile::open(&path).unwrap().newest(), tree);
@@ -150,13 +191,25 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("signed-tree");
         SignedTreeFile::create(&path).unwrap();
-        SignedTreeFile::open(&path).unwrap().advance(SignedTree { size: TreeSize(7), root: Hash([9; 32]) }).unwrap();
+        SignedTreeFile::open(&path)
+            .unwrap()
+            .advance(SignedTree {
+                size: TreeSize(7),
+                root: Hash([9; 32]),
+            })
+            .unwrap();
         let good = fs::read(&path).unwrap();
         for at in 0..good.len() {
             let mut bad = good.clone();
             bad[at] ^= 1;
             fs::write(&path, bad).unwrap();
-            assert!(matches!(SignedTreeFile::open(&path), Err(SignedTreeError::Damaged { .. })), "byte {at}");
+            assert!(
+                matches!(
+                    SignedTreeFile::open(&path),
+                    Err(SignedTreeError::Damaged { .. })
+                ),
+                "byte {at}"
+            );
         }
     }
 }

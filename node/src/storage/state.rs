@@ -6,10 +6,12 @@
 //! state/snapshot-N     the newest snapshot: a read-only database directory
 //! state/incoming-N     a snapshot on its way in
 //! ```
-//! The database has no write-ahead log: after a crash the Raft log is replayed, and it keeps everything that the state has not flushed.
-//! Invariants: each apply is one batch that includes its Raft log position, and flushes are atomic across column families, so after a crash
-//! the state is one that the ledger once had. Node-local tables are written in their own atomic batches, and never refer to entries that
-//! the state lacks. `CURRENT` is replaced atomically; any directory that it does not name is garbage, which the next start removes.
+//! The database has no write-ahead log: after a crash the Raft log is replayed, and it keeps
+//! everything that the state has not flushed. Invariants: each apply is one batch that includes its
+//! Raft log position, and flushes are atomic across column families, so after a crash the state is
+//! one that the ledger once had. Node-local tables are written in their own atomic batches, and
+//! never refer to entries that the state lacks. `CURRENT` is replaced atomically; any directory
+//! that it does not name is garbage, which the next start removes.
 
 mod database;
 mod directory;
@@ -59,7 +61,8 @@ use crate::storage::data_dir::DataDir;
 /// How long a snapshot may take to be installed after Raft decided on it.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Shares the state with readers. Clones are cheap; a view taken before a snapshot was installed stays valid after it.
+/// Shares the state with readers. Clones are cheap; a view taken before a snapshot was installed
+/// stays valid after it.
 #[derive(Clone, Debug)]
 pub struct StateStore {
     current: Arc<ArcSwap<StateDb>>,
@@ -75,15 +78,18 @@ pub struct StateStore {
 }
 
 impl StateStore {
-    /// Opens the state of `dir`, or creates an empty one, and removes what interrupted work left behind. Returns the one
-    /// writer too.
+    /// Opens the state of `dir`, or creates an empty one, and removes what interrupted work left
+    /// behind. Returns the one writer too.
     ///
     /// # Errors
     /// [`StoreError`] when the state is damaged or not accessible.
     pub fn open(dir: &DataDir) -> Result<(Self, StateWriter), StoreError> {
         let root = dir.state();
         let pointer = StatePointer::read(&root)?;
-        if let Some(later) = pointer.apply_version.filter(|version| *version > APPLY_VERSION) {
+        if let Some(later) = pointer
+            .apply_version
+            .filter(|version| *version > APPLY_VERSION)
+        {
             return Err(StoreError::LaterVersion(later));
         }
         let numbers = DirectoryCounter::clean(&root, &pointer)?;
@@ -92,7 +98,9 @@ impl StateStore {
         let current = Arc::new(StateDb::open(directory, &caches)?);
         let snapshot = match pointer.snapshot {
             Some(number) => {
-                let directory = Arc::new(Directory::persistent(StatePointer::snapshot_name(&root, number)));
+                let directory = Arc::new(Directory::persistent(StatePointer::snapshot_name(
+                    &root, number,
+                )));
                 Some(Arc::new(StoredSnapshot::load(number, directory)?))
             }
             None => None,
@@ -118,7 +126,8 @@ impl StateStore {
         pointer::exists(&dir.state())
     }
 
-    /// Returns a handle to the live state. It sees later applies until a snapshot replaces the state.
+    /// Returns a handle to the live state. It sees later applies until a snapshot replaces the
+    /// state.
     #[must_use]
     pub fn view(&self) -> Arc<StateDb> {
         self.current.load_full()
@@ -130,7 +139,8 @@ impl StateStore {
         &self.arrivals
     }
 
-    /// Notes that the Raft log is purged through this index. Transfers of older snapshots restart with the newest one.
+    /// Notes that the Raft log is purged through this index. Transfers of older snapshots restart
+    /// with the newest one.
     pub(crate) fn recall_before(&self, purged: u64) {
         self.lending.recall_before(purged);
     }
@@ -141,9 +151,11 @@ impl StateStore {
         &self.ended
     }
 
-    /// Copies this state to an empty data directory on the same file system. Files are hard-linked, so it takes hardly any space.
+    /// Copies this state to an empty data directory on the same file system. Files are hard-linked,
+    /// so it takes hardly any space.
     pub(crate) fn copy_to(&self, dir: &DataDir) -> Result<(), StoreError> {
-        self.view().checkpoint(&StatePointer::read(&dir.state())?.database_path(&dir.state()))
+        self.view()
+            .checkpoint(&StatePointer::read(&dir.state())?.database_path(&dir.state()))
     }
 
     /// Returns the newest snapshot.
@@ -152,12 +164,16 @@ impl StateStore {
         self.snapshot.load_full()
     }
 
-    /// Leases the newest snapshot for sending to another node. It counts as in transfer until its files are dropped.
+    /// Leases the newest snapshot for sending to another node. It counts as in transfer until its
+    /// files are dropped.
     #[must_use]
     pub fn lease_snapshot(&self) -> Option<StoredSnapshot> {
         let stored = self.snapshot()?;
         let end = stored.meta.last_log_id.map_or(0, |last| last.index);
-        Some(StoredSnapshot { files: stored.files.lent(self.lending.lend(end)), ..StoredSnapshot::clone(&stored) })
+        Some(StoredSnapshot {
+            files: stored.files.lent(self.lending.lend(end)),
+            ..StoredSnapshot::clone(&stored)
+        })
     }
 
     /// Returns the last Raft index of the oldest snapshot in transfer.
@@ -182,8 +198,8 @@ impl StateStore {
         self.view().flush_durably()
     }
 
-    /// Waits until the state holds everything up to the Raft entry `index`, which it does unless a snapshot that brings it is
-    /// still being installed, and makes that durable.
+    /// Waits until the state holds everything up to the Raft entry `index`, which it does unless a
+    /// snapshot that brings it is still being installed, and makes that durable.
     ///
     /// On return: the Raft entries up to `index` are no longer needed, even after a crash.
     ///
@@ -193,18 +209,37 @@ impl StateStore {
         let (installs, installed) = &*self.installed;
         let until = Instant::now() + INSTALL_TIMEOUT;
         let mut held = installs.lock().unwrap_or_else(PoisonError::into_inner);
-        while self.view().position()?.applied.is_none_or(|at| at.index < index) {
+        while self
+            .view()
+            .position()?
+            .applied
+            .is_none_or(|at| at.index < index)
+        {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 let source = io::Error::from(io::ErrorKind::TimedOut);
-                return Err(StoreError::File { action: "waiting for a snapshot in", path: self.root.clone(), source });
+                return Err(StoreError::File {
+                    action: "waiting for a snapshot in",
+                    path: self.root.clone(),
+                    source,
+                });
             }
-            held = installed.wait_timeout(held, left).unwrap_or_else(PoisonError::into_inner).0;
+            held = installed
+                .wait_timeout(held, left)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
         }
         drop(held);
         // Making or installing that snapshot flushed the same state.
-        let is_flushed = self.snapshot().and_then(|newest| newest.meta.last_log_id).is_some_and(|last| last.index >= index);
-        if is_flushed { Ok(()) } else { self.flush_durably() }
+        let is_flushed = self
+            .snapshot()
+            .and_then(|newest| newest.meta.last_log_id)
+            .is_some_and(|last| last.index >= index);
+        if is_flushed {
+            Ok(())
+        } else {
+            self.flush_durably()
+        }
     }
 
     /// Wakes the threads that wait for a snapshot to be installed.
@@ -214,20 +249,23 @@ impl StateStore {
         installed.notify_all();
     }
 
-    /// Creates an empty directory for an incoming snapshot. It is removed when the last handle is dropped.
+    /// Creates an empty directory for an incoming snapshot. It is removed when the last handle is
+    /// dropped.
     ///
     /// # Errors
     /// [`StoreError`] when the directory cannot be created.
     pub fn incoming(&self) -> Result<SnapshotFiles, StoreError> {
-        let directory = Directory::temporary(self.root.join(format!("incoming-{}", self.numbers.next())));
+        let directory =
+            Directory::temporary(self.root.join(format!("incoming-{}", self.numbers.next())));
         directory.create()?;
         Ok(SnapshotFiles::new(Arc::new(directory)).arriving(self.arrivals.clone()))
     }
 
-    /// Writes a snapshot of the current state. Applying continues meanwhile; the snapshot records what it covers.
+    /// Writes a snapshot of the current state. Applying continues meanwhile; the snapshot records
+    /// what it covers.
     ///
-    /// On return: the snapshot's files are durable, but it is not yet the newest: [`StateWriter::adopt`] makes it so. A crash before that
-    /// leaves garbage.
+    /// On return: the snapshot's files are durable, but it is not yet the newest:
+    /// [`StateWriter::adopt`] makes it so. A crash before that leaves garbage.
     ///
     /// # Errors
     /// [`StoreError`] when the files cannot be written.

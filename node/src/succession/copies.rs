@@ -1,6 +1,8 @@
-//! Keeps on this node what its members have and Raft does not replicate: ended logs, and the time of the last backup.
+//! Keeps on this node what its members have and Raft does not replicate: ended logs, and the time
+//! of the last backup.
 //!
-//! A node fetches only a log that it never had. It leaves one alone that an operator has moved from a member to a log server.
+//! A node fetches only a log that it never had. It leaves one alone that an operator has moved from
+//! a member to a log server.
 
 use std::{collections::BTreeSet, error::Error, time::Duration};
 
@@ -26,7 +28,10 @@ type FetchError = Box<dyn Error + Send + Sync>;
 pub(crate) async fn share_last_backup(context: NodeContext) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let (newest, last) = (context.last_backup_among(&context.probed_members()), context.last_backup.clone());
+        let (newest, last) = (
+            context.last_backup_among(&context.probed_members()),
+            context.last_backup.clone(),
+        );
         if newest > last.unix_ns()
             && let Ok(Err(error)) = spawn_blocking(move || last.set(newest)).await
         {
@@ -43,17 +48,36 @@ pub(crate) async fn fetch_ended_logs(context: NodeContext) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let (newest, ended) = (context.state.view().log(), context.state.ended());
-        let (here, moved, members) = (ended.before(newest), ended.moved(newest), context.probed_members());
-        let missing: BTreeSet<u32> = (0..newest).filter(|log| !here.contains(log) && !moved.contains(log)).collect();
+        let (here, moved, members) = (
+            ended.before(newest),
+            ended.moved(newest),
+            context.probed_members(),
+        );
+        let missing: BTreeSet<u32> = (0..newest)
+            .filter(|log| !here.contains(log) && !moved.contains(log))
+            .collect();
         // A log that has just ended is missing for a moment.
         for log in missing.intersection(&missing_before).copied() {
-            let keepers: Vec<&v1::NodeStatus> = members.iter().filter(|node| node.ended_logs.contains(&log)).collect();
-            let Some(keeper) = attempts.checked_rem(keepers.len()).and_then(|turn| keepers.get(turn)) else { continue };
+            let keepers: Vec<&v1::NodeStatus> = members
+                .iter()
+                .filter(|node| node.ended_logs.contains(&log))
+                .collect();
+            let Some(keeper) = attempts
+                .checked_rem(keepers.len())
+                .and_then(|turn| keepers.get(turn))
+            else {
+                continue;
+            };
             if members.iter().any(|node| node.moved_logs.contains(&log)) {
                 if deferred.insert(log) {
                     tokio::time::sleep(ANNOUNCEMENT_DELAY).await;
                 }
-                if context.log_servers.current().iter().any(|server| server.log == log) {
+                if context
+                    .log_servers
+                    .current()
+                    .iter()
+                    .any(|server| server.log == log)
+                {
                     continue;
                 }
             }
@@ -74,13 +98,21 @@ pub(crate) async fn fetch_ended_logs(context: NodeContext) {
 }
 
 async fn fetch(context: &NodeContext, log: u32, from: u64) -> Result<(), FetchError> {
-    let chunks = tokio::time::timeout(STALL_TIMEOUT, context.peers.fetch_ended_log(from, log)).await??;
-    let chunks = chunks.timeout(STALL_TIMEOUT).map(|chunk| chunk.unwrap_or_else(|_| Err(Status::deadline_exceeded("no progress"))));
+    let chunks =
+        tokio::time::timeout(STALL_TIMEOUT, context.peers.fetch_ended_log(from, log)).await??;
+    let chunks = chunks
+        .timeout(STALL_TIMEOUT)
+        .map(|chunk| chunk.unwrap_or_else(|_| Err(Status::deadline_exceeded("no progress"))));
     let mut chunks = std::pin::pin!(chunks);
     let header = transfer_header(&mut chunks).await?;
-    let (needed, room) = (header.size_bytes, context.payloads.vault().available_bytes()?);
+    let (needed, room) = (
+        header.size_bytes,
+        context.payloads.vault().available_bytes()?,
+    );
     if needed > room {
-        return Err(format!("it takes {needed} bytes, and the disk has {room} beyond its reserve").into());
+        return Err(
+            format!("it takes {needed} bytes, and the disk has {room} beyond its reserve").into(),
+        );
     }
     let (state, ended) = (context.state.view(), context.state.ended().clone());
     let files = receive_files(chunks, ended.begin_fetch(log)?, header.files).await?;

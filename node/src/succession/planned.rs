@@ -1,4 +1,5 @@
-//! A node's part in the planned end of a log: it fetches the next key, pre-hashes the inherited rows, and cleans up afterwards.
+//! A node's part in the planned end of a log: it fetches the next key, pre-hashes the inherited
+//! rows, and cleans up afterwards.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +31,11 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 impl NodeContext {
     /// Gets ready for a successor with this key, and says what is still missing.
     pub(crate) async fn prepare_log(&self, log_public_key: &[u8]) -> Readiness {
-        let not_ready = |problem: &str, working| Readiness { name: String::new(), problem: problem.to_owned(), working };
+        let not_ready = |problem: &str, working| Readiness {
+            name: String::new(),
+            problem: problem.to_owned(),
+            working,
+        };
         if let Err(problem) = self.log_key(log_public_key).await {
             return not_ready(&problem, false);
         }
@@ -40,10 +45,17 @@ impl NodeContext {
             it.requested = Some((size.log(), Instant::now()));
         });
         let mut preparation = self.preparation.subscribe();
-        if tokio::time::timeout(PEER_TIMEOUT, preparation.wait_for(|it| it.is_tallied)).await.is_err() {
+        if tokio::time::timeout(PEER_TIMEOUT, preparation.wait_for(|it| it.is_tallied))
+            .await
+            .is_err()
+        {
             return not_ready("it is hashing the rows that the next log inherits", true);
         }
-        if size.0.saturating_sub(self.confirmed.borrow().size.max(size.start()).0) > UNINDEXED_MAX {
+        if size
+            .0
+            .saturating_sub(self.confirmed.borrow().size.max(size.start()).0)
+            > UNINDEXED_MAX
+        {
             return not_ready("it is indexing entries by key", true);
         }
         if !self.payloads.vault().is_backfilled() {
@@ -52,33 +64,62 @@ impl NodeContext {
         Readiness::default()
     }
 
-    /// Returns the key of a successor. If it is not on this disk, fetches it from another member, and keeps it.
+    /// Returns the key of a successor. If it is not on this disk, fetches it from another member,
+    /// and keeps it.
     pub(crate) async fn log_key(&self, public_key: &[u8]) -> Result<SigningKey, String> {
         let (files, own) = (self.log_keys.files.clone(), self.peers.node_id());
         if let Some(key) = files.read(public_key) {
             return Ok(key);
         }
         let signed = shared_keys::request(&self.node_key, &self.origin, own, unix_ns());
-        let request = GetSharedKeysRequest { log_public_key: public_key.to_vec(), ..signed };
-        let ask = |node| tokio::time::timeout(PEER_TIMEOUT, self.peers.shared_keys(node, request.clone()));
-        let mut answers: FuturesUnordered<_> = self.peers.members().into_keys().filter(|node| *node != own).map(ask).collect();
+        let request = GetSharedKeysRequest {
+            log_public_key: public_key.to_vec(),
+            ..signed
+        };
+        let ask = |node| {
+            tokio::time::timeout(PEER_TIMEOUT, self.peers.shared_keys(node, request.clone()))
+        };
+        let mut answers: FuturesUnordered<_> = self
+            .peers
+            .members()
+            .into_keys()
+            .filter(|node| *node != own)
+            .map(ask)
+            .collect();
         while let Some(answer) = answers.next().await {
             let Ok(Ok(given)) = answer else { continue };
             let key = SigningKey::from_pkcs8_der(&Zeroizing::new(given.log_key)).ok();
-            let Some(key) = key.filter(|key| key.verifying_key().as_bytes() == public_key) else { continue };
-            let kept = tokio::task::spawn_blocking(move || files.store(&key).map(|()| key)).await.unwrap_or_else(|error| Err(error.into()));
+            let Some(key) = key.filter(|key| key.verifying_key().as_bytes() == public_key) else {
+                continue;
+            };
+            let kept = tokio::task::spawn_blocking(move || files.store(&key).map(|()| key))
+                .await
+                .unwrap_or_else(|error| Err(error.into()));
             return kept.map_err(|error| format!("cannot write the log key: {error}"));
         }
-        Err(format!("no member that answers has the log key {}", hex::encode(public_key)))
+        Err(format!(
+            "no member that answers has the log key {}",
+            hex::encode(public_key)
+        ))
     }
 }
 
-/// Keeps the inherited rows hashed while the end of the log is being prepared. Ends with the apply thread.
-pub(crate) async fn keep_tally(context: NodeContext, tallying: TallyHandle) -> Result<(), ApplyError> {
+/// Keeps the inherited rows hashed while the end of the log is being prepared. Ends with the apply
+/// thread.
+pub(crate) async fn keep_tally(
+    context: NodeContext,
+    tallying: TallyHandle,
+) -> Result<(), ApplyError> {
     let mut preparation = context.preparation.subscribe();
-    let is_wanted =
-        |it: &SuccessorPreparation| it.requested.is_some_and(|(log, at)| log == context.state.view().log() && at.elapsed() < READY_TTL);
-    let tell = |now| context.preparation.send_if_modified(|it| std::mem::replace(&mut it.is_tallied, now) != now);
+    let is_wanted = |it: &SuccessorPreparation| {
+        it.requested
+            .is_some_and(|(log, at)| log == context.state.view().log() && at.elapsed() < READY_TTL)
+    };
+    let tell = |now| {
+        context
+            .preparation
+            .send_if_modified(|it| std::mem::replace(&mut it.is_tallied, now) != now)
+    };
     while preparation.wait_for(is_wanted).await.is_ok() {
         while is_wanted(&preparation.borrow()) {
             let behind = tallying.advance().await?;
@@ -93,7 +134,8 @@ pub(crate) async fn keep_tally(context: NodeContext, tallying: TallyHandle) -> R
     Ok(())
 }
 
-/// Fetches the newest log's key if this node missed it, finishes ended logs, and closes those that were moved away.
+/// Fetches the newest log's key if this node missed it, finishes ended logs, and closes those that
+/// were moved away.
 pub(crate) async fn maintain_ended_logs(context: NodeContext) {
     let (mut progress, mut told) = (context.progress.clone(), Ok(()));
     loop {
@@ -101,8 +143,18 @@ pub(crate) async fn maintain_ended_logs(context: NodeContext) {
         let log = state.log();
         if let Some(successor) = state.successor().cloned() {
             let has_key = context.log_key(&successor.log_public_key).await.map(drop);
-            let has_key = has_key.and(context.log_keys.files.note_first_ended().map_err(|error| error.to_string()));
-            let open = move || ended.remember(log).err().or((0..log).filter_map(|earlier| ended.get(&state, earlier).err()).next_back());
+            let has_key = has_key.and(
+                context
+                    .log_keys
+                    .files
+                    .note_first_ended()
+                    .map_err(|error| error.to_string()),
+            );
+            let open = move || {
+                ended.remember(log).err().or((0..log)
+                    .filter_map(|earlier| ended.get(&state, earlier).err())
+                    .next_back())
+            };
             let unread = tokio::task::spawn_blocking(open).await.unwrap_or_default();
             let now = has_key.and(unread.map_or(Ok(()), |error| Err(error.to_string())));
             if let (Err(problem), true) = (&now, now != told) {
@@ -110,7 +162,12 @@ pub(crate) async fn maintain_ended_logs(context: NodeContext) {
             }
             told = now;
         }
-        if let Ok(Err(_)) = tokio::time::timeout(MAINTENANCE_INTERVAL, progress.wait_for(|now| now.tree_size.log() > log)).await {
+        if let Ok(Err(_)) = tokio::time::timeout(
+            MAINTENANCE_INTERVAL,
+            progress.wait_for(|now| now.tree_size.log() > log),
+        )
+        .await
+        {
             return;
         }
     }
@@ -127,10 +184,16 @@ pub(crate) async fn sweep(context: NodeContext) {
                 // The older snapshot still holds their files. An error means that Raft has stopped.
                 drop(context.raft.trigger().snapshot().await);
             }
-            Ok(Err(error)) => tracing::warn!(%error, "cannot sweep the entries of ended logs: the next start tries again"),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot sweep the entries of ended logs: the next start tries again")
+            }
             Ok(Ok(false)) | Err(_) => (),
         }
-        if progress.wait_for(|now| now.installed != installed).await.is_err() {
+        if progress
+            .wait_for(|now| now.installed != installed)
+            .await
+            .is_err()
+        {
             return;
         }
     }

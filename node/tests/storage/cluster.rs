@@ -14,7 +14,10 @@ use std::{
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
-use openraft::{RaftNetwork as _, RaftNetworkFactory as _, ServerState, Snapshot, Vote, network::RPCOption, storage::RaftLogStorage as _};
+use openraft::{
+    RaftNetwork as _, RaftNetworkFactory as _, ServerState, Snapshot, Vote, network::RPCOption,
+    storage::RaftLogStorage as _,
+};
 use proofline_ledger::RecentKeys;
 use proofline_node::{
     failure,
@@ -24,8 +27,8 @@ use proofline_node::{
         log::RaftLog,
         peer_client::Peers,
         replica::{
-            self, ApplyFeed, ElectionSlice, Group, Member, Progress, Raft, RaftTimeouts, SnapshotEntries, StateAt, StateMachine,
-            raft_config,
+            self, ApplyFeed, ElectionSlice, Group, Member, Progress, Raft, RaftTimeouts,
+            SnapshotEntries, StateAt, StateMachine, raft_config,
         },
         transport::{self, MESSAGE_BYTES_MAX, PeerNetwork},
     },
@@ -60,8 +63,8 @@ pub(crate) struct Node {
     server: Option<JoinHandle<()>>,
     leads: LeaderLiveness,
     election_tasks: Vec<JoinHandle<()>>,
-    // After `store`: a database that is still open when its directory goes flushes in vain for seconds, on the one thread
-    // that flushes for every database of this process.
+    // After `store`: a database that is still open when its directory goes flushes in vain for
+    // seconds, on the one thread that flushes for every database of this process.
     root: Option<TempDir>,
     pub(crate) id: u64,
 }
@@ -91,7 +94,10 @@ struct AppendCounters {
 impl AppendCounters {
     /// Returns how many streams and how many single calls were begun.
     fn begun(&self) -> (usize, usize) {
-        (self.streams.load(Ordering::SeqCst), self.calls.load(Ordering::SeqCst))
+        (
+            self.streams.load(Ordering::SeqCst),
+            self.calls.load(Ordering::SeqCst),
+        )
     }
 }
 
@@ -114,13 +120,17 @@ impl Peer for TestPeerService {
         request: Request<message::AppendEntriesRequest>,
     ) -> Result<Response<message::AppendEntriesResponse>, Status> {
         self.appends.calls.fetch_add(1, Ordering::SeqCst);
-        let answer = transport::append_entries(&self.raft, &self.origin, request.into_inner()).await;
+        let answer =
+            transport::append_entries(&self.raft, &self.origin, request.into_inner()).await;
         answer.map(Response::new).map_err(status)
     }
 
     type FetchEndedLogStream = BoxStream<'static, Result<message::SnapshotChunk, Status>>;
 
-    async fn fetch_ended_log(&self, _: Request<message::FetchEndedLogRequest>) -> Result<Response<Self::FetchEndedLogStream>, Status> {
+    async fn fetch_ended_log(
+        &self,
+        _: Request<message::FetchEndedLogRequest>,
+    ) -> Result<Response<Self::FetchEndedLogStream>, Status> {
         Err(Status::unimplemented("no log ends in these tests"))
     }
 
@@ -135,15 +145,28 @@ impl Peer for TestPeerService {
             return Err(Status::unimplemented(""));
         }
         let (raft, origin) = (self.raft.clone(), Arc::clone(&self.origin));
-        let answers = request.into_inner().take_until(replica::stopped(&raft)).then(move |request| {
-            let (raft, origin) = (raft.clone(), Arc::clone(&origin));
-            async move { transport::append_entries(&raft, &origin, request?).await.map_err(status) }
-        });
+        let answers = request
+            .into_inner()
+            .take_until(replica::stopped(&raft))
+            .then(move |request| {
+                let (raft, origin) = (raft.clone(), Arc::clone(&origin));
+                async move {
+                    transport::append_entries(&raft, &origin, request?)
+                        .await
+                        .map_err(status)
+                }
+            });
         Ok(Response::new(answers.boxed()))
     }
 
-    async fn request_vote(&self, request: Request<message::VoteRequest>) -> Result<Response<message::VoteResponse>, Status> {
-        transport::request_vote(&self.raft, request.into_inner()).await.map(Response::new).map_err(status)
+    async fn request_vote(
+        &self,
+        request: Request<message::VoteRequest>,
+    ) -> Result<Response<message::VoteResponse>, Status> {
+        transport::request_vote(&self.raft, request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(status)
     }
 
     async fn install_snapshot(
@@ -153,20 +176,32 @@ impl Peer for TestPeerService {
         if self.snapshots == SnapshotHandling::Held {
             std::future::pending::<()>().await;
         }
-        transport::install_snapshot(&self.raft, request.into_inner()).await.map(Response::new).map_err(status)
+        transport::install_snapshot(&self.raft, request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(status)
     }
 
-    async fn take_over(&self, _: Request<message::TakeOverRequest>) -> Result<Response<message::TakeOverResponse>, Status> {
+    async fn take_over(
+        &self,
+        _: Request<message::TakeOverRequest>,
+    ) -> Result<Response<message::TakeOverResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn propose(&self, _: Request<message::ProposeRequest>) -> Result<Response<message::ProposeResponse>, Status> {
+    async fn propose(
+        &self,
+        _: Request<message::ProposeRequest>,
+    ) -> Result<Response<message::ProposeResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
     type ProposeStreamStream = futures::stream::Empty<Result<message::ProposeResponse, Status>>;
 
-    async fn propose_stream(&self, _: Request<Streaming<message::ProposeRequest>>) -> Result<Response<Self::ProposeStreamStream>, Status> {
+    async fn propose_stream(
+        &self,
+        _: Request<Streaming<message::ProposeRequest>>,
+    ) -> Result<Response<Self::ProposeStreamStream>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
@@ -177,15 +212,24 @@ impl Peer for TestPeerService {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn cosign(&self, _: Request<message::CosignRequest>) -> Result<Response<message::CosignResponse>, Status> {
+    async fn cosign(
+        &self,
+        _: Request<message::CosignRequest>,
+    ) -> Result<Response<message::CosignResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn get_status(&self, _: Request<message::GetStatusRequest>) -> Result<Response<message::GetStatusResponse>, Status> {
+    async fn get_status(
+        &self,
+        _: Request<message::GetStatusRequest>,
+    ) -> Result<Response<message::GetStatusResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn accept_clock(&self, _: Request<v1::AcceptClockRequest>) -> Result<Response<v1::NodeClock>, Status> {
+    async fn accept_clock(
+        &self,
+        _: Request<v1::AcceptClockRequest>,
+    ) -> Result<Response<v1::NodeClock>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
@@ -196,27 +240,45 @@ impl Peer for TestPeerService {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn store_payload(&self, _: Request<message::HeldPayload>) -> Result<Response<message::StorePayloadResponse>, Status> {
+    async fn store_payload(
+        &self,
+        _: Request<message::HeldPayload>,
+    ) -> Result<Response<message::StorePayloadResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn fetch_payload(&self, _: Request<message::PayloadPlace>) -> Result<Response<message::HeldPayload>, Status> {
+    async fn fetch_payload(
+        &self,
+        _: Request<message::PayloadPlace>,
+    ) -> Result<Response<message::HeldPayload>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn store_payloads(&self, _: Request<message::StorePayloadsRequest>) -> Result<Response<v1::PutPayloadsResponse>, Status> {
+    async fn store_payloads(
+        &self,
+        _: Request<message::StorePayloadsRequest>,
+    ) -> Result<Response<v1::PutPayloadsResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn fetch_payloads(&self, _: Request<message::FetchPayloadsRequest>) -> Result<Response<v1::ReadPayloadsResponse>, Status> {
+    async fn fetch_payloads(
+        &self,
+        _: Request<message::FetchPayloadsRequest>,
+    ) -> Result<Response<v1::ReadPayloadsResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn list_payloads(&self, _: Request<message::ListPayloadsRequest>) -> Result<Response<message::ListPayloadsResponse>, Status> {
+    async fn list_payloads(
+        &self,
+        _: Request<message::ListPayloadsRequest>,
+    ) -> Result<Response<message::ListPayloadsResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn get_node_erasure(&self, _: Request<v1::GetErasureRequest>) -> Result<Response<v1::NodeErasure>, Status> {
+    async fn get_node_erasure(
+        &self,
+        _: Request<v1::GetErasureRequest>,
+    ) -> Result<Response<v1::NodeErasure>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
@@ -234,13 +296,17 @@ impl Peer for TestPeerService {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn get_shared_keys(&self, _: Request<message::GetSharedKeysRequest>) -> Result<Response<message::GetSharedKeysResponse>, Status> {
+    async fn get_shared_keys(
+        &self,
+        _: Request<message::GetSharedKeysRequest>,
+    ) -> Result<Response<message::GetSharedKeysResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 }
 
-/// Returns an address that no other node of this process has had. A leader keeps calling a stopped member, and all tests share
-/// one origin and the same node IDs: a node that got the stopped member's port would join the cluster of another test.
+/// Returns an address that no other node of this process has had. A leader keeps calling a stopped
+/// member, and all tests share one origin and the same node IDs: a node that got the stopped
+/// member's port would join the cluster of another test.
 fn unused_loopback_address() -> Ipv4Addr {
     static NEXT: AtomicU16 = AtomicU16::new(1);
     let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
@@ -257,16 +323,26 @@ impl Node {
     }
 
     async fn start_with(id: u64, root: TempDir, snapshots: SnapshotHandling) -> Self {
-        let listener = TcpListener::bind((unused_loopback_address(), 0)).await.unwrap();
-        let member =
-            Member { name: format!("node-{id}"), peer_address: listener.local_addr().unwrap().to_string(), client_address: String::new() };
+        let listener = TcpListener::bind((unused_loopback_address(), 0))
+            .await
+            .unwrap();
+        let member = Member {
+            name: format!("node-{id}"),
+            peer_address: listener.local_addr().unwrap().to_string(),
+            client_address: String::new(),
+        };
         let dir: DataDir = dir(root.path(), id);
         let (failures, _) = failure::channel();
         let (store, writer) = StateStore::open(&dir).unwrap();
-        let (machine, apply) = StateMachine::start(store.clone(), writer, ORIGIN, failures.clone()).unwrap();
+        let (machine, apply) =
+            StateMachine::start(store.clone(), writer, ORIGIN, failures.clone()).unwrap();
         let (progress, states) = (machine.progress(), broadcast::Sender::new(64));
         // Forwarded, so that a test can subscribe when it is ready.
-        let ApplyFeed { states: mut made, keys, .. } = machine.applies();
+        let ApplyFeed {
+            states: mut made,
+            keys,
+            ..
+        } = machine.applies();
         let passed = states.clone();
         tokio::spawn(async move {
             while let Ok(state) = made.recv().await {
@@ -274,10 +350,18 @@ impl Node {
             }
         });
         let flushed = store.clone();
-        let flush_state = Box::new(move |index| flushed.flush_through(index).map_err(|error| error.to_string()));
+        let flush_state = Box::new(move |index| {
+            flushed
+                .flush_through(index)
+                .map_err(|error| error.to_string())
+        });
         let (mut journal, journal_thread) = RaftLog::open(&dir, flush_state, failures).unwrap();
         replica::recover(&mut journal, &machine).await.unwrap();
-        let slice = ElectionSlice { position: id - 1, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT };
+        let slice = ElectionSlice {
+            position: id - 1,
+            nodes: NonZeroU64::new(3).unwrap(),
+            timeouts: RaftTimeouts::DEFAULT,
+        };
         let mut config = raft_config(ORIGIN, slice, SnapshotEntries::DEFAULT).unwrap();
         config.max_in_snapshot_log_to_keep = 0;
         config.purge_batch_size = 1;
@@ -286,7 +370,11 @@ impl Node {
             id,
             Arc::new(config),
             proofline_node::raft::transport::GatedNetwork {
-                network: PeerNetwork::new(Transport::Plaintext, leads.clone(), DirectoryIds::default()),
+                network: PeerNetwork::new(
+                    Transport::Plaintext,
+                    leads.clone(),
+                    DirectoryIds::default(),
+                ),
                 unsynced: journal.unsynced(),
                 vote: journal.vote(),
             },
@@ -297,8 +385,16 @@ impl Node {
         .unwrap();
         let (_, stands_aside) = watch::channel(false);
         let never = CancellationToken::new;
-        let electors = Peers::new(id, raft.clone(), Transport::Plaintext, DirectoryIds::default(), LeaderSilence::default());
-        let asking = leads.clone().poll_raft(raft.clone(), id, stands_aside.clone(), never());
+        let electors = Peers::new(
+            id,
+            raft.clone(),
+            Transport::Plaintext,
+            DirectoryIds::default(),
+            LeaderSilence::default(),
+        );
+        let asking = leads
+            .clone()
+            .poll_raft(raft.clone(), id, stands_aside.clone(), never());
         let standing = elections::run_election_timer(
             raft.clone(),
             electors,
@@ -310,13 +406,21 @@ impl Node {
         );
         let standing = vec![tokio::spawn(asking), tokio::spawn(standing)];
         let appends = Arc::<AppendCounters>::default();
-        let service =
-            PeerServer::new(TestPeerService { raft: raft.clone(), origin: Arc::from(ORIGIN), snapshots, appends: Arc::clone(&appends) })
-                .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let service = PeerServer::new(TestPeerService {
+            raft: raft.clone(),
+            origin: Arc::from(ORIGIN),
+            snapshots,
+            appends: Arc::clone(&appends),
+        })
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let accepted = incoming(listener, Security::Plaintext, ConnectionLimiter::new(64)).unwrap();
         let server = tokio::spawn(async move {
-            tonic::transport::Server::builder().add_service(service).serve_with_incoming(accepted).await.unwrap();
+            tonic::transport::Server::builder()
+                .add_service(service)
+                .serve_with_incoming(accepted)
+                .await
+                .unwrap();
         });
         let threads = vec![apply, journal_thread];
         Self {
@@ -365,61 +469,113 @@ impl Node {
     }
 
     pub(crate) fn last_applied(&self) -> Option<u64> {
-        self.store.view().position().unwrap().applied.map(|at| at.index)
+        self.store
+            .view()
+            .position()
+            .unwrap()
+            .applied
+            .map(|at| at.index)
     }
 
     pub(crate) async fn applied(&self, index: Option<u64>) {
-        let reached = self.raft.wait(TIMEOUT).applied_index_at_least(index, "applied").await;
+        let reached = self
+            .raft
+            .wait(TIMEOUT)
+            .applied_index_at_least(index, "applied")
+            .await;
         reached.unwrap();
     }
 }
 
 pub(crate) async fn initialize(first: &Node, nodes: &[&Node]) {
-    let members: BTreeMap<u64, Member> = nodes.iter().map(|node| (node.id, node.member.clone())).collect();
+    let members: BTreeMap<u64, Member> = nodes
+        .iter()
+        .map(|node| (node.id, node.member.clone()))
+        .collect();
     first.raft.initialize(members).await.unwrap();
 }
 
 /// Waits until one of `nodes` leads, and returns it.
 pub(crate) async fn leader<'a>(nodes: &[&'a Node]) -> &'a Node {
-    let metrics = nodes[0].raft.wait(TIMEOUT).metrics(|metrics| metrics.current_leader.is_some(), "a leader").await.unwrap();
-    let leader = nodes.iter().find(|node| Some(node.id) == metrics.current_leader).unwrap();
-    leader.raft.wait(TIMEOUT).state(ServerState::Leader, "leading").await.unwrap();
+    let metrics = nodes[0]
+        .raft
+        .wait(TIMEOUT)
+        .metrics(|metrics| metrics.current_leader.is_some(), "a leader")
+        .await
+        .unwrap();
+    let leader = nodes
+        .iter()
+        .find(|node| Some(node.id) == metrics.current_leader)
+        .unwrap();
+    leader
+        .raft
+        .wait(TIMEOUT)
+        .state(ServerState::Leader, "leading")
+        .await
+        .unwrap();
     leader
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_agree_on_what_was_written() {
-    let (one, two, three) = (Node::start(1).await, Node::start(2).await, Node::start(3).await);
+    let (one, two, three) = (
+        Node::start(1).await,
+        Node::start(2).await,
+        Node::start(3).await,
+    );
     let nodes = [&one, &two, &three];
     initialize(&one, &nodes).await;
     let leader = leader(&nodes).await;
     leader.write(20).await;
     for node in nodes {
         node.applied(leader.last_applied()).await;
-        assert_eq!(node.store.view().position().unwrap(), leader.store.view().position().unwrap());
+        assert_eq!(
+            node.store.view().position().unwrap(),
+            leader.store.view().position().unwrap()
+        );
     }
 }
 
 async fn connection_to(node: &Node) -> impl openraft::RaftNetwork<replica::TypeConfig> {
-    PeerNetwork::new(Transport::Plaintext, LeaderLiveness::default(), DirectoryIds::default()).new_client(node.id, &node.member).await
+    PeerNetwork::new(
+        Transport::Plaintext,
+        LeaderLiveness::default(),
+        DirectoryIds::default(),
+    )
+    .new_client(node.id, &node.member)
+    .await
 }
 
 /// Appends the entry `index` as the leader of term 1.
-async fn append(over: &mut impl openraft::RaftNetwork<replica::TypeConfig>, index: u64) -> AppendEntriesResponse<u64> {
+async fn append(
+    over: &mut impl openraft::RaftNetwork<replica::TypeConfig>,
+    index: u64,
+) -> AppendEntriesResponse<u64> {
     let prev_log_id = index.checked_sub(1).map(|before| log_id(1, before));
-    let request =
-        AppendEntriesRequest { vote: Vote::new_committed(1, 1), prev_log_id, entries: vec![entry(1, index)], leader_commit: None };
-    over.append_entries(request, RPCOption::new(TIMEOUT.unwrap())).await.unwrap()
+    let request = AppendEntriesRequest {
+        vote: Vote::new_committed(1, 1),
+        prev_log_id,
+        entries: vec![entry(1, index)],
+        leader_commit: None,
+    };
+    over.append_entries(request, RPCOption::new(TIMEOUT.unwrap()))
+        .await
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn appends_share_one_stream_unless_the_node_knows_none() {
     for (knows_no_streams, begun) in [(false, (1, 0)), (true, (1, 5))] {
         let node = Node::start(2).await;
-        node.appends.knows_no_streams.store(knows_no_streams, Ordering::SeqCst);
+        node.appends
+            .knows_no_streams
+            .store(knows_no_streams, Ordering::SeqCst);
         let mut connection = connection_to(&node).await;
         for index in 0..5 {
-            assert_eq!(append(&mut connection, index).await, AppendEntriesResponse::Success);
+            assert_eq!(
+                append(&mut connection, index).await,
+                AppendEntriesResponse::Success
+            );
         }
         assert_eq!(node.appends.begun(), begun);
     }
@@ -432,12 +588,19 @@ async fn the_answer_to_an_append_that_was_given_up_is_not_taken_for_a_later_one(
     append(&mut connection, 0).await;
     // Raft gives up after its timeout. This append would succeed, and the next one must not.
     while append(&mut connection, 1).now_or_never().is_some() {}
-    assert_eq!(append(&mut connection, 7).await, AppendEntriesResponse::Conflict);
+    assert_eq!(
+        append(&mut connection, 7).await,
+        AppendEntriesResponse::Conflict
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_falls_silent_is_replaced() {
-    let (one, two, three) = (Node::start(1).await, Node::start(2).await, Node::start(3).await);
+    let (one, two, three) = (
+        Node::start(1).await,
+        Node::start(2).await,
+        Node::start(3).await,
+    );
     initialize(&one, &[&one, &two, &three]).await;
     let leading = leader(&[&one, &two, &three]).await.id;
     let mut nodes = vec![one, two, three];
@@ -447,10 +610,23 @@ async fn a_leader_that_falls_silent_is_replaced() {
         node.applied(first.last_applied()).await;
     }
     first.stop().await;
-    let [left, right] = nodes.as_slice() else { panic!("two are left") };
-    let another = |seen: &openraft::RaftMetrics<u64, Member>| seen.current_leader.is_some_and(|now| now != leading);
-    let led_by = left.raft.wait(TIMEOUT).metrics(another, "another leader").await.unwrap().current_leader;
-    let next = [left, right].into_iter().find(|node| Some(node.id) == led_by).unwrap();
+    let [left, right] = nodes.as_slice() else {
+        panic!("two are left")
+    };
+    let another = |seen: &openraft::RaftMetrics<u64, Member>| {
+        seen.current_leader.is_some_and(|now| now != leading)
+    };
+    let led_by = left
+        .raft
+        .wait(TIMEOUT)
+        .metrics(another, "another leader")
+        .await
+        .unwrap()
+        .current_leader;
+    let next = [left, right]
+        .into_iter()
+        .find(|node| Some(node.id) == led_by)
+        .unwrap();
     next.write(1).await;
 }
 
@@ -459,8 +635,16 @@ async fn an_applied_group_answers_its_items_to_whoever_proposed_it() {
     let node = Node::start(1).await;
     initialize(&node, &[&node]).await;
     leader(&[&node]).await;
-    let answer = node.raft.client_write(Group::new(Bytes::from_static(b"\xff"))).await.unwrap();
-    assert_eq!(answer.data.as_slice().len(), 1, "an unreadable group is one refused item");
+    let answer = node
+        .raft
+        .client_write(Group::new(Bytes::from_static(b"\xff")))
+        .await
+        .unwrap();
+    assert_eq!(
+        answer.data.as_slice().len(),
+        1,
+        "an unreadable group is one refused item"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -470,14 +654,30 @@ async fn a_new_node_catches_up_from_a_snapshot_when_the_log_is_gone() {
     leader(&[&old]).await;
     old.write(30).await;
     old.raft.trigger().snapshot().await.unwrap();
-    let purged = old.raft.wait(TIMEOUT).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap().purged;
+    let purged = old
+        .raft
+        .wait(TIMEOUT)
+        .metrics(|metrics| metrics.purged.is_some(), "purged")
+        .await
+        .unwrap()
+        .purged;
     old.write(3).await;
 
-    old.raft.add_learner(2, new.member.clone(), true).await.unwrap();
+    old.raft
+        .add_learner(2, new.member.clone(), true)
+        .await
+        .unwrap();
     new.applied(old.last_applied()).await;
     let snapshot = new.store.snapshot().unwrap();
-    assert!(snapshot.meta.last_log_id >= purged, "{:?} covers {purged:?}", snapshot.meta);
-    assert_eq!(new.store.view().position().unwrap(), old.store.view().position().unwrap());
+    assert!(
+        snapshot.meta.last_log_id >= purged,
+        "{:?} covers {purged:?}",
+        snapshot.meta
+    );
+    assert_eq!(
+        new.store.view().position().unwrap(),
+        old.store.view().position().unwrap()
+    );
 
     let root = new.stop().await;
     let again = Node::start_in(2, root).await;
@@ -491,15 +691,33 @@ async fn a_node_hears_that_the_leader_lives_while_a_snapshot_is_on_its_way_to_it
     leader(&[&from]).await;
     from.write(1).await;
     from.raft.trigger().snapshot().await.unwrap();
-    let snapshot = from.raft.wait(TIMEOUT).metrics(|seen| seen.snapshot.is_some(), "a snapshot").await.map(|_| from.store.snapshot());
+    let snapshot = from
+        .raft
+        .wait(TIMEOUT)
+        .metrics(|seen| seen.snapshot.is_some(), "a snapshot")
+        .await
+        .map(|_| from.store.snapshot());
     let snapshot = snapshot.unwrap().unwrap();
-    let snapshot = Snapshot { meta: snapshot.meta.clone(), snapshot: Box::new(snapshot.files.clone()) };
+    let snapshot = Snapshot {
+        meta: snapshot.meta.clone(),
+        snapshot: Box::new(snapshot.files.clone()),
+    };
 
     let to = Node::start_with(2, tempfile::tempdir().unwrap(), SnapshotHandling::Held).await;
-    let mut connection =
-        PeerNetwork::new(Transport::Plaintext, from.leads.clone(), DirectoryIds::default()).new_client(2, &to.member).await;
+    let mut connection = PeerNetwork::new(
+        Transport::Plaintext,
+        from.leads.clone(),
+        DirectoryIds::default(),
+    )
+    .new_client(2, &to.member)
+    .await;
     let vote = Vote::new_committed(7, 1);
-    let sending = connection.full_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(TIMEOUT.unwrap()));
+    let sending = connection.full_snapshot(
+        vote,
+        snapshot,
+        std::future::pending(),
+        RPCOption::new(TIMEOUT.unwrap()),
+    );
     let heard = to.raft.wait(TIMEOUT);
     tokio::select! {
         sent = sending => panic!("it is never taken: {sent:?}"),
@@ -518,15 +736,26 @@ async fn a_restarted_leader_wins_a_new_term_before_it_answers_reads() {
     let root = node.stop().await;
 
     let node = Node::start_in(1, root).await;
-    node.raft.wait(TIMEOUT).state(ServerState::Leader, "leading again").await.unwrap();
+    node.raft
+        .wait(TIMEOUT)
+        .state(ServerState::Leader, "leading again")
+        .await
+        .unwrap();
     let read = node.raft.ensure_linearizable().await.unwrap();
     assert!(node.raft.metrics().borrow().current_term > before);
-    assert!(read > applied, "the read waits for an entry of the new term");
+    assert!(
+        read > applied,
+        "the read waits for an entry of the new term"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_follower_goes_on_where_it_was() {
-    let (one, two, three) = (Node::start(1).await, Node::start(2).await, Node::start(3).await);
+    let (one, two, three) = (
+        Node::start(1).await,
+        Node::start(2).await,
+        Node::start(3).await,
+    );
     let nodes = [&one, &two, &three];
     initialize(&one, &nodes).await;
     let leading = leader(&nodes).await.id;
@@ -541,7 +770,14 @@ async fn a_restarted_follower_goes_on_where_it_was() {
     // Its address changed with the restart; the vote and the log did not.
     let follower = Node::start_in(id, root).await;
     assert!(follower.last_applied() <= leading.last_applied());
-    leading.raft.change_membership(openraft::ChangeMembers::SetNodes(BTreeMap::from([(id, follower.member.clone())])), true).await.unwrap();
+    leading
+        .raft
+        .change_membership(
+            openraft::ChangeMembers::SetNodes(BTreeMap::from([(id, follower.member.clone())])),
+            true,
+        )
+        .await
+        .unwrap();
     follower.applied(leading.last_applied()).await;
 }
 
@@ -570,5 +806,13 @@ async fn a_state_that_the_log_has_left_behind_is_refused_at_the_start() {
     let (mut journal, _) = RaftLog::open(&dir, Box::new(|_| Ok(())), failures).unwrap();
     journal.purge(crate::world::log_id(1, 10)).await.unwrap();
     let error = replica::recover(&mut journal, &machine).await.unwrap_err();
-    assert!(matches!(error, replica::RecoveryError::Journal(proofline_node::raft::log::RaftLogError::StateBehind { .. })), "{error}");
+    assert!(
+        matches!(
+            error,
+            replica::RecoveryError::Journal(
+                proofline_node::raft::log::RaftLogError::StateBehind { .. }
+            )
+        ),
+        "{error}"
+    );
 }

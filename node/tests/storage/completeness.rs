@@ -1,4 +1,5 @@
-//! State commitments among real nodes: true ones are confirmed, and a leader that lies gets no cosignature.
+//! State commitments among real nodes: true ones are confirmed, and a leader that lies gets no
+//! cosignature.
 
 use std::{
     sync::{Arc, Mutex},
@@ -8,8 +9,8 @@ use std::{
 use ed25519_dalek::Signer as _;
 use futures::future::BoxFuture;
 use proofline_ledger::{
-    CommitmentAt, Hash, KeyIndex, LogTree, Store as _, Table, TreeSize, confirmed_commitment, indexed_commitment, listing,
-    newest_commitment, signed,
+    CommitmentAt, Hash, KeyIndex, LogTree, Store as _, Table, TreeSize, confirmed_commitment,
+    indexed_commitment, listing, newest_commitment, signed,
 };
 use proofline_node::{
     checkpoint::{
@@ -63,7 +64,13 @@ impl Voters for FakeVoters {
     }
 
     fn ask(&self, voter: u64, commitment: v1::StateCommitment) -> BoxFuture<'_, Option<Opinion>> {
-        let answer = self.0.lock().unwrap().iter().find(|(id, _)| *id == voter).map(|(_, answer)| answer.clone());
+        let answer = self
+            .0
+            .lock()
+            .unwrap()
+            .iter()
+            .find(|(id, _)| *id == voter)
+            .map(|(_, answer)| answer.clone());
         Box::pin(async move {
             match answer? {
                 VoterBehavior::Checker(checker) => checker.opinion(commitment).await,
@@ -162,7 +169,8 @@ impl Voter {
 
     /// Starts the indexer.
     fn index(&mut self) {
-        self.tasks.spawn(self.indexer.take().unwrap().run(CancellationToken::new()));
+        self.tasks
+            .spawn(self.indexer.take().unwrap().run(CancellationToken::new()));
     }
 
     /// Asks this node to sign everything that it has.
@@ -170,41 +178,77 @@ impl Voter {
         let state = self.node.store.view();
         let size = listing::head(&*state).unwrap().size;
         let root = LogTree::new(&*state, size).root().unwrap();
-        self.cosigner.cosign(SignedTree { size, root }).await.map(drop)
+        self.cosigner
+            .cosign(SignedTree { size, root })
+            .await
+            .map(drop)
     }
 
     async fn failure(&self) -> Failure {
-        tokio::time::timeout(TIMEOUT, self.failed.failed()).await.expect("the node stops")
+        tokio::time::timeout(TIMEOUT, self.failed.failed())
+            .await
+            .expect("the node stops")
     }
 
     /// Waits until this node has confirmed `commitment`.
     async fn confirms(&self, commitment: CommitmentAt) {
         let mut confirmed = self.confirmed.clone();
         let reached = confirmed.wait_for(|known| known.through >= Some(commitment.index));
-        drop(tokio::time::timeout(TIMEOUT, reached).await.expect("confirmed in time").unwrap());
+        drop(
+            tokio::time::timeout(TIMEOUT, reached)
+                .await
+                .expect("confirmed in time")
+                .unwrap(),
+        );
     }
 
     /// Publishes everything that this node has, and waits until the map is written.
     async fn publish(&self) {
         let size = listing::head(&*self.node.store.view()).unwrap().size;
-        self.published.send_replace(Some(LatestCheckpoint { note: Vec::new(), size }));
-        tokio::time::timeout(TIMEOUT, self.answers.clone().changed()).await.expect("it is written in time").unwrap();
-        assert!(indexed_commitment(&*self.node.store.view()).unwrap().is_some());
+        self.published.send_replace(Some(LatestCheckpoint {
+            note: Vec::new(),
+            size,
+        }));
+        tokio::time::timeout(TIMEOUT, self.answers.clone().changed())
+            .await
+            .expect("it is written in time")
+            .unwrap();
+        assert!(
+            indexed_commitment(&*self.node.store.view())
+                .unwrap()
+                .is_some()
+        );
     }
 }
 
 async fn write(voter: &Node, items: Vec<Item>) {
-    let items = items.into_iter().map(|item| peer::Item { item: Some(item) }).collect();
-    let group = peer::Group { proposed_unix_ns: 1, items };
-    voter.raft.client_write(Group::new(group.encode_to_vec().into())).await.unwrap();
+    let items = items
+        .into_iter()
+        .map(|item| peer::Item { item: Some(item) })
+        .collect();
+    let group = peer::Group {
+        proposed_unix_ns: 1,
+        items,
+    };
+    voter
+        .raft
+        .client_write(Group::new(group.encode_to_vec().into()))
+        .await
+        .unwrap();
 }
 
 /// Three nodes with a genesis, a collector and its lane: three entries, with keys.
 async fn three() -> [Voter; 3] {
-    let voters = [Voter::start(1).await, Voter::start(2).await, Voter::start(3).await];
+    let voters = [
+        Voter::start(1).await,
+        Voter::start(2).await,
+        Voter::start(3).await,
+    ];
     for voter in &voters {
         let others = voters.iter().filter(|other| other.node.id != voter.node.id);
-        *voter.others.0.lock().unwrap() = others.map(|other| (other.node.id, VoterBehavior::Checker(other.checker.clone()))).collect();
+        *voter.others.0.lock().unwrap() = others
+            .map(|other| (other.node.id, VoterBehavior::Checker(other.checker.clone())))
+            .collect();
     }
     initialize(&voters[0].node, &voters.each_ref().map(|voter| &voter.node)).await;
     let first = leader(&voters.each_ref().map(|voter| &voter.node)).await;
@@ -234,7 +278,9 @@ fn truth(node: &Node) -> v1::StateCommitment {
     }
 }
 
-async fn stops_at(false_one: impl FnOnce(v1::StateCommitment) -> v1::StateCommitment) -> Vec<(Failure, CosignError)> {
+async fn stops_at(
+    false_one: impl FnOnce(v1::StateCommitment) -> v1::StateCommitment,
+) -> Vec<(Failure, CosignError)> {
     let mut voters = three().await;
     voters.iter_mut().for_each(Voter::index);
     let first = leader(&voters.each_ref().map(|voter| &voter.node)).await;
@@ -253,22 +299,41 @@ async fn stops_at(false_one: impl FnOnce(v1::StateCommitment) -> v1::StateCommit
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_lies_about_the_map_stops_every_node_and_gets_no_cosignature() {
-    for (failure, refused) in stops_at(|truth| v1::StateCommitment { map_root: vec![9; 32], ..truth }).await {
+    for (failure, refused) in stops_at(|truth| v1::StateCommitment {
+        map_root: vec![9; 32],
+        ..truth
+    })
+    .await
+    {
         assert!(
             matches!(&failure, Failure::OtherMap { reason } if reason.contains("0909") && reason.contains("proofline evidence replay")),
             "{failure}"
         );
         assert_eq!(ExitCode::from(&failure) as u8, 15);
-        assert!(matches!(refused, CosignError::Unconfirmed { .. }), "{refused}");
+        assert!(
+            matches!(refused, CosignError::Unconfirmed { .. }),
+            "{refused}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_lies_about_the_state_stops_every_node_and_gets_no_cosignature() {
-    for (failure, refused) in stops_at(|truth| v1::StateCommitment { state_digest: vec![9; 32], ..truth }).await {
-        assert!(matches!(&failure, Failure::OtherState { reason } if reason.contains("0909")), "{failure}");
+    for (failure, refused) in stops_at(|truth| v1::StateCommitment {
+        state_digest: vec![9; 32],
+        ..truth
+    })
+    .await
+    {
+        assert!(
+            matches!(&failure, Failure::OtherState { reason } if reason.contains("0909")),
+            "{failure}"
+        );
         assert_eq!(ExitCode::from(&failure) as u8, 16);
-        assert!(matches!(refused, CosignError::Unconfirmed { .. }), "{refused}");
+        assert!(
+            matches!(refused, CosignError::Unconfirmed { .. }),
+            "{refused}"
+        );
     }
 }
 
@@ -278,26 +343,46 @@ async fn the_leader_commits_to_what_is_true_once_and_every_node_finds_it_so() {
     voters.iter_mut().for_each(Voter::index);
     let position = {
         let first = leader(&voters.each_ref().map(|voter| &voter.node)).await.id;
-        voters.iter().position(|voter| voter.node.id == first).unwrap()
+        voters
+            .iter()
+            .position(|voter| voter.node.id == first)
+            .unwrap()
     };
     let mut proposals = voters[position].proposals.take().unwrap();
     voters[position].leadership.send_replace(Leadership::Here);
-    let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
+    let gathered = tokio::time::timeout(TIMEOUT, proposals.group())
+        .await
+        .expect("it proposes")
+        .unwrap();
     let expected = truth(&voters[position].node);
-    let Some(Item::Commitment(said)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
+    let Some(Item::Commitment(said)) = gathered.items[0].item.clone() else {
+        panic!("{:?}", gathered.items)
+    };
     assert_eq!(said, expected);
     write(&voters[position].node, vec![Item::Commitment(said)]).await;
     drop(gathered);
     applied_everywhere(&voters, &voters[position].node).await;
     let state = voters[position].node.store.view();
-    let commitment = newest_commitment(&*state, TreeSize(u64::MAX)).unwrap().unwrap();
+    let commitment = newest_commitment(&*state, TreeSize(u64::MAX))
+        .unwrap()
+        .unwrap();
     for voter in &voters {
         voter.confirms(commitment).await;
         voter.cosign().await.unwrap();
-        assert_eq!(indexed_commitment(&*voter.node.store.view()).unwrap(), None, "nothing is written before it is published");
+        assert_eq!(
+            indexed_commitment(&*voter.node.store.view()).unwrap(),
+            None,
+            "nothing is written before it is published"
+        );
         voter.publish().await;
-        assert_eq!(indexed_commitment(&*voter.node.store.view()).unwrap(), Some(commitment));
-        assert_eq!(KeyIndex::open(&*voter.node.store.view()).unwrap().root(), commitment.map_root);
+        assert_eq!(
+            indexed_commitment(&*voter.node.store.view()).unwrap(),
+            Some(commitment)
+        );
+        assert_eq!(
+            KeyIndex::open(&*voter.node.store.view()).unwrap().root(),
+            commitment.map_root
+        );
     }
     // The commitment itself carries no key, so there is nothing to commit to.
     let silent = tokio::time::timeout(Duration::from_millis(500), proposals.group()).await;
@@ -305,9 +390,20 @@ async fn the_leader_commits_to_what_is_true_once_and_every_node_finds_it_so() {
     // A query scans the entries that no commitment covers, so that range is kept short.
     let asked = (0..1_000).map(|_| Item::Access(access())).collect();
     write(&voters[position].node, asked).await;
-    let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
-    let Some(Item::Commitment(again)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
-    assert_eq!((again.map_root, again.size), (commitment.map_root.0.to_vec(), commitment.index.0 + 1 + 1_000));
+    let gathered = tokio::time::timeout(TIMEOUT, proposals.group())
+        .await
+        .expect("it proposes")
+        .unwrap();
+    let Some(Item::Commitment(again)) = gathered.items[0].item.clone() else {
+        panic!("{:?}", gathered.items)
+    };
+    assert_eq!(
+        (again.map_root, again.size),
+        (
+            commitment.map_root.0.to_vec(),
+            commitment.index.0 + 1 + 1_000
+        )
+    );
 }
 
 /// The access record of a query.
@@ -320,7 +416,10 @@ fn access() -> v1::AccessRecorded {
         public_key: node.public_key,
         ..Default::default()
     };
-    access.signature = key(20).sign(&signed::access(&genesis().origin, &access)).to_bytes().to_vec();
+    access.signature = key(20)
+        .sign(&signed::access(&genesis().origin, &access))
+        .to_bytes()
+        .to_vec();
     access
 }
 
@@ -333,25 +432,46 @@ async fn what_a_snapshot_says_about_keys_is_computed_again_before_it_is_cosigned
     write(&old.node, vec![registration(), opening()]).await;
     write(&old.node, vec![Item::Commitment(truth(&old.node))]).await;
     old.index();
-    let commitment = newest_commitment(&*old.node.store.view(), TreeSize(u64::MAX)).unwrap().unwrap();
+    let commitment = newest_commitment(&*old.node.store.view(), TreeSize(u64::MAX))
+        .unwrap()
+        .unwrap();
     old.confirms(commitment).await;
     old.publish().await;
     let root_page = old.node.store.view().get(Table::KeyMap, &[0]).unwrap();
     assert!(root_page.is_some(), "the sender has a map to send");
     old.node.raft.trigger().snapshot().await.unwrap();
-    old.node.raft.wait(Some(TIMEOUT)).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap();
+    old.node
+        .raft
+        .wait(Some(TIMEOUT))
+        .metrics(|metrics| metrics.purged.is_some(), "purged")
+        .await
+        .unwrap();
 
-    old.node.raft.add_learner(2, new.node.member.clone(), true).await.unwrap();
+    old.node
+        .raft
+        .add_learner(2, new.node.member.clone(), true)
+        .await
+        .unwrap();
     new.node.applied(old.node.last_applied()).await;
     assert!(new.node.store.snapshot().is_some(), "it came as a snapshot");
-    assert_eq!(new.node.store.view().get(Table::KeyMap, &[0]).unwrap(), None, "the sender's map is not taken over");
+    assert_eq!(
+        new.node.store.view().get(Table::KeyMap, &[0]).unwrap(),
+        None,
+        "the sender's map is not taken over"
+    );
     assert_eq!(indexed_commitment(&*new.node.store.view()).unwrap(), None);
-    assert!(matches!(new.cosign().await, Err(CosignError::Unconfirmed { .. })), "not before it is computed again");
+    assert!(
+        matches!(new.cosign().await, Err(CosignError::Unconfirmed { .. })),
+        "not before it is computed again"
+    );
     new.index();
     new.confirms(commitment).await;
     new.cosign().await.unwrap();
     new.publish().await;
-    assert_eq!(new.node.store.view().get(Table::KeyMap, &[0]).unwrap(), root_page);
+    assert_eq!(
+        new.node.store.view().get(Table::KeyMap, &[0]).unwrap(),
+        root_page
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -375,7 +495,10 @@ async fn a_node_that_catches_up_writes_its_progress_but_serves_no_old_map() {
 
     assert_eq!(indexed_commitment(&*state).unwrap(), None);
     let mut resumed = KeyIndex::open(&*state).unwrap();
-    assert_eq!((resumed.size(), confirmed_commitment(&*state).unwrap()), (commitments[127].size, Some(commitments[126])));
+    assert_eq!(
+        (resumed.size(), confirmed_commitment(&*state).unwrap()),
+        (commitments[127].size, Some(commitments[126]))
+    );
     resumed.advance(&*state, commitments[129].size).unwrap();
     assert_eq!(resumed.root(), commitments[129].map_root);
 
@@ -400,22 +523,33 @@ async fn a_long_log_without_commitments_is_indexed_before_one_is_proposed() {
     let mut proposals = voter.proposals.take().unwrap();
     voter.leadership.send_replace(Leadership::Here);
     voter.index();
-    let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
-    let Some(Item::Commitment(commitment)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
+    let gathered = tokio::time::timeout(TIMEOUT, proposals.group())
+        .await
+        .expect("it proposes")
+        .unwrap();
+    let Some(Item::Commitment(commitment)) = gathered.items[0].item.clone() else {
+        panic!("{:?}", gathered.items)
+    };
     let state = voter.node.store.view();
     let size = listing::head(&*state).unwrap().size;
     let mut index = KeyIndex::open(&*state).unwrap();
     while index.size() < size {
         index.advance(&*state, size).unwrap();
     }
-    assert_eq!((commitment.size, commitment.map_root), (204_803, index.root().0.to_vec()));
+    assert_eq!(
+        (commitment.size, commitment.map_root),
+        (204_803, index.root().0.to_vec())
+    );
     assert_eq!(index.keys(), 1, "all of them are the collector's");
 }
 
-/// Starts three nodes. The first leads, and the others respond to its poll with `opinions`. Returns it and its proposals.
+/// Starts three nodes. The first leads, and the others respond to its poll with `opinions`. Returns
+/// it and its proposals.
 async fn proposes_among(opinions: [Option<Opinion>; 2]) -> (Voter, InboxReceiver) {
     let [mut first, second, third] = three().await;
-    let answers = [second.node.id, third.node.id].into_iter().zip(opinions.map(VoterBehavior::Always));
+    let answers = [second.node.id, third.node.id]
+        .into_iter()
+        .zip(opinions.map(VoterBehavior::Always));
     *first.others.0.lock().unwrap() = answers.collect();
     let proposals = first.proposals.take().unwrap();
     applied_everywhere(std::slice::from_ref(&first), &second.node).await;
@@ -429,7 +563,10 @@ async fn a_leader_whom_most_voters_contradict_ends_alone_and_commits_to_nothing(
     for other in [Opinion::OtherMap, Opinion::OtherState] {
         let (first, mut proposals) = proposes_among([Some(other); 2]).await;
         let failure = first.failure().await;
-        assert!(matches!(&failure, Failure::OtherState { reason } if reason.contains("Nothing was committed")), "{failure}");
+        assert!(
+            matches!(&failure, Failure::OtherState { reason } if reason.contains("Nothing was committed")),
+            "{failure}"
+        );
         let proposed = tokio::time::timeout(Duration::from_millis(300), proposals.group()).await;
         assert!(proposed.is_err(), "nothing false went to the log");
     }
@@ -439,7 +576,10 @@ async fn a_leader_whom_most_voters_contradict_ends_alone_and_commits_to_nothing(
 async fn one_other_voter_who_computed_the_same_is_enough() {
     for silent in [None, Some(Opinion::OtherMap)] {
         let (_first, mut proposals) = proposes_among([silent, Some(Opinion::Same)]).await;
-        let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
+        let gathered = tokio::time::timeout(TIMEOUT, proposals.group())
+            .await
+            .expect("it proposes")
+            .unwrap();
         assert!(matches!(gathered.items[0].item, Some(Item::Commitment(_))));
     }
 }
@@ -453,7 +593,10 @@ async fn without_a_majority_of_one_opinion_nothing_is_proposed_and_nobody_ends()
         // As soon as one voter agrees, it proposes.
         let id = first.others.others()[0];
         *first.others.0.lock().unwrap() = vec![(id, VoterBehavior::Always(Some(Opinion::Same)))];
-        let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
+        let gathered = tokio::time::timeout(TIMEOUT, proposals.group())
+            .await
+            .expect("it proposes")
+            .unwrap();
         assert!(matches!(gathered.items[0].item, Some(Item::Commitment(_))));
     }
 }
@@ -461,7 +604,10 @@ async fn without_a_majority_of_one_opinion_nothing_is_proposed_and_nobody_ends()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_for_what_will_never_be_hold_up_no_other() {
     let voters = three().await;
-    let far = SignedTree { size: TreeSize(u64::MAX), root: Hash::ZERO };
+    let far = SignedTree {
+        size: TreeSize(u64::MAX),
+        root: Hash::ZERO,
+    };
     let mut endless: Vec<_> = (0..32)
         .map(|_| {
             tokio::spawn({
@@ -473,7 +619,10 @@ async fn requests_for_what_will_never_be_hold_up_no_other() {
     // Each of them is in flight before the one that can succeed.
     tokio::task::yield_now().await;
     voters[0].cosign().await.unwrap();
-    assert!(endless.iter().all(|request| !request.is_finished()), "it was answered before any of them gave up");
+    assert!(
+        endless.iter().all(|request| !request.is_finished()),
+        "it was answered before any of them gave up"
+    );
     let refused = endless.remove(0).await.unwrap().unwrap_err();
     assert!(matches!(refused, CosignError::Behind { .. }), "{refused}");
 }

@@ -19,7 +19,9 @@ use crate::{
 
 async fn with_ten_entries() -> World {
     let world = World::new();
-    world.run(async |journal| append(journal, 1, 0..10).await).await;
+    world
+        .run(async |journal| append(journal, 1, 0..10).await)
+        .await;
     world
 }
 
@@ -36,7 +38,11 @@ fn cut(path: &std::path::Path, bytes: u64) {
 }
 
 fn flip(path: &std::path::Path, offset: u64) {
-    let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .open(path)
+        .unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset).unwrap();
     file.write_all_at(&[byte[0] ^ 1], offset).unwrap();
@@ -45,7 +51,9 @@ fn flip(path: &std::path::Path, offset: u64) {
 #[tokio::test]
 async fn an_undamaged_journal_comes_back_as_it_was() {
     let world = with_ten_entries().await;
-    let found = world.run(async |journal| (indexes(journal).await, last(journal).await)).await;
+    let found = world
+        .run(async |journal| (indexes(journal).await, last(journal).await))
+        .await;
     assert_eq!(found, ((0..10).collect(), Some(log_id(1, 9))));
 }
 
@@ -53,7 +61,9 @@ async fn an_undamaged_journal_comes_back_as_it_was() {
 async fn entries_are_read_back_from_the_disk_as_they_were_written() {
     use openraft::RaftLogReader as _;
     let world = with_ten_entries().await;
-    let found = world.run(async |journal| journal.try_get_log_entries(3..6).await.unwrap()).await;
+    let found = world
+        .run(async |journal| journal.try_get_log_entries(3..6).await.unwrap())
+        .await;
     assert_eq!(found, vec![entry(1, 3), entry(1, 4), entry(1, 5)]);
 }
 
@@ -80,7 +90,10 @@ async fn a_last_record_lost_as_a_torn_tail_is_refused() {
     let world = with_ten_entries().await;
     cut(&world.wal(), 20);
     let (error, code) = refusal(&world);
-    assert!(matches!(error, RaftLogError::Regressed { mark, last: Some(last) } if mark == log_id(1, 9) && last == log_id(1, 8)), "{error}");
+    assert!(
+        matches!(error, RaftLogError::Regressed { mark, last: Some(last) } if mark == log_id(1, 9) && last == log_id(1, 8)),
+        "{error}"
+    );
     assert_eq!(code, ExitCode::StorageRegressed);
 }
 
@@ -89,7 +102,10 @@ async fn a_tail_lost_below_the_mark_is_refused() {
     let world = with_ten_entries().await;
     cut(&world.wal(), 1000);
     let (error, code) = refusal(&world);
-    assert!(matches!(error, RaftLogError::Regressed { last: Some(last), .. } if last < log_id(1, 9)), "{error}");
+    assert!(
+        matches!(error, RaftLogError::Regressed { last: Some(last), .. } if last < log_id(1, 9)),
+        "{error}"
+    );
     assert_eq!(code, ExitCode::StorageRegressed);
 }
 
@@ -98,7 +114,10 @@ async fn a_journal_that_is_gone_is_refused() {
     let world = with_ten_entries().await;
     fs::remove_dir_all(world.dir().raft_log()).unwrap();
     let (error, code) = refusal(&world);
-    assert!(matches!(error, RaftLogError::Regressed { last: None, .. }), "{error}");
+    assert!(
+        matches!(error, RaftLogError::Regressed { last: None, .. }),
+        "{error}"
+    );
     assert_eq!(code, ExitCode::StorageRegressed);
 }
 
@@ -107,9 +126,14 @@ async fn a_tail_above_the_mark_is_kept() {
     // The crash between the log's fsync and the mark: the mark is one append behind.
     let world = with_ten_entries().await;
     let mark = fs::read(world.dir().high_water()).unwrap();
-    world.run(async |journal| append(journal, 1, 10..11).await).await;
+    world
+        .run(async |journal| append(journal, 1, 10..11).await)
+        .await;
     fs::write(world.dir().high_water(), mark).unwrap();
-    assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(1, 10)));
+    assert_eq!(
+        world.run(async |journal| last(journal).await).await,
+        Some(log_id(1, 10))
+    );
 }
 
 #[tokio::test]
@@ -126,7 +150,10 @@ async fn one_bad_slot_of_the_mark_is_survived() {
     for slot in [0, 4096] {
         let world = with_ten_entries().await;
         flip(&world.dir().high_water(), slot + 30);
-        assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(1, 9)));
+        assert_eq!(
+            world.run(async |journal| last(journal).await).await,
+            Some(log_id(1, 9))
+        );
     }
 }
 
@@ -144,7 +171,10 @@ async fn two_bad_slots_of_the_mark_are_refused() {
 async fn a_directory_of_another_cluster_is_refused_before_anything_is_opened() {
     let world = with_ten_entries().await;
     for (origin, node_id) in [("example.org/other", 1), (ORIGIN, 2)] {
-        let identity = NodeIdentity { origin: origin.to_owned(), node_id };
+        let identity = NodeIdentity {
+            origin: origin.to_owned(),
+            node_id,
+        };
         let error = DataDir::open(&world.data(), identity).unwrap_err();
         assert!(matches!(error, DataDirError::Foreign { .. }), "{error}");
         assert_eq!(ExitCode::from(&error), ExitCode::ForeignDataDirectory);
@@ -154,18 +184,28 @@ async fn a_directory_of_another_cluster_is_refused_before_anything_is_opened() {
 #[tokio::test]
 async fn the_journal_of_another_node_under_this_mark_is_refused() {
     let (ours, theirs) = (with_ten_entries().await, World::new());
-    theirs.run(async |journal| append(journal, 2, 0..10).await).await;
+    theirs
+        .run(async |journal| append(journal, 2, 0..10).await)
+        .await;
     fs::copy(ours.dir().high_water(), theirs.dir().high_water()).unwrap();
     let (error, code) = refusal(&theirs);
-    assert!(matches!(error, RaftLogError::MarkContradicted { .. }), "{error}");
+    assert!(
+        matches!(error, RaftLogError::MarkContradicted { .. }),
+        "{error}"
+    );
     assert_eq!(code, ExitCode::StorageDamaged);
 }
 
 #[tokio::test]
 async fn a_legal_truncation_leaves_a_journal_that_opens() {
     let world = with_ten_entries().await;
-    world.run(async |journal| journal.truncate(log_id(1, 6)).await.unwrap()).await;
-    assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(1, 5)));
+    world
+        .run(async |journal| journal.truncate(log_id(1, 6)).await.unwrap())
+        .await;
+    assert_eq!(
+        world.run(async |journal| last(journal).await).await,
+        Some(log_id(1, 5))
+    );
 }
 
 #[tokio::test]
@@ -173,10 +213,15 @@ async fn a_crash_after_the_mark_was_lowered_for_a_truncation_leaves_the_longer_l
     let world = with_ten_entries().await;
     let database = world.root.path().join("copy");
     copy_directory(&world.dir().raft_log(), &database);
-    world.run(async |journal| journal.truncate(log_id(1, 6)).await.unwrap()).await;
+    world
+        .run(async |journal| journal.truncate(log_id(1, 6)).await.unwrap())
+        .await;
     fs::remove_dir_all(world.dir().raft_log()).unwrap();
     fs::rename(&database, world.dir().raft_log()).unwrap();
-    assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(1, 9)));
+    assert_eq!(
+        world.run(async |journal| last(journal).await).await,
+        Some(log_id(1, 9))
+    );
 }
 
 #[tokio::test]
@@ -188,14 +233,22 @@ async fn entries_after_a_truncation_are_chained_to_what_stayed() {
             append(journal, 2, 6..8).await;
         })
         .await;
-    assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(2, 7)));
+    assert_eq!(
+        world.run(async |journal| last(journal).await).await,
+        Some(log_id(2, 7))
+    );
 }
 
 #[tokio::test]
 async fn a_purged_journal_opens_from_its_purge_point() {
     let world = with_ten_entries().await;
-    world.run(async |journal| journal.purge(log_id(1, 6)).await.unwrap()).await;
-    assert_eq!(world.run(async |journal| indexes(journal).await).await, vec![7, 8, 9]);
+    world
+        .run(async |journal| journal.purge(log_id(1, 6)).await.unwrap())
+        .await;
+    assert_eq!(
+        world.run(async |journal| indexes(journal).await).await,
+        vec![7, 8, 9]
+    );
 }
 
 #[tokio::test]
@@ -207,14 +260,20 @@ async fn a_purge_beyond_the_end_leaves_an_empty_journal_that_goes_on_behind_it()
             append(journal, 3, 101..103).await;
         })
         .await;
-    assert_eq!(world.run(async |journal| indexes(journal).await).await, vec![101, 102]);
+    assert_eq!(
+        world.run(async |journal| indexes(journal).await).await,
+        vec![101, 102]
+    );
 }
 
 #[tokio::test]
 async fn a_state_that_contradicts_the_end_of_the_log_replaces_it() {
-    // A snapshot was installed, and the crash came before the purge. The log's last term is the higher one.
+    // A snapshot was installed, and the crash came before the purge. The log's last term is the
+    // higher one.
     let world = World::new();
-    world.run(async |journal| append(journal, 5, 0..11).await).await;
+    world
+        .run(async |journal| append(journal, 5, 0..11).await)
+        .await;
     let found = world
         .run(async |journal| {
             journal.follow_state(Some(log_id(4, 7))).await.unwrap();
@@ -223,7 +282,10 @@ async fn a_state_that_contradicts_the_end_of_the_log_replaces_it() {
         })
         .await;
     assert_eq!(found, vec![8]);
-    assert_eq!(world.run(async |journal| indexes(journal).await).await, vec![8]);
+    assert_eq!(
+        world.run(async |journal| indexes(journal).await).await,
+        vec![8]
+    );
 }
 
 #[tokio::test]
@@ -242,41 +304,64 @@ async fn a_state_behind_the_purge_point_is_refused() {
 #[tokio::test]
 async fn a_vote_for_another_node_survives_a_restart() {
     let world = World::new();
-    world.run(async |journal| journal.save_vote(&Vote::new_committed(7, 3)).await.unwrap()).await;
-    let vote = world.run(async |journal| journal.read_vote().await.unwrap()).await;
+    world
+        .run(async |journal| journal.save_vote(&Vote::new_committed(7, 3)).await.unwrap())
+        .await;
+    let vote = world
+        .run(async |journal| journal.read_vote().await.unwrap())
+        .await;
     assert_eq!(vote, Some(Vote::new_committed(7, 3)));
 }
 
 #[tokio::test]
 async fn an_own_leadership_comes_back_as_a_candidacy_of_the_same_term() {
     let world = World::new();
-    world.run(async |journal| journal.save_vote(&Vote::new_committed(7, 1)).await.unwrap()).await;
-    let vote = world.run(async |journal| journal.read_vote().await.unwrap()).await;
+    world
+        .run(async |journal| journal.save_vote(&Vote::new_committed(7, 1)).await.unwrap())
+        .await;
+    let vote = world
+        .run(async |journal| journal.read_vote().await.unwrap())
+        .await;
     assert_eq!(vote, Some(Vote::new(7, 1)));
 }
 
 #[tokio::test]
 async fn a_lost_vote_is_refused() {
     let world = World::new();
-    world.run(async |journal| journal.save_vote(&Vote::new(1, 2)).await.unwrap()).await;
+    world
+        .run(async |journal| journal.save_vote(&Vote::new(1, 2)).await.unwrap())
+        .await;
     let database = world.root.path().join("copy");
     copy_directory(&world.dir().raft_log(), &database);
-    world.run(async |journal| journal.save_vote(&Vote::new(2, 3)).await.unwrap()).await;
+    world
+        .run(async |journal| journal.save_vote(&Vote::new(2, 3)).await.unwrap())
+        .await;
     fs::remove_dir_all(world.dir().raft_log()).unwrap();
     fs::rename(&database, world.dir().raft_log()).unwrap();
     let (error, code) = refusal(&world);
-    assert!(matches!(error, RaftLogError::VoteRegressed { .. }), "{error}");
+    assert!(
+        matches!(error, RaftLogError::VoteRegressed { .. }),
+        "{error}"
+    );
     assert_eq!(code, ExitCode::StorageRegressed);
 }
 
 #[tokio::test]
 async fn a_mark_that_a_power_cut_left_behind_is_raised_at_the_start() {
     let world = with_ten_entries().await;
-    let (mark, database) = (fs::read(world.dir().high_water()).unwrap(), world.root.path().join("copy"));
+    let (mark, database) = (
+        fs::read(world.dir().high_water()).unwrap(),
+        world.root.path().join("copy"),
+    );
     copy_directory(&world.dir().raft_log(), &database);
-    world.run(async |journal| append(journal, 1, 10..13).await).await;
+    world
+        .run(async |journal| append(journal, 1, 10..13).await)
+        .await;
     fs::write(world.dir().high_water(), mark).unwrap();
-    assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(1, 12)));
+    assert_eq!(
+        world.run(async |journal| last(journal).await).await,
+        Some(log_id(1, 12))
+    );
     fs::remove_dir_all(world.dir().raft_log()).unwrap();
     fs::rename(&database, world.dir().raft_log()).unwrap();
     assert_eq!(refusal(&world).1, ExitCode::StorageRegressed);
@@ -285,8 +370,15 @@ async fn a_mark_that_a_power_cut_left_behind_is_raised_at_the_start() {
 #[tokio::test]
 async fn the_committed_log_id_survives_an_orderly_restart() {
     let world = with_ten_entries().await;
-    world.run(async |journal| journal.save_committed(Some(log_id(1, 8))).await.unwrap()).await;
-    assert_eq!(world.run(async |journal| journal.read_committed().await.unwrap()).await, Some(log_id(1, 8)));
+    world
+        .run(async |journal| journal.save_committed(Some(log_id(1, 8))).await.unwrap())
+        .await;
+    assert_eq!(
+        world
+            .run(async |journal| journal.read_committed().await.unwrap())
+            .await,
+        Some(log_id(1, 8))
+    );
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! Random histories of a Raft log, with a crash after every step: what is recovered is what was acknowledged.
+//! Random histories of a Raft log, with a crash after every step: what is recovered is what was
+//! acknowledged.
 
 use openraft::{LogId, Vote, storage::RaftLogStorage as _};
 use proofline_node::raft::log::RaftLog;
@@ -48,13 +49,17 @@ struct Model {
 
 impl Model {
     fn next(&self) -> u64 {
-        self.entries.last().or(self.purged.as_ref()).map_or(0, |at| at.index + 1)
+        self.entries
+            .last()
+            .or(self.purged.as_ref())
+            .map_or(0, |at| at.index + 1)
     }
 
     async fn append(&mut self, journal: &mut RaftLog, count: u64) {
         let new = self.next()..self.next() + count;
         append(journal, self.term, new.clone()).await;
-        self.entries.extend(new.map(|index| log_id(self.term, index)));
+        self.entries
+            .extend(new.map(|index| log_id(self.term, index)));
     }
 
     async fn purge(&mut self, journal: &mut RaftLog, upto: LogId<u64>) {
@@ -79,14 +84,19 @@ impl Model {
                 self.append(journal, 1).await;
             }
             Step::Purge { keep } => {
-                let upto = self.entries.len().checked_sub(keep as usize + 1).map(|at| self.entries[at]);
+                let upto = self
+                    .entries
+                    .len()
+                    .checked_sub(keep as usize + 1)
+                    .map(|at| self.entries[at]);
                 if let Some(upto) = upto {
                     self.purge(journal, upto).await;
                 }
             }
             Step::Leap { ahead } => {
                 self.term += 1;
-                self.purge(journal, log_id(self.term, self.next() + ahead)).await;
+                self.purge(journal, log_id(self.term, self.next() + ahead))
+                    .await;
             }
             Step::Vote => {
                 self.term += 1;
@@ -100,7 +110,10 @@ impl Model {
     async fn check(&self, journal: &mut RaftLog) {
         let expected: Vec<u64> = self.entries.iter().map(|entry| entry.index).collect();
         assert_eq!(indexes(journal).await, expected);
-        assert_eq!(last(journal).await, self.entries.last().copied().or(self.purged));
+        assert_eq!(
+            last(journal).await,
+            self.entries.last().copied().or(self.purged)
+        );
         assert_eq!(journal.read_vote().await.unwrap(), self.vote);
         assert_eq!(journal.reader().extent().records, expected.len() as u64);
     }
@@ -114,7 +127,13 @@ async fn crash(world: &World, model: &Model) {
 }
 
 async fn live_through(steps: Vec<Step>) {
-    let (world, mut model) = (World::new(), Model { term: 1, ..Model::default() });
+    let (world, mut model) = (
+        World::new(),
+        Model {
+            term: 1,
+            ..Model::default()
+        },
+    );
     let mut open = world.open().unwrap();
     for step in steps {
         model.take(&mut open.journal, step).await;

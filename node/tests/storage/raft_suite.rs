@@ -23,16 +23,27 @@ use tempfile::TempDir;
 
 use crate::world::{ORIGIN, dir};
 
-/// The Raft log accepts only contiguous entries, as Raft appends them. The suite leaves holes, and once it appends what it purged before;
-/// this fills the holes with blank entries and drops what is purged.
+/// The Raft log accepts only contiguous entries, as Raft appends them. The suite leaves holes, and
+/// once it appends what it purged before; this fills the holes with blank entries and drops what is
+/// purged.
 struct GapFillingLog(RaftLog);
 
 impl GapFillingLog {
     async fn fill(&mut self, to: &LogId<u64>) -> Result<(), StorageError<u64>> {
-        let next = self.0.get_log_state().await?.last_log_id.map_or(0, |at| at.index + 1);
+        let next = self
+            .0
+            .get_log_state()
+            .await?
+            .last_log_id
+            .map_or(0, |at| at.index + 1);
         for index in next..to.index {
             let log_id = LogId::new(to.leader_id, index);
-            self.0.blocking_append([Entry { log_id, payload: EntryPayload::Blank }]).await?;
+            self.0
+                .blocking_append([Entry {
+                    log_id,
+                    payload: EntryPayload::Blank,
+                }])
+                .await?;
         }
         Ok(())
     }
@@ -66,7 +77,10 @@ impl RaftLogStorage<TypeConfig> for GapFillingLog {
         self.0.read_vote().await
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
+    async fn save_committed(
+        &mut self,
+        committed: Option<LogId<u64>>,
+    ) -> Result<(), StorageError<u64>> {
         self.0.save_committed(committed).await
     }
 
@@ -74,13 +88,25 @@ impl RaftLogStorage<TypeConfig> for GapFillingLog {
         self.0.read_committed().await
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError<u64>>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: LogFlushed<TypeConfig>,
+    ) -> Result<(), StorageError<u64>>
     where
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let purged = self.0.get_log_state().await?.last_purged_log_id.map(|at| at.index);
-        let pending: Vec<_> = entries.into_iter().filter(|entry| Some(entry.log_id.index) > purged).collect();
+        let purged = self
+            .0
+            .get_log_state()
+            .await?
+            .last_purged_log_id
+            .map(|at| at.index);
+        let pending: Vec<_> = entries
+            .into_iter()
+            .filter(|entry| Some(entry.log_id.index) > purged)
+            .collect();
         if let Some(first) = pending.first() {
             self.fill(&first.log_id).await?;
         }
@@ -109,7 +135,8 @@ impl StoreBuilder<TypeConfig, GapFillingLog, StateMachine, ()> for SuiteStoreBui
         let (store, writer) = StateStore::open(&dir).unwrap();
         let flushed = store.clone();
         // The suite cuts logs of which nothing was applied.
-        let flush_state = Box::new(move |_| flushed.flush_durably().map_err(|error| error.to_string()));
+        let flush_state =
+            Box::new(move |_| flushed.flush_durably().map_err(|error| error.to_string()));
         let (machine, _) = StateMachine::start(store, writer, ORIGIN, failures.clone()).unwrap();
         let (journal, _) = RaftLog::open(&dir, flush_state, failures).unwrap();
         Ok(((), GapFillingLog(journal), machine))
@@ -118,6 +145,9 @@ impl StoreBuilder<TypeConfig, GapFillingLog, StateMachine, ()> for SuiteStoreBui
 
 #[test]
 fn journal_and_state_machine_keep_the_contract_of_raft() {
-    let builder = SuiteStoreBuilder { root: tempfile::tempdir().unwrap(), built: AtomicU64::new(0) };
+    let builder = SuiteStoreBuilder {
+        root: tempfile::tempdir().unwrap(),
+        built: AtomicU64::new(0),
+    };
     Suite::test_all(builder).unwrap();
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_ledger::{Change, Changes, Ledger, LogTree, PreparedGroup, Store as _, Table, TreeSize, UnixNanos};
+use proofline_ledger::{
+    Change, Changes, Ledger, LogTree, PreparedGroup, Store as _, Table, TreeSize, UnixNanos,
+};
 use proofline_node::{
     checkpoint::{
         cosigner::{CosignError, Cosigner},
@@ -22,7 +24,8 @@ use proofline_proto::{
     v1::{self, command::Action},
 };
 use proofline_verifier::{
-    BatchDigest, TreeHash as _, batch_signed_bytes, command_signed_bytes, events_root, open_lane_signed_bytes, outlet_delivery_signed_bytes,
+    BatchDigest, TreeHash as _, batch_signed_bytes, command_signed_bytes, events_root,
+    open_lane_signed_bytes, outlet_delivery_signed_bytes,
 };
 use prost::Message as _;
 use tokio::sync::watch;
@@ -54,7 +57,11 @@ pub(crate) fn genesis() -> v1::Genesis {
         apply_version: 1,
         log_public_key: public(10),
         operators: vec![operator("alice", ALICE), operator("bob", 2)],
-        nodes: vec![v1::NodeKey { node_id: 1, name: "node-1.test".to_owned(), public_key: public(20) }],
+        nodes: vec![v1::NodeKey {
+            node_id: 1,
+            name: "node-1.test".to_owned(),
+            public_key: public(20),
+        }],
         grants: Vec::new(),
     }
 }
@@ -68,7 +75,10 @@ fn commanded(signers: &[(&str, u8)], action: Action) -> peer::item::Item {
         origin: ORIGIN.to_owned(),
         nonce: vec![7 * u8::try_from(signers.len()).unwrap(); 16],
         expires_unix_ns: 60_000_000_000,
-        command: v1::Command { action: Some(action) }.encode_to_vec(),
+        command: v1::Command {
+            action: Some(action),
+        }
+        .encode_to_vec(),
         signatures: Vec::new(),
     };
     let message = command_signed_bytes(&command).unwrap();
@@ -100,8 +110,7 @@ pub(crate) fn registration() -> peer::item::Item {
 }
 
 fn activation() -> peer::item::Item {
-    let rules =
-        r#"@id("starts") @containment("revoke_session") @severity("high") forbid(principal, action == Action::"run_started", resource);"#;
+    let rules = r#"@id("starts") @containment("revoke_session") @severity("high") forbid(principal, action == Action::"run_started", resource);"#;
     let activation = v1::ActivateRules {
         bundle: None,
         rules: rules.to_owned(),
@@ -110,7 +119,10 @@ fn activation() -> peer::item::Item {
         denies_everything: false,
         reason: "a test".to_owned(),
     };
-    commanded(&[("alice", ALICE), ("bob", 2)], Action::ActivateRules(activation))
+    commanded(
+        &[("alice", ALICE), ("bob", 2)],
+        Action::ActivateRules(activation),
+    )
 }
 
 fn started(session: &str) -> v1::Event {
@@ -119,10 +131,20 @@ fn started(session: &str) -> v1::Event {
         tenant_id: "acme".to_owned(),
         observed_unix_ns: 1,
         vantage: v1::Vantage::GatewayObserved.into(),
-        session: Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: session.to_owned(),
+            ..Default::default()
+        }),
         attribution: Some(v1::Attribution {
-            initiator: Some(v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: "u-1".to_owned(), ..Default::default() }),
-            agent: Some(v1::Agent { agent_id: "agent-1".to_owned(), ..Default::default() }),
+            initiator: Some(v1::Principal {
+                kind: v1::PrincipalKind::Human.into(),
+                subject: "u-1".to_owned(),
+                ..Default::default()
+            }),
+            agent: Some(v1::Agent {
+                agent_id: "agent-1".to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         }),
         body: Some(v1::event::Body::RunStarted(v1::RunStarted::default())),
@@ -138,11 +160,19 @@ pub(crate) fn opening() -> peer::item::Item {
         nonce: vec![1; 16],
         signature: vec![],
     };
-    open.signature = key(COLLECTOR).sign(&open_lane_signed_bytes(ORIGIN, &open).unwrap()).to_bytes().to_vec();
+    open.signature = key(COLLECTOR)
+        .sign(&open_lane_signed_bytes(ORIGIN, &open).unwrap())
+        .to_bytes()
+        .to_vec();
     peer::item::Item::OpenLane(open)
 }
 
-fn statement(signer: u8, sequence: u64, previous: &BatchDigest, events: &[Vec<u8>]) -> v1::BatchStatement {
+fn statement(
+    signer: u8,
+    sequence: u64,
+    previous: &BatchDigest,
+    events: &[Vec<u8>],
+) -> v1::BatchStatement {
     let mut statement = v1::BatchStatement {
         public_key: public(signer),
         collector_id: "gateway".to_owned(),
@@ -154,11 +184,18 @@ fn statement(signer: u8, sequence: u64, previous: &BatchDigest, events: &[Vec<u8
         events_root: events_root(events).as_bytes().to_vec(),
         signature: Vec::new(),
     };
-    statement.signature = key(signer).sign(&batch_signed_bytes(ORIGIN, &statement).unwrap()).to_bytes().to_vec();
+    statement.signature = key(signer)
+        .sign(&batch_signed_bytes(ORIGIN, &statement).unwrap())
+        .to_bytes()
+        .to_vec();
     statement
 }
 
-pub(crate) fn batch(sequence: u64, previous: &BatchDigest, events: Vec<Vec<u8>>) -> (peer::item::Item, BatchDigest) {
+pub(crate) fn batch(
+    sequence: u64,
+    previous: &BatchDigest,
+    events: Vec<Vec<u8>>,
+) -> (peer::item::Item, BatchDigest) {
     let statement = statement(COLLECTOR, sequence, previous, &events);
     let digest = BatchDigest::of(&batch_signed_bytes(ORIGIN, &statement).unwrap());
     let batch = v1::Batch {
@@ -178,7 +215,8 @@ fn three() -> Vec<Vec<u8>> {
     vec![b"one".to_vec(), b"two".to_vec(), b"three".to_vec()]
 }
 
-/// A state on the disk with a registration, an opening, two batches and the closing of the lane: 8 entries.
+/// A state on the disk with a registration, an opening, two batches and the closing of the lane: 8
+/// entries.
 struct Node {
     world: World,
     store: StateStore,
@@ -193,15 +231,32 @@ impl Node {
         let (first, digest) = batch(1, &BatchDigest::NONE, three());
         let (second, digest) = batch(2, &digest, vec![b"four".to_vec()]);
         let (closing, _) = batch(3, &digest, Vec::new());
-        Self::of(vec![peer::item::Item::Genesis(genesis()), registration(), opening(), first, second, closing])
+        Self::of(vec![
+            peer::item::Item::Genesis(genesis()),
+            registration(),
+            opening(),
+            first,
+            second,
+            closing,
+        ])
     }
 
     /// Six batches of a hundred events after the same three entries.
     fn long() -> Self {
-        let mut items = vec![peer::item::Item::Genesis(genesis()), registration(), opening()];
+        let mut items = vec![
+            peer::item::Item::Genesis(genesis()),
+            registration(),
+            opening(),
+        ];
         let mut previous = BatchDigest::NONE;
         for sequence in 1..=6 {
-            let (item, digest) = batch(sequence, &previous, (0..100).map(|n| format!("{sequence} {n}").into_bytes()).collect());
+            let (item, digest) = batch(
+                sequence,
+                &previous,
+                (0..100)
+                    .map(|n| format!("{sequence} {n}").into_bytes())
+                    .collect(),
+            );
             previous = digest;
             items.push(item);
         }
@@ -213,16 +268,33 @@ impl Node {
         let (first, digest) = batch(1, &BatchDigest::NONE, vec![started("s-1").encode_to_vec()]);
         let (second, digest) = batch(2, &digest, vec![b"two".to_vec()]);
         let (closing, _) = batch(3, &digest, Vec::new());
-        Self::of(vec![peer::item::Item::Genesis(genesis()), registration(), activation(), opening(), first, second, closing])
+        Self::of(vec![
+            peer::item::Item::Genesis(genesis()),
+            registration(),
+            activation(),
+            opening(),
+            first,
+            second,
+            closing,
+        ])
     }
 
     fn of(items: Vec<peer::item::Item>) -> Self {
         let world = World::new();
         let (store, writer) = StateStore::open(&world.dir()).unwrap();
-        let mut node = Self { world, store, writer, writes: 0, size: TreeSize(0) };
+        let mut node = Self {
+            world,
+            store,
+            writer,
+            writes: 0,
+            size: TreeSize(0),
+        };
         let mut ledger = Ledger::open(&*node.store.view()).unwrap();
         for item in items {
-            let group = peer::Group { proposed_unix_ns: 1, items: vec![peer::Item { item: Some(item) }] };
+            let group = peer::Group {
+                proposed_unix_ns: 1,
+                items: vec![peer::Item { item: Some(item) }],
+            };
             let prepared = PreparedGroup::decode(&group.encode_to_vec().into(), ORIGIN);
             let applied = ledger.apply(&*node.store.view(), &prepared).unwrap();
             node.commit(applied.changes);
@@ -233,18 +305,32 @@ impl Node {
 
     fn commit(&mut self, changes: Changes) {
         self.writes += 1;
-        self.writer.commit(changes.iter(), &log_id(1, self.writes), None).unwrap();
+        self.writer
+            .commit(changes.iter(), &log_id(1, self.writes), None)
+            .unwrap();
     }
 
     fn put(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
-        self.commit(Changes { rows: vec![Change { table, key, value: Some(value) }] });
+        self.commit(Changes {
+            rows: vec![Change {
+                table,
+                key,
+                value: Some(value),
+            }],
+        });
     }
 
     fn tree(&self, size: u64) -> SignedTree {
-        SignedTree { size: TreeSize(size), root: LogTree::new(&*self.store.view(), TreeSize(size)).root().unwrap() }
+        SignedTree {
+            size: TreeSize(size),
+            root: LogTree::new(&*self.store.view(), TreeSize(size))
+                .root()
+                .unwrap(),
+        }
     }
 
-    /// Asks the node to cosign everything, when it signed `signed` entries before and did not apply `taken` of them.
+    /// Asks the node to cosign everything, when it signed `signed` entries before and did not apply
+    /// `taken` of them.
     async fn cosign(&self, signed: u64, taken: u64) -> Result<(), CosignError> {
         let path = self.world.root.path().join("signed-tree");
         let _ = std::fs::remove_file(&path);
@@ -272,8 +358,16 @@ impl Node {
         let (failures, _failed) = failure::channel();
         let (_confirming, confirmed) = watch::channel(ConfirmedCommitment::NOTHING);
         let state = self.store.clone();
-        let (handle, serving) =
-            Cosigner { genesis: genesis(), key: key(20), state, progress: seen, confirmed, signed: file, failures }.start();
+        let (handle, serving) = Cosigner {
+            genesis: genesis(),
+            key: key(20),
+            state,
+            progress: seen,
+            confirmed,
+            signed: file,
+            failures,
+        }
+        .start();
         let serving = tokio::spawn(serving);
         let answer = loop {
             match handle.cosign(self.tree(self.size.0)).await {
@@ -290,8 +384,20 @@ impl Node {
 
 /// The rows of what collectors signed, in the order of their batches.
 fn statements(node: &Node) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let range = proofline_ledger::KeyRange { from: &[], to: &[0xff; 64] };
-    let rows = node.store.view().scan(Table::Statements, range, proofline_ledger::Direction::Ascending, 100).unwrap();
+    let range = proofline_ledger::KeyRange {
+        from: &[],
+        to: &[0xff; 64],
+    };
+    let rows = node
+        .store
+        .view()
+        .scan(
+            Table::Statements,
+            range,
+            proofline_ledger::Direction::Ascending,
+            100,
+        )
+        .unwrap();
     rows.into_iter().map(|row| (row.key, row.value)).collect()
 }
 
@@ -300,12 +406,17 @@ fn first_statement(node: &Node) -> (Vec<u8>, Vec<u8>) {
 }
 
 fn replaced(row: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
-    let at = row.windows(from.len()).position(|window| window == from).unwrap();
+    let at = row
+        .windows(from.len())
+        .position(|window| window == from)
+        .unwrap();
     [&row[..at], to, &row[at + from.len()..]].concat()
 }
 
 fn refuted(error: &CosignError) -> Arc<RecheckError> {
-    let CosignError::NotAuthentic(why) = error else { panic!("{error}") };
+    let CosignError::NotAuthentic(why) = error else {
+        panic!("{error}")
+    };
     Arc::clone(why)
 }
 
@@ -323,7 +434,12 @@ async fn what_a_rule_contained_is_cosigned_and_what_no_rule_found_is_not() {
     for signed in [0, 4, 5, 6, 8] {
         node.cosign(signed, 8).await.unwrap();
     }
-    let entry = node.store.view().get(Table::Entries, &5_u64.to_be_bytes()).unwrap().unwrap();
+    let entry = node
+        .store
+        .view()
+        .get(Table::Entries, &5_u64.to_be_bytes())
+        .unwrap()
+        .unwrap();
     let blamed = replaced(&entry, b"rule starts", b"rule stares");
     node.put(Table::Entries, 5_u64.to_be_bytes().to_vec(), blamed);
     node.cosign(4, 8).await.unwrap_err();
@@ -336,13 +452,26 @@ async fn a_batch_that_its_collector_did_not_sign_is_not_cosigned() {
     let forged = replaced(&row, &public(COLLECTOR), &public(THIEF));
     node.put(Table::Statements, key_of_row.clone(), forged);
     let error = node.cosign(3, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), RecheckError::Signature { index: 3, .. }), "{error}");
+    assert!(
+        matches!(&*refuted(&error), RecheckError::Signature { index: 3, .. }),
+        "{error}"
+    );
     // A valid signature by a key that is not registered for this collector.
-    let (own, stolen) = (statement(COLLECTOR, 1, &BatchDigest::NONE, &three()), statement(THIEF, 1, &BatchDigest::NONE, &three()));
+    let (own, stolen) = (
+        statement(COLLECTOR, 1, &BatchDigest::NONE, &three()),
+        statement(THIEF, 1, &BatchDigest::NONE, &three()),
+    );
     let row = replaced(&row, &own.public_key, &stolen.public_key);
-    node.put(Table::Statements, key_of_row, replaced(&row, &own.signature, &stolen.signature));
+    node.put(
+        Table::Statements,
+        key_of_row,
+        replaced(&row, &own.signature, &stolen.signature),
+    );
     let error = node.cosign(3, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), RecheckError::OtherKey { index: 3, .. }), "{error}");
+    assert!(
+        matches!(&*refuted(&error), RecheckError::OtherKey { index: 3, .. }),
+        "{error}"
+    );
     // Entries that this node applied itself were verified then.
     node.cosign(3, 3).await.unwrap();
 }
@@ -350,24 +479,60 @@ async fn a_batch_that_its_collector_did_not_sign_is_not_cosigned() {
 #[tokio::test]
 async fn an_entry_that_is_not_in_the_tree_is_not_cosigned() {
     let mut node = Node::new();
-    let entry = node.store.view().get(Table::Entries, &3_u64.to_be_bytes()).unwrap().unwrap();
-    let other = node.store.view().get(Table::Entries, &4_u64.to_be_bytes()).unwrap().unwrap();
+    let entry = node
+        .store
+        .view()
+        .get(Table::Entries, &3_u64.to_be_bytes())
+        .unwrap()
+        .unwrap();
+    let other = node
+        .store
+        .view()
+        .get(Table::Entries, &4_u64.to_be_bytes())
+        .unwrap()
+        .unwrap();
     assert_ne!(entry, other);
     let asked = node.tree(8);
     node.put(Table::Entries, 3_u64.to_be_bytes().to_vec(), other);
-    assert_ne!(node.tree(8), asked, "the tile that is not full is hashed from its entries");
+    assert_ne!(
+        node.tree(8),
+        asked,
+        "the tile that is not full is hashed from its entries"
+    );
     let error = node.cosign(0, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), RecheckError::Entry { index: 3, .. }), "{error}");
+    assert!(
+        matches!(&*refuted(&error), RecheckError::Entry { index: 3, .. }),
+        "{error}"
+    );
 }
 
 /// An entry 7 with a delivery result, signed with one key in the name of node 1.
 fn delivery(seed: u8, alter: impl FnOnce(&mut v1::OutletDelivery)) -> Vec<u8> {
-    let mut it = v1::OutletDelivery { outlet_id: "idp".to_owned(), node_id: 1, public_key: public(seed), result: 1, ..Default::default() };
-    it.signature = key(seed).sign(&outlet_delivery_signed_bytes(ORIGIN, &it).unwrap()).to_bytes().to_vec();
+    let mut it = v1::OutletDelivery {
+        outlet_id: "idp".to_owned(),
+        node_id: 1,
+        public_key: public(seed),
+        result: 1,
+        ..Default::default()
+    };
+    it.signature = key(seed)
+        .sign(&outlet_delivery_signed_bytes(ORIGIN, &it).unwrap())
+        .to_bytes()
+        .to_vec();
     alter(&mut it);
     let body = Some(v1::entry_core::Body::OutletDelivery(it));
-    let core = v1::EntryCore { index: 7, committed_unix_ns: 1, body, ..Default::default() }.encode_to_vec();
-    v1::Entry { core: core.into(), session_root: Vec::new() }.encode_to_vec()
+    let core = v1::EntryCore {
+        index: 7,
+        committed_unix_ns: 1,
+        body,
+        ..Default::default()
+    }
+    .encode_to_vec();
+    v1::Entry {
+        core: core.into(),
+        session_root: Vec::new(),
+    }
+    .encode_to_vec()
 }
 
 #[tokio::test]
@@ -378,10 +543,26 @@ async fn a_delivery_that_its_node_did_not_sign_is_not_cosigned() {
     node.cosign(7, 8).await.unwrap();
     node.put(Table::Entries, entry.clone(), delivery(THIEF, |_| ()));
     let error = node.cosign(7, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), RecheckError::OtherNode { index: 7, node_id: 1 }), "{error}");
-    node.put(Table::Entries, entry, delivery(20, |it| it.http_status = 202));
+    assert!(
+        matches!(
+            &*refuted(&error),
+            RecheckError::OtherNode {
+                index: 7,
+                node_id: 1
+            }
+        ),
+        "{error}"
+    );
+    node.put(
+        Table::Entries,
+        entry,
+        delivery(20, |it| it.http_status = 202),
+    );
     let error = node.cosign(7, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), RecheckError::Signature { index: 7, .. }), "{error}");
+    assert!(
+        matches!(&*refuted(&error), RecheckError::Signature { index: 7, .. }),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -392,18 +573,45 @@ async fn a_long_walk_names_what_is_wrong_wherever_it_lies() {
     }
     // Entry 403 begins the fifth batch, in the second tile of the log.
     let (row_key, row) = statements(&node).swap_remove(4);
-    node.put(Table::Statements, row_key.clone(), replaced(&row, &public(COLLECTOR), &public(THIEF)));
+    node.put(
+        Table::Statements,
+        row_key.clone(),
+        replaced(&row, &public(COLLECTOR), &public(THIEF)),
+    );
     let error = node.cosign(3, 603).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), RecheckError::Signature { index: 403, .. }), "{error}");
+    assert!(
+        matches!(
+            &*refuted(&error),
+            RecheckError::Signature { index: 403, .. }
+        ),
+        "{error}"
+    );
     node.cosign(503, 603).await.unwrap();
     node.put(Table::Statements, row_key, row);
     node.cosign(0, 603).await.unwrap();
-    // An entry of a tile that is full: the tree does not change with it, and all entries of the step are doubted at once.
-    let entry = node.store.view().get(Table::Entries, &300_u64.to_be_bytes()).unwrap().unwrap();
-    let other = node.store.view().get(Table::Entries, &301_u64.to_be_bytes()).unwrap().unwrap();
+    // An entry of a tile that is full: the tree does not change with it, and all entries of the
+    // step are doubted at once.
+    let entry = node
+        .store
+        .view()
+        .get(Table::Entries, &300_u64.to_be_bytes())
+        .unwrap()
+        .unwrap();
+    let other = node
+        .store
+        .view()
+        .get(Table::Entries, &301_u64.to_be_bytes())
+        .unwrap()
+        .unwrap();
     node.put(Table::Entries, 300_u64.to_be_bytes().to_vec(), other);
     let error = node.cosign(0, 603).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), RecheckError::NotIncluded { index: 300, .. }), "{error}");
+    assert!(
+        matches!(
+            &*refuted(&error),
+            RecheckError::NotIncluded { index: 300, .. }
+        ),
+        "{error}"
+    );
     node.put(Table::Entries, 300_u64.to_be_bytes().to_vec(), entry);
     node.cosign(0, 603).await.unwrap();
 }

@@ -36,7 +36,9 @@ pub(crate) struct OpenRaftLog {
 
 impl World {
     pub(crate) fn new() -> Self {
-        Self { root: tempfile::tempdir().unwrap() }
+        Self {
+            root: tempfile::tempdir().unwrap(),
+        }
     }
 
     pub(crate) fn dir(&self) -> DataDir {
@@ -63,7 +65,9 @@ impl World {
 
     /// Returns the write-ahead log that holds the newest records.
     pub(crate) fn wal(&self) -> PathBuf {
-        let logs = fs::read_dir(self.dir().raft_log()).unwrap().map(|entry| entry.unwrap().path());
+        let logs = fs::read_dir(self.dir().raft_log())
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         logs.filter(|path| path.extension().is_some_and(|extension| extension == "log"))
             .max_by_key(|path| fs::metadata(path).unwrap().len())
             .unwrap()
@@ -80,7 +84,14 @@ impl OpenRaftLog {
 }
 
 pub(crate) fn dir(root: &Path, node_id: u64) -> DataDir {
-    DataDir::open(root, NodeIdentity { origin: ORIGIN.to_owned(), node_id }).unwrap()
+    DataDir::open(
+        root,
+        NodeIdentity {
+            origin: ORIGIN.to_owned(),
+            node_id,
+        },
+    )
+    .unwrap()
 }
 
 pub(crate) fn log_id(term: u64, index: u64) -> LogId<u64> {
@@ -89,7 +100,10 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId<u64> {
 
 pub(crate) fn entry(term: u64, index: u64) -> Entry<TypeConfig> {
     let payload = Bytes::from(format!("group {index} of term {term} {}", "x".repeat(200)));
-    Entry { log_id: log_id(term, index), payload: EntryPayload::Normal(Group::new(payload)) }
+    Entry {
+        log_id: log_id(term, index),
+        payload: EntryPayload::Normal(Group::new(payload)),
+    }
 }
 
 /// Appends one entry at a time, so that each is a write of its own.
@@ -100,7 +114,13 @@ pub(crate) async fn append(journal: &mut RaftLog, term: u64, indexes: impl Itera
 }
 
 pub(crate) async fn indexes(journal: &mut RaftLog) -> Vec<u64> {
-    journal.try_get_log_entries(..).await.unwrap().iter().map(|entry| entry.log_id.index).collect()
+    journal
+        .try_get_log_entries(..)
+        .await
+        .unwrap()
+        .iter()
+        .map(|entry| entry.log_id.index)
+        .collect()
 }
 
 pub(crate) async fn last(journal: &mut RaftLog) -> Option<LogId<u64>> {

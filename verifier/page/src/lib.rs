@@ -1,9 +1,16 @@
-//! The WebAssembly interface for `page.js`, which copies each file into a slot, runs the verifier, and reads one JSON document.
-#![expect(unsafe_code, reason = "the functions are exported by name; there is no unsafe block")]
+//! The WebAssembly interface for `page.js`, which copies each file into a slot, runs the verifier,
+//! and reads one JSON document.
+#![expect(
+    unsafe_code,
+    reason = "the functions are exported by name; there is no unsafe block"
+)]
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use proofline_verifier::{ConsistencyProof, FileReport, HeldCheckpoint, HtmlReport, Integrity, Policy, escape, verify_cose_receipt};
+use proofline_verifier::{
+    ConsistencyProof, FileReport, HeldCheckpoint, HtmlReport, Integrity, Policy, escape,
+    verify_cose_receipt,
+};
 use serde_json::{Value, json};
 
 // In the order of `SLOTS` in `page.js`.
@@ -32,7 +39,11 @@ pub extern "C" fn slot(number: u32, length: usize) -> *mut u8 {
 /// Verifies the files in the slots and returns the length of the JSON result.
 #[unsafe(no_mangle)]
 pub extern "C" fn verify() -> usize {
-    ANSWER.set(check(SLOTS.take()).unwrap_or_else(|error| json!({ "error": escape(&error) })).to_string());
+    ANSWER.set(
+        check(SLOTS.take())
+            .unwrap_or_else(|error| json!({ "error": escape(&error) }))
+            .to_string(),
+    );
     ANSWER.with_borrow(String::len)
 }
 
@@ -44,16 +55,25 @@ pub extern "C" fn answer() -> *const u8 {
 
 fn check(mut slots: BTreeMap<u32, Vec<u8>>) -> Result<Value, String> {
     let mut take = |number| slots.remove(&number);
-    let policy = Policy::parse(&take(POLICY).unwrap_or_default()).map_err(|error| format!("The policy cannot be read: {error}"))?;
-    let proof = take(CONSISTENCY_PROOF).map(|text| ConsistencyProof::parse(&text)).transpose();
+    let policy = Policy::parse(&take(POLICY).unwrap_or_default())
+        .map_err(|error| format!("The policy cannot be read: {error}"))?;
+    let proof = take(CONSISTENCY_PROOF)
+        .map(|text| ConsistencyProof::parse(&text))
+        .transpose();
     let proof = proof.map_err(|error| format!("The consistency proof cannot be read: {error}"))?;
     let held = match (take(CHECKPOINT), proof) {
-        (None, Some(_)) => return Err("A consistency proof needs the checkpoint that you kept.".to_owned()),
-        (checkpoint, proof) => {
-            checkpoint.map(|file| HeldCheckpoint { checkpoint: proofline_verifier::checkpoint_in(&file).unwrap_or(file), proof })
+        (None, Some(_)) => {
+            return Err("A consistency proof needs the checkpoint that you kept.".to_owned());
         }
+        (checkpoint, proof) => checkpoint.map(|file| HeldCheckpoint {
+            checkpoint: proofline_verifier::checkpoint_in(&file).unwrap_or(file),
+            proof,
+        }),
     };
-    let (file, evidence) = (String::from_utf8_lossy(&take(NAME).unwrap_or_default()).into_owned(), take(EVIDENCE).unwrap_or_default());
+    let (file, evidence) = (
+        String::from_utf8_lossy(&take(NAME).unwrap_or_default()).into_owned(),
+        take(EVIDENCE).unwrap_or_default(),
+    );
     let mut page = HtmlReport::default();
     let report = match take(ENTRY) {
         Some(entry) => verify_cose_receipt(&evidence, Some(&entry), &policy, held.as_ref()),
@@ -65,5 +85,7 @@ fn check(mut slots: BTreeMap<u32, Vec<u8>>) -> Result<Value, String> {
         Integrity::Undecided => "Could not be decided",
     };
     let report = FileReport { file, report };
-    Ok(json!({ "verdict": verdict, "report": report.to_json(), "text": report.to_string(), "html": page.body() }))
+    Ok(
+        json!({ "verdict": verdict, "report": report.to_json(), "text": report.to_string(), "html": page.body() }),
+    )
 }

@@ -1,4 +1,5 @@
-//! The tables of agents and of their access: what the registry said at the end of the period, beside what each agent did in it.
+//! The tables of agents and of their access: what the registry said at the end of the period,
+//! beside what each agent did in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,7 +94,10 @@ pub(super) struct AgentTables {
 impl Agents {
     /// An agent that the file does not register may then be registered all the same.
     pub(super) fn without_history() -> Self {
-        Self { lacks_history: true, ..Self::default() }
+        Self {
+            lacks_history: true,
+            ..Self::default()
+        }
     }
 
     /// Applies a change from the period or before it.
@@ -101,17 +105,32 @@ impl Agents {
         match action {
             Action::RegisterAgent(it) => {
                 let agent = self.agents.entry(it.agent_id.clone()).or_default();
-                (agent.registration, agent.state) = (it.clone(), agent.state.or(Some(AgentState::Registered)));
+                (agent.registration, agent.state) =
+                    (it.clone(), agent.state.or(Some(AgentState::Registered)));
             }
-            Action::ChangeAgentState(it) => self.agents.entry(it.agent_id.clone()).or_default().state = Some(it.state()),
-            Action::RevokeAgent(it) => self.agents.entry(it.agent_id.clone()).or_default().state = Some(AgentState::Decommissioned),
-            Action::DeclarePurpose(it) => self.purposes.entry(it.purpose_id.clone()).or_default().push((entry.index.0, it.clone())),
+            Action::ChangeAgentState(it) => {
+                self.agents.entry(it.agent_id.clone()).or_default().state = Some(it.state())
+            }
+            Action::RevokeAgent(it) => {
+                self.agents.entry(it.agent_id.clone()).or_default().state =
+                    Some(AgentState::Decommissioned)
+            }
+            Action::DeclarePurpose(it) => self
+                .purposes
+                .entry(it.purpose_id.clone())
+                .or_default()
+                .push((entry.index.0, it.clone())),
             _ => (),
         }
     }
 
     /// Adds a sign-off. The last one whose period holds the audited one counts.
-    pub(super) fn add_review(&mut self, entry: &LogEntry, review: v1::SignOffReview, query: &v1::TenantQuery) {
+    pub(super) fn add_review(
+        &mut self,
+        entry: &LogEntry,
+        review: v1::SignOffReview,
+        query: &v1::TenantQuery,
+    ) {
         let begins_in_time = query.from_unix_ns == 0 || review.from_unix_ns <= query.from_unix_ns;
         if begins_in_time && review.to_unix_ns >= query.to_unix_ns.max(query.from_unix_ns + 1) {
             let signed = Signed::of(entry, &review.reason);
@@ -120,13 +139,25 @@ impl Agents {
         }
     }
 
-    pub(super) fn add_activity(&mut self, Activity { class, agent, purpose, tool }: Activity<'_>, tally: ActivityTally) {
+    pub(super) fn add_activity(
+        &mut self,
+        Activity {
+            class,
+            agent,
+            purpose,
+            tool,
+        }: Activity<'_>,
+        tally: ActivityTally,
+    ) {
         if agent.is_empty() && class == ActivityClass::Other {
             return;
         }
         let is_granted = self
             .declaration(purpose, tally.last_index)
-            .is_some_and(|it| it.allowed_tools.is_empty() || it.allowed_tools.iter().any(|granted| granted == tool));
+            .is_some_and(|it| {
+                it.allowed_tools.is_empty()
+                    || it.allowed_tools.iter().any(|granted| granted == tool)
+            });
         let agent = self.agents.entry(agent.to_owned()).or_default();
         agent.last.add(tally);
         if class == ActivityClass::Other {
@@ -148,25 +179,69 @@ impl Agents {
 
     /// Returns what a purpose granted when an entry was committed.
     fn declaration(&self, purpose: &str, index: u64) -> Option<&v1::DeclarePurpose> {
-        self.purposes.get(purpose)?.iter().rfind(|(declared, _)| *declared < index).map(|(_, declaration)| declaration)
+        self.purposes
+            .get(purpose)?
+            .iter()
+            .rfind(|(declared, _)| *declared < index)
+            .map(|(_, declaration)| declaration)
     }
 
     pub(super) fn tables(&self) -> AgentTables {
         // An agent that only a later sign-off names did not exist in the period.
-        let mut all: Vec<_> = self.agents.iter().filter(|(_, agent)| agent.state.is_some() || agent.last.events > 0).collect();
+        let mut all: Vec<_> = self
+            .agents
+            .iter()
+            .filter(|(_, agent)| agent.state.is_some() || agent.last.events > 0)
+            .collect();
         all.sort_by_key(|(_, agent)| {
-            (agent.state.is_some(), agent.state == Some(AgentState::Decommissioned), std::cmp::Reverse(agent.total()))
+            (
+                agent.state.is_some(),
+                agent.state == Some(AgentState::Decommissioned),
+                std::cmp::Reverse(agent.total()),
+            )
         });
         let (mut agents, mut reviews, mut access) = (Vec::new(), Vec::new(), Vec::new());
         for (id, agent) in all {
             let name = if id.is_empty() { NO_AGENT } else { id };
-            agents.push(agent.row(name, if self.lacks_history { "unknown" } else { UNREGISTERED }));
+            agents.push(agent.row(
+                name,
+                if self.lacks_history {
+                    "unknown"
+                } else {
+                    UNREGISTERED
+                },
+            ));
             let rows = self.access_of(name, agent);
-            let tools = |finding: &str| joined(rows.iter().filter(|[_, _, found, ..]| found == finding).map(|[_, tool, ..]| tool));
-            if !id.is_empty() && (agent.state != Some(AgentState::Decommissioned) || agent.last.events > 0) {
-                let (review, Signed { index, unix_ns, by, reason }) = agent.review.clone().unwrap_or_default();
-                let decision = if index.is_some() { words(review.decision().label()) } else { NOT_SIGNED_OFF.to_owned() };
-                let used = agent.tools.values().filter(|usage| usage.ran.events > 0).count().to_string();
+            let tools = |finding: &str| {
+                joined(
+                    rows.iter()
+                        .filter(|[_, _, found, ..]| found == finding)
+                        .map(|[_, tool, ..]| tool),
+                )
+            };
+            if !id.is_empty()
+                && (agent.state != Some(AgentState::Decommissioned) || agent.last.events > 0)
+            {
+                let (
+                    review,
+                    Signed {
+                        index,
+                        unix_ns,
+                        by,
+                        reason,
+                    },
+                ) = agent.review.clone().unwrap_or_default();
+                let decision = if index.is_some() {
+                    words(review.decision().label())
+                } else {
+                    NOT_SIGNED_OFF.to_owned()
+                };
+                let used = agent
+                    .tools
+                    .values()
+                    .filter(|usage| usage.ran.events > 0)
+                    .count()
+                    .to_string();
                 let (from, to) = (time(review.from_unix_ns), time(review.to_unix_ns));
                 reviews.push([
                     id.clone(),
@@ -194,12 +269,26 @@ impl Agents {
     /// Compares the tools that an agent used with those of the purposes that it acted under.
     fn access_of(&self, name: &str, agent: &Agent) -> Vec<[String; ACCESS_COLUMNS.len()]> {
         let mut granted = BTreeMap::<&str, BTreeSet<&str>>::new();
-        for declaration in agent.purposes.iter().filter_map(|id| self.declaration(id, u64::MAX)) {
+        for declaration in agent
+            .purposes
+            .iter()
+            .filter_map(|id| self.declaration(id, u64::MAX))
+        {
             for tool in &declaration.allowed_tools {
-                granted.entry(tool).or_default().insert(&declaration.purpose_id);
+                granted
+                    .entry(tool)
+                    .or_default()
+                    .insert(&declaration.purpose_id);
             }
         }
-        let (unused, tools) = (ToolUse::default(), agent.tools.keys().map(String::as_str).chain(granted.keys().copied()));
+        let (unused, tools) = (
+            ToolUse::default(),
+            agent
+                .tools
+                .keys()
+                .map(String::as_str)
+                .chain(granted.keys().copied()),
+        );
         let row = |tool: &str| {
             let usage = agent.tools.get(tool).unwrap_or(&unused);
             let finding = match (usage.ran.events, granted.contains_key(tool)) {
@@ -208,19 +297,37 @@ impl Agents {
                 _ if usage.is_ungranted => NOT_GRANTED,
                 _ => "used and granted",
             };
-            let purposes: BTreeSet<_> =
-                usage.purposes.iter().map(String::as_str).chain(granted.get(tool).into_iter().flatten().copied()).collect();
+            let purposes: BTreeSet<_> = usage
+                .purposes
+                .iter()
+                .map(String::as_str)
+                .chain(granted.get(tool).into_iter().flatten().copied())
+                .collect();
             let tool = if tool.is_empty() { "(unnamed)" } else { tool };
             let (ran, blocked) = (usage.ran.events.to_string(), usage.blocked.to_string());
-            [name.to_owned(), tool.to_owned(), finding.to_owned(), joined(purposes), ran, blocked, time(usage.ran.last_unix_ns)]
+            [
+                name.to_owned(),
+                tool.to_owned(),
+                finding.to_owned(),
+                joined(purposes),
+                ran,
+                blocked,
+                time(usage.ran.last_unix_ns),
+            ]
         };
-        tools.collect::<BTreeSet<_>>().into_iter().map(row).collect()
+        tools
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(row)
+            .collect()
     }
 }
 
 impl Agent {
     fn total(&self) -> u64 {
-        self.actions.values().fold(0, |sum, actions| sum.saturating_add(*actions))
+        self.actions
+            .values()
+            .fold(0, |sum, actions| sum.saturating_add(*actions))
     }
 
     fn row(&self, id: &str, without_state: &str) -> [String; AGENT_COLUMNS.len()] {
@@ -228,7 +335,8 @@ impl Agent {
         [
             id.to_owned(),
             self.registration.name.clone(),
-            self.state.map_or_else(|| without_state.to_owned(), |state| words(state.label())),
+            self.state
+                .map_or_else(|| without_state.to_owned(), |state| words(state.label())),
             self.registration.business_owner.clone(),
             self.registration.technical_owner.clone(),
             joined(&self.purposes),

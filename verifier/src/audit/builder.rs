@@ -42,21 +42,40 @@ pub(crate) struct AuditBuilder {
 
 impl AuditBuilder {
     pub(crate) fn new(scope: v1::AuditScope, proof: RecordProof) -> Self {
-        let controls: Vec<_> = scope.controls.iter().filter_map(|id| Control::find(id)).collect();
+        let controls: Vec<_> = scope
+            .controls
+            .iter()
+            .filter_map(|id| Control::find(id))
+            .collect();
         // Without an earlier log, what seems absent is unknown.
-        let lacks_history = proof.unproven_before.iter().chain(&proof.unproven).any(|stretch| matches!(stretch, Unproven::Log(_)));
+        let lacks_history = proof
+            .unproven_before
+            .iter()
+            .chain(&proof.unproven)
+            .any(|stretch| matches!(stretch, Unproven::Log(_)));
         Self {
             query: scope.query.clone().unwrap_or_default(),
             topics: if scope.pack {
                 Topic::of_pack().collect()
             } else {
-                controls.iter().flat_map(|control| control.topics.clone()).collect()
+                controls
+                    .iter()
+                    .flat_map(|control| control.topics.clone())
+                    .collect()
             },
             scope,
             controls,
             proof,
-            rules: if lacks_history { RuleHistory::unknown() } else { RuleHistory::default() },
-            agents: if lacks_history { Agents::without_history() } else { Agents::default() },
+            rules: if lacks_history {
+                RuleHistory::unknown()
+            } else {
+                RuleHistory::default()
+            },
+            agents: if lacks_history {
+                Agents::without_history()
+            } else {
+                Agents::default()
+            },
             approvals: Approvals::default(),
             calls: Calls::default(),
             responses: Responses::default(),
@@ -70,13 +89,21 @@ impl AuditBuilder {
         }
     }
 
-    /// Adds the next entry, and returns whether it is evidence for the file's topics. Other entries only support a proof or a table.
+    /// Adds the next entry, and returns whether it is evidence for the file's topics. Other entries
+    /// only support a proof or a table.
     pub(crate) fn add(&mut self, entry: &LogEntry, exact: &Bytes) -> bool {
-        let (EntryKinds { tenant, kinds }, placement) = (EntryKinds::of(entry, exact), self.proof.placement(entry, &self.query));
+        let (EntryKinds { tenant, kinds }, placement) = (
+            EntryKinds::of(entry, exact),
+            self.proof.placement(entry, &self.query),
+        );
         if let (Body::Genesis(genesis), None) = (&entry.body, &self.ledger) {
-            self.ledger = Some((proofline_proto::logs::split(&genesis.origin).0.to_owned(), self.proof.earliest(entry)));
+            self.ledger = Some((
+                proofline_proto::logs::split(&genesis.origin).0.to_owned(),
+                self.proof.earliest(entry),
+            ));
         }
-        self.has_own_entry |= tenant.as_ref() == Some(&self.query.tenant_id) && kinds != [EntryKind::Read];
+        self.has_own_entry |=
+            tenant.as_ref() == Some(&self.query.tenant_id) && kinds != [EntryKind::Read];
         self.has_collector |= entry.event.is_some() && placement != Placement::After;
         if self.scope.sample.is_some() {
             self.sessions.add(entry, exact, &self.proof.sample);
@@ -87,44 +114,75 @@ impl AuditBuilder {
         }
         for kind in &kinds {
             match (kind, placement) {
-                (EntryKind::Change, Placement::Before | Placement::Within) => self.add_change(entry, tenant.as_deref(), placement),
-                (EntryKind::Incident, Placement::Before | Placement::Within) => self.responses.add_incident(entry, placement),
+                (EntryKind::Change, Placement::Before | Placement::Within) => {
+                    self.add_change(entry, tenant.as_deref(), placement)
+                }
+                (EntryKind::Incident, Placement::Before | Placement::Within) => {
+                    self.responses.add_incident(entry, placement)
+                }
                 (EntryKind::Review, _) => {
                     if let Some(Action::SignOffReview(review)) = action_of(entry) {
                         self.agents.add_review(entry, review, &self.query);
                     }
                 }
-                (EntryKind::Finding, Placement::Within) if self.topics.contains(&Topic::Findings) => self.calls.add_findings(entry),
-                (EntryKind::Refusal, Placement::Within) if self.topics.contains(&Topic::Refusals) => self.calls.add_refusal(entry),
+                (EntryKind::Finding, Placement::Within)
+                    if self.topics.contains(&Topic::Findings) =>
+                {
+                    self.calls.add_findings(entry)
+                }
+                (EntryKind::Refusal, Placement::Within)
+                    if self.topics.contains(&Topic::Refusals) =>
+                {
+                    self.calls.add_refusal(entry)
+                }
                 (EntryKind::Approval, Placement::Within) => self.approvals.add(entry),
-                (EntryKind::Containment, Placement::Within) => self.responses.add_containment(entry),
+                (EntryKind::Containment, Placement::Within) => {
+                    self.responses.add_containment(entry)
+                }
                 _ => (),
             }
         }
-        let is_evidence = placement == Placement::Within && self.topics.iter().any(|topic| self.is_about(*topic, entry, &kinds));
+        let is_evidence = placement == Placement::Within
+            && self
+                .topics
+                .iter()
+                .any(|topic| self.is_about(*topic, entry, &kinds));
         self.evidence.extend(is_evidence.then_some(entry.index));
         is_evidence
     }
 
     fn is_about(&self, topic: Topic, entry: &LogEntry, kinds: &[EntryKind]) -> bool {
         match topic {
-            Topic::Events => kinds.iter().any(|kind| *kind != EntryKind::Read && self.query.kinds.contains(&i32::from(*kind))),
-            Topic::Findings => rule_findings(entry).any(|finding| self.shows_rule(&finding.rule_id)),
+            Topic::Events => kinds.iter().any(|kind| {
+                *kind != EntryKind::Read && self.query.kinds.contains(&i32::from(*kind))
+            }),
+            Topic::Findings => {
+                rule_findings(entry).any(|finding| self.shows_rule(&finding.rule_id))
+            }
             _ => topic.kind().is_some_and(|kind| kinds.contains(&kind)),
         }
     }
 
     /// A control's table leaves out only the rules that are known to be about something else.
     fn shows_rule(&self, id: &str) -> bool {
-        self.scope.pack || self.controls.iter().any(|control| self.rules.is_for(control, id)) || self.rules.is_unclassified(id)
+        self.scope.pack
+            || self
+                .controls
+                .iter()
+                .any(|control| self.rules.is_for(control, id))
+            || self.rules.is_unclassified(id)
     }
 
     fn add_change(&mut self, entry: &LogEntry, tenant: Option<&str>, placement: Placement) {
-        let Some(action) = action_of(entry) else { return };
+        let Some(action) = action_of(entry) else {
+            return;
+        };
         self.has_collector |= matches!(action, Action::RegisterCollector(_));
         self.agents.add_change(entry, &action);
         let rule_changes = match &action {
-            Action::ActivateRules(activation) => Some(self.rules.activate(entry, placement, activation)),
+            Action::ActivateRules(activation) => {
+                Some(self.rules.activate(entry, placement, activation))
+            }
             Action::StageRules(part) => return self.rules.stage(entry, part.clone()),
             _ => None,
         };
@@ -133,18 +191,29 @@ impl AuditBuilder {
         }
     }
 
-    /// `exported_unix_ns` is the exporter's claim. It decides only whether a record that stops early is open or cut short.
+    /// `exported_unix_ns` is the exporter's claim. It decides only whether a record that stops
+    /// early is open or cut short.
     pub(crate) fn finish(mut self, exported_unix_ns: u64, payloads: PayloadReader<'_>) -> Audit {
         self.rules.begin_period();
         for (name, tally) in &self.proof.activity {
-            Activity::parse(name).into_iter().for_each(|activity| self.agents.add_activity(activity, *tally));
+            Activity::parse(name)
+                .into_iter()
+                .for_each(|activity| self.agents.add_activity(activity, *tally));
         }
         for segment in &mut self.proof.segments {
-            segment.entries = self.evidence.iter().filter(|index| (segment.from..segment.to).contains(*index)).count() as u64;
+            segment.entries = self
+                .evidence
+                .iter()
+                .filter(|index| (segment.from..segment.to).contains(*index))
+                .count() as u64;
         }
         let (ledger, founded_unix_ns) = self.ledger.take().unwrap_or_default();
         let (refusals, mut findings) = std::mem::take(&mut self.calls).tables();
-        let mut shown = findings.rows().map(|row| self.shows_rule(row.get("rule"))).collect::<Vec<_>>().into_iter();
+        let mut shown = findings
+            .rows()
+            .map(|row| self.shows_rule(row.get("rule")))
+            .collect::<Vec<_>>()
+            .into_iter();
         findings.rows.retain(|_| shown.next().unwrap_or(true));
         let (agents, (containments, incidents)) = (self.agents.tables(), self.responses.tables());
         let (sample, chains) = self.sessions.table(&self.proof.sample, payloads);
@@ -158,11 +227,17 @@ impl AuditBuilder {
             containments,
             incidents,
             changes: self.changes.table(),
-            gaps: self.gaps.table(&self.proof, &self.rules, &self.query, founded_unix_ns),
+            gaps: self
+                .gaps
+                .table(&self.proof, &self.rules, &self.query, founded_unix_ns),
             sample,
         };
         Audit {
-            with_content: if self.scope.pack { chains } else { self.evidence.clone() },
+            with_content: if self.scope.pack {
+                chains
+            } else {
+                self.evidence.clone()
+            },
             evidence_entries: self.evidence.len() as u64,
             scope: self.scope,
             query: self.query,

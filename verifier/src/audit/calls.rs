@@ -1,4 +1,5 @@
-//! The tables of denied and held calls, and of findings. A call that several sources report has one row.
+//! The tables of denied and held calls, and of findings. A call that several sources report has one
+//! row.
 
 use std::collections::BTreeSet;
 
@@ -50,16 +51,49 @@ pub(super) struct Calls {
 impl Calls {
     pub(super) fn add_refusal(&mut self, entry: &LogEntry) {
         if self.refused.insert(first_report(entry)) {
-            let Call { index, committed, observed, agent, person, session, action } = Call::of(entry);
-            self.refusals.push([index, committed, observed, agent, person, session, action, verdict(entry), deciding_rules(entry)]);
+            let Call {
+                index,
+                committed,
+                observed,
+                agent,
+                person,
+                session,
+                action,
+            } = Call::of(entry);
+            self.refusals.push([
+                index,
+                committed,
+                observed,
+                agent,
+                person,
+                session,
+                action,
+                verdict(entry),
+                deciding_rules(entry),
+            ]);
         }
     }
 
     pub(super) fn add_findings(&mut self, entry: &LogEntry) {
         for finding in rule_findings(entry) {
-            if self.found.insert((first_report(entry), finding.rule_id.clone())) {
-                let Call { index, committed, observed, agent, person, session, action } = Call::of(entry);
-                let (rule, severity, kind) = (finding.rule_id.clone(), words(finding.severity().label()), words(finding.kind().label()));
+            if self
+                .found
+                .insert((first_report(entry), finding.rule_id.clone()))
+            {
+                let Call {
+                    index,
+                    committed,
+                    observed,
+                    agent,
+                    person,
+                    session,
+                    action,
+                } = Call::of(entry);
+                let (rule, severity, kind) = (
+                    finding.rule_id.clone(),
+                    words(finding.severity().label()),
+                    words(finding.kind().label()),
+                );
                 let containment = optional(Some(finding.containment_id).filter(|id| *id != 0));
                 self.findings.push([
                     index,
@@ -81,7 +115,12 @@ impl Calls {
 
     pub(super) fn tables(self) -> (Table, Table) {
         (
-            Table::new("refusals", "Denied and held calls", &REFUSAL_COLUMNS, self.refusals),
+            Table::new(
+                "refusals",
+                "Denied and held calls",
+                &REFUSAL_COLUMNS,
+                self.refusals,
+            ),
             Table::new("findings", "Findings", &FINDING_COLUMNS, self.findings),
         )
     }
@@ -92,23 +131,37 @@ fn first_report(entry: &LogEntry) -> u64 {
 }
 
 pub(super) fn rule_findings(entry: &LogEntry) -> impl Iterator<Item = &v1::Finding> {
-    entry.decision.iter().flat_map(|decision| &decision.findings).filter(|finding| finding.kind() != FindingKind::BuiltIn)
+    entry
+        .decision
+        .iter()
+        .flat_map(|decision| &decision.findings)
+        .filter(|finding| finding.kind() != FindingKind::BuiltIn)
 }
 
 /// Names the rules that matched, and the built-in checks that deny.
 pub(super) fn deciding_rules(entry: &LogEntry) -> String {
-    let findings = entry.decision.iter().flat_map(|decision| &decision.findings);
+    let findings = entry
+        .decision
+        .iter()
+        .flat_map(|decision| &decision.findings);
     let decides = |finding: &&v1::Finding| match finding.kind() {
         FindingKind::BuiltIn => finding.severity() == v1::Severity::Critical,
         FindingKind::ObserveOnly => false,
-        FindingKind::Unspecified | FindingKind::Match | FindingKind::RuleError | FindingKind::Approved => true,
+        FindingKind::Unspecified
+        | FindingKind::Match
+        | FindingKind::RuleError
+        | FindingKind::Approved => true,
     };
     joined(findings.filter(decides).map(|finding| &finding.rule_id))
 }
 
 /// Names the verdict. One on a call that had already run stopped nothing, and says so.
 pub(super) fn verdict(entry: &LogEntry) -> String {
-    let verdict = match entry.decision.as_ref().map_or(Verdict::Unspecified, v1::Decision::verdict) {
+    let verdict = match entry
+        .decision
+        .as_ref()
+        .map_or(Verdict::Unspecified, v1::Decision::verdict)
+    {
         Verdict::Unspecified => return "history".to_owned(),
         Verdict::Allow => "allowed",
         Verdict::Deny => DENIED,
@@ -116,5 +169,9 @@ pub(super) fn verdict(entry: &LogEntry) -> String {
         Verdict::StepUp => "needs sign-in",
     };
     let is_late = entry.same_call_as().is_none() && entry.event.as_ref().is_some_and(is_unasked);
-    if is_late { format!("{verdict}, after it ran") } else { verdict.to_owned() }
+    if is_late {
+        format!("{verdict}, after it ran")
+    } else {
+        verdict.to_owned()
+    }
 }

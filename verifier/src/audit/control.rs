@@ -1,9 +1,10 @@
-//! The controls, frameworks and shipped rules as layout 1 knows them. Later rules are known by the annotations in the file.
+//! The controls, frameworks and shipped rules as layout 1 knows them. Later rules are known by the
+//! annotations in the file.
 
 use proofline_proto::v1::EntryKind;
 
-/// Columns: id, source, description of the evidence, the relevant rules by `@asi` code or id (`*` all, `-` every entry, `none`), the
-/// [`Topic`]s, and the framework.
+/// Columns: id, source, description of the evidence, the relevant rules by `@asi` code or id (`*`
+/// all, `-` every entry, `none`), the [`Topic`]s, and the framework.
 const CONTROLS: &str = include_str!("control/table.tsv");
 /// Columns: id, name, and what the mapping leaves out.
 const FRAMEWORKS: &str = include_str!("control/frameworks.tsv");
@@ -59,15 +60,28 @@ pub(super) enum Topic {
 impl Control {
     /// Finds a control by its id, ignoring case.
     pub(super) fn find(id: &str) -> Option<Self> {
-        CONTROLS.lines().filter_map(Self::parse).find(|control| control.id.eq_ignore_ascii_case(id))
+        CONTROLS
+            .lines()
+            .filter_map(Self::parse)
+            .find(|control| control.id.eq_ignore_ascii_case(id))
     }
 
-    /// Returns whether a rule's findings are evidence for the control. `codes` are those in the rule's own text.
+    /// Returns whether a rule's findings are evidence for the control. `codes` are those in the
+    /// rule's own text.
     pub(super) fn takes(&self, rule_id: &str, codes: &[String]) -> bool {
-        let ControlRules::Codes(wanted) = &self.rules else { return true };
+        let ControlRules::Codes(wanted) = &self.rules else {
+            return true;
+        };
 
-        let shipped = shipped_codes(rule_id).into_iter().flat_map(|codes| codes.split(','));
-        wanted.contains(&rule_id) || codes.iter().map(String::as_str).chain(shipped).any(|code| wanted.contains(&code))
+        let shipped = shipped_codes(rule_id)
+            .into_iter()
+            .flat_map(|codes| codes.split(','));
+        wanted.contains(&rule_id)
+            || codes
+                .iter()
+                .map(String::as_str)
+                .chain(shipped)
+                .any(|code| wanted.contains(&code))
     }
 
     fn parse(line: &'static str) -> Option<Self> {
@@ -79,7 +93,14 @@ impl Control {
             codes => ControlRules::Codes(codes.split(',').collect()),
         };
         let topics = topics.split(',').map(Topic::parse).collect::<Option<_>>()?;
-        Some(Self { id, source, shows, rules, topics, framework })
+        Some(Self {
+            id,
+            source,
+            shows,
+            rules,
+            topics,
+            framework,
+        })
     }
 }
 
@@ -99,10 +120,14 @@ impl Topic {
 
     /// Returns the topics of an audit pack, which counts the events instead of holding each.
     pub(super) fn of_pack() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().map(|(_, topic)| topic).filter(|topic| *topic != Self::Events)
+        Self::ALL
+            .into_iter()
+            .map(|(_, topic)| topic)
+            .filter(|topic| *topic != Self::Events)
     }
 
-    /// Returns the kind of its entries. Agents come from the counts of the activity, and from changes.
+    /// Returns the kind of its entries. Agents come from the counts of the activity, and from
+    /// changes.
     pub(super) fn kind(self) -> Option<EntryKind> {
         Some(match self {
             Self::Agents => return None,
@@ -119,13 +144,19 @@ impl Topic {
     }
 
     fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|(known, _)| *known == name).map(|(_, topic)| topic)
+        Self::ALL
+            .into_iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, topic)| topic)
     }
 }
 
 /// Returns every framework, in the order of the report.
 pub(super) fn frameworks() -> impl Iterator<Item = Framework> {
-    FRAMEWORKS.lines().filter_map(columns).map(|[id, name, limit]| Framework { id, name, limit })
+    FRAMEWORKS
+        .lines()
+        .filter_map(columns)
+        .map(|[id, name, limit]| Framework { id, name, limit })
 }
 
 /// Returns the codes of a shipped rule, separated by commas.
@@ -139,7 +170,11 @@ pub(super) fn shipped_description(rule_id: &str) -> Option<&'static str> {
 }
 
 fn lookup(table: &'static str, rule_id: &str) -> Option<&'static str> {
-    table.lines().filter_map(columns).find(|[id, _]| *id == rule_id).map(|[_, value]| value)
+    table
+        .lines()
+        .filter_map(columns)
+        .find(|[id, _]| *id == rule_id)
+        .map(|[_, value]| value)
 }
 
 fn columns<const N: usize>(line: &'static str) -> Option<[&'static str; N]> {

@@ -1,4 +1,5 @@
-//! The report of an audit: a summary, a section for each control, and the tables. It is one printable page without scripts.
+//! The report of an audit: a summary, a section for each control, and the tables. It is one
+//! printable page without scripts.
 
 mod controls;
 mod overview;
@@ -29,8 +30,15 @@ impl Audit {
     pub fn members(&self) -> impl Iterator<Item = (String, String)> {
         let note = "<p class=\"audit origin\">Anybody can edit this page. To check it and its tables, give the original zip file to \
             <code>proofline-verify</code> or to the page <code>proofline-verify.html</code>.</p>\n";
-        let report = std::iter::once_with(move || (REPORT_NAME.to_owned(), page(&self.title(), &format!("{note}{}", self.article()))));
-        self.all_tables().map(|table| (table.path(), table.csv())).chain(report)
+        let report = std::iter::once_with(move || {
+            (
+                REPORT_NAME.to_owned(),
+                page(&self.title(), &format!("{note}{}", self.article())),
+            )
+        });
+        self.all_tables()
+            .map(|table| (table.path(), table.csv()))
+            .chain(report)
     }
 
     /// Renders the report, without the page around it.
@@ -41,9 +49,24 @@ impl Audit {
             safe(&self.ledger),
             self.period()
         );
-        let summary = if self.scope.pack { overview::summary(self) } else { overview::tiles(self) };
-        let sections = [head, self.status(), summary, controls::sections(self), tables::sections(self), LIMITS.to_owned()];
-        format!("<div class=\"audit {}\">{}</div>\n", if self.scope.pack { "pack" } else { "single" }, sections.concat())
+        let summary = if self.scope.pack {
+            overview::summary(self)
+        } else {
+            overview::tiles(self)
+        };
+        let sections = [
+            head,
+            self.status(),
+            summary,
+            controls::sections(self),
+            tables::sections(self),
+            LIMITS.to_owned(),
+        ];
+        format!(
+            "<div class=\"audit {}\">{}</div>\n",
+            if self.scope.pack { "pack" } else { "single" },
+            sections.concat()
+        )
     }
 
     /// Says how far the evidence is proven complete.
@@ -51,9 +74,15 @@ impl Audit {
         let (unproven, open) = (self.unproven(), self.open_through());
         let through = time(self.proof.covered_unix_ns);
         let mut lines = match (unproven.is_empty(), open) {
-            (true, None) if self.proof.reaches_end => vec!["No entry of the period is missing from these tables".to_owned()],
-            (true, None) => vec![format!("No entry through {through} is missing from these tables")],
-            (_, Some(_)) => vec![format!("The period had not ended. It is covered through {through}")],
+            (true, None) if self.proof.reaches_end => {
+                vec!["No entry of the period is missing from these tables".to_owned()]
+            }
+            (true, None) => vec![format!(
+                "No entry through {through} is missing from these tables"
+            )],
+            (_, Some(_)) => vec![format!(
+                "The period had not ended. It is covered through {through}"
+            )],
             (false, None) => Vec::new(),
         };
         let (tone, label) = match (unproven.is_empty(), open) {
@@ -62,8 +91,14 @@ impl Audit {
             (false, _) => ("open", "Not proven complete"),
         };
         lines.extend(unproven.into_iter().chain(self.caveats()));
-        let lines: String = lines.iter().map(|line| format!("<p>{}</p>", whole(&sentence(line)))).collect();
-        format!("<div class=\"status\">{}<div>{lines}</div></div>", badge(tone, label))
+        let lines: String = lines
+            .iter()
+            .map(|line| format!("<p>{}</p>", whole(&sentence(line))))
+            .collect();
+        format!(
+            "<div class=\"status\">{}<div>{lines}</div></div>",
+            badge(tone, label)
+        )
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proofline_proto::v1::{self, ContainmentChange, IncidentStage, command::Action, entry_core::Body};
+use proofline_proto::v1::{
+    self, ContainmentChange, IncidentStage, command::Action, entry_core::Body,
+};
 
 use super::describe::words;
 use super::table::{Column, Signed, Style, Table, joined, optional, target, time};
@@ -78,26 +80,46 @@ impl Responses {
     /// Adds an entry of the kind CONTAINMENT.
     pub(super) fn add_containment(&mut self, entry: &LogEntry) {
         match (&entry.body, action_of(entry)) {
-            (_, Some(Action::Contain(v1::Contain { reason, .. }) | Action::Release(v1::Release { reason, .. }))) => {
-                self.commands.insert(entry.index.0, Signed::of(entry, &reason));
+            (
+                _,
+                Some(
+                    Action::Contain(v1::Contain { reason, .. })
+                    | Action::Release(v1::Release { reason, .. }),
+                ),
+            ) => {
+                self.commands
+                    .insert(entry.index.0, Signed::of(entry, &reason));
             }
             (Body::Containment(change), _) => {
                 let command = self.commands.get(&change.cause_index).cloned();
                 let row = self
                     .containments
                     .entry(change.containment_id)
-                    .or_insert_with(|| Containment { change: change.clone(), ..Default::default() });
-                let new: Vec<_> = change.targets.iter().map(target).filter(|name| !row.targets.contains(name)).collect();
+                    .or_insert_with(|| Containment {
+                        change: change.clone(),
+                        ..Default::default()
+                    });
+                let new: Vec<_> = change
+                    .targets
+                    .iter()
+                    .map(target)
+                    .filter(|name| !row.targets.contains(name))
+                    .collect();
                 row.targets.extend(new);
                 match change.change() {
                     ContainmentChange::Began if row.began.is_none() => {
-                        (row.began, row.order) = (Some((entry.index.0, entry.committed_unix_ns)), command)
+                        (row.began, row.order) =
+                            (Some((entry.index.0, entry.committed_unix_ns)), command)
                     }
                     ContainmentChange::Released => {
-                        row.release =
-                            command.unwrap_or_else(|| Signed { index: Some(change.cause_index), ..Signed::of(entry, &change.reason) });
+                        row.release = command.unwrap_or_else(|| Signed {
+                            index: Some(change.cause_index),
+                            ..Signed::of(entry, &change.reason)
+                        });
                     }
-                    ContainmentChange::Began | ContainmentChange::Extended | ContainmentChange::Unspecified => (),
+                    ContainmentChange::Began
+                    | ContainmentChange::Extended
+                    | ContainmentChange::Unspecified => (),
                 }
             }
             _ => (),
@@ -108,9 +130,13 @@ impl Responses {
     pub(super) fn add_incident(&mut self, entry: &LogEntry, placement: Placement) {
         match action_of(entry) {
             Some(Action::OpenIncident(opening)) => {
-                let incident = self.incidents.entry(opening.incident_id.clone()).or_default();
+                let incident = self
+                    .incidents
+                    .entry(opening.incident_id.clone())
+                    .or_default();
                 incident.containments.extend(&opening.containment_ids);
-                (incident.opening, incident.opened, incident.stage) = (opening, Signed::of(entry, ""), IncidentStage::Opened);
+                (incident.opening, incident.opened, incident.stage) =
+                    (opening, Signed::of(entry, ""), IncidentStage::Opened);
             }
             Some(Action::AdvanceIncident(step)) => {
                 let incident = self.incidents.entry(step.incident_id.clone()).or_default();
@@ -119,7 +145,8 @@ impl Responses {
                 if step.stage() == IncidentStage::Contained {
                     incident.contained_unix_ns = entry.committed_unix_ns;
                 } else if step.stage() == IncidentStage::Closed {
-                    (incident.closed, incident.was_closed_before) = (Signed::of(entry, ""), placement == Placement::Before);
+                    (incident.closed, incident.was_closed_before) =
+                        (Signed::of(entry, ""), placement == Placement::Before);
                 }
             }
             _ => (),
@@ -133,19 +160,46 @@ impl Responses {
             }
         }
         let containments = self.containments.iter().map(|(id, row)| {
-            let incidents = self.incidents.iter().filter(|(_, incident)| incident.containments.contains(id)).map(|(name, _)| name);
-            let incidents: BTreeSet<_> = incidents.chain(Some(&row.change.incident_id).filter(|name| !name.is_empty())).collect();
+            let incidents = self
+                .incidents
+                .iter()
+                .filter(|(_, incident)| incident.containments.contains(id))
+                .map(|(name, _)| name);
+            let incidents: BTreeSet<_> = incidents
+                .chain(Some(&row.change.incident_id).filter(|name| !name.is_empty()))
+                .collect();
             let (ordered_by, reason, cause) = match (&row.order, row.began) {
                 (Some(order), _) => (order.by.clone(), order.reason.clone(), order.index),
-                (None, Some(_)) if row.change.reason.starts_with("rule ") => {
-                    (BY_RULE.to_owned(), row.change.reason.clone(), Some(row.change.cause_index))
-                }
-                (None, Some(_)) => (String::new(), row.change.reason.clone(), Some(row.change.cause_index)),
+                (None, Some(_)) if row.change.reason.starts_with("rule ") => (
+                    BY_RULE.to_owned(),
+                    row.change.reason.clone(),
+                    Some(row.change.cause_index),
+                ),
+                (None, Some(_)) => (
+                    String::new(),
+                    row.change.reason.clone(),
+                    Some(row.change.cause_index),
+                ),
                 (None, None) => (String::new(), "began before the period".to_owned(), None),
             };
-            let (began, began_index) = (time(row.began.map_or(0, |(_, unix_ns)| unix_ns)), optional(row.began.map(|(index, _)| index)));
-            let (action, targets, Signed { index, unix_ns, by, reason: why }) =
-                (words(row.change.action().label()), joined(&row.targets), row.release.clone());
+            let (began, began_index) = (
+                time(row.began.map_or(0, |(_, unix_ns)| unix_ns)),
+                optional(row.began.map(|(index, _)| index)),
+            );
+            let (
+                action,
+                targets,
+                Signed {
+                    index,
+                    unix_ns,
+                    by,
+                    reason: why,
+                },
+            ) = (
+                words(row.change.action().label()),
+                joined(&row.targets),
+                row.release.clone(),
+            );
             [
                 id.to_string(),
                 began,
@@ -162,13 +216,28 @@ impl Responses {
                 optional(index),
             ]
         });
-        let containments = Table::new("containments", "Containments", &CONTAINMENT_COLUMNS, containments);
-        let mut incidents: Vec<_> = self.incidents.iter().filter(|(_, incident)| !incident.was_closed_before).collect();
+        let containments = Table::new(
+            "containments",
+            "Containments",
+            &CONTAINMENT_COLUMNS,
+            containments,
+        );
+        let mut incidents: Vec<_> = self
+            .incidents
+            .iter()
+            .filter(|(_, incident)| !incident.was_closed_before)
+            .collect();
         incidents.sort_by_key(|(_, incident)| incident.opened.index);
         let incidents = incidents.into_iter().map(|(id, row)| {
-            let first = row.containments.iter().filter_map(|id| self.containments.get(id)?.began).map(|(_, unix_ns)| unix_ns).min();
+            let first = row
+                .containments
+                .iter()
+                .filter_map(|id| self.containments.get(id)?.began)
+                .map(|(_, unix_ns)| unix_ns)
+                .min();
             let is_known = row.contained_unix_ns != 0 && row.opened.unix_ns != 0;
-            let seconds = is_known.then(|| row.contained_unix_ns.saturating_sub(row.opened.unix_ns) / 1_000_000_000);
+            let seconds = is_known
+                .then(|| row.contained_unix_ns.saturating_sub(row.opened.unix_ns) / 1_000_000_000);
             [
                 id.clone(),
                 row.opening.title.clone(),
@@ -180,7 +249,14 @@ impl Responses {
                 time(row.contained_unix_ns),
                 optional(seconds),
                 seconds.map_or_else(
-                    || if row.stage == IncidentStage::Opened { "not marked contained" } else { "unknown" }.to_owned(),
+                    || {
+                        if row.stage == IncidentStage::Opened {
+                            "not marked contained"
+                        } else {
+                            "unknown"
+                        }
+                        .to_owned()
+                    },
                     duration,
                 ),
                 words(row.stage.label()),
@@ -189,7 +265,10 @@ impl Responses {
                 row.closed.by.clone(),
             ]
         });
-        (containments, Table::new("incidents", "Incidents", &INCIDENT_COLUMNS, incidents))
+        (
+            containments,
+            Table::new("incidents", "Incidents", &INCIDENT_COLUMNS, incidents),
+        )
     }
 }
 

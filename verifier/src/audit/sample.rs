@@ -51,21 +51,38 @@ impl Sessions {
     pub(super) fn add(&mut self, entry: &LogEntry, exact: &Bytes, sample: &[(u64, EntryIndex)]) {
         let own = entry.session.as_ref().map(|place| place.session_id.clone());
         // An event without a session is a chain of its own.
-        let session = own.or_else(|| action_of(entry)?.session_id().map(str::to_owned)).unwrap_or_else(|| format!("\n{}", entry.index));
-        if sample.binary_search_by_key(&entry.index, |(_, index)| *index).is_ok() {
+        let session = own
+            .or_else(|| action_of(entry)?.session_id().map(str::to_owned))
+            .unwrap_or_else(|| format!("\n{}", entry.index));
+        if sample
+            .binary_search_by_key(&entry.index, |(_, index)| *index)
+            .is_ok()
+        {
             self.of_action.insert(entry.index, session.clone());
         }
         self.entries.entry(session).or_default().push(exact.clone());
     }
 
     fn parsed(&self, session: &str) -> Vec<LogEntry> {
-        self.entries.get(session).into_iter().flatten().filter_map(|exact| LogEntry::parse(exact).ok()).collect()
+        self.entries
+            .get(session)
+            .into_iter()
+            .flatten()
+            .filter_map(|exact| LogEntry::parse(exact).ok())
+            .collect()
     }
 
     /// Returns the table, and the entries of all chains.
-    pub(super) fn table(&self, sample: &[(u64, EntryIndex)], payloads: PayloadReader<'_>) -> (Table, Vec<EntryIndex>) {
+    pub(super) fn table(
+        &self,
+        sample: &[(u64, EntryIndex)],
+        payloads: PayloadReader<'_>,
+    ) -> (Table, Vec<EntryIndex>) {
         let mut linked = Vec::new();
-        let rows: Vec<_> = sample.iter().filter_map(|(position, index)| self.row(*position, *index, payloads, &mut linked)).collect();
+        let rows: Vec<_> = sample
+            .iter()
+            .filter_map(|(position, index)| self.row(*position, *index, payloads, &mut linked))
+            .collect();
         (Table::new("sample", "Sample", &COLUMNS, rows), linked)
     }
 
@@ -79,24 +96,46 @@ impl Sessions {
         let mut entries = self.parsed(self.of_action.get(&index)?);
         let mut searched = 0;
         for _ in 0..ANCESTORS_MAX {
-            let is_prompt = |entry: &LogEntry| entry.index < index && matches!(body(entry), Some(Body::IntentDeclared(_)));
-            let mut sessions = entries.iter().skip(searched).filter_map(|entry| entry.event.as_ref()?.session.as_ref());
-            let parent = sessions.find(|session| !session.parent_session_id.is_empty()).map(|session| session.parent_session_id.clone());
-            let Some(parent) = parent.filter(|_| !entries.iter().any(is_prompt)) else { break };
+            let is_prompt = |entry: &LogEntry| {
+                entry.index < index && matches!(body(entry), Some(Body::IntentDeclared(_)))
+            };
+            let mut sessions = entries
+                .iter()
+                .skip(searched)
+                .filter_map(|entry| entry.event.as_ref()?.session.as_ref());
+            let parent = sessions
+                .find(|session| !session.parent_session_id.is_empty())
+                .map(|session| session.parent_session_id.clone());
+            let Some(parent) = parent.filter(|_| !entries.iter().any(is_prompt)) else {
+                break;
+            };
             searched = entries.len();
             entries.extend(self.parsed(&parent));
         }
 
         let action = entries.iter().find(|entry| entry.index == index)?;
-        let Chain { prompt, credential, outcome } = Chain::of(&entries, action);
+        let Chain {
+            prompt,
+            credential,
+            outcome,
+        } = Chain::of(&entries, action);
         linked.extend(prompt.as_ref().map(|link| link.entry.index));
         linked.push(index);
         linked.extend(outcome.as_ref().map(|link| link.entry.index));
 
         let link_index = |link: Option<&Link<'_>>| optional(link.map(|link| link.entry.index));
         let link_detail = |link: Option<&Link<'_>>| optional(link.map(|link| &link.detail));
-        let link_text = |link: Option<&Link<'_>>| optional(link.and_then(|link| excerpt(link.entry, payloads)));
-        let Call { index, committed, observed, agent, person, session, action: description } = Call::of(action);
+        let link_text =
+            |link: Option<&Link<'_>>| optional(link.and_then(|link| excerpt(link.entry, payloads)));
+        let Call {
+            index,
+            committed,
+            observed,
+            agent,
+            person,
+            session,
+            action: description,
+        } = Call::of(action);
         Some([
             position.to_string(),
             index,
@@ -123,21 +162,52 @@ impl Sessions {
 
 /// Says who decided on a call that asked for an approval, or used one.
 fn approval(entries: &[LogEntry], action: &LogEntry) -> Option<String> {
-    let digest_of = |entry: &LogEntry| entry.decision.as_ref().map(|decision| decision.action_digest.clone()).filter(|it| !it.is_empty());
+    let digest_of = |entry: &LogEntry| {
+        entry
+            .decision
+            .as_ref()
+            .map(|decision| decision.action_digest.clone())
+            .filter(|it| !it.is_empty())
+    };
     let is_used = rule_findings(action).any(|finding| finding.kind() == FindingKind::Approved);
     let is_request = |entry: &&LogEntry| match (body(entry), body(action)) {
         (Some(Body::ActionIntent(asked)), Some(Body::ActionIntent(ran))) => {
             let tools = [asked, ran].map(|intent| intent.tool.as_ref().map(|tool| &tool.name));
-            entry.index < action.index && asked.action_digest == ran.action_digest && tools.first() == tools.last()
+            entry.index < action.index
+                && asked.action_digest == ran.action_digest
+                && tools.first() == tools.last()
         }
         _ => false,
     };
-    let digest = if is_used { entries.iter().rev().filter(is_request).find_map(digest_of) } else { digest_of(action) }?;
-    let mut answers = entries.iter().filter(|entry| (entry.index < action.index) == is_used).filter_map(|entry| match action_of(entry)? {
-        Action::ResolveApproval(it) if it.action_digest == digest => Some((it.verdict(), Signed::of(entry, &it.reason))),
-        _ => None,
-    });
-    let (verdict, signed) = if is_used { answers.next_back() } else { answers.next() }?;
-    let decision = if verdict == Verdict::Allow { "approved" } else { "refused" };
-    Some(format!("{decision} by {} at {} (entry {}): {}", signed.by, time(signed.unix_ns), optional(signed.index), signed.reason))
+    let digest = if is_used {
+        entries.iter().rev().filter(is_request).find_map(digest_of)
+    } else {
+        digest_of(action)
+    }?;
+    let mut answers = entries
+        .iter()
+        .filter(|entry| (entry.index < action.index) == is_used)
+        .filter_map(|entry| match action_of(entry)? {
+            Action::ResolveApproval(it) if it.action_digest == digest => {
+                Some((it.verdict(), Signed::of(entry, &it.reason)))
+            }
+            _ => None,
+        });
+    let (verdict, signed) = if is_used {
+        answers.next_back()
+    } else {
+        answers.next()
+    }?;
+    let decision = if verdict == Verdict::Allow {
+        "approved"
+    } else {
+        "refused"
+    };
+    Some(format!(
+        "{decision} by {} at {} (entry {}): {}",
+        signed.by,
+        time(signed.unix_ns),
+        optional(signed.index),
+        signed.reason
+    ))
 }

@@ -45,7 +45,8 @@ impl<'a> Row<'a> {
     pub(super) fn get(self, column: &str) -> &'a str {
         let at = self.columns.iter().position(|(name, _)| *name == column);
         debug_assert!(at.is_some(), "there is no column {column}");
-        at.and_then(|at| self.cells.get(at)).map_or("", String::as_str)
+        at.and_then(|at| self.cells.get(at))
+            .map_or("", String::as_str)
     }
 
     pub(super) fn number(self, column: &str) -> Option<u64> {
@@ -60,11 +61,19 @@ impl Table {
         columns: &'static [Column; N],
         rows: impl IntoIterator<Item = [String; N]>,
     ) -> Self {
-        Self { name, title, columns, rows: rows.into_iter().map(Vec::from).collect() }
+        Self {
+            name,
+            title,
+            columns,
+            rows: rows.into_iter().map(Vec::from).collect(),
+        }
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_>> + Clone {
-        self.rows.iter().map(|cells| Row { columns: self.columns, cells })
+        self.rows.iter().map(|cells| Row {
+            columns: self.columns,
+            cells,
+        })
     }
 
     /// Counts the rows that have a value in a column.
@@ -82,14 +91,23 @@ impl Table {
 
     /// Returns UTF-8 with a byte order mark, without which spreadsheets guess another encoding.
     pub(super) fn csv(&self) -> String {
-        let heading = format!("\u{feff}{}", csv_record(self.columns.iter().map(|(name, _)| name)));
-        std::iter::once(heading).chain(self.rows.iter().map(csv_record)).collect()
+        let heading = format!(
+            "\u{feff}{}",
+            csv_record(self.columns.iter().map(|(name, _)| name))
+        );
+        std::iter::once(heading)
+            .chain(self.rows.iter().map(csv_record))
+            .collect()
     }
 }
 
 /// Formats a time to the second; 0 is no time.
 pub(super) fn time(unix_ns: u64) -> String {
-    if unix_ns == 0 { String::new() } else { rfc3339::of_seconds(unix_ns / SECOND_NS) }
+    if unix_ns == 0 {
+        String::new()
+    } else {
+        rfc3339::of_seconds(unix_ns / SECOND_NS)
+    }
 }
 
 pub(super) fn optional(value: Option<impl ToString>) -> String {
@@ -97,11 +115,23 @@ pub(super) fn optional(value: Option<impl ToString>) -> String {
 }
 
 pub(super) fn joined(values: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    values.into_iter().map(|value| value.as_ref().to_owned()).collect::<Vec<_>>().join(", ")
+    values
+        .into_iter()
+        .map(|value| value.as_ref().to_owned())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 pub(super) fn target(target: &v1::Target) -> String {
-    format!("{} {}", words(target.kind().label()), if target.id.is_empty() { &target.tenant_id } else { &target.id })
+    format!(
+        "{} {}",
+        words(target.kind().label()),
+        if target.id.is_empty() {
+            &target.tenant_id
+        } else {
+            &target.id
+        }
+    )
 }
 
 /// Who signed a command, when, and why.
@@ -115,9 +145,16 @@ pub(super) struct Signed {
 
 impl Signed {
     pub(super) fn of(entry: &LogEntry, reason: &str) -> Self {
-        let signatures = signed_command(entry).into_iter().flat_map(|command| &command.signatures);
+        let signatures = signed_command(entry)
+            .into_iter()
+            .flat_map(|command| &command.signatures);
         let by = joined(signatures.map(|signature| &signature.operator_id));
-        Self { index: Some(entry.index.0), unix_ns: entry.committed_unix_ns, by, reason: reason.to_owned() }
+        Self {
+            index: Some(entry.index.0),
+            unix_ns: entry.committed_unix_ns,
+            by,
+            reason: reason.to_owned(),
+        }
     }
 }
 
@@ -135,11 +172,19 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn of(entry: &LogEntry) -> Self {
-        let initiator = entry.event.as_ref().and_then(|event| event.attribution.as_ref()?.initiator.as_ref());
+        let initiator = entry
+            .event
+            .as_ref()
+            .and_then(|event| event.attribution.as_ref()?.initiator.as_ref());
         Self {
             index: entry.index.to_string(),
             committed: time(entry.committed_unix_ns),
-            observed: time(entry.event.as_ref().map_or(0, |event| event.observed_unix_ns)),
+            observed: time(
+                entry
+                    .event
+                    .as_ref()
+                    .map_or(0, |event| event.observed_unix_ns),
+            ),
             agent: entry.agent_id().to_owned(),
             person: optional(initiator.map(|person| &person.subject)),
             session: optional(entry.session.as_ref().map(|place| &place.session_id)),

@@ -20,7 +20,8 @@ use crate::hash::{LogHash, TreeHash};
 use crate::tree::{TreeError, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
-/// Verifies an answer page by page. It keeps a few integers per entry and one cursor into the current list.
+/// Verifies an answer page by page. It keeps a few integers per entry and one cursor into the
+/// current list.
 #[derive(Debug)]
 pub struct AnswerVerifier {
     checkpoint: VerifiedCheckpoint,
@@ -91,7 +92,8 @@ struct AnswerState {
     /// Window boundary entries, which a later page may list without repeating them.
     boundary_entries: BTreeMap<u64, AnswerEntry>,
     entries: u64,
-    /// The window ends at the query's end time, not merely at the end of the commitment or checkpoint.
+    /// The window ends at the query's end time, not merely at the end of the commitment or
+    /// checkpoint.
     shows_end: bool,
     /// Misdated entries outside the window may be of the query's time.
     omits_misdated: bool,
@@ -101,13 +103,23 @@ impl AnswerVerifier {
     /// Creates a verifier from a trusted checkpoint and its signed note.
     #[must_use]
     pub fn new(checkpoint: VerifiedCheckpoint, note: &[u8]) -> Self {
-        Self { checkpoint, note: note.to_vec(), expected_query: None, pages: 0, has_ended: false, answer: None }
+        Self {
+            checkpoint,
+            note: note.to_vec(),
+            expected_query: None,
+            pages: 0,
+            has_ended: false,
+            answer: None,
+        }
     }
 
     /// Requires the answer to match this query.
     #[must_use]
     pub fn asking(self, question: v1::LineageQuestion) -> Self {
-        Self { expected_query: Some(question), ..self }
+        Self {
+            expected_query: Some(question),
+            ..self
+        }
     }
 
     /// Returns the checkpoint that the answer is verified against.
@@ -127,7 +139,10 @@ impl AnswerVerifier {
     /// # Errors
     /// [`AnswerError`], which names the check.
     pub fn push(&mut self, page: &v1::LineagePage) -> Result<VerifiedPage, AnswerError> {
-        let verified = self.verify(page).map_err(|fault| AnswerError { page: self.pages, fault })?;
+        let verified = self.verify(page).map_err(|fault| AnswerError {
+            page: self.pages,
+            fault,
+        })?;
         self.pages += 1;
         self.has_ended = page.last;
         Ok(verified)
@@ -140,7 +155,13 @@ impl AnswerVerifier {
         let mut answer = self.answer?;
         let extent = answer.extent(has_ended);
         let commitment = answer.commitment.map(|it| (it.index, it.size));
-        Some(AnswerSummary { question: answer.question, commitment, pages: self.pages, entries: answer.entries, extent })
+        Some(AnswerSummary {
+            question: answer.question,
+            commitment,
+            pages: self.pages,
+            entries: answer.entries,
+            extent,
+        })
     }
 
     fn verify(&mut self, page: &v1::LineagePage) -> Result<VerifiedPage, AnswerFault> {
@@ -152,13 +173,23 @@ impl AnswerVerifier {
         };
         let shown = verify_included_entries(page, &self.checkpoint)?;
         answer.check_commitment(page, &shown, &self.checkpoint, self.expected_query.as_ref())?;
-        let bounds: BTreeSet<EntryIndex> =
-            if is_first { window::bounds(&answer.question, self.checkpoint.size.0).into_iter().collect() } else { BTreeSet::new() };
+        let bounds: BTreeSet<EntryIndex> = if is_first {
+            window::bounds(&answer.question, self.checkpoint.size.0)
+                .into_iter()
+                .collect()
+        } else {
+            BTreeSet::new()
+        };
         if is_first {
-            let most = limit(answer.commitment.as_ref(), &answer.question, self.checkpoint.size);
+            let most = limit(
+                answer.commitment.as_ref(),
+                &answer.question,
+                self.checkpoint.size,
+            );
             window::verify(&answer.question, self.checkpoint.size.0, most, &shown)?;
             answer.shows_end = window::shows_end(&answer.question, most, &shown);
-            answer.omits_misdated = window::omits_misdated(&answer.question, &self.checkpoint, &shown);
+            answer.omits_misdated =
+                window::omits_misdated(&answer.question, &self.checkpoint, &shown);
         }
         let listed = answer.take(page, &shown, &bounds)?;
         answer.check_nothing_else(&shown, &listed, &bounds)?;
@@ -179,8 +210,12 @@ impl AnswerVerifier {
             return Err(AnswerFault::OtherAnswer("checkpoint"));
         }
         match &self.answer {
-            Some(answer) if page.question.as_ref() != Some(&answer.message) => Err(AnswerFault::OtherAnswer("question")),
-            Some(answer) if page.commitment_index != answer.commitment_index => Err(AnswerFault::OtherAnswer("commitment")),
+            Some(answer) if page.question.as_ref() != Some(&answer.message) => {
+                Err(AnswerFault::OtherAnswer("question"))
+            }
+            Some(answer) if page.commitment_index != answer.commitment_index => {
+                Err(AnswerFault::OtherAnswer("commitment"))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -205,7 +240,8 @@ impl AnswerState {
         })
     }
 
-    /// Checks a page's commitment and the range that it covers. Without a commitment, nothing would bind the entries to the query.
+    /// Checks a page's commitment and the range that it covers. Without a commitment, nothing would
+    /// bind the entries to the query.
     fn check_commitment(
         &mut self,
         page: &v1::LineagePage,
@@ -213,9 +249,16 @@ impl AnswerState {
         checkpoint: &VerifiedCheckpoint,
         request: Option<&v1::LineageQuestion>,
     ) -> Result<(), AnswerFault> {
-        let map_of_loss = checkpoint.end.filter(|end| end.size() == checkpoint.size).and_then(|end| end.map_root);
+        let map_of_loss = checkpoint
+            .end
+            .filter(|end| end.size() == checkpoint.size)
+            .and_then(|end| end.map_root);
         if let Some(map_root) = map_of_loss.filter(|_| self.commitment_index == checkpoint.size.0) {
-            self.commitment = Some(Commitment { index: EntryIndex(self.commitment_index), size: checkpoint.size, map_root });
+            self.commitment = Some(Commitment {
+                index: EntryIndex(self.commitment_index),
+                size: checkpoint.size,
+                map_root,
+            });
         } else if self.commitment_index != 0 {
             let entry = included.get(&self.commitment_index).map(|it| &it.entry);
             self.commitment = Some(Commitment::read(EntryIndex(self.commitment_index), entry)?);
@@ -224,12 +267,18 @@ impl AnswerState {
         }
         let most = limit(self.commitment.as_ref(), &self.question, checkpoint.size);
         if self.question.to.0 > most {
-            return Err(CommitmentError::Window { to: self.question.to, limit: most }.into());
+            return Err(CommitmentError::Window {
+                to: self.question.to,
+                limit: most,
+            }
+            .into());
         }
         if self.question.from.0 < logs::start(checkpoint.size.0) {
             return Err(AnswerFault::LogMissing(logs::log_of(self.question.from.0)));
         }
-        request.map_or(Ok(()), |request| Ok(self.question.check_matches_request(request, most)?))
+        request.map_or(Ok(()), |request| {
+            Ok(self.question.check_matches_request(request, most)?)
+        })
     }
 
     /// Adds a page's entries to the answer and returns those that the page lists.
@@ -254,7 +303,9 @@ impl AnswerState {
     ) -> Result<BTreeSet<EntryIndex>, AnswerFault> {
         if let Some(range) = page.ranges.first() {
             let key = range.key.as_ref().and_then(EntryKey::parse);
-            return Err(key.map_or(AnswerFault::OtherAnswer("list"), |key| WalkError::StrayList(key).into()));
+            return Err(key.map_or(AnswerFault::OtherAnswer("list"), |key| {
+                WalkError::StrayList(key).into()
+            }));
         }
         let mut listed = BTreeSet::new();
         for index in self.in_window(included) {
@@ -262,7 +313,10 @@ impl AnswerState {
                 self.next.0 += 1;
                 listed.insert(index);
             } else if !bounds.contains(&index) {
-                return Err(PageEntryError::NotDense { expected: self.next }.into());
+                return Err(PageEntryError::NotDense {
+                    expected: self.next,
+                }
+                .into());
             }
         }
         // The window's last entry may have been on the first page, as a boundary.
@@ -271,7 +325,10 @@ impl AnswerState {
             self.next.0 += 1;
         }
         if page.last && self.next < self.question.to {
-            return Err(PageEntryError::NotDense { expected: self.next }.into());
+            return Err(PageEntryError::NotDense {
+                expected: self.next,
+            }
+            .into());
         }
         Ok(listed)
     }
@@ -283,7 +340,11 @@ impl AnswerState {
         commitment: &Commitment,
     ) -> Result<BTreeSet<EntryIndex>, AnswerFault> {
         let parse = |range| ListRange::verify_map(range, &commitment.map_root);
-        let ranges = page.ranges.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        let ranges = page
+            .ranges
+            .iter()
+            .map(parse)
+            .collect::<Result<Vec<_>, _>>()?;
         for (range, of) in ranges.iter().zip(&page.ranges) {
             range.verify_list(&of.range_path, commitment.size.0)?;
         }
@@ -305,7 +366,11 @@ impl AnswerState {
         Ok(listed)
     }
 
-    fn take_range(&mut self, range: &ListRange<'_>, listed: &mut BTreeSet<EntryIndex>) -> Result<(), AnswerFault> {
+    fn take_range(
+        &mut self,
+        range: &ListRange<'_>,
+        listed: &mut BTreeSet<EntryIndex>,
+    ) -> Result<(), AnswerFault> {
         let list = match self.open.take() {
             Some(list) if list.key != range.key => return Err(list.truncation_error().into()),
             Some(mut list) => {
@@ -315,7 +380,11 @@ impl AnswerState {
             None => {
                 match self.walk.expected() {
                     Some(expected) if expected != range.key => {
-                        return Err(WalkError::OtherList { found: range.key.clone(), expected }.into());
+                        return Err(WalkError::OtherList {
+                            found: range.key.clone(),
+                            expected,
+                        }
+                        .into());
                     }
                     None => return Err(WalkError::StrayList(range.key.clone()).into()),
                     Some(_) => {}
@@ -343,7 +412,9 @@ impl AnswerState {
         if let Some(list) = &self.open {
             return Err(list.truncation_error().into());
         }
-        self.walk.expected().map_or(Ok(()), |missing| Err(WalkError::NoList(missing).into()))
+        self.walk
+            .expected()
+            .map_or(Ok(()), |missing| Err(WalkError::NoList(missing).into()))
     }
 
     /// Checks that a page has no extraneous entries.
@@ -353,10 +424,17 @@ impl AnswerState {
         listed: &BTreeSet<EntryIndex>,
         bounds: &BTreeSet<EntryIndex>,
     ) -> Result<(), AnswerFault> {
-        let is_commitment = |index: u64| self.commitment_index != 0 && index == self.commitment_index;
-        let belongs = |index: u64| is_commitment(index) || listed.contains(&EntryIndex(index)) || bounds.contains(&EntryIndex(index));
+        let is_commitment =
+            |index: u64| self.commitment_index != 0 && index == self.commitment_index;
+        let belongs = |index: u64| {
+            is_commitment(index)
+                || listed.contains(&EntryIndex(index))
+                || bounds.contains(&EntryIndex(index))
+        };
         let stray = included.keys().find(|index| !belongs(**index));
-        stray.map_or(Ok(()), |index| Err(PageEntryError::Unlisted(EntryIndex(*index)).into()))
+        stray.map_or(Ok(()), |index| {
+            Err(PageEntryError::Unlisted(EntryIndex(*index)).into())
+        })
     }
 
     /// Splits a page's entries into results and supporting entries.
@@ -378,29 +456,67 @@ impl AnswerState {
                 beside.push(one);
             }
         }
-        found.extend(listed.iter().filter_map(|index| self.boundary_entries.remove(&index.0)));
+        found.extend(
+            listed
+                .iter()
+                .filter_map(|index| self.boundary_entries.remove(&index.0)),
+        );
         self.entries += found.len() as u64;
         let (nodes, edges) = self.walk.drain_found();
-        VerifiedPage { number: page.number, is_last: page.last, found, beside, nodes, edges }
+        VerifiedPage {
+            number: page.number,
+            is_last: page.last,
+            found,
+            beside,
+            nodes,
+            edges,
+        }
     }
 
     fn in_window(&self, included: &BTreeMap<u64, AnswerEntry>) -> Vec<EntryIndex> {
-        included.keys().map(|index| EntryIndex(*index)).filter(|index| self.question.contains(*index)).collect()
+        included
+            .keys()
+            .map(|index| EntryIndex(*index))
+            .filter(|index| self.question.contains(*index))
+            .collect()
     }
 
     fn extent(&mut self, has_ended: bool) -> AnswerExtent {
         if has_ended && self.omits_misdated {
-            return AnswerExtent::CutShort { list: None, from: self.question.to.0 };
+            return AnswerExtent::CutShort {
+                list: None,
+                from: self.question.to.0,
+            };
         }
         if self.question.starts.is_empty() {
-            return if has_ended { AnswerExtent::Complete } else { AnswerExtent::CutShort { list: None, from: self.next.0 } };
+            return if has_ended {
+                AnswerExtent::Complete
+            } else {
+                AnswerExtent::CutShort {
+                    list: None,
+                    from: self.next.0,
+                }
+            };
         }
         if has_ended {
-            return if self.shows_end { AnswerExtent::Complete } else { AnswerExtent::CutShort { list: None, from: self.question.to.0 } };
+            return if self.shows_end {
+                AnswerExtent::Complete
+            } else {
+                AnswerExtent::CutShort {
+                    list: None,
+                    from: self.question.to.0,
+                }
+            };
         }
         match &self.open {
-            Some(list) => AnswerExtent::CutShort { list: Some(list.key.clone()), from: list.position },
-            None => AnswerExtent::CutShort { list: self.walk.expected(), from: 0 },
+            Some(list) => AnswerExtent::CutShort {
+                list: Some(list.key.clone()),
+                from: list.position,
+            },
+            None => AnswerExtent::CutShort {
+                list: self.walk.expected(),
+                from: 0,
+            },
         }
     }
 }
@@ -410,12 +526,26 @@ pub(super) fn verify_included_entries(
     page: &v1::LineagePage,
     checkpoint: &VerifiedCheckpoint,
 ) -> Result<BTreeMap<u64, AnswerEntry>, AnswerFault> {
-    let leaves: Vec<_> = page.entries.iter().map(|one| (checkpoint.size.leaf_of(one.index), LogHash::leaf(&one.entry))).collect();
-    let path = parse_path::<LogHash>(&page.log_path).map_err(|error| AnswerFault::NotIncluded(error.into()))?;
+    let leaves: Vec<_> = page
+        .entries
+        .iter()
+        .map(|one| {
+            (
+                checkpoint.size.leaf_of(one.index),
+                LogHash::leaf(&one.entry),
+            )
+        })
+        .collect();
+    let path = parse_path::<LogHash>(&page.log_path)
+        .map_err(|error| AnswerFault::NotIncluded(error.into()))?;
     if !(leaves.is_empty() && path.is_empty()) {
-        let computed = fold_set(checkpoint.size.within_log(), &leaves, &path).map_err(AnswerFault::NotIncluded)?;
+        let computed = fold_set(checkpoint.size.within_log(), &leaves, &path)
+            .map_err(AnswerFault::NotIncluded)?;
         if computed != checkpoint.root {
-            let mismatch = TreeError::RootMismatch { computed: computed.to_string(), expected: checkpoint.root.to_string() };
+            let mismatch = TreeError::RootMismatch {
+                computed: computed.to_string(),
+                expected: checkpoint.root.to_string(),
+            };
             return Err(AnswerFault::NotIncluded(SetProofError::Tree(mismatch)));
         }
     }
@@ -423,7 +553,8 @@ pub(super) fn verify_included_entries(
     let mut newest = 0;
     for (one, (_, leaf)) in page.entries.iter().zip(leaves) {
         let index = EntryIndex(one.index);
-        let entry = LogEntry::parse_at(&one.entry, index).map_err(|source| AnswerFault::Entry { index, source })?;
+        let entry = LogEntry::parse_at(&one.entry, index)
+            .map_err(|source| AnswerFault::Entry { index, source })?;
         if entry.committed_unix_ns < newest {
             return Err(AnswerFault::TimeFalls(index));
         }

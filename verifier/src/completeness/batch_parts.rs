@@ -26,7 +26,11 @@ pub(crate) struct BatchId {
 
 impl std::fmt::Display for BatchId {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(out, "batch {} of collector {:?}, lane {}, epoch {}", self.sequence, self.collector_id, self.lane, self.epoch)
+        write!(
+            out,
+            "batch {} of collector {:?}, lane {}, epoch {}",
+            self.sequence, self.collector_id, self.lane, self.epoch
+        )
     }
 }
 
@@ -74,7 +78,9 @@ impl BatchPartError {
     #[must_use]
     pub fn check(&self) -> CheckName {
         match self {
-            Self::NoStatement | Self::Order(_) | Self::Missing(_) | Self::Unused(_) => CheckName::Statements,
+            Self::NoStatement | Self::Order(_) | Self::Missing(_) | Self::Unused(_) => {
+                CheckName::Statements
+            }
             Self::Signature { .. } | Self::Unsigned(_) => CheckName::BatchSignatures,
             Self::OtherBatch(_) | Self::NotIncluded { .. } => CheckName::BatchInclusion,
         }
@@ -83,7 +89,11 @@ impl BatchPartError {
 
 impl Refusal for BatchPartError {
     fn outcome(&self) -> Outcome {
-        if matches!(self, Self::Unsigned(_)) { Outcome::NotChecked } else { Outcome::Failed }
+        if matches!(self, Self::Unsigned(_)) {
+            Outcome::NotChecked
+        } else {
+            Outcome::Failed
+        }
     }
 }
 
@@ -104,37 +114,68 @@ pub(super) fn verify<'a>(
     for entry in entries {
         if let Body::Event(recorded) = &entry.body {
             let at = recorded.at.clone().unwrap_or_default();
-            batches.entry(batch_id_of_event(&at)).or_default().push(PageEvent { index: entry.index, at, exact: &recorded.event });
+            batches
+                .entry(batch_id_of_event(&at))
+                .or_default()
+                .push(PageEvent {
+                    index: entry.index,
+                    at,
+                    exact: &recorded.event,
+                });
         }
     }
     let statements = in_order(&page.statements)?;
-    if let Some(unused) = statements.keys().find(|place| !batches.contains_key(*place)) {
+    if let Some(unused) = statements
+        .keys()
+        .find(|place| !batches.contains_key(*place))
+    {
         return Err(BatchPartError::Unused(unused.to_string()));
     }
-    if let Some((_, events)) = batches.iter().find(|(place, _)| !statements.contains_key(*place)) {
-        return Err(BatchPartError::Missing(events.first().map_or(EntryIndex(0), |event| event.index)));
+    if let Some((_, events)) = batches
+        .iter()
+        .find(|(place, _)| !statements.contains_key(*place))
+    {
+        return Err(BatchPartError::Missing(
+            events.first().map_or(EntryIndex(0), |event| event.index),
+        ));
     }
     if page.unsigned {
         check_unsigned(statements.values().map(|of| of.statement), checkpoint)?;
     }
     for (place, of) in statements.iter().filter(|_| !page.unsigned) {
-        verify_statement(checkpoint.origin.as_str(), of.statement)
-            .map_err(|source| BatchPartError::Signature { place: place.to_string(), source })?;
+        verify_statement(checkpoint.origin.as_str(), of.statement).map_err(|source| {
+            BatchPartError::Signature {
+                place: place.to_string(),
+                source,
+            }
+        })?;
     }
-    statements.iter().try_for_each(|(place, of)| verify_events(place, of, batches.get(place).map(Vec::as_slice).unwrap_or_default()))
+    statements.iter().try_for_each(|(place, of)| {
+        verify_events(
+            place,
+            of,
+            batches.get(place).map(Vec::as_slice).unwrap_or_default(),
+        )
+    })
 }
 
-/// Only an ended log is served from tiles. Otherwise nodes could invent events and call their signatures missing.
+/// Only an ended log is served from tiles. Otherwise nodes could invent events and call their
+/// signatures missing.
 pub(crate) fn check_unsigned<'a>(
     mut statements: impl Iterator<Item = &'a v1::BatchStatement>,
     checkpoint: &VerifiedCheckpoint,
 ) -> Result<(), BatchPartError> {
     if checkpoint.end.is_none() {
         return Err(BatchPartError::Unsigned(
-            "the policy does not say that the log has ended; `proofline cluster trust-policy` writes a new one",
+            "the policy does not say that the log has ended; `proofline cluster trust-policy` \
+             writes a new one",
         ));
     }
-    if statements.all(|it| it.signature.is_empty()) { Ok(()) } else { Err(BatchPartError::Unsigned("a statement has one")) }
+    if statements.all(|it| it.signature.is_empty()) {
+        Ok(())
+    } else {
+        Err(BatchPartError::Unsigned("a statement has one"))
+    }
 }
 
 /// A statement, and the set proof of its events.
@@ -143,48 +184,92 @@ struct StatementProof<'a> {
     path: &'a [Vec<u8>],
 }
 
-fn in_order(parts: &[v1::StatementPart]) -> Result<BTreeMap<BatchId, StatementProof<'_>>, BatchPartError> {
+fn in_order(
+    parts: &[v1::StatementPart],
+) -> Result<BTreeMap<BatchId, StatementProof<'_>>, BatchPartError> {
     let mut statements = BTreeMap::<BatchId, StatementProof<'_>>::new();
     for part in parts {
         let statement = part.statement.as_ref().ok_or(BatchPartError::NoStatement)?;
         let place = batch_id_of_statement(statement);
-        if statements.last_key_value().is_some_and(|(last, _)| *last >= place) {
+        if statements
+            .last_key_value()
+            .is_some_and(|(last, _)| *last >= place)
+        {
             return Err(BatchPartError::Order(place.to_string()));
         }
-        statements.insert(place, StatementProof { statement, path: &part.batch_path });
+        statements.insert(
+            place,
+            StatementProof {
+                statement,
+                path: &part.batch_path,
+            },
+        );
     }
     Ok(statements)
 }
 
-fn verify_events(batch_id: &BatchId, proof: &StatementProof<'_>, events: &[PageEvent<'_>]) -> Result<(), BatchPartError> {
+fn verify_events(
+    batch_id: &BatchId,
+    proof: &StatementProof<'_>,
+    events: &[PageEvent<'_>],
+) -> Result<(), BatchPartError> {
     let StatementProof { statement, path } = proof;
     let mut first = None;
     for event in events {
-        // A batch's entries are contiguous, so each must imply the same index for the batch's first event.
+        // A batch's entries are contiguous, so each must imply the same index for the batch's first
+        // event.
         let begins = event.index.0.checked_sub(u64::from(event.at.offset));
-        if begins.is_none() || event.at.count != statement.event_count || *first.get_or_insert(begins) != begins {
+        if begins.is_none()
+            || event.at.count != statement.event_count
+            || *first.get_or_insert(begins) != begins
+        {
             return Err(BatchPartError::OtherBatch(event.index));
         }
     }
-    let leaf = |event: &PageEvent<'_>| (LeafIndex(event.at.offset.into()), ContentHash::leaf(event.exact));
+    let leaf = |event: &PageEvent<'_>| {
+        (
+            LeafIndex(event.at.offset.into()),
+            ContentHash::leaf(event.exact),
+        )
+    };
     let leaves: Vec<_> = events.iter().map(leaf).collect();
     let included = || {
         let root: ContentHash = parse_hash(&statement.events_root)?;
-        let computed = fold_set(TreeSize(statement.event_count.into()), &leaves, &parse_path(path)?)?;
+        let computed = fold_set(
+            TreeSize(statement.event_count.into()),
+            &leaves,
+            &parse_path(path)?,
+        )?;
         if computed == root {
             return Ok(());
         }
-        Err(SetProofError::Tree(TreeError::RootMismatch { computed: computed.to_string(), expected: root.to_string() }))
+        Err(SetProofError::Tree(TreeError::RootMismatch {
+            computed: computed.to_string(),
+            expected: root.to_string(),
+        }))
     };
-    included().map_err(|source| BatchPartError::NotIncluded { place: batch_id.to_string(), source })
+    included().map_err(|source| BatchPartError::NotIncluded {
+        place: batch_id.to_string(),
+        source,
+    })
 }
 
 /// Returns the id of an event's batch.
 pub(crate) fn batch_id_of_event(position: &v1::BatchPosition) -> BatchId {
-    BatchId { collector_id: position.collector_id.clone(), lane: position.lane, epoch: position.epoch, sequence: position.sequence }
+    BatchId {
+        collector_id: position.collector_id.clone(),
+        lane: position.lane,
+        epoch: position.epoch,
+        sequence: position.sequence,
+    }
 }
 
 /// Returns the id of a statement's batch.
 pub(crate) fn batch_id_of_statement(statement: &v1::BatchStatement) -> BatchId {
-    BatchId { collector_id: statement.collector_id.clone(), lane: statement.lane, epoch: statement.epoch, sequence: statement.sequence }
+    BatchId {
+        collector_id: statement.collector_id.clone(),
+        lane: statement.lane,
+        epoch: statement.epoch,
+        sequence: statement.sequence,
+    }
 }

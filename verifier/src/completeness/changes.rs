@@ -1,4 +1,5 @@
-//! Verifies the list of the commands that change a ledger for all tenants, such as those about its operators and nodes.
+//! Verifies the list of the commands that change a ledger for all tenants, such as those about its
+//! operators and nodes.
 
 use std::ops::Range;
 
@@ -15,7 +16,8 @@ const TENANT: &str = "trust-policy";
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ChangeList {
-    /// The indexes among which none is missing. It begins with apply version 3, and ends with what a state commitment covers.
+    /// The indexes among which none is missing. It begins with apply version 3, and ends with what
+    /// a state commitment covers.
     pub complete: Range<u64>,
     /// In log order. Other entries are among them. The signatures of the commands are not checked.
     pub entries: Vec<LogEntry>,
@@ -31,27 +33,53 @@ impl ChangeList {
     #[must_use]
     pub fn query(log: u32) -> v1::TenantQuery {
         let kinds = vec![v1::EntryKind::Change.into()];
-        v1::TenantQuery { tenant_id: TENANT.to_owned(), from_index: logs::first(log), kinds, ..Default::default() }
+        v1::TenantQuery {
+            tenant_id: TENANT.to_owned(),
+            from_index: logs::first(log),
+            kinds,
+            ..Default::default()
+        }
     }
 
     /// Verifies the pages under their checkpoint, which came in `note`.
     ///
     /// # Errors
     /// [`ChangeListError`].
-    pub fn verify(pages: &[v1::LineagePage], checkpoint: &VerifiedCheckpoint, note: &[u8]) -> Result<Self, ChangeListError> {
+    pub fn verify(
+        pages: &[v1::LineagePage],
+        checkpoint: &VerifiedCheckpoint,
+        note: &[u8],
+    ) -> Result<Self, ChangeListError> {
         let (query, mut entries) = (Self::query(checkpoint.log()), Vec::new());
         let mut record = RecordVerifier::new(&query);
         for page in pages {
-            entries.extend(record.push(page, Vec::new(), checkpoint, note).map_err(ChangeListError)?.into_iter().map(|it| it.entry));
+            entries.extend(
+                record
+                    .push(page, Vec::new(), checkpoint, note)
+                    .map_err(ChangeListError)?
+                    .into_iter()
+                    .map(|it| it.entry),
+            );
         }
-        let proof = record.finish(checkpoint.log(), None).map_err(ChangeListError)?;
-        let end = proof.commitment.map_or(query.from_index, |(_, size)| size.0);
+        let proof = record
+            .finish(checkpoint.log(), None)
+            .map_err(ChangeListError)?;
+        let end = proof
+            .commitment
+            .map_or(query.from_index, |(_, size)| size.0);
         let after = |unproven: &Unproven| match unproven {
             Unproven::Unkeyed { indexes, .. } => indexes.end,
             Unproven::Log(log) => logs::first(log + 1),
         };
         entries.sort_by_key(|entry| entry.index);
         entries.dedup_by_key(|entry| entry.index);
-        Ok(Self { complete: proof.unproven.iter().map(after).fold(query.from_index, u64::max)..end, entries })
+        Ok(Self {
+            complete: proof
+                .unproven
+                .iter()
+                .map(after)
+                .fold(query.from_index, u64::max)..end,
+            entries,
+        })
     }
 }

@@ -16,7 +16,11 @@ pub struct CutResources(BTreeSet<EntryIndex>);
 impl CutResources {
     /// Adds an entry if its resources were cut.
     pub fn add(&mut self, entry: &LogEntry) {
-        if EntryKeys::of(entry).carried.iter().any(|key| key.dimension == Dimension::Resource && cut::is_placeholder(&key.value)) {
+        if EntryKeys::of(entry)
+            .carried
+            .iter()
+            .any(|key| key.dimension == Dimension::Resource && cut::is_placeholder(&key.value))
+        {
             self.0.insert(entry.index);
         }
     }
@@ -24,13 +28,21 @@ impl CutResources {
     /// Says what is missing, if the query starts at resources or systems, or reaches them.
     #[must_use]
     pub fn gap(&self, query: &LineageQuery) -> Option<String> {
-        let is_affected = |dimension: &Dimension| matches!(dimension, Dimension::Resource | Dimension::System);
-        let goes_down = matches!(query.direction, Direction::Down | Direction::Both) && query.depth > 0 && !query.starts.is_empty();
+        let is_affected =
+            |dimension: &Dimension| matches!(dimension, Dimension::Resource | Dimension::System);
+        let goes_down = matches!(query.direction, Direction::Down | Direction::Both)
+            && query.depth > 0
+            && !query.starts.is_empty();
         let reaches = goes_down && (query.kinds.is_empty() || query.kinds.iter().any(is_affected));
-        let first = self.0.first().filter(|_| reaches || query.starts.iter().any(|key| is_affected(&key.dimension)))?;
+        let first = self
+            .0
+            .first()
+            .filter(|_| reaches || query.starts.iter().any(|key| is_affected(&key.dimension)))?;
         Some(match self.0.len() {
             1 => format!("entry {first} lists only some of its resources"),
-            entries => format!("{entries} entries list only some of their resources, from entry {first} on"),
+            entries => format!(
+                "{entries} entries list only some of their resources, from entry {first} on"
+            ),
         })
     }
 }

@@ -1,4 +1,5 @@
-//! Derives an entry's index keys and lineage edges: docs/reference/formats.md, sections 17.3 and 17.5.
+//! Derives an entry's index keys and lineage edges: docs/reference/formats.md, sections 17.3 and
+//! 17.5.
 
 use std::collections::BTreeSet;
 
@@ -38,11 +39,18 @@ impl EntryKeys {
             }
             (Body::Rejection(of), _) => keys.collector(of.at.as_ref().map(|at| &at.collector_id)),
             (Body::LaneClosed(of), _) => keys.collector(of.at.as_ref().map(|at| &at.collector_id)),
-            (Body::LaneOpened(of), _) => keys.collector(of.request.as_ref().map(|it| &it.collector_id)),
-            (Body::Equivocation(of), _) => keys.collector(of.second.as_ref().map(|it| &it.collector_id)),
+            (Body::LaneOpened(of), _) => {
+                keys.collector(of.request.as_ref().map(|it| &it.collector_id))
+            }
+            (Body::Equivocation(of), _) => {
+                keys.collector(of.second.as_ref().map(|it| &it.collector_id))
+            }
             (Body::Containment(of), _) => of.targets.iter().for_each(|target| keys.target(target)),
             (Body::Command(of), _) => {
-                if let Some(action) = v1::Command::decode(&of.command[..]).ok().and_then(|it| it.action) {
+                if let Some(action) = v1::Command::decode(&of.command[..])
+                    .ok()
+                    .and_then(|it| it.action)
+                {
                     keys.command(&action);
                 }
             }
@@ -82,7 +90,10 @@ impl KeyCollector {
         let (dimension, id) = match target.kind() {
             TargetKind::Session => (Dimension::Session, target.id.as_str()),
             TargetKind::Agent => (Dimension::Agent, target.id.as_str()),
-            TargetKind::AgentInstance => (Dimension::Agent, target.id.split('/').next().unwrap_or_default()),
+            TargetKind::AgentInstance => (
+                Dimension::Agent,
+                target.id.split('/').next().unwrap_or_default(),
+            ),
             TargetKind::Credential => (Dimension::Credential, target.id.as_str()),
             TargetKind::Server => (Dimension::Server, target.id.as_str()),
             TargetKind::Tenant | TargetKind::Unspecified => return,
@@ -96,9 +107,13 @@ impl KeyCollector {
                 CommandObject::Collector(id) => drop(self.add(Dimension::Collector, "", id)),
                 CommandObject::Agent(tenant, id) => drop(self.add(Dimension::Agent, tenant, id)),
                 CommandObject::Server(tenant, id) => drop(self.add(Dimension::Server, tenant, id)),
-                CommandObject::Session(tenant, id) => drop(self.add(Dimension::Session, tenant, id)),
+                CommandObject::Session(tenant, id) => {
+                    drop(self.add(Dimension::Session, tenant, id))
+                }
                 CommandObject::Tool(tenant, server, name) => self.tool(tenant, server, name),
-                CommandObject::Target(target) => target.into_iter().for_each(|target| self.target(target)),
+                CommandObject::Target(target) => {
+                    target.into_iter().for_each(|target| self.target(target))
+                }
             }
         }
     }
@@ -109,7 +124,9 @@ impl KeyCollector {
             self.0.own_session = self.add(Dimension::Session, tenant, &session.session_id);
             self.add(Dimension::ParentSession, tenant, &session.parent_session_id);
             // The parent is an edge target, although the event does not carry it as a session key.
-            self.0.up.extend(key(Dimension::Session, tenant, &session.parent_session_id));
+            self.0
+                .up
+                .extend(key(Dimension::Session, tenant, &session.parent_session_id));
         }
         if let Some(attribution) = &event.attribution {
             self.attribution(tenant, attribution);
@@ -120,18 +137,34 @@ impl KeyCollector {
         if let Some(body) = &event.body {
             self.body(tenant, body);
         }
-        let is_touched =
-            |it: &&EntryKey| matches!(it.dimension, Dimension::Tool | Dimension::Server | Dimension::Resource | Dimension::System);
+        let is_touched = |it: &&EntryKey| {
+            matches!(
+                it.dimension,
+                Dimension::Tool | Dimension::Server | Dimension::Resource | Dimension::System
+            )
+        };
         let touched: Vec<_> = self.0.carried.iter().filter(is_touched).cloned().collect();
         self.0.down.extend(touched);
     }
 
     fn attribution(&mut self, tenant: &str, attribution: &v1::Attribution) {
-        let agent = attribution.agent.as_ref().map_or("", |agent| &agent.agent_id);
-        let credential = attribution.credential.as_ref().map_or("", |credential| &credential.credential_id);
-        let above = [self.add(Dimension::Agent, tenant, agent), self.add(Dimension::Credential, tenant, credential)];
+        let agent = attribution
+            .agent
+            .as_ref()
+            .map_or("", |agent| &agent.agent_id);
+        let credential = attribution
+            .credential
+            .as_ref()
+            .map_or("", |credential| &credential.credential_id);
+        let above = [
+            self.add(Dimension::Agent, tenant, agent),
+            self.add(Dimension::Credential, tenant, credential),
+        ];
         self.0.up.extend(above.into_iter().flatten());
-        let hops = attribution.delegation.iter().flat_map(|hop| [hop.from.as_ref(), hop.to.as_ref()]);
+        let hops = attribution
+            .delegation
+            .iter()
+            .flat_map(|hop| [hop.from.as_ref(), hop.to.as_ref()]);
         for principal in hops.chain([attribution.initiator.as_ref()]) {
             let found = self.principal(tenant, principal);
             self.0.up.extend(found);
@@ -161,20 +194,34 @@ impl KeyCollector {
 
     /// Adds a credential and a downward edge to it.
     fn given_credential(&mut self, tenant: &str, credential: Option<&v1::Credential>) {
-        let found = self.add(Dimension::Credential, tenant, credential.map_or("", |it| &it.credential_id));
+        let found = self.add(
+            Dimension::Credential,
+            tenant,
+            credential.map_or("", |it| &it.credential_id),
+        );
         self.0.down.extend(found);
     }
 
     fn body(&mut self, tenant: &str, body: &EventBody) {
         match body {
             EventBody::ActionIntent(it) => {
-                it.tool.iter().for_each(|tool| self.tool(tenant, &tool.server_id, &tool.name));
-                it.resources.iter().for_each(|resource| self.resource(tenant, resource));
+                it.tool
+                    .iter()
+                    .for_each(|tool| self.tool(tenant, &tool.server_id, &tool.name));
+                it.resources
+                    .iter()
+                    .for_each(|resource| self.resource(tenant, resource));
             }
             EventBody::ActionOutcome(it) => {
-                it.accesses.iter().filter_map(|access| access.resource.as_ref()).for_each(|resource| self.resource(tenant, resource));
+                it.accesses
+                    .iter()
+                    .filter_map(|access| access.resource.as_ref())
+                    .for_each(|resource| self.resource(tenant, resource));
             }
-            EventBody::DataAccess(it) => it.resource.iter().for_each(|resource| self.resource(tenant, resource)),
+            EventBody::DataAccess(it) => it
+                .resource
+                .iter()
+                .for_each(|resource| self.resource(tenant, resource)),
             EventBody::McpConnected(it) => drop(self.add(Dimension::Server, tenant, &it.server_id)),
             EventBody::ToolDefined(it) => self.tool(tenant, &it.server_id, &it.name),
             EventBody::SubAgentSpawned(it) => {
@@ -188,12 +235,24 @@ impl KeyCollector {
                 let to = self.add(Dimension::Session, tenant, &it.to_session_id);
                 self.0.down.extend(to);
             }
-            EventBody::CredentialIssued(it) => self.given_credential(tenant, it.credential.as_ref()),
-            EventBody::CredentialUsed(it) => {
-                self.add(Dimension::Credential, tenant, it.credential.as_ref().map_or("", |body| &body.credential_id));
-                it.target.iter().for_each(|target| self.resource(tenant, target));
+            EventBody::CredentialIssued(it) => {
+                self.given_credential(tenant, it.credential.as_ref())
             }
-            EventBody::CredentialRevoked(it) => drop(self.add(Dimension::Credential, tenant, &it.credential_id)),
+            EventBody::CredentialUsed(it) => {
+                self.add(
+                    Dimension::Credential,
+                    tenant,
+                    it.credential
+                        .as_ref()
+                        .map_or("", |body| &body.credential_id),
+                );
+                it.target
+                    .iter()
+                    .for_each(|target| self.resource(tenant, target));
+            }
+            EventBody::CredentialRevoked(it) => {
+                drop(self.add(Dimension::Credential, tenant, &it.credential_id))
+            }
             EventBody::ApprovalRequested(it) => drop(self.principal(tenant, it.requester.as_ref())),
             EventBody::ApprovalResolved(it) => drop(self.principal(tenant, it.approver.as_ref())),
             EventBody::IdentityLinked(it) => {
@@ -202,7 +261,11 @@ impl KeyCollector {
             }
             EventBody::MemoryAccess(it) => {
                 if !it.record_id.is_empty() {
-                    self.add(Dimension::Resource, tenant, &format!("memory:{}", joined(&it.store_id, &it.record_id)));
+                    self.add(
+                        Dimension::Resource,
+                        tenant,
+                        &format!("memory:{}", joined(&it.store_id, &it.record_id)),
+                    );
                 }
                 self.add(Dimension::System, tenant, &it.store_id);
             }
@@ -221,9 +284,17 @@ impl KeyCollector {
 }
 
 fn key(dimension: Dimension, tenant_id: &str, value: &str) -> Option<EntryKey> {
-    (!value.is_empty()).then(|| EntryKey { dimension, tenant_id: tenant_id.to_owned(), value: value.to_owned() })
+    (!value.is_empty()).then(|| EntryKey {
+        dimension,
+        tenant_id: tenant_id.to_owned(),
+        value: value.to_owned(),
+    })
 }
 
 fn joined(before: &str, name: &str) -> String {
-    if before.is_empty() { name.to_owned() } else { format!("{before}/{name}") }
+    if before.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{before}/{name}")
+    }
 }

@@ -96,7 +96,10 @@ pub enum AnswerFault {
     #[error("the answer of log {0} stops before the end of that log")]
     LogCut(u32),
     /// The answer continues after a log whose end is not in the policy.
-    #[error("the policy does not say where log {0} ended; `proofline cluster trust-policy` writes one that does")]
+    #[error(
+        "the policy does not say where log {0} ended; `proofline cluster trust-policy` writes one \
+         that does"
+    )]
     EndUnknown(u32),
 }
 

@@ -23,21 +23,34 @@ pub struct EntryKey {
 }
 
 impl EntryKey {
-    /// Parses a key. Returns `None` if its dimension is unknown to this version, or if no entry could carry it.
+    /// Parses a key. Returns `None` if its dimension is unknown to this version, or if no entry
+    /// could carry it.
     #[must_use]
     pub fn parse(message: &v1::Key) -> Option<Self> {
-        let dimension = Dimension::try_from(message.dimension).ok().filter(|it| *it != Dimension::Unspecified)?;
+        let dimension = Dimension::try_from(message.dimension)
+            .ok()
+            .filter(|it| *it != Dimension::Unspecified)?;
         let fits = |text: &str| u16::try_from(text.len()).is_ok();
         let is_anybodys = dimension == Dimension::Collector;
-        let is_key =
-            !message.value.is_empty() && fits(&message.value) && fits(&message.tenant_id) && message.tenant_id.is_empty() == is_anybodys;
-        is_key.then(|| Self { dimension, tenant_id: message.tenant_id.clone(), value: message.value.clone() })
+        let is_key = !message.value.is_empty()
+            && fits(&message.value)
+            && fits(&message.tenant_id)
+            && message.tenant_id.is_empty() == is_anybodys;
+        is_key.then(|| Self {
+            dimension,
+            tenant_id: message.tenant_id.clone(),
+            value: message.value.clone(),
+        })
     }
 
     /// Returns the message.
     #[must_use]
     pub fn to_message(&self) -> v1::Key {
-        v1::Key { dimension: self.dimension.into(), tenant_id: self.tenant_id.clone(), value: self.value.clone() }
+        v1::Key {
+            dimension: self.dimension.into(),
+            tenant_id: self.tenant_id.clone(),
+            value: self.value.clone(),
+        }
     }
 
     /// Returns the key's path in the map.
@@ -56,7 +69,11 @@ impl EntryKey {
 impl fmt::Display for EntryKey {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} {:?}", dimension_name(self.dimension), self.value)?;
-        if self.tenant_id.is_empty() { Ok(()) } else { write!(out, " of tenant {:?}", self.tenant_id) }
+        if self.tenant_id.is_empty() {
+            Ok(())
+        } else {
+            write!(out, " of tenant {:?}", self.tenant_id)
+        }
     }
 }
 
@@ -100,7 +117,9 @@ impl KeyHash {
 
     /// Returns the branch that the key takes at this depth: 1 is right.
     pub(super) fn bit(&self, depth: usize) -> u8 {
-        self.0.get(depth / 8).map_or(0, |byte| (byte >> (7 - depth % 8)) & 1)
+        self.0
+            .get(depth / 8)
+            .map_or(0, |byte| (byte >> (7 - depth % 8)) & 1)
     }
 
     /// Returns whether both hashes share their first `bits` bits.

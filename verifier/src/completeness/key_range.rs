@@ -56,7 +56,10 @@ pub enum RangeError {
         expected: u64,
     },
     /// The list ends inside the window.
-    #[error("the list of {key} ends at position {position} of {count}, and the entries after it are missing")]
+    #[error(
+        "the list of {key} ends at position {position} of {count}, and the entries after it are \
+         missing"
+    )]
     Tail {
         /// Key of the list.
         key: EntryKey,
@@ -88,28 +91,59 @@ pub(super) struct ListRange<'a> {
 
 impl<'a> ListRange<'a> {
     /// Parses a range and checks it against the root of the map.
-    pub(super) fn verify_map(range: &'a v1::KeyRange, map_root: &[u8; 32]) -> Result<Self, MapOrRangeError> {
-        let key = range.key.as_ref().and_then(EntryKey::parse).ok_or(RangeError::NoKey)?;
-        let path = range.map_path.iter().map(|hash| map::exactly("hash", hash)).collect::<Result<Vec<_>, _>>()?;
+    pub(super) fn verify_map(
+        range: &'a v1::KeyRange,
+        map_root: &[u8; 32],
+    ) -> Result<Self, MapOrRangeError> {
+        let key = range
+            .key
+            .as_ref()
+            .and_then(EntryKey::parse)
+            .ok_or(RangeError::NoKey)?;
+        let path = range
+            .map_path
+            .iter()
+            .map(|hash| map::exactly("hash", hash))
+            .collect::<Result<Vec<_>, _>>()?;
         let value = parse_value(range)?;
         map::verify(&key.hash(), &value, &path, map_root)?;
-        Ok(Self { key, value, count: range.count, from: range.from, indexes: &range.indexes })
+        Ok(Self {
+            key,
+            value,
+            count: range.count,
+            from: range.from,
+            indexes: &range.indexes,
+        })
     }
 
     /// Verifies that the indexes are in the list at their positions.
     pub(super) fn verify_list(&self, path: &[Vec<u8>], size: u64) -> Result<(), RangeError> {
         let MapValue::Listed { count, root } = self.value else {
             let is_plain = self.indexes.is_empty() && path.is_empty() && self.from == 0;
-            return if is_plain { Ok(()) } else { Err(RangeError::Shape(self.key.clone())) };
+            return if is_plain {
+                Ok(())
+            } else {
+                Err(RangeError::Shape(self.key.clone()))
+            };
         };
         if self.indexes.is_empty() {
             return Err(RangeError::Shape(self.key.clone()));
         }
-        let rises = self.indexes.iter().zip(self.indexes.iter().skip(1)).all(|(one, next)| one < next);
+        let rises = self
+            .indexes
+            .iter()
+            .zip(self.indexes.iter().skip(1))
+            .all(|(one, next)| one < next);
         if !rises || self.indexes.last().is_none_or(|last| *last >= size) {
-            return Err(RangeError::Indexes { key: self.key.clone(), size });
+            return Err(RangeError::Indexes {
+                key: self.key.clone(),
+                size,
+            });
         }
-        let not_listed = |source| RangeError::NotListed { key: self.key.clone(), source };
+        let not_listed = |source| RangeError::NotListed {
+            key: self.key.clone(),
+            source,
+        };
         let leaf = |(position, index): (u64, &u64)| (LeafIndex(position), list_leaf(*index));
         let leaves: Vec<_> = (self.from..=u64::MAX).zip(self.indexes).map(leaf).collect();
         let path = parse_path::<ContentHash>(path).map_err(|error| not_listed(error.into()))?;
@@ -121,7 +155,10 @@ impl<'a> ListRange<'a> {
         if computed == expected {
             return Ok(());
         }
-        let mismatch = TreeError::RootMismatch { computed: computed.to_string(), expected: expected.to_string() };
+        let mismatch = TreeError::RootMismatch {
+            computed: computed.to_string(),
+            expected: expected.to_string(),
+        };
         Err(not_listed(mismatch.into()))
     }
 }
@@ -146,9 +183,15 @@ fn parse_value(range: &v1::KeyRange) -> Result<MapValue, MapError> {
         }),
         (_, true) => Err(MapError::StrayPart("present")),
         (count, false) => {
-            let root: ContentHash =
-                parse_hash(&range.root).map_err(|_| MapError::Length { what: "root", bytes: range.root.len(), expected: 32 })?;
-            Ok(MapValue::Listed { count, root: *root.as_bytes() })
+            let root: ContentHash = parse_hash(&range.root).map_err(|_| MapError::Length {
+                what: "root",
+                bytes: range.root.len(),
+                expected: 32,
+            })?;
+            Ok(MapValue::Listed {
+                count,
+                root: *root.as_bytes(),
+            })
         }
     }
 }
@@ -166,21 +209,45 @@ pub(super) struct OpenList {
 impl OpenList {
     /// Starts a list from its first range.
     pub(super) fn begin(range: &ListRange<'_>, window: &LineageQuery) -> Result<Self, RangeError> {
-        let is_head_missing = range.from > 0 && range.indexes.first().is_none_or(|first| *first >= window.from.0);
+        let is_head_missing = range.from > 0
+            && range
+                .indexes
+                .first()
+                .is_none_or(|first| *first >= window.from.0);
         if is_head_missing {
-            return Err(RangeError::Head { key: range.key.clone(), from: range.from });
+            return Err(RangeError::Head {
+                key: range.key.clone(),
+                from: range.from,
+            });
         }
-        let mut list = Self { key: range.key.clone(), count: range.count, position: range.from, last: None };
+        let mut list = Self {
+            key: range.key.clone(),
+            count: range.count,
+            position: range.from,
+            last: None,
+        };
         list.append(range, window)?;
         Ok(list)
     }
 
     /// Appends the next range.
-    pub(super) fn append(&mut self, range: &ListRange<'_>, window: &LineageQuery) -> Result<(), RangeError> {
+    pub(super) fn append(
+        &mut self,
+        range: &ListRange<'_>,
+        window: &LineageQuery,
+    ) -> Result<(), RangeError> {
         if (range.from, range.count) != (self.position, self.count) {
-            return Err(RangeError::Gap { key: self.key.clone(), from: range.from, expected: self.position });
+            return Err(RangeError::Gap {
+                key: self.key.clone(),
+                from: range.from,
+                expected: self.position,
+            });
         }
-        let behind = range.indexes.iter().filter(|index| **index >= window.to.0).count();
+        let behind = range
+            .indexes
+            .iter()
+            .filter(|index| **index >= window.to.0)
+            .count();
         if behind > 1 {
             return Err(RangeError::Beyond(self.key.clone()));
         }
@@ -196,11 +263,22 @@ impl OpenList {
 
     /// Returns the error for a list that is truncated here.
     pub(super) fn truncation_error(&self) -> RangeError {
-        RangeError::Tail { key: self.key.clone(), position: self.position, count: self.count }
+        RangeError::Tail {
+            key: self.key.clone(),
+            position: self.position,
+            count: self.count,
+        }
     }
 
     /// Returns the indexes of a range that are within the window.
-    pub(super) fn in_window<'a>(range: &'a ListRange<'_>, window: &'a LineageQuery) -> impl Iterator<Item = EntryIndex> + 'a {
-        range.indexes.iter().map(|index| EntryIndex(*index)).filter(|index| window.contains(*index))
+    pub(super) fn in_window<'a>(
+        range: &'a ListRange<'_>,
+        window: &'a LineageQuery,
+    ) -> impl Iterator<Item = EntryIndex> + 'a {
+        range
+            .indexes
+            .iter()
+            .map(|index| EntryIndex(*index))
+            .filter(|index| window.contains(*index))
     }
 }

@@ -59,33 +59,66 @@ pub(super) enum MapValue {
 }
 
 /// Verifies the path from a key's lookup result to the map's root.
-pub(super) fn verify(key_hash: &KeyHash, value: &MapValue, path: &[[u8; 32]], root: &[u8; 32]) -> Result<(), MapError> {
+pub(super) fn verify(
+    key_hash: &KeyHash,
+    value: &MapValue,
+    path: &[[u8; 32]],
+    root: &[u8; 32],
+) -> Result<(), MapError> {
     if path.len() > BITS {
         return Err(MapError::TooLong(path.len()));
     }
     let begin = match value {
-        MapValue::Listed { count, root } => leaf(key_hash, &[&count.to_be_bytes()[..], root].concat()),
+        MapValue::Listed { count, root } => {
+            leaf(key_hash, &[&count.to_be_bytes()[..], root].concat())
+        }
         MapValue::Nothing => EMPTY,
-        MapValue::Other { key, .. } if key == key_hash || !key.shares_prefix(key_hash, path.len()) => return Err(MapError::OtherPlace),
+        MapValue::Other { key, .. }
+            if key == key_hash || !key.shares_prefix(key_hash, path.len()) =>
+        {
+            return Err(MapError::OtherPlace);
+        }
         MapValue::Other { key, value } => leaf(key, value),
     };
     // The path starts at the leaf: its last hash is the sibling of a child of the root.
-    let folded = path.iter().zip((0..path.len()).rev()).fold(begin, |folded, (beside, depth)| match key_hash.bit(depth) {
-        0 => node(&folded, beside),
-        _ => node(beside, &folded),
-    });
-    if folded == *root { Ok(()) } else { Err(MapError::OtherRoot) }
+    let folded = path
+        .iter()
+        .zip((0..path.len()).rev())
+        .fold(begin, |folded, (beside, depth)| match key_hash.bit(depth) {
+            0 => node(&folded, beside),
+            _ => node(beside, &folded),
+        });
+    if folded == *root {
+        Ok(())
+    } else {
+        Err(MapError::OtherRoot)
+    }
 }
 
 fn leaf(key: &KeyHash, value: &[u8]) -> [u8; 32] {
-    blake3::Hasher::new_derive_key(MAP_LEAF_CONTEXT).update(&key.0).update(value).finalize().into()
+    blake3::Hasher::new_derive_key(MAP_LEAF_CONTEXT)
+        .update(&key.0)
+        .update(value)
+        .finalize()
+        .into()
 }
 
 fn node(left: &[u8; 32], right: &[u8; 32]) -> [u8; 32] {
-    blake3::Hasher::new_derive_key(MAP_NODE_CONTEXT).update(left).update(right).finalize().into()
+    blake3::Hasher::new_derive_key(MAP_NODE_CONTEXT)
+        .update(left)
+        .update(right)
+        .finalize()
+        .into()
 }
 
 /// Converts bytes to a fixed-length array.
-pub(super) fn exactly<const N: usize>(what: &'static str, bytes: &[u8]) -> Result<[u8; N], MapError> {
-    bytes.try_into().map_err(|_| MapError::Length { what, bytes: bytes.len(), expected: N })
+pub(super) fn exactly<const N: usize>(
+    what: &'static str,
+    bytes: &[u8],
+) -> Result<[u8; N], MapError> {
+    bytes.try_into().map_err(|_| MapError::Length {
+        what,
+        bytes: bytes.len(),
+        expected: N,
+    })
 }

@@ -86,19 +86,35 @@ pub(super) struct Commitment {
 
 impl Commitment {
     /// Reads the commitment from its entry.
-    pub(super) fn read(index: EntryIndex, entry: Option<&LogEntry>) -> Result<Self, CommitmentError> {
+    pub(super) fn read(
+        index: EntryIndex,
+        entry: Option<&LogEntry>,
+    ) -> Result<Self, CommitmentError> {
         let entry = entry.ok_or(CommitmentError::Missing(index))?;
-        let Body::StateCommitment(of) = &entry.body else { return Err(CommitmentError::Another(index)) };
+        let Body::StateCommitment(of) = &entry.body else {
+            return Err(CommitmentError::Another(index));
+        };
         if of.size > index.0 {
-            return Err(CommitmentError::Size { index, size: of.size });
+            return Err(CommitmentError::Size {
+                index,
+                size: of.size,
+            });
         }
         let map_root = exactly("root", &of.map_root).map_err(CommitmentError::Root)?;
-        Ok(Self { index, size: TreeSize(of.size), map_root })
+        Ok(Self {
+            index,
+            size: TreeSize(of.size),
+            map_root,
+        })
     }
 }
 
 /// Returns the maximum end index of a window.
-pub(super) fn limit(commitment: Option<&Commitment>, question: &LineageQuery, checkpoint: TreeSize) -> u64 {
+pub(super) fn limit(
+    commitment: Option<&Commitment>,
+    question: &LineageQuery,
+    checkpoint: TreeSize,
+) -> u64 {
     match commitment {
         Some(commitment) if !question.starts.is_empty() => commitment.size.0,
         Some(_) | None => checkpoint.0,

@@ -47,7 +47,9 @@ impl Refusal for LineageQueryError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Missing | Self::Unknown(_) => Outcome::NotChecked,
-            Self::Starts(_) | Self::Depth(_) | Self::Window { .. } | Self::Another(_) => Outcome::Failed,
+            Self::Starts(_) | Self::Depth(_) | Self::Window { .. } | Self::Another(_) => {
+                Outcome::Failed
+            }
         }
     }
 }
@@ -92,7 +94,12 @@ impl LineageQuery {
     /// # Errors
     /// [`LineageQueryError`].
     pub fn parse(message: &v1::LineageQuestion) -> Result<Self, LineageQueryError> {
-        let starts = message.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>().ok_or(LineageQueryError::Unknown("start"))?;
+        let starts = message
+            .starts
+            .iter()
+            .map(EntryKey::parse)
+            .collect::<Option<Vec<_>>>()
+            .ok_or(LineageQueryError::Unknown("start"))?;
         if starts.iter().any(|it| !is_node(it.dimension)) {
             return Err(LineageQueryError::Unknown("start"));
         }
@@ -109,7 +116,16 @@ impl LineageQuery {
         }
         let direction = parse_direction(message.direction)?;
         let (from_unix_ns, to_unix_ns) = (message.from_unix_ns, message.to_unix_ns);
-        Ok(Self { starts, direction, depth: message.depth, kinds: parse_kinds(&message.kinds)?, from, to, from_unix_ns, to_unix_ns })
+        Ok(Self {
+            starts,
+            direction,
+            depth: message.depth,
+            kinds: parse_kinds(&message.kinds)?,
+            from,
+            to,
+            from_unix_ns,
+            to_unix_ns,
+        })
     }
 
     /// Returns the message, with the window filled in.
@@ -139,24 +155,54 @@ impl LineageQuery {
         self.from <= index && index < self.to
     }
 
-    /// Returns whether the query has a time bound, in which case the first page includes the window's boundary entries.
+    /// Returns whether the query has a time bound, in which case the first page includes the
+    /// window's boundary entries.
     #[must_use]
     pub fn has_time(&self) -> bool {
         self.from_unix_ns != 0 || self.to_unix_ns != 0
     }
 
-    /// Checks that this is the query that was sent, with its window filled in. The index of a bound given as a time is not compared.
-    pub(super) fn check_matches_request(&self, request: &v1::LineageQuestion, limit: u64) -> Result<(), LineageQueryError> {
-        let starts = request.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>();
-        let to = if request.to_index == 0 { limit } else { request.to_index };
+    /// Checks that this is the query that was sent, with its window filled in. The index of a bound
+    /// given as a time is not compared.
+    pub(super) fn check_matches_request(
+        &self,
+        request: &v1::LineageQuestion,
+        limit: u64,
+    ) -> Result<(), LineageQueryError> {
+        let starts = request
+            .starts
+            .iter()
+            .map(EntryKey::parse)
+            .collect::<Option<Vec<_>>>();
+        let to = if request.to_index == 0 {
+            limit
+        } else {
+            request.to_index
+        };
         let differences = [
             ("starts", starts.as_ref() != Some(&self.starts)),
-            ("direction", parse_direction(request.direction) != Ok(self.direction)),
+            (
+                "direction",
+                parse_direction(request.direction) != Ok(self.direction),
+            ),
             ("depth", request.depth != self.depth),
-            ("kinds", parse_kinds(&request.kinds).as_ref() != Ok(&self.kinds)),
-            ("times", (request.from_unix_ns, request.to_unix_ns) != (self.from_unix_ns, self.to_unix_ns)),
-            ("first index", self.from_unix_ns == 0 && self.from.0 != request.from_index.clamp(logs::start(limit), limit)),
-            ("last index", self.to_unix_ns == 0 && self.to.0 != to.max(self.from.0)),
+            (
+                "kinds",
+                parse_kinds(&request.kinds).as_ref() != Ok(&self.kinds),
+            ),
+            (
+                "times",
+                (request.from_unix_ns, request.to_unix_ns) != (self.from_unix_ns, self.to_unix_ns),
+            ),
+            (
+                "first index",
+                self.from_unix_ns == 0
+                    && self.from.0 != request.from_index.clamp(logs::start(limit), limit),
+            ),
+            (
+                "last index",
+                self.to_unix_ns == 0 && self.to.0 != to.max(self.from.0),
+            ),
         ];
         let first = differences.into_iter().find(|(_, differs)| *differs);
         first.map_or(Ok(()), |(what, _)| Err(LineageQueryError::Another(what)))
@@ -174,10 +220,17 @@ fn parse_direction(value: i32) -> Result<Direction, LineageQueryError> {
 }
 
 fn is_node(dimension: Dimension) -> bool {
-    !matches!(dimension, Dimension::Unspecified | Dimension::ParentSession | Dimension::Kind | Dimension::Activity)
+    !matches!(
+        dimension,
+        Dimension::Unspecified | Dimension::ParentSession | Dimension::Kind | Dimension::Activity
+    )
 }
 
 fn parse_kinds(values: &[i32]) -> Result<BTreeSet<Dimension>, LineageQueryError> {
     let parse = |kind: &i32| Dimension::try_from(*kind).ok().filter(|it| is_node(*it));
-    values.iter().map(parse).collect::<Option<_>>().ok_or(LineageQueryError::Unknown("dimension"))
+    values
+        .iter()
+        .map(parse)
+        .collect::<Option<_>>()
+        .ok_or(LineageQueryError::Unknown("dimension"))
 }

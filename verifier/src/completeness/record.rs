@@ -1,7 +1,9 @@
-//! Verifies a tenant's record: that it has every entry of some kinds in a period, the counts of its activity, and its sample.
+//! Verifies a tenant's record: that it has every entry of some kinds in a period, the counts of its
+//! activity, and its sample.
 //!
-//! Implements docs/reference/formats.md, sections 22.2 to 22.4. Invariant: the period's edges, the counts and the sample are computed here
-//! from proven entries and list positions. What no list or unbroken stretch proves is named as unproven, never assumed.
+//! Implements docs/reference/formats.md, sections 22.2 to 22.4. Invariant: the period's edges, the
+//! counts and the sample are computed here from proven entries and list positions. What no list or
+//! unbroken stretch proves is named as unproven, never assumed.
 
 mod error;
 mod log;
@@ -28,8 +30,12 @@ use crate::trust::VerifiedCheckpoint;
 /// A part of the log whose entries are not proven to be all in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Unproven {
-    /// Entries from before apply version 3, with the commit time of the entry that follows them, if the file has it.
-    Unkeyed { indexes: Range<u64>, until_unix_ns: Option<u64> },
+    /// Entries from before apply version 3, with the commit time of the entry that follows them, if
+    /// the file has it.
+    Unkeyed {
+        indexes: Range<u64>,
+        until_unix_ns: Option<u64>,
+    },
     /// A log that is not in the file.
     Log(u32),
 }
@@ -92,15 +98,22 @@ enum Stratum<'a> {
 
 impl<'a> RecordVerifier<'a> {
     pub(crate) fn new(query: &'a v1::TenantQuery) -> Self {
-        Self { query, repairs: Vec::new(), logs: Vec::new(), pages: 0 }
+        Self {
+            query,
+            repairs: Vec::new(),
+            logs: Vec::new(),
+            pages: 0,
+        }
     }
 
-    /// Applies the repairs of time that the file's own genesis entries show. The tables must not depend on the reader's policy.
+    /// Applies the repairs of time that the file's own genesis entries show. The tables must not
+    /// depend on the reader's policy.
     pub(crate) fn after_repairs(self, repairs: Vec<v1::MisdatedStretch>) -> Self {
         Self { repairs, ..self }
     }
 
-    /// Verifies the next page under the checkpoint of its log, which came in `note`, and returns its entries.
+    /// Verifies the next page under the checkpoint of its log, which came in `note`, and returns
+    /// its entries.
     pub(crate) fn push(
         &mut self,
         page: &v1::LineagePage,
@@ -108,9 +121,19 @@ impl<'a> RecordVerifier<'a> {
         checkpoint: &VerifiedCheckpoint,
         note: &[u8],
     ) -> Result<Vec<AnswerEntry>, RecordError> {
-        if self.logs.last().is_none_or(|last| last.checkpoint.log() < checkpoint.log()) {
-            let misdated = v1::MisdatedStretch::of_log(checkpoint.log(), self.repairs.iter().copied());
-            self.logs.push(LogRecord::new(checkpoint, note, page.commitment_index, misdated));
+        if self
+            .logs
+            .last()
+            .is_none_or(|last| last.checkpoint.log() < checkpoint.log())
+        {
+            let misdated =
+                v1::MisdatedStretch::of_log(checkpoint.log(), self.repairs.iter().copied());
+            self.logs.push(LogRecord::new(
+                checkpoint,
+                note,
+                page.commitment_index,
+                misdated,
+            ));
         }
         let log = self.logs.last_mut().ok_or(RecordError::CutShort(0))?;
         let entries = log.push(page, self.pages, self.query)?;
@@ -119,18 +142,36 @@ impl<'a> RecordVerifier<'a> {
         Ok(entries)
     }
 
-    /// Checks the lists, and returns what they prove. `newest` is the newest log that the file has a checkpoint of.
-    pub(crate) fn finish(self, newest: u32, sample: Option<&v1::AuditSample>) -> Result<RecordProof, RecordError> {
-        if self.logs.last().is_none_or(|last| last.checkpoint.log() != newest) {
+    /// Checks the lists, and returns what they prove. `newest` is the newest log that the file has
+    /// a checkpoint of.
+    pub(crate) fn finish(
+        self,
+        newest: u32,
+        sample: Option<&v1::AuditSample>,
+    ) -> Result<RecordProof, RecordError> {
+        if self
+            .logs
+            .last()
+            .is_none_or(|last| last.checkpoint.log() != newest)
+        {
             return Err(RecordError::CutShort(newest));
         }
         if sample.is_some_and(|sample| sample.seed.is_empty() || !self.query.activity) {
             return Err(RecordError::SampleUncounted);
         }
         let period = self.period();
-        let sample_end = sample.map(|sample| sample.before_index).filter(|index| *index != 0).unwrap_or(u64::MAX);
-        let (mut proof, mut strata) =
-            (RecordProof { pages: self.pages, misdated: self.repairs.clone(), ..RecordProof::default() }, Vec::new());
+        let sample_end = sample
+            .map(|sample| sample.before_index)
+            .filter(|index| *index != 0)
+            .unwrap_or(u64::MAX);
+        let (mut proof, mut strata) = (
+            RecordProof {
+                pages: self.pages,
+                misdated: self.repairs.clone(),
+                ..RecordProof::default()
+            },
+            Vec::new(),
+        );
         for number in 0..=newest {
             let Some(log) = self.logs.iter().find(|log| log.checkpoint.log() == number) else {
                 proof.add_missing_log(number, &period);
@@ -143,10 +184,22 @@ impl<'a> RecordVerifier<'a> {
             if self.query.activity {
                 let window = overlap(&period, &keyed);
                 self.add_activity(&mut proof, log, &window)?;
-                let actions = unkeyed.iter().flat_map(|window| log.entries_in(window)).filter(|entry| entry.is(EntryKind::Action));
-                proof.actions += actions.clone().count() as u64 + self.count(log, EntryKind::Action, &window)?.count() as u64;
-                strata.push(Stratum::Entries(actions.map(|entry| entry.index).filter(|index| *index < sample_end).collect()));
-                strata.push(Stratum::Listed(log, self.count(log, EntryKind::Action, &overlap(&window, &(0..sample_end)))?));
+                let actions = unkeyed
+                    .iter()
+                    .flat_map(|window| log.entries_in(window))
+                    .filter(|entry| entry.is(EntryKind::Action));
+                proof.actions += actions.clone().count() as u64
+                    + self.count(log, EntryKind::Action, &window)?.count() as u64;
+                strata.push(Stratum::Entries(
+                    actions
+                        .map(|entry| entry.index)
+                        .filter(|index| *index < sample_end)
+                        .collect(),
+                ));
+                strata.push(Stratum::Listed(
+                    log,
+                    self.count(log, EntryKind::Action, &overlap(&window, &(0..sample_end)))?,
+                ));
             }
             proof.add_log(log, &period, &covered);
         }
@@ -159,28 +212,52 @@ impl<'a> RecordVerifier<'a> {
     /// Returns the narrowest window that the entries in the file prove to hold the period.
     fn period(&self) -> Range<u64> {
         let entries = || self.logs.iter().flat_map(|log| &log.entries);
-        let from =
-            entries().rfind(|entry| entry.placement == Placement::Before).map_or(0, |entry| entry.index + 1).max(self.query.from_index);
-        let after = entries().find(|entry| entry.placement == Placement::After).map(|entry| entry.index);
-        let to = after.into_iter().chain(Some(self.query.to_index).filter(|index| *index != 0)).min().unwrap_or(u64::MAX);
+        let from = entries()
+            .rfind(|entry| entry.placement == Placement::Before)
+            .map_or(0, |entry| entry.index + 1)
+            .max(self.query.from_index);
+        let after = entries()
+            .find(|entry| entry.placement == Placement::After)
+            .map(|entry| entry.index);
+        let to = after
+            .into_iter()
+            .chain(Some(self.query.to_index).filter(|index| *index != 0))
+            .min()
+            .unwrap_or(u64::MAX);
         from..to.max(from)
     }
 
-    /// Returns the indexes of a log that its pages speak for. A log with a successor must be covered to its end.
+    /// Returns the indexes of a log that its pages speak for. A log with a successor must be
+    /// covered to its end.
     fn covered(&self, log: &LogRecord, newest: u32) -> Result<Range<u64>, RecordError> {
         let (number, size) = (log.checkpoint.log(), log.checkpoint.size);
-        let fault = |fault| RecordError::Page(AnswerError { page: self.pages.saturating_sub(1), fault });
+        let fault = |fault| {
+            RecordError::Page(AnswerError {
+                page: self.pages.saturating_sub(1),
+                fault,
+            })
+        };
         if !log.has_ended {
             return Err(RecordError::CutShort(number));
         }
-        if log.entries.first().is_none_or(|first| first.index != logs::first(number)) {
+        if log
+            .entries
+            .first()
+            .is_none_or(|first| first.index != logs::first(number))
+        {
             return Err(RecordError::NoGenesis(number));
         }
-        let reach = log.kinds_from.map_or(size.0, |first| log.commitment.map_or(first, |commitment| commitment.size.0.max(first)));
+        let reach = log.kinds_from.map_or(size.0, |first| {
+            log.commitment
+                .map_or(first, |commitment| commitment.size.0.max(first))
+        });
         if number == newest {
             return Ok(logs::first(number)..reach);
         }
-        let end = log.checkpoint.end.ok_or_else(|| fault(AnswerFault::EndUnknown(number)))?;
+        let end = log
+            .checkpoint
+            .end
+            .ok_or_else(|| fault(AnswerFault::EndUnknown(number)))?;
         if end.size() != size || reach < end.window_end(true) {
             return Err(fault(AnswerFault::LogCut(number)));
         }
@@ -188,7 +265,12 @@ impl<'a> RecordVerifier<'a> {
     }
 
     /// Checks that the file has every keyed entry of the wanted kinds.
-    fn check_kinds(&self, log: &LogRecord, period: &Range<u64>, keyed: &Range<u64>) -> Result<(), RecordError> {
+    fn check_kinds(
+        &self,
+        log: &LogRecord,
+        period: &Range<u64>,
+        keyed: &Range<u64>,
+    ) -> Result<(), RecordError> {
         for kind in self.query.kinds() {
             let window = match kind {
                 EntryKind::Change | EntryKind::Incident => 0..period.end,
@@ -196,56 +278,106 @@ impl<'a> RecordVerifier<'a> {
                 _ => period.clone(),
             };
             let window = overlap(&window, keyed);
-            for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS].into_iter().filter(|_| !window.is_empty()) {
+            for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS]
+                .into_iter()
+                .filter(|_| !window.is_empty())
+            {
                 let key = kind_key(tenant, kind);
-                log.positions(&key, &window)?.try_for_each(|position| log.listed(&key, position).map(drop))?;
+                log.positions(&key, &window)?
+                    .try_for_each(|position| log.listed(&key, position).map(drop))?;
             }
         }
         Ok(())
     }
 
-    fn count(&self, log: &LogRecord, kind: EntryKind, window: &Range<u64>) -> Result<Range<u64>, RecordError> {
-        if window.is_empty() { Ok(0..0) } else { log.positions(&kind_key(&self.query.tenant_id, kind), window) }
+    fn count(
+        &self,
+        log: &LogRecord,
+        kind: EntryKind,
+        window: &Range<u64>,
+    ) -> Result<Range<u64>, RecordError> {
+        if window.is_empty() {
+            Ok(0..0)
+        } else {
+            log.positions(&kind_key(&self.query.tenant_id, kind), window)
+        }
     }
 
-    /// Counts the keyed events by activity. The first and the last event are in the file, which proves that all are in the period.
-    fn add_activity(&self, proof: &mut RecordProof, log: &LogRecord, window: &Range<u64>) -> Result<(), RecordError> {
+    /// Counts the keyed events by activity. The first and the last event are in the file, which
+    /// proves that all are in the period.
+    fn add_activity(
+        &self,
+        proof: &mut RecordProof,
+        log: &LogRecord,
+        window: &Range<u64>,
+    ) -> Result<(), RecordError> {
         let events = self.count(log, EntryKind::Event, window)?;
-        for edge in [events.clone().next(), events.clone().next_back()].into_iter().flatten() {
+        for edge in [events.clone().next(), events.clone().next_back()]
+            .into_iter()
+            .flatten()
+        {
             log.listed(&kind_key(&self.query.tenant_id, EntryKind::Event), edge)?;
         }
         let mut left = events.end - events.start;
         for key in log.activities() {
             let positions = log.positions(key, window)?;
-            let Some(last) = positions.clone().next_back() else { continue };
+            let Some(last) = positions.clone().next_back() else {
+                continue;
+            };
             let (last, events) = (log.listed(key, last)?, positions.end - positions.start);
-            left = left.checked_sub(events).ok_or(RecordError::TooManyEvents(log.checkpoint.log()))?;
-            proof.activity.entry(key.value.clone()).or_default().add(ActivityTally {
-                events,
-                last_index: last.index,
-                last_unix_ns: last.unix_ns,
-            });
+            left = left
+                .checked_sub(events)
+                .ok_or(RecordError::TooManyEvents(log.checkpoint.log()))?;
+            proof
+                .activity
+                .entry(key.value.clone())
+                .or_default()
+                .add(ActivityTally {
+                    events,
+                    last_index: last.index,
+                    last_unix_ns: last.unix_ns,
+                });
         }
         proof.other_events += left;
         Ok(())
     }
 
-    fn draw(&self, proof: &mut RecordProof, sample: &v1::AuditSample, strata: &[Stratum<'_>]) -> Result<(), RecordError> {
+    fn draw(
+        &self,
+        proof: &mut RecordProof,
+        sample: &v1::AuditSample,
+        strata: &[Stratum<'_>],
+    ) -> Result<(), RecordError> {
         let size = |stratum: &Stratum<'_>| match stratum {
             Stratum::Entries(indexes) => indexes.len() as u64,
             Stratum::Listed(_, positions) => positions.end - positions.start,
         };
         proof.population = strata.iter().map(size).sum();
         let key = kind_key(&self.query.tenant_id, EntryKind::Action);
-        let mut chosen = sample_positions(&self.query.tenant_id, &sample.seed, proof.population, sample.size).into_iter().peekable();
+        let mut chosen = sample_positions(
+            &self.query.tenant_id,
+            &sample.seed,
+            proof.population,
+            sample.size,
+        )
+        .into_iter()
+        .peekable();
         let mut first = 0;
         for stratum in strata {
-            while let Some(position) = chosen.next_if(|position| *position < first + size(stratum)) {
+            while let Some(position) = chosen.next_if(|position| *position < first + size(stratum))
+            {
                 let index = match stratum {
-                    Stratum::Entries(indexes) => usize::try_from(position - first).ok().and_then(|offset| indexes.get(offset)).copied(),
-                    Stratum::Listed(log, positions) => Some(log.listed(&key, positions.start + position - first)?.index),
+                    Stratum::Entries(indexes) => usize::try_from(position - first)
+                        .ok()
+                        .and_then(|offset| indexes.get(offset))
+                        .copied(),
+                    Stratum::Listed(log, positions) => {
+                        Some(log.listed(&key, positions.start + position - first)?.index)
+                    }
                 };
-                proof.sample.extend(index.map(|index| (position, EntryIndex(index))));
+                proof
+                    .sample
+                    .extend(index.map(|index| (position, EntryIndex(index))));
             }
             first += size(stratum);
         }
@@ -265,22 +397,50 @@ impl RecordProof {
         list.push(Unproven::Log(number));
     }
 
-    /// Judges a log's entries from before apply version 3. Returns those of the period, if the file has all of them.
-    fn add_unkeyed(&mut self, log: &LogRecord, period: &Range<u64>, unkeyed: Range<u64>) -> Option<Range<u64>> {
+    /// Judges a log's entries from before apply version 3. Returns those of the period, if the file
+    /// has all of them.
+    fn add_unkeyed(
+        &mut self,
+        log: &LogRecord,
+        period: &Range<u64>,
+        unkeyed: Range<u64>,
+    ) -> Option<Range<u64>> {
         let unproven = |window: &Range<u64>| {
-            let until_unix_ns = log.entries_in(&(window.end..u64::MAX)).first().map(|next| next.unix_ns);
+            let until_unix_ns = log
+                .entries_in(&(window.end..u64::MAX))
+                .first()
+                .map(|next| next.unix_ns);
             let is_whole = log.entries_in(window).len() as u64 == window.end - window.start;
-            (!is_whole).then(|| Unproven::Unkeyed { indexes: window.clone(), until_unix_ns })
+            (!is_whole).then(|| Unproven::Unkeyed {
+                indexes: window.clone(),
+                until_unix_ns,
+            })
         };
-        self.unproven_before.extend(unproven(&overlap(&(0..period.start), &unkeyed)));
+        self.unproven_before
+            .extend(unproven(&overlap(&(0..period.start), &unkeyed)));
         let window = overlap(period, &unkeyed);
         let Some(gap) = unproven(&window) else {
-            log.counted_activity.iter().for_each(|(name, tally)| self.activity.entry(name.clone()).or_default().add(*tally));
+            log.counted_activity.iter().for_each(|(name, tally)| {
+                self.activity.entry(name.clone()).or_default().add(*tally)
+            });
             return Some(window);
         };
         self.unproven.push(gap);
-        for &v1::ActivityCount { ref activity, events, last_index, last_unix_ns } in &log.reported_activity {
-            self.activity.entry(activity.clone()).or_default().add(ActivityTally { events, last_index, last_unix_ns });
+        for &v1::ActivityCount {
+            ref activity,
+            events,
+            last_index,
+            last_unix_ns,
+        } in &log.reported_activity
+        {
+            self.activity
+                .entry(activity.clone())
+                .or_default()
+                .add(ActivityTally {
+                    events,
+                    last_index,
+                    last_unix_ns,
+                });
         }
         None
     }
@@ -288,18 +448,45 @@ impl RecordProof {
     fn add_log(&mut self, log: &LogRecord, period: &Range<u64>, covered: &Range<u64>) {
         let is_in_period = |loss: &&v1::Loss| period.start <= loss.size && loss.size < period.end;
         let since_unix_ns = self.covered_unix_ns;
-        self.losses.extend(log.loss_before.iter().filter(is_in_period).map(|loss| PeriodLoss { loss: loss.clone(), since_unix_ns }));
+        self.losses.extend(
+            log.loss_before
+                .iter()
+                .filter(is_in_period)
+                .map(|loss| PeriodLoss {
+                    loss: loss.clone(),
+                    since_unix_ns,
+                }),
+        );
         let window = overlap(period, covered);
         self.segments.push(LogSegment {
             is_unsigned: log.is_unsigned,
-            passes_end: log.checkpoint.end.is_some_and(|end| period.start <= end.size().0 && end.size().0 < period.end),
-            ..LogSegment::new(&log.checkpoint, EntryIndex(window.start), EntryIndex(window.end))
+            passes_end: log
+                .checkpoint
+                .end
+                .is_some_and(|end| period.start <= end.size().0 && end.size().0 < period.end),
+            ..LogSegment::new(
+                &log.checkpoint,
+                EntryIndex(window.start),
+                EntryIndex(window.end),
+            )
         });
-        self.commitment = log.commitment.map(|commitment| (commitment.index, commitment.size));
+        self.commitment = log
+            .commitment
+            .map(|commitment| (commitment.index, commitment.size));
         self.reaches_end = period.end <= covered.end;
-        self.next_unix_ns = log.entries.iter().find(|entry| entry.index == period.end).map(|entry| entry.unix_ns);
-        let latest = |unix_ns| log.misdated.map_or(unix_ns, |stretch| stretch.latest(unix_ns));
-        self.covered_unix_ns = log.entries_in(covered).last().map_or(self.covered_unix_ns, |last| latest(last.unix_ns));
+        self.next_unix_ns = log
+            .entries
+            .iter()
+            .find(|entry| entry.index == period.end)
+            .map(|entry| entry.unix_ns);
+        let latest = |unix_ns| {
+            log.misdated
+                .map_or(unix_ns, |stretch| stretch.latest(unix_ns))
+        };
+        self.covered_unix_ns = log
+            .entries_in(covered)
+            .last()
+            .map_or(self.covered_unix_ns, |last| latest(last.unix_ns));
     }
 
     pub(crate) fn placement(&self, entry: &LogEntry, query: &v1::TenantQuery) -> Placement {
@@ -309,7 +496,9 @@ impl RecordProof {
     /// Returns the earliest time at which an entry may have been written.
     pub(crate) fn earliest(&self, entry: &LogEntry) -> u64 {
         let misdated = self.misdated_in(logs::log_of(entry.index.0));
-        misdated.map_or(u64::MAX, |stretch| stretch.after_unix_ns).min(entry.committed_unix_ns)
+        misdated
+            .map_or(u64::MAX, |stretch| stretch.after_unix_ns)
+            .min(entry.committed_unix_ns)
     }
 
     pub(crate) fn misdated_in(&self, log: u32) -> Option<v1::MisdatedStretch> {
@@ -317,12 +506,17 @@ impl RecordProof {
     }
 }
 
-/// Returns the part of a window that is within `bounds`; if there is none, an empty window within them.
+/// Returns the part of a window that is within `bounds`; if there is none, an empty window within
+/// them.
 fn overlap(window: &Range<u64>, bounds: &Range<u64>) -> Range<u64> {
     let end = window.end.max(bounds.start).min(bounds.end);
     window.start.max(bounds.start).min(end)..end
 }
 
 fn kind_key(tenant: &str, kind: EntryKind) -> EntryKey {
-    EntryKey { dimension: Dimension::Kind, tenant_id: tenant.to_owned(), value: kind.label().to_owned() }
+    EntryKey {
+        dimension: Dimension::Kind,
+        tenant_id: tenant.to_owned(),
+        value: kind.label().to_owned(),
+    }
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 /// BLAKE3 `derive_key` context of a draw.
 const SAMPLE_CONTEXT: &str = "proofline/v1 audit sample";
 
-/// Returns the positions that a seed chooses from a population, ascending. They depend on nothing that an exporter can vary, such as the
-/// checkpoint. A population that is not larger than the sample is taken whole.
+/// Returns the positions that a seed chooses from a population, ascending. They depend on nothing
+/// that an exporter can vary, such as the checkpoint. A population that is not larger than the
+/// sample is taken whole.
 #[must_use]
 pub fn sample_positions(tenant: &str, seed: &str, population: u64, size: u32) -> Vec<u64> {
     if population <= u64::from(size) {
@@ -14,7 +15,9 @@ pub fn sample_positions(tenant: &str, seed: &str, population: u64, size: u32) ->
     }
     let mut common = blake3::Hasher::new_derive_key(SAMPLE_CONTEXT);
     for text in [tenant, seed] {
-        common.update(&(text.len() as u64).to_be_bytes()).update(text.as_bytes());
+        common
+            .update(&(text.len() as u64).to_be_bytes())
+            .update(text.as_bytes());
     }
     common.update(&population.to_be_bytes());
     let mut chosen = BTreeSet::new();
@@ -23,8 +26,14 @@ pub fn sample_positions(tenant: &str, seed: &str, population: u64, size: u32) ->
             break;
         }
         let mut random = [0; 16];
-        common.clone().update(&draw.to_be_bytes()).finalize_xof().fill(&mut random);
-        chosen.extend(u64::try_from(u128::from_be_bytes(random) % u128::from(population)));
+        common
+            .clone()
+            .update(&draw.to_be_bytes())
+            .finalize_xof()
+            .fill(&mut random);
+        chosen.extend(u64::try_from(
+            u128::from_be_bytes(random) % u128::from(population),
+        ));
     }
     chosen.into_iter().collect()
 }
@@ -39,14 +48,23 @@ mod tests {
         for seed in 0..2_000 {
             let sample = sample_positions("acme", &seed.to_string(), 20, 5);
             assert_eq!(sample.len(), 5);
-            chosen.iter_mut().zip(0..).for_each(|(times, position)| *times += u32::from(sample.contains(&position)));
+            chosen
+                .iter_mut()
+                .zip(0..)
+                .for_each(|(times, position)| *times += u32::from(sample.contains(&position)));
         }
-        assert!(chosen.iter().all(|times| (420..580).contains(times)), "{chosen:?}");
+        assert!(
+            chosen.iter().all(|times| (420..580).contains(times)),
+            "{chosen:?}"
+        );
     }
 
     #[test]
     fn a_larger_sample_extends_a_smaller_one_and_a_small_population_is_taken_whole() {
-        let (small, large) = (sample_positions("acme", "seed", 1_000_000, 25), sample_positions("acme", "seed", 1_000_000, 40));
+        let (small, large) = (
+            sample_positions("acme", "seed", 1_000_000, 25),
+            sample_positions("acme", "seed", 1_000_000, 40),
+        );
         assert!(small.iter().all(|position| large.contains(position)));
         assert_ne!(small, sample_positions("acme", "seeds", 1_000_000, 25));
         assert_eq!(sample_positions("acme", "seed", 3, 25), [0, 1, 2]);

@@ -25,13 +25,22 @@ pub struct LogSegment {
     pub is_unsigned: bool,
     /// How the log ended, if the policy says that it did.
     pub end: Option<LogEnd>,
-    /// The query extends beyond the end of this log, so it also covers any entries that were lost there.
+    /// The query extends beyond the end of this log, so it also covers any entries that were lost
+    /// there.
     pub passes_end: bool,
 }
 
 impl LogSegment {
     pub(crate) fn new(under: &VerifiedCheckpoint, from: EntryIndex, to: EntryIndex) -> Self {
-        Self { origin: under.origin.clone(), from, to, entries: 0, is_unsigned: false, end: under.end, passes_end: false }
+        Self {
+            origin: under.origin.clone(),
+            from,
+            to,
+            entries: 0,
+            is_unsigned: false,
+            end: under.end,
+            passes_end: false,
+        }
     }
 
     /// Returns the number of the log.
@@ -55,7 +64,18 @@ impl LogSegment {
 
 impl fmt::Display for LogSegment {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "log {}: {} of the entries {} to {}, the last excluded", self.log(), self.entries, self.from, self.to)?;
-        if self.is_unsigned { out.write_str("; signatures are missing") } else { Ok(()) }
+        write!(
+            out,
+            "log {}: {} of the entries {} to {}, the last excluded",
+            self.log(),
+            self.entries,
+            self.from,
+            self.to
+        )?;
+        if self.is_unsigned {
+            out.write_str("; signatures are missing")
+        } else {
+            Ok(())
+        }
     }
 }

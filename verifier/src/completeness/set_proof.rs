@@ -43,31 +43,49 @@ impl Refusal for SetProofError {
 
 /// Computes the root from the listed leaves and their sibling hashes.
 ///
-/// Positions are strictly increasing; the hashes are those of the subtrees without a listed leaf, from left to right.
+/// Positions are strictly increasing; the hashes are those of the subtrees without a listed leaf,
+/// from left to right.
 ///
 /// # Errors
-/// [`SetProofError`] if the positions are invalid for this size, or require a different number of hashes.
-pub fn fold_set<H: TreeHash>(size: TreeSize, leaves: &[(LeafIndex, H)], path: &[H]) -> Result<H, SetProofError> {
+/// [`SetProofError`] if the positions are invalid for this size, or require a different number of
+/// hashes.
+pub fn fold_set<H: TreeHash>(
+    size: TreeSize,
+    leaves: &[(LeafIndex, H)],
+    path: &[H],
+) -> Result<H, SetProofError> {
     let (last, _) = leaves.last().ok_or(SetProofError::NoLeaf)?;
-    if let Some((_, (index, _))) = leaves.iter().zip(leaves.iter().skip(1)).find(|((one, _), (next, _))| one >= next) {
+    if let Some((_, (index, _))) = leaves
+        .iter()
+        .zip(leaves.iter().skip(1))
+        .find(|((one, _), (next, _))| one >= next)
+    {
         return Err(SetProofError::NotRising(*index));
     }
     if last.0 >= size.0 {
         return Err(SetProofError::BeyondSize { index: *last, size });
     }
     let mut beside = path.iter();
-    let root = subtree(0, size.0, leaves, &mut beside).ok_or(SetProofError::TooShort(path.len()))?;
-    if beside.next().is_some() { Err(SetProofError::TooLong(path.len())) } else { Ok(root) }
+    let root =
+        subtree(0, size.0, leaves, &mut beside).ok_or(SetProofError::TooShort(path.len()))?;
+    if beside.next().is_some() {
+        Err(SetProofError::TooLong(path.len()))
+    } else {
+        Ok(root)
+    }
 }
 
-/// The hash of the subtree over `leaves_count` leaves from `first` on, of which `listed` are in it. At most 64 levels deep.
+/// The hash of the subtree over `leaves_count` leaves from `first` on, of which `listed` are in it.
+/// At most 64 levels deep.
 fn subtree<'a, H: TreeHash + 'a>(
     first: u64,
     leaves_count: u64,
     listed: &[(LeafIndex, H)],
     siblings: &mut impl Iterator<Item = &'a H>,
 ) -> Option<H> {
-    let Some((_, leaf)) = listed.first() else { return siblings.next().copied() };
+    let Some((_, leaf)) = listed.first() else {
+        return siblings.next().copied();
+    };
     if leaves_count == 1 {
         return Some(*leaf);
     }

@@ -1,8 +1,9 @@
 //! Verifies an answer that spans several logs.
 //!
-//! Each log first answers the query on its own. Its results belong to the whole answer, but may link to keys that another log was not
-//! queried for. So the traversal is repeated here over the lists of all logs, and each missing list is requested from its log. The result
-//! equals what a single undivided log would have returned.
+//! Each log first answers the query on its own. Its results belong to the whole answer, but may
+//! link to keys that another log was not queried for. So the traversal is repeated here over the
+//! lists of all logs, and each missing list is requested from its log. The result equals what a
+//! single undivided log would have returned.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -21,7 +22,8 @@ use crate::coordinate::EntryIndex;
 use crate::policy::{LogEnd, Policy};
 use crate::trust::VerifiedCheckpoint;
 
-/// Maximum bytes of tenants and values in a follow-up query. A node records each query and accepts at most 16 KiB.
+/// Maximum bytes of tenants and values in a follow-up query. A node records each query and accepts
+/// at most 16 KiB.
 const KEY_BYTES_MAX: usize = 8 * 1024;
 
 /// Verifies an answer made of parts, each from one log, and determines which part must come next.
@@ -48,12 +50,26 @@ pub struct SpanVerifier {
 }
 
 impl SpanVerifier {
-    /// Creates a verifier for the answer of these logs to a query. `origin` is that of any log of the ledger.
+    /// Creates a verifier for the answer of these logs to a query. `origin` is that of any log of
+    /// the ledger.
     #[must_use]
-    pub fn new(policy: &Policy, origin: &str, request: v1::LineageQuestion, logs: RangeInclusive<u32>) -> Self {
+    pub fn new(
+        policy: &Policy,
+        origin: &str,
+        request: v1::LineageQuestion,
+        logs: RangeInclusive<u32>,
+    ) -> Self {
         let (first, last) = logs.into_inner();
-        let ends = policy.ended_logs(origin).map(|ended| (ended.number(), policy.end_of(ended))).collect();
-        let mut span = Self { expected_query: Some(request), last: last.max(first), ends, ..Self::of_one_log(first) };
+        let ends = policy
+            .ended_logs(origin)
+            .map(|ended| (ended.number(), policy.end_of(ended)))
+            .collect();
+        let mut span = Self {
+            expected_query: Some(request),
+            last: last.max(first),
+            ends,
+            ..Self::of_one_log(first)
+        };
         span.wanted = Some((first, span.query_for(first)));
         span
     }
@@ -79,7 +95,10 @@ impl SpanVerifier {
     /// Returns the next log and query to send; `None` within a part and at the end of the answer.
     #[must_use]
     pub fn next_question(&self) -> Option<(u32, &v1::LineageQuestion)> {
-        self.wanted.as_ref().filter(|_| self.part.is_none()).map(|(log, question)| (*log, question))
+        self.wanted
+            .as_ref()
+            .filter(|_| self.part.is_none())
+            .map(|(log, question)| (*log, question))
     }
 
     /// Returns the segment of each log that the answer covers so far.
@@ -88,71 +107,130 @@ impl SpanVerifier {
         &self.stretches
     }
 
-    /// Verifies the next page. A page that begins a part must be under `checkpoint`, which came in `note`.
+    /// Verifies the next page. A page that begins a part must be under `checkpoint`, which came in
+    /// `note`.
     ///
     /// In the result, page numbers run across all parts, and entries are deduplicated.
     ///
     /// # Errors
     /// [`AnswerError`], which names the check. No further page is accepted after an error.
-    pub fn push(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint, note: &[u8]) -> Result<VerifiedPage, AnswerError> {
+    pub fn push(
+        &mut self,
+        page: &v1::LineagePage,
+        checkpoint: &VerifiedCheckpoint,
+        note: &[u8],
+    ) -> Result<VerifiedPage, AnswerError> {
         let number = self.pages;
         let verified = self.verify(page, checkpoint, note).map_err(|fault| {
             (self.wanted, self.part, self.newest) = (None, None, None);
-            AnswerError { page: number, fault }
+            AnswerError {
+                page: number,
+                fault,
+            }
         })?;
         self.pages += 1;
-        Ok(VerifiedPage { number, is_last: self.wanted.is_none(), ..verified })
+        Ok(VerifiedPage {
+            number,
+            is_last: self.wanted.is_none(),
+            ..verified
+        })
     }
 
-    /// Returns the summary, even of a truncated answer; `None` if there was no page. A window with lost entries is not complete.
+    /// Returns the summary, even of a truncated answer; `None` if there was no page. A window with
+    /// lost entries is not complete.
     #[must_use]
     pub fn finish(mut self) -> Option<AnswerSummary> {
         let unfinished = self.part.take().and_then(AnswerVerifier::finish);
-        let cut = unfinished.as_ref().map(|part| part.extent.clone()).or_else(|| self.first_gap());
+        let cut = unfinished
+            .as_ref()
+            .map(|part| part.extent.clone())
+            .or_else(|| self.first_gap());
         let newest = self.newest.or(unfinished)?;
-        let mut question = LineageQuery { from: self.stretches.first()?.from, to: self.stretches.last()?.to, ..newest.question };
+        let mut question = LineageQuery {
+            from: self.stretches.first()?.from,
+            to: self.stretches.last()?.to,
+            ..newest.question
+        };
         if let Some(asked) = &self.expected_query {
             (question.from_unix_ns, question.to_unix_ns) = (asked.from_unix_ns, asked.to_unix_ns);
         }
         let entries = self.stretches.iter().map(|it| it.entries).sum();
-        Some(AnswerSummary { question, commitment: newest.commitment, pages: self.pages, entries, extent: cut.unwrap_or(newest.extent) })
+        Some(AnswerSummary {
+            question,
+            commitment: newest.commitment,
+            pages: self.pages,
+            entries,
+            extent: cut.unwrap_or(newest.extent),
+        })
     }
 
     /// Finds the first gap that remains although every received part is complete.
     fn first_gap(&self) -> Option<AnswerExtent> {
         let at = |from| AnswerExtent::CutShort { list: None, from };
         if let Some((log, question)) = &self.wanted {
-            let list = question.starts.first().and_then(EntryKey::parse).filter(|_| self.stretch(*log).is_some());
-            return Some(list.map_or(at(logs::first(*log)), |key| AnswerExtent::CutShort { list: Some(key), from: 0 }));
+            let list = question
+                .starts
+                .first()
+                .and_then(EntryKey::parse)
+                .filter(|_| self.stretch(*log).is_some());
+            return Some(
+                list.map_or(at(logs::first(*log)), |key| AnswerExtent::CutShort {
+                    list: Some(key),
+                    from: 0,
+                }),
+            );
         }
         if let Some(stretch) = self.too_narrow.and_then(|log| self.stretch(log)) {
             return Some(at(stretch.to.0));
         }
         let answered = &self.newest.as_ref()?.question;
-        let times = self.expected_query.as_ref().map(|asked| (asked.from_unix_ns, asked.to_unix_ns));
-        let (from_unix_ns, to_unix_ns) = times.unwrap_or((answered.from_unix_ns, answered.to_unix_ns));
+        let times = self
+            .expected_query
+            .as_ref()
+            .map(|asked| (asked.from_unix_ns, asked.to_unix_ns));
+        let (from_unix_ns, to_unix_ns) =
+            times.unwrap_or((answered.from_unix_ns, answered.to_unix_ns));
 
         // No entry shows that the time begins in this log, and not in an earlier one.
-        if from_unix_ns != 0 && self.first > 0 && self.stretches.first()?.from.0 == logs::first(self.first) {
+        if from_unix_ns != 0
+            && self.first > 0
+            && self.stretches.first()?.from.0 == logs::first(self.first)
+        {
             return Some(at(logs::first(self.first - 1)));
         }
         // The log ends before the time does, and its successor has not answered.
         let last = self.stretches.last()?;
-        let is_passed = |end: LogEnd| end.size().0 == last.to.0 || end.misdated().is_some_and(|stretch| to_unix_ns > stretch.after_unix_ns);
+        let is_passed = |end: LogEnd| {
+            end.size().0 == last.to.0
+                || end
+                    .misdated()
+                    .is_some_and(|stretch| to_unix_ns > stretch.after_unix_ns)
+        };
         if to_unix_ns != 0 && last.end.is_some_and(is_passed) {
             return Some(at(last.to.0));
         }
-        self.stretches.iter().filter_map(LogSegment::passed_end).find_map(|end| end.lost().next()).map(at)
+        self.stretches
+            .iter()
+            .filter_map(LogSegment::passed_end)
+            .find_map(|end| end.lost().next())
+            .map(at)
     }
 
-    fn verify(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint, note: &[u8]) -> Result<VerifiedPage, AnswerFault> {
+    fn verify(
+        &mut self,
+        page: &v1::LineagePage,
+        checkpoint: &VerifiedCheckpoint,
+        note: &[u8],
+    ) -> Result<VerifiedPage, AnswerFault> {
         self.allow_times_before_repair(page);
         let (log, question) = self.wanted.as_ref().ok_or(AnswerFault::BehindLast)?;
         let (log, is_open) = (*log, question.to_index == 0);
         let mut part = match self.part.take() {
             Some(part) => part,
             None if checkpoint.log() != log => return Err(AnswerFault::LogMissing(log)),
-            None if self.expected_query.is_some() => AnswerVerifier::new(checkpoint.clone(), note).asking(question.clone()),
+            None if self.expected_query.is_some() => {
+                AnswerVerifier::new(checkpoint.clone(), note).asking(question.clone())
+            }
             None => AnswerVerifier::new(checkpoint.clone(), note),
         };
         let mut verified = part.push(page).map_err(|error| error.fault)?;
@@ -162,7 +240,10 @@ impl SpanVerifier {
         self.keep(log, page, &mut verified);
         if page.last {
             let size = part.checkpoint().size.0;
-            let is_first = self.newest.as_ref().is_none_or(|newest| logs::log_of(newest.question.from.0) < log);
+            let is_first = self
+                .newest
+                .as_ref()
+                .is_none_or(|newest| logs::log_of(newest.question.from.0) < log);
             if let Some(summary) = part.finish().filter(|_| is_first) {
                 self.end_first_answer(log, size, is_open, summary)?;
             }
@@ -178,10 +259,18 @@ impl SpanVerifier {
 
     /// An answer from before a repair of time is honest, but incomplete.
     fn allow_times_before_repair(&mut self, page: &v1::LineagePage) {
-        let Some(((log, wanted), answered)) = self.wanted.as_mut().zip(page.question.as_ref()) else { return };
+        let Some(((log, wanted), answered)) = self.wanted.as_mut().zip(page.question.as_ref())
+        else {
+            return;
+        };
         let times = (answered.from_unix_ns, answered.to_unix_ns);
 
-        if self.ends.get(log).is_some_and(|end| end.misdated().is_some()) && times != (wanted.from_unix_ns, wanted.to_unix_ns) {
+        if self
+            .ends
+            .get(log)
+            .is_some_and(|end| end.misdated().is_some())
+            && times != (wanted.from_unix_ns, wanted.to_unix_ns)
+        {
             (wanted.from_unix_ns, wanted.to_unix_ns) = times;
             self.too_narrow.get_or_insert(*log);
         }
@@ -191,33 +280,65 @@ impl SpanVerifier {
         self.stretches.get(log.checked_sub(self.first)? as usize)
     }
 
-    /// Returns the query with its window clamped to one log, and widened to the misdated entries that may belong to it.
+    /// Returns the query with its window clamped to one log, and widened to the misdated entries
+    /// that may belong to it.
     fn query_for(&self, log: u32) -> v1::LineageQuestion {
-        let mut question = self.expected_query.clone().unwrap_or_default().widened(self.ends.get(&log).and_then(LogEnd::misdated));
-        let end = self.ends.get(&log).map(|end| end.window_end(!question.starts.is_empty()));
-        question.from_index = if log == self.first { question.from_index.min(end.unwrap_or(u64::MAX)) } else { 0 };
+        let mut question = self
+            .expected_query
+            .clone()
+            .unwrap_or_default()
+            .widened(self.ends.get(&log).and_then(LogEnd::misdated));
+        let end = self
+            .ends
+            .get(&log)
+            .map(|end| end.window_end(!question.starts.is_empty()));
+        question.from_index = if log == self.first {
+            question.from_index.min(end.unwrap_or(u64::MAX))
+        } else {
+            0
+        };
         if log < self.last || end.is_some_and(|end| question.to_index > end) {
             question.to_index = 0;
         }
         question
     }
 
-    fn begin_log(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint) -> Result<(), AnswerFault> {
-        let question = LineageQuery::parse(page.question.as_ref().ok_or(LineageQueryError::Missing)?)?;
+    fn begin_log(
+        &mut self,
+        page: &v1::LineagePage,
+        checkpoint: &VerifiedCheckpoint,
+    ) -> Result<(), AnswerFault> {
+        let question =
+            LineageQuery::parse(page.question.as_ref().ok_or(LineageQueryError::Missing)?)?;
         if self.stretches.is_empty() && self.first < self.last && !question.starts.is_empty() {
             self.walk = Some(Walk::new(&question));
         }
-        self.stretches.push(LogSegment::new(checkpoint, question.from, question.to));
+        self.stretches
+            .push(LogSegment::new(checkpoint, question.from, question.to));
         Ok(())
     }
 
-    /// Stores a page's lists and edges, and moves entries already seen in an earlier part to the supporting entries.
+    /// Stores a page's lists and edges, and moves entries already seen in an earlier part to the
+    /// supporting entries.
     fn keep(&mut self, log: u32, page: &v1::LineagePage, verified: &mut VerifiedPage) {
-        let Some(stretch) = self.stretches.get_mut((log - self.first) as usize) else { return };
+        let Some(stretch) = self.stretches.get_mut((log - self.first) as usize) else {
+            return;
+        };
         if let Some(walk) = &mut self.walk {
-            verified.beside.extend(verified.found.extract_if(.., |one| walk.has_entry(one.entry.index)));
-            verified.found.iter().for_each(|one| walk.record_entry(one.entry.index, &EntryKeys::of(&one.entry)));
-            for (key, range) in page.ranges.iter().filter_map(|range| Some((EntryKey::parse(range.key.as_ref()?)?, range))) {
+            verified.beside.extend(
+                verified
+                    .found
+                    .extract_if(.., |one| walk.has_entry(one.entry.index)),
+            );
+            verified
+                .found
+                .iter()
+                .for_each(|one| walk.record_entry(one.entry.index, &EntryKeys::of(&one.entry)));
+            for (key, range) in page
+                .ranges
+                .iter()
+                .filter_map(|range| Some((EntryKey::parse(range.key.as_ref()?)?, range)))
+            {
                 let list = self.lists.entry(log).or_default().entry(key).or_default();
                 let new = list.last().map_or(stretch.from.0, |last| last + 1)..stretch.to.0;
                 list.extend(range.indexes.iter().filter(|index| new.contains(index)));
@@ -227,13 +348,28 @@ impl SpanVerifier {
         stretch.is_unsigned |= page.unsigned;
     }
 
-    /// Checks that a log answered up to its end if the query extends further: an older commitment would hide its last entries.
-    fn end_first_answer(&mut self, log: u32, size: u64, is_open: bool, summary: AnswerSummary) -> Result<(), AnswerFault> {
+    /// Checks that a log answered up to its end if the query extends further: an older commitment
+    /// would hide its last entries.
+    fn end_first_answer(
+        &mut self,
+        log: u32,
+        size: u64,
+        is_open: bool,
+        summary: AnswerSummary,
+    ) -> Result<(), AnswerFault> {
         let (question, is_by_key) = (&summary.question, !summary.question.starts.is_empty());
-        let vouched = summary.commitment.filter(|_| is_by_key).map_or(size, |(_, size)| size.0);
+        let vouched = summary
+            .commitment
+            .filter(|_| is_by_key)
+            .map_or(size, |(_, size)| size.0);
         if question.to_unix_ns != 0 && question.to.0 < vouched {
             self.last = log;
-        } else if let Some((end, stretch)) = self.ends.get(&log).filter(|_| is_open).zip(self.stretches.last_mut()) {
+        } else if let Some((end, stretch)) = self
+            .ends
+            .get(&log)
+            .filter(|_| is_open)
+            .zip(self.stretches.last_mut())
+        {
             stretch.passes_end = question.to.0 >= end.window_end(is_by_key);
             // The last log of a time window may have ended after the answer was produced.
             if !stretch.passes_end && (log < self.last || question.to_unix_ns == 0) {
@@ -247,16 +383,31 @@ impl SpanVerifier {
     }
 
     fn next_part(&mut self) -> Result<Option<(u32, v1::LineageQuestion)>, AnswerFault> {
-        if let Some(next) = self.stretches.last().map(|it| it.log() + 1).filter(|next| *next <= self.last) {
+        if let Some(next) = self
+            .stretches
+            .last()
+            .map(|it| it.log() + 1)
+            .filter(|next| *next <= self.last)
+        {
             return Ok(Some((next, self.query_for(next))));
         }
-        let Some(walk) = &mut self.walk else { return Ok(None) };
+        let Some(walk) = &mut self.walk else {
+            return Ok(None);
+        };
         while let Some(key) = walk.expected() {
             let list = |of: &LogSegment| self.lists.get(&of.log())?.get(&key);
-            if let Some(lacking) = self.stretches.iter().find(|it| it.from < it.to && list(it).is_none()) {
+            if let Some(lacking) = self
+                .stretches
+                .iter()
+                .find(|it| it.from < it.to && list(it).is_none())
+            {
                 return Ok(Some((lacking.log(), self.follow_up_query(lacking))));
             }
-            self.stretches.iter().filter_map(list).flatten().try_for_each(|index| walk.take(EntryIndex(*index)))?;
+            self.stretches
+                .iter()
+                .filter_map(list)
+                .flatten()
+                .try_for_each(|index| walk.take(EntryIndex(*index)))?;
             walk.close_list();
         }
         Ok(None)
@@ -265,13 +416,34 @@ impl SpanVerifier {
     /// Builds a follow-up query for the lists of as many pending nodes as fit.
     fn follow_up_query(&self, segment: &LogSegment) -> v1::LineageQuestion {
         // Only a downward query returns the lists of child sessions.
-        let goes_down =
-            self.expected_query.as_ref().is_some_and(|it| matches!(it.direction(), LineageDirection::Down | LineageDirection::Both));
-        let has = |key: &EntryKey| self.lists.get(&segment.log()).is_some_and(|lists| lists.contains_key(key));
-        let has_children = |key: &EntryKey| has(&EntryKey { dimension: Dimension::ParentSession, ..key.clone() });
-        let lacks = |key: &&EntryKey| !has(key) || (goes_down && key.dimension == Dimension::Session && !has_children(key));
+        let goes_down = self.expected_query.as_ref().is_some_and(|it| {
+            matches!(
+                it.direction(),
+                LineageDirection::Down | LineageDirection::Both
+            )
+        });
+        let has = |key: &EntryKey| {
+            self.lists
+                .get(&segment.log())
+                .is_some_and(|lists| lists.contains_key(key))
+        };
+        let has_children = |key: &EntryKey| {
+            has(&EntryKey {
+                dimension: Dimension::ParentSession,
+                ..key.clone()
+            })
+        };
+        let lacks = |key: &&EntryKey| {
+            !has(key) || (goes_down && key.dimension == Dimension::Session && !has_children(key))
+        };
         let (mut starts, mut bytes) = (Vec::new(), 0);
-        for key in self.walk.iter().flat_map(Walk::pending).filter(lacks).map(EntryKey::to_message) {
+        for key in self
+            .walk
+            .iter()
+            .flat_map(Walk::pending)
+            .filter(lacks)
+            .map(EntryKey::to_message)
+        {
             if starts.contains(&key) {
                 continue;
             }
@@ -281,7 +453,11 @@ impl SpanVerifier {
             }
             starts.push(key);
         }
-        let direction = if goes_down { LineageDirection::Down } else { LineageDirection::Unspecified };
+        let direction = if goes_down {
+            LineageDirection::Down
+        } else {
+            LineageDirection::Unspecified
+        };
         v1::LineageQuestion {
             starts,
             direction: direction.into(),

@@ -1,4 +1,5 @@
-//! Lineage traversal: derives from the entries alone which lists belong to the answer, and in which order.
+//! Lineage traversal: derives from the entries alone which lists belong to the answer, and in which
+//! order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +90,8 @@ struct WalkState {
     distance: u32,
 }
 
-/// An entry's keys and edges: enough to traverse it again when another list includes it, without keeping the entry.
+/// An entry's keys and edges: enough to traverse it again when another list includes it, without
+/// keeping the entry.
 #[derive(Debug, Default)]
 struct EntryLinks {
     carried: Box<[NodeId]>,
@@ -162,9 +164,20 @@ impl Walk {
     /// Records an entry's keys and edges.
     pub(super) fn record_entry(&mut self, index: EntryIndex, keys: &EntryKeys) {
         let mut numbers = |of: &BTreeSet<EntryKey>| of.iter().map(|key| self.number(key)).collect();
-        let leads = EntryLinks { carried: numbers(&keys.carried), own_session: None, up: numbers(&keys.up), down: numbers(&keys.down) };
+        let leads = EntryLinks {
+            carried: numbers(&keys.carried),
+            own_session: None,
+            up: numbers(&keys.up),
+            down: numbers(&keys.down),
+        };
         let own_session = keys.own_session.as_ref().map(|key| self.number(key));
-        self.links.insert(index.0, EntryLinks { own_session, ..leads });
+        self.links.insert(
+            index.0,
+            EntryLinks {
+                own_session,
+                ..leads
+            },
+        );
     }
 
     /// Returns whether an entry was seen already.
@@ -175,7 +188,11 @@ impl Walk {
     /// Returns the key of the list that must come next; `None` if the traversal is finished.
     pub(super) fn expected(&mut self) -> Option<EntryKey> {
         loop {
-            if let Some(list) = self.cursor.as_ref().and_then(|reading| reading.lists.get(reading.at).copied()) {
+            if let Some(list) = self
+                .cursor
+                .as_ref()
+                .and_then(|reading| reading.lists.get(reading.at).copied())
+            {
                 if !self.received.contains_key(&list) {
                     return self.keys.get(list.index()).cloned();
                 }
@@ -184,24 +201,43 @@ impl Walk {
             }
             let state = *self.states.get(self.next_state)?;
             self.next_state += 1;
-            let lists = if self.is_read(state) { self.lists_of(state) } else { Vec::new() };
-            self.cursor = Some(ListCursor { state, lists, at: 0, taken: Vec::new() });
+            let lists = if self.is_read(state) {
+                self.lists_of(state)
+            } else {
+                Vec::new()
+            };
+            self.cursor = Some(ListCursor {
+                state,
+                lists,
+                at: 0,
+                taken: Vec::new(),
+            });
         }
     }
 
     /// Returns the reached nodes whose lists are still to be read, starting with the current one.
     pub(super) fn pending(&self) -> impl Iterator<Item = &EntryKey> {
         let states = self.states.iter().skip(self.next_state.saturating_sub(1));
-        states.filter(|state| self.is_read(**state)).filter_map(|state| self.keys.get(state.node.index()))
+        states
+            .filter(|state| self.is_read(**state))
+            .filter_map(|state| self.keys.get(state.node.index()))
     }
 
     /// Processes the next entry of the expected list.
     pub(super) fn take(&mut self, index: EntryIndex) -> Result<(), WalkError> {
-        let Some(reading) = &mut self.cursor else { return Ok(()) };
-        let Some(list) = reading.lists.get(reading.at).copied() else { return Ok(()) };
+        let Some(reading) = &mut self.cursor else {
+            return Ok(());
+        };
+        let Some(list) = reading.lists.get(reading.at).copied() else {
+            return Ok(());
+        };
         reading.taken.push(index.0);
         let state = reading.state;
-        if !self.links.get(&index.0).is_some_and(|leads| leads.carried.contains(&list)) {
+        if !self
+            .links
+            .get(&index.0)
+            .is_some_and(|leads| leads.carried.contains(&list))
+        {
             let key = self.keys.get(list.index()).cloned();
             return key.map_or(Ok(()), |key| Err(WalkError::NotCarried { index, key }));
         }
@@ -213,7 +249,8 @@ impl Walk {
     pub(super) fn close_list(&mut self) {
         if let Some(reading) = &mut self.cursor {
             if let Some(list) = reading.lists.get(reading.at) {
-                self.received.insert(*list, std::mem::take(&mut reading.taken));
+                self.received
+                    .insert(*list, std::mem::take(&mut reading.taken));
             }
             reading.at += 1;
         }
@@ -221,7 +258,10 @@ impl Walk {
 
     /// Drains the nodes and edges found since the last call.
     pub(super) fn drain_found(&mut self) -> (Vec<LineageNode>, Vec<LineageEdge>) {
-        (std::mem::take(&mut self.nodes), std::mem::take(&mut self.edges))
+        (
+            std::mem::take(&mut self.nodes),
+            std::mem::take(&mut self.edges),
+        )
     }
 
     fn number(&mut self, key: &EntryKey) -> NodeId {
@@ -236,11 +276,14 @@ impl Walk {
     }
 
     fn dimension(&self, node: NodeId) -> Dimension {
-        self.keys.get(node.index()).map_or(Dimension::Unspecified, |key| key.dimension)
+        self.keys
+            .get(node.index())
+            .map_or(Dimension::Unspecified, |key| key.dimension)
     }
 
     fn is_read(&self, state: WalkState) -> bool {
-        state.distance == 0 || (state.distance < self.depth && has_edges(self.dimension(state.node), state.way))
+        state.distance == 0
+            || (state.distance < self.depth && has_edges(self.dimension(state.node), state.way))
     }
 
     fn lists_of(&mut self, state: WalkState) -> Vec<NodeId> {
@@ -248,14 +291,19 @@ impl Walk {
             .keys
             .get(state.node.index())
             .filter(|key| key.dimension == Dimension::Session && state.way == StepDirection::Down)
-            .map(|key| EntryKey { dimension: Dimension::ParentSession, ..key.clone() });
+            .map(|key| EntryKey {
+                dimension: Dimension::ParentSession,
+                ..key.clone()
+            });
         let parents = parents.map(|key| self.number(&key));
         [state.node].into_iter().chain(parents).collect()
     }
 
     /// Traverses a list again that was received for another state.
     fn follow_given(&mut self, list: NodeId) {
-        let Some(state) = self.cursor.as_ref().map(|reading| reading.state) else { return };
+        let Some(state) = self.cursor.as_ref().map(|reading| reading.state) else {
+            return;
+        };
         let indexes = self.received.remove(&list).unwrap_or_default();
         for index in &indexes {
             self.follow(state, list, *index);
@@ -268,8 +316,15 @@ impl Walk {
 
     /// Follows the edges of one entry in a state's list.
     fn follow(&mut self, state: WalkState, list: NodeId, index: u64) {
-        let Some(leads) = self.links.get(&index) else { return };
-        let next = next_nodes(leads, state, self.dimension(state.node), self.dimension(list));
+        let Some(leads) = self.links.get(&index) else {
+            return;
+        };
+        let next = next_nodes(
+            leads,
+            state,
+            self.dimension(state.node),
+            self.dimension(list),
+        );
         for node in next {
             self.step(state, node, index);
         }
@@ -282,34 +337,60 @@ impl Walk {
             return;
         }
         if from.node != to && self.steps.insert((from.node, to)) {
-            let ends = (self.keys.get(from.node.index()).cloned(), self.keys.get(to.index()).cloned());
+            let ends = (
+                self.keys.get(from.node.index()).cloned(),
+                self.keys.get(to.index()).cloned(),
+            );
             if let (Some(from), Some(to)) = ends {
-                self.edges.push(LineageEdge { from, to, by: EntryIndex(by) });
+                self.edges.push(LineageEdge {
+                    from,
+                    to,
+                    by: EntryIndex(by),
+                });
             }
         }
         self.reach(to, from.way, distance);
-        if self.direction == Direction::Both && from.way == StepDirection::Up && dimension == Dimension::Session {
+        if self.direction == Direction::Both
+            && from.way == StepDirection::Up
+            && dimension == Dimension::Session
+        {
             self.reach(to, StepDirection::Down, distance);
         }
     }
 
     fn reach(&mut self, node: NodeId, way: StepDirection, distance: u32) {
-        let is_new =
-            [StepDirection::Nowhere, StepDirection::Up, StepDirection::Down].iter().all(|way| !self.reached.contains(&(node, *way)));
+        let is_new = [
+            StepDirection::Nowhere,
+            StepDirection::Up,
+            StepDirection::Down,
+        ]
+        .iter()
+        .all(|way| !self.reached.contains(&(node, *way)));
         if self.reached.insert((node, way)) {
-            self.states.push(WalkState { node, way, distance });
+            self.states.push(WalkState {
+                node,
+                way,
+                distance,
+            });
         }
         if let Some(key) = self.keys.get(node.index()).filter(|_| is_new) {
-            self.nodes.push(LineageNode { key: key.clone(), distance });
+            self.nodes.push(LineageNode {
+                key: key.clone(),
+                distance,
+            });
         }
     }
 }
 
 /// Returns whether such a node has outgoing edges, according to the table in section 17.5.
 fn has_edges(node: Dimension, way: StepDirection) -> bool {
-    use Dimension::{Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server, Session, System, Tool, Unspecified};
+    use Dimension::{
+        Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server, Session,
+        System, Tool, Unspecified,
+    };
     match (node, way) {
-        (_, StepDirection::Nowhere) | (Unspecified | ParentSession | Dimension::Kind | Dimension::Activity, _) => false,
+        (_, StepDirection::Nowhere)
+        | (Unspecified | ParentSession | Dimension::Kind | Dimension::Activity, _) => false,
         (Session | Credential | Collector | Rule, StepDirection::Up | StepDirection::Down) => true,
         (Resource | Tool | Server | System, way) => way == StepDirection::Up,
         (Principal | Agent, way) => way == StepDirection::Down,
@@ -317,12 +398,19 @@ fn has_edges(node: Dimension, way: StepDirection) -> bool {
 }
 
 /// The next nodes of one entry, by dimension and value.
-fn next_nodes(links: &EntryLinks, state: WalkState, node: Dimension, list: Dimension) -> Vec<NodeId> {
+fn next_nodes(
+    links: &EntryLinks,
+    state: WalkState,
+    node: Dimension,
+    list: Dimension,
+) -> Vec<NodeId> {
     let own = links.own_session;
     match (node, state.way) {
         (Dimension::Session, StepDirection::Up) if own == Some(state.node) => links.up.to_vec(),
         (Dimension::Session, StepDirection::Up) => own.into_iter().collect(),
-        (Dimension::Session, StepDirection::Down) if list == Dimension::ParentSession => own.into_iter().collect(),
+        (Dimension::Session, StepDirection::Down) if list == Dimension::ParentSession => {
+            own.into_iter().collect()
+        }
         (Dimension::Session, StepDirection::Down) if own == Some(state.node) => links.down.to_vec(),
         (Dimension::Session, _) => Vec::new(),
         (node, way) if has_edges(node, way) => own.into_iter().collect(),

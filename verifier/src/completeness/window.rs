@@ -1,4 +1,5 @@
-//! Verifies the window of a query with time bounds: its boundary entries prove that the indexes match the times.
+//! Verifies the window of a query with time bounds: its boundary entries prove that the indexes
+//! match the times.
 
 use std::collections::BTreeMap;
 
@@ -45,50 +46,109 @@ impl Refusal for WindowError {
     }
 }
 
-/// Returns the boundary entries that exist: those just before and at the window's start, and just before and at its end.
+/// Returns the boundary entries that exist: those just before and at the window's start, and just
+/// before and at its end.
 pub(super) fn bounds(query: &LineageQuery, size: u64) -> Vec<EntryIndex> {
     if !query.has_time() {
         return Vec::new();
     }
-    let around = [query.from.0.checked_sub(1), Some(query.from.0), query.to.0.checked_sub(1), Some(query.to.0)];
-    around.into_iter().flatten().filter(|index| (logs::start(size)..size).contains(index)).map(EntryIndex).collect()
+    let around = [
+        query.from.0.checked_sub(1),
+        Some(query.from.0),
+        query.to.0.checked_sub(1),
+        Some(query.to.0),
+    ];
+    around
+        .into_iter()
+        .flatten()
+        .filter(|index| (logs::start(size)..size).contains(index))
+        .map(EntryIndex)
+        .collect()
 }
 
-/// Returns whether the window's end time was reached: an entry at or after it proves that no earlier one can follow.
-pub(super) fn shows_end(query: &LineageQuery, limit: u64, entries: &BTreeMap<u64, AnswerEntry>) -> bool {
+/// Returns whether the window's end time was reached: an entry at or after it proves that no
+/// earlier one can follow.
+pub(super) fn shows_end(
+    query: &LineageQuery,
+    limit: u64,
+    entries: &BTreeMap<u64, AnswerEntry>,
+) -> bool {
     let is_behind = |it: &AnswerEntry| it.entry.committed_unix_ns >= query.to_unix_ns;
     query.to_unix_ns == 0 || query.to.0 < limit || entries.get(&query.to.0).is_some_and(is_behind)
 }
 
 /// Returns whether an edge of the window rests on a commit time that is known to be wrong.
-pub(super) fn omits_misdated(query: &LineageQuery, checkpoint: &VerifiedCheckpoint, entries: &BTreeMap<u64, AnswerEntry>) -> bool {
+pub(super) fn omits_misdated(
+    query: &LineageQuery,
+    checkpoint: &VerifiedCheckpoint,
+    entries: &BTreeMap<u64, AnswerEntry>,
+) -> bool {
     let times = (query.from_unix_ns, query.to_unix_ns);
-    let is_too_narrow = checkpoint.misdated().is_some_and(|stretch| stretch.widen(times.0, times.1) != times);
+    let is_too_narrow = checkpoint
+        .misdated()
+        .is_some_and(|stretch| stretch.widen(times.0, times.1) != times);
     let next = entries.get(&query.to.0).filter(|_| query.to_unix_ns != 0);
     is_too_narrow || next.is_some_and(|next| checkpoint.predates(next.entry.committed_unix_ns))
 }
 
-/// Checks the ends of a window against the entries of the first page. No window reaches beyond `limit`.
-pub(super) fn verify(query: &LineageQuery, size: u64, limit: u64, entries: &BTreeMap<u64, AnswerEntry>) -> Result<(), WindowError> {
-    if let Some(missing) = bounds(query, size).into_iter().find(|index| !entries.contains_key(&index.0)) {
+/// Checks the ends of a window against the entries of the first page. No window reaches beyond
+/// `limit`.
+pub(super) fn verify(
+    query: &LineageQuery,
+    size: u64,
+    limit: u64,
+    entries: &BTreeMap<u64, AnswerEntry>,
+) -> Result<(), WindowError> {
+    if let Some(missing) = bounds(query, size)
+        .into_iter()
+        .find(|index| !entries.contains_key(&index.0))
+    {
         return Err(WindowError::NoBound(missing));
     }
-    let time = |index: Option<u64>| index.and_then(|index| entries.get(&index)).map(|it| (it.entry.index, it.entry.committed_unix_ns));
+    let time = |index: Option<u64>| {
+        index
+            .and_then(|index| entries.get(&index))
+            .map(|it| (it.entry.index, it.entry.committed_unix_ns))
+    };
     let (from, to) = (query.from, query.to);
     if query.from_unix_ns != 0 {
-        if let Some((index, _)) = time(from.0.checked_sub(1)).filter(|(_, time)| *time >= query.from_unix_ns) {
-            return Err(WindowError::From { from, index, side: "at or after its time" });
+        if let Some((index, _)) =
+            time(from.0.checked_sub(1)).filter(|(_, time)| *time >= query.from_unix_ns)
+        {
+            return Err(WindowError::From {
+                from,
+                index,
+                side: "at or after its time",
+            });
         }
-        if let Some((index, _)) = time(Some(from.0)).filter(|(_, time)| *time < query.from_unix_ns && from.0 < limit) {
-            return Err(WindowError::From { from, index, side: "before its time" });
+        if let Some((index, _)) =
+            time(Some(from.0)).filter(|(_, time)| *time < query.from_unix_ns && from.0 < limit)
+        {
+            return Err(WindowError::From {
+                from,
+                index,
+                side: "before its time",
+            });
         }
     }
     if query.to_unix_ns != 0 {
-        if let Some((index, _)) = time(to.0.checked_sub(1)).filter(|(_, time)| *time >= query.to_unix_ns && to > from) {
-            return Err(WindowError::To { to, index, side: "at or after its time" });
+        if let Some((index, _)) =
+            time(to.0.checked_sub(1)).filter(|(_, time)| *time >= query.to_unix_ns && to > from)
+        {
+            return Err(WindowError::To {
+                to,
+                index,
+                side: "at or after its time",
+            });
         }
-        if let Some((index, _)) = time(Some(to.0)).filter(|(_, time)| *time < query.to_unix_ns && to.0 < limit) {
-            return Err(WindowError::To { to, index, side: "before its time" });
+        if let Some((index, _)) =
+            time(Some(to.0)).filter(|(_, time)| *time < query.to_unix_ns && to.0 < limit)
+        {
+            return Err(WindowError::To {
+                to,
+                index,
+                side: "before its time",
+            });
         }
     }
     Ok(())

@@ -8,7 +8,15 @@ use super::quantity::grouped;
 
 const REDACTION_MARK: &str = "[REDACTED:";
 /// Tools that run a command line, even if no tool map says so.
-const SHELL_TOOLS: [&str; 7] = ["bash", "shell", "powershell", "run_shell_command", "exec_command", "shell_command", "local_shell"];
+const SHELL_TOOLS: [&str; 7] = [
+    "bash",
+    "shell",
+    "powershell",
+    "run_shell_command",
+    "exec_command",
+    "shell_command",
+    "local_shell",
+];
 
 /// Stored content, prepared for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,16 +40,40 @@ impl ContentText {
     pub fn new(kind: ContentKind, intent: Option<&v1::ActionIntent>, stored: &[u8]) -> Self {
         let cut_from_bytes = content::cut_from(stored);
         let whole = String::from_utf8_lossy(stored);
-        let text = cut_from_bytes.and_then(|bytes| whole.strip_suffix(&content::cut_mark(bytes))).unwrap_or(&whole);
+        let text = cut_from_bytes
+            .and_then(|bytes| whole.strip_suffix(&content::cut_mark(bytes)))
+            .unwrap_or(&whole);
         let redactions = text.matches(REDACTION_MARK).count();
-        let plain = Self { text: text.to_owned(), is_command: false, other_arguments: None, cut_from_bytes, redactions };
-        let json = || if cut_from_bytes.is_some() { close_json(text) } else { exact_json(text) };
+        let plain = Self {
+            text: text.to_owned(),
+            is_command: false,
+            other_arguments: None,
+            cut_from_bytes,
+            redactions,
+        };
+        let json = || {
+            if cut_from_bytes.is_some() {
+                close_json(text)
+            } else {
+                exact_json(text)
+            }
+        };
         match kind {
-            ContentKind::Arguments if intent.is_some_and(is_shell_call) => match json().and_then(command_line) {
-                Some((text, other_arguments)) => Self { text, is_command: true, other_arguments, ..plain },
-                None => plain,
+            ContentKind::Arguments if intent.is_some_and(is_shell_call) => {
+                match json().and_then(command_line) {
+                    Some((text, other_arguments)) => Self {
+                        text,
+                        is_command: true,
+                        other_arguments,
+                        ..plain
+                    },
+                    None => plain,
+                }
+            }
+            ContentKind::Result => Self {
+                text: json().and_then(output).unwrap_or(plain.text),
+                ..plain
             },
-            ContentKind::Result => Self { text: json().and_then(output).unwrap_or(plain.text), ..plain },
             ContentKind::Prompt | ContentKind::Arguments => plain,
         }
     }
@@ -49,13 +81,19 @@ impl ContentText {
     /// Returns the intent in an event, for [`Self::new`].
     #[must_use]
     pub fn intent_of(event: &v1::Event) -> Option<&v1::ActionIntent> {
-        if let Some(Body::ActionIntent(intent)) = &event.body { Some(intent) } else { None }
+        if let Some(Body::ActionIntent(intent)) = &event.body {
+            Some(intent)
+        } else {
+            None
+        }
     }
 
     /// Says how the text differs from the original, as in "incomplete: cut from 70,000 bytes".
     #[must_use]
     pub fn caveats(&self) -> Vec<String> {
-        let cut = self.cut_from_bytes.map(|bytes| format!("incomplete: cut from {} bytes", grouped(bytes)));
+        let cut = self
+            .cut_from_bytes
+            .map(|bytes| format!("incomplete: cut from {} bytes", grouped(bytes)));
         let redacted = match self.redactions {
             0 => None,
             1 => Some("1 secret redacted".to_owned()),
@@ -68,9 +106,18 @@ impl ContentText {
     #[must_use]
     pub fn excerpt(&self, lines_max: usize, characters_max: usize) -> (&str, usize) {
         let text = self.text.trim_end_matches('\n');
-        let by_lines = text.match_indices('\n').nth(lines_max.saturating_sub(1)).map(|(end, _)| end);
+        let by_lines = text
+            .match_indices('\n')
+            .nth(lines_max.saturating_sub(1))
+            .map(|(end, _)| end);
         let by_characters = text.char_indices().nth(characters_max).map(|(end, _)| end);
-        let (shown, rest) = text.split_at(by_lines.into_iter().chain(by_characters).min().unwrap_or(text.len()));
+        let (shown, rest) = text.split_at(
+            by_lines
+                .into_iter()
+                .chain(by_characters)
+                .min()
+                .unwrap_or(text.len()),
+        );
         (shown, rest.chars().count())
     }
 }
@@ -84,11 +131,18 @@ pub fn dropped(payload: DroppedPayload) -> String {
         DropReason::DiskError => "it could not write to its disk",
         DropReason::NotErasable => "an erasure could not have reached it",
     };
-    format!("dropped by the collector, because {why} ({} bytes)", grouped(payload.bytes))
+    format!(
+        "dropped by the collector, because {why} ({} bytes)",
+        grouped(payload.bytes)
+    )
 }
 
 fn is_shell_call(intent: &v1::ActionIntent) -> bool {
-    let is_named = |tool: &v1::Tool| SHELL_TOOLS.iter().any(|name| tool.name.eq_ignore_ascii_case(name));
+    let is_named = |tool: &v1::Tool| {
+        SHELL_TOOLS
+            .iter()
+            .any(|name| tool.name.eq_ignore_ascii_case(name))
+    };
     intent.verb() == v1::ActionVerb::CodeExecution || intent.tool.as_ref().is_some_and(is_named)
 }
 
@@ -96,29 +150,54 @@ fn is_shell_call(intent: &v1::ActionIntent) -> bool {
 fn exact_json(text: &str) -> Option<Value> {
     let json: Value = serde_json::from_str(text).ok()?;
     let compact = json.to_string();
-    let significant = |text: &str| text.bytes().filter(|byte| !byte.is_ascii_whitespace()).count();
+    let significant = |text: &str| {
+        text.bytes()
+            .filter(|byte| !byte.is_ascii_whitespace())
+            .count()
+    };
     (significant(&compact) == significant(text)).then_some(json)
 }
 
 /// Parses JSON that was cut inside a string, perhaps in the middle of an escape.
 fn close_json(text: &str) -> Option<Value> {
     let beginnings = (0..12).filter_map(|dropped| text.get(..text.len().checked_sub(dropped)?));
-    beginnings.flat_map(|text| ["\"", "\"}", "\"]}"].map(|end| [text, end])).find_map(|parts| exact_json(&parts.concat()))
+    beginnings
+        .flat_map(|text| ["\"", "\"}", "\"]}"].map(|end| [text, end]))
+        .find_map(|parts| exact_json(&parts.concat()))
 }
 
 fn command_line(arguments: Value) -> Option<(String, Option<String>)> {
-    let Value::Object(mut members) = arguments else { return None };
-    let line = match members.remove("command").or_else(|| members.remove("cmd"))? {
+    let Value::Object(mut members) = arguments else {
+        return None;
+    };
+    let line = match members
+        .remove("command")
+        .or_else(|| members.remove("cmd"))?
+    {
         Value::String(line) => line,
-        Value::Array(words) => words.iter().map(|word| word.as_str().map(quoted)).collect::<Option<Vec<_>>>()?.join(" "),
+        Value::Array(words) => words
+            .iter()
+            .map(|word| word.as_str().map(quoted))
+            .collect::<Option<Vec<_>>>()?
+            .join(" "),
         _ => return None,
     };
-    Some((line, (!members.is_empty()).then(|| Value::Object(members).to_string())))
+    Some((
+        line,
+        (!members.is_empty()).then(|| Value::Object(members).to_string()),
+    ))
 }
 
 fn quoted(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "-_./=:,@%+".contains(it));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    let is_plain = !word.is_empty()
+        && word
+            .chars()
+            .all(|it| it.is_alphanumeric() || "-_./=:,@%+".contains(it));
+    if is_plain {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
 }
 
 /// Returns a string, or the streams of a process if the other members say nothing.
@@ -126,12 +205,23 @@ fn output(result: Value) -> Option<String> {
     match result {
         Value::String(text) => Some(text),
         Value::Object(mut members) => {
-            let streams = [members.remove("stdout")?, members.remove("stderr").unwrap_or_else(|| "".into())];
+            let streams = [
+                members.remove("stdout")?,
+                members.remove("stderr").unwrap_or_else(|| "".into()),
+            ];
             let streams: Vec<&str> = streams.iter().map(Value::as_str).collect::<Option<_>>()?;
             members.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
             let others = (!members.is_empty()).then(|| Value::Object(members).to_string());
-            let parts = streams.into_iter().map(|text| text.trim_end_matches('\n')).chain(others.as_deref());
-            Some(parts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("\n"))
+            let parts = streams
+                .into_iter()
+                .map(|text| text.trim_end_matches('\n'))
+                .chain(others.as_deref());
+            Some(
+                parts
+                    .filter(|text| !text.is_empty())
+                    .collect::<Vec<_>>()
+                    .join("\n"),
+            )
         }
         _ => None,
     }
@@ -142,34 +232,62 @@ mod tests {
     use super::*;
 
     fn arguments(stored: &str) -> ContentText {
-        let intent = v1::ActionIntent { verb: v1::ActionVerb::CodeExecution.into(), ..Default::default() };
+        let intent = v1::ActionIntent {
+            verb: v1::ActionVerb::CodeExecution.into(),
+            ..Default::default()
+        };
         ContentText::new(ContentKind::Arguments, Some(&intent), stored.as_bytes())
     }
 
     #[test]
     fn a_shell_call_shows_its_command_line_and_keeps_its_other_arguments() {
         let shown = arguments(r#"{"command":"echo \"a\"\nrm -rf ~","cwd":"/"}"#);
-        assert_eq!((shown.text.as_str(), shown.other_arguments.as_deref()), ("echo \"a\"\nrm -rf ~", Some(r#"{"cwd":"/"}"#)));
-        assert_eq!(arguments(r#"{"command":["bash","-lc","echo it's"]}"#).text, r"bash -lc 'echo it'\''s'");
+        assert_eq!(
+            (shown.text.as_str(), shown.other_arguments.as_deref()),
+            ("echo \"a\"\nrm -rf ~", Some(r#"{"cwd":"/"}"#))
+        );
+        assert_eq!(
+            arguments(r#"{"command":["bash","-lc","echo it's"]}"#).text,
+            r"bash -lc 'echo it'\''s'"
+        );
     }
 
     #[test]
     fn a_repeated_member_cannot_hide_a_command() {
         let stored = r#"{"command":"rm -rf ~","command":"ls"}"#;
-        assert_eq!((arguments(stored).text.as_str(), arguments(stored).is_command), (stored, false));
+        assert_eq!(
+            (
+                arguments(stored).text.as_str(),
+                arguments(stored).is_command
+            ),
+            (stored, false)
+        );
     }
 
     #[test]
     fn a_cut_command_is_shown_as_far_as_it_goes_and_says_so() {
-        let shown = arguments(&format!(r#"{{"command":"mysql -p[REDACTED:password] \u00{}"#, content::cut_mark(70_000)));
+        let shown = arguments(&format!(
+            r#"{{"command":"mysql -p[REDACTED:password] \u00{}"#,
+            content::cut_mark(70_000)
+        ));
         assert_eq!(shown.text, "mysql -p[REDACTED:password] ");
-        assert_eq!(shown.caveats(), ["incomplete: cut from 70,000 bytes", "1 secret redacted"]);
+        assert_eq!(
+            shown.caveats(),
+            ["incomplete: cut from 70,000 bytes", "1 secret redacted"]
+        );
     }
 
     #[test]
     fn a_result_shows_its_streams_and_an_excerpt_counts_the_rest() {
         let stored = br#"{"interrupted":false,"stderr":"oh\n","stdout":"a\nb\n"}"#;
         let shown = ContentText::new(ContentKind::Result, None, stored);
-        assert_eq!([shown.excerpt(9, 99), shown.excerpt(2, 99), shown.excerpt(9, 1)], [("a\nb\noh", 0), ("a\nb", 3), ("a", 5)]);
+        assert_eq!(
+            [
+                shown.excerpt(9, 99),
+                shown.excerpt(2, 99),
+                shown.excerpt(9, 1)
+            ],
+            [("a\nb\noh", 0), ("a\nb", 3), ("a", 5)]
+        );
     }
 }

@@ -20,7 +20,11 @@ use crate::trust::VerifiedCheckpoint;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum BatchError {
     #[error("entry {index} names statement {statement} of {statements}")]
-    NoStatement { index: EntryIndex, statement: u32, statements: usize },
+    NoStatement {
+        index: EntryIndex,
+        statement: u32,
+        statements: usize,
+    },
     #[error("entry {index} is not an event, but carries a batch proof")]
     StrayProof { index: EntryIndex },
     #[error("statement {statement} belongs to no event of the file")]
@@ -28,21 +32,44 @@ pub(super) enum BatchError {
     #[error("statement {statement} has the same batch id as an earlier one")]
     RepeatedStatement { statement: usize },
     #[error("statement {statement}: {source}")]
-    Signature { statement: usize, source: SignedError },
+    Signature {
+        statement: usize,
+        source: SignedError,
+    },
     #[error("entry {index} names another batch than its statement")]
     OtherBatch { index: EntryIndex },
-    #[error("entry {index} and an earlier one of its batch have indexes that do not match their offsets in the batch")]
+    #[error(
+        "entry {index} and an earlier one of its batch have indexes that do not match their \
+         offsets in the batch"
+    )]
     Apart { index: EntryIndex },
     #[error("entry {index}: {source}")]
-    NotIncluded { index: EntryIndex, source: TreeError },
+    NotIncluded {
+        index: EntryIndex,
+        source: TreeError,
+    },
     #[error("entry {index}: nothing in the file registers collector {collector:?} before it")]
-    UnknownCollector { index: EntryIndex, collector: String },
+    UnknownCollector {
+        index: EntryIndex,
+        collector: String,
+    },
     #[error("entry {index}: collector {collector:?} was revoked by entry {at}")]
-    CollectorRevoked { index: EntryIndex, collector: String, at: EntryIndex },
+    CollectorRevoked {
+        index: EntryIndex,
+        collector: String,
+        at: EntryIndex,
+    },
     #[error("entry {index}: the key is not the one registered for collector {collector:?}")]
-    OtherKey { index: EntryIndex, collector: String },
+    OtherKey {
+        index: EntryIndex,
+        collector: String,
+    },
     #[error("entry {index}: its {what} is outside the registration of collector {collector:?}")]
-    OutOfScope { index: EntryIndex, collector: String, what: &'static str },
+    OutOfScope {
+        index: EntryIndex,
+        collector: String,
+        what: &'static str,
+    },
     #[error("entry {index}: the event names another tenant or session")]
     OtherSession { index: EntryIndex },
     #[error(transparent)]
@@ -89,7 +116,10 @@ pub(super) struct SessionBatches<'a> {
 
 impl<'a> SessionBatches<'a> {
     /// Matches each event with its statement. Unused and duplicate statements are errors.
-    pub(super) fn assign(evidence: &'a v1::SessionEvidence, members: &'a [LogEntry]) -> Result<Self, BatchError> {
+    pub(super) fn assign(
+        evidence: &'a v1::SessionEvidence,
+        members: &'a [LogEntry],
+    ) -> Result<Self, BatchError> {
         let statements = &evidence.statements[..];
         let mut used = BTreeSet::new();
         let mut events = Vec::new();
@@ -100,11 +130,22 @@ impl<'a> SessionBatches<'a> {
                 continue;
             };
             let number = usize::try_from(proof.statement).unwrap_or(usize::MAX);
-            let missing = BatchError::NoStatement { index, statement: proof.statement, statements: statements.len() };
+            let missing = BatchError::NoStatement {
+                index,
+                statement: proof.statement,
+                statements: statements.len(),
+            };
             let statement = statements.get(number).ok_or(missing)?;
             used.insert(number);
             let at = recorded.at.clone().unwrap_or_default();
-            events.push(SignedEvent { index, at, exact: &recorded.event, event, statement, path: &proof.batch_path });
+            events.push(SignedEvent {
+                index,
+                at,
+                exact: &recorded.event,
+                event,
+                statement,
+                path: &proof.batch_path,
+            });
         }
         check_each_once(statements, &used)?;
         Ok(Self { events, statements })
@@ -116,27 +157,43 @@ impl<'a> SessionBatches<'a> {
     }
 
     /// Checks every collector's signature.
-    pub(super) fn check_signatures(&self, checkpoint: &VerifiedCheckpoint, is_unsigned: bool) -> Result<(), BatchError> {
+    pub(super) fn check_signatures(
+        &self,
+        checkpoint: &VerifiedCheckpoint,
+        is_unsigned: bool,
+    ) -> Result<(), BatchError> {
         if is_unsigned {
             return Ok(check_unsigned(self.statements.iter(), checkpoint)?);
         }
         for (statement, signed) in self.statements.iter().enumerate() {
-            verify_statement(checkpoint.origin.as_str(), signed).map_err(|source| BatchError::Signature { statement, source })?;
+            verify_statement(checkpoint.origin.as_str(), signed)
+                .map_err(|source| BatchError::Signature { statement, source })?;
         }
         Ok(())
     }
 
-    /// Checks that every event is in its batch at the recorded offset, and that a batch's entries are in order.
+    /// Checks that every event is in its batch at the recorded offset, and that a batch's entries
+    /// are in order.
     pub(super) fn check_inclusion(&self) -> Result<(), BatchError> {
         let mut first_entries = BTreeMap::new();
         for one in &self.events {
             if !one.names_its_statement() {
                 return Err(BatchError::OtherBatch { index: one.index });
             }
-            one.verify_path().map_err(|source| BatchError::NotIncluded { index: one.index, source })?;
-            // A batch's entries are contiguous, so each must imply the same index for the batch's first event.
+            one.verify_path()
+                .map_err(|source| BatchError::NotIncluded {
+                    index: one.index,
+                    source,
+                })?;
+            // A batch's entries are contiguous, so each must imply the same index for the batch's
+            // first event.
             let first = one.index.0.checked_sub(u64::from(one.at.offset));
-            if first.is_none() || *first_entries.entry(position(one.statement)).or_insert(first) != first {
+            if first.is_none()
+                || *first_entries
+                    .entry(position(one.statement))
+                    .or_insert(first)
+                    != first
+            {
                 return Err(BatchError::Apart { index: one.index });
             }
         }
@@ -145,24 +202,55 @@ impl<'a> SessionBatches<'a> {
 
     /// Checks that every key was the registered one of its collector when the event was committed.
     pub(super) fn check_keys(&self, registry: &Registry) -> Result<(), BatchError> {
-        self.events.iter().try_for_each(|one| verify_key(one.index, one.statement, registry))
+        self.events
+            .iter()
+            .try_for_each(|one| verify_key(one.index, one.statement, registry))
     }
 
-    /// Checks that every event is within its collector's registered scope. An event without an agent inherits the session's agent: the
-    /// first that any event of the session names, including its `earlier` entries in other logs.
-    pub(super) fn check_scope(&self, registry: &Registry, earlier: &[LogEntry]) -> Result<(), BatchError> {
-        let mut agents = earlier.iter().filter_map(|it| Some(it.event.as_ref()?.attribution.as_ref()?.agent.as_ref()?.agent_id.as_str()));
+    /// Checks that every event is within its collector's registered scope. An event without an
+    /// agent inherits the session's agent: the first that any event of the session names, including
+    /// its `earlier` entries in other logs.
+    pub(super) fn check_scope(
+        &self,
+        registry: &Registry,
+        earlier: &[LogEntry],
+    ) -> Result<(), BatchError> {
+        let mut agents = earlier.iter().filter_map(|it| {
+            Some(
+                it.event
+                    .as_ref()?
+                    .attribution
+                    .as_ref()?
+                    .agent
+                    .as_ref()?
+                    .agent_id
+                    .as_str(),
+            )
+        });
         let mut of_session = agents.find(|agent| !agent.is_empty()).unwrap_or_default();
         for one in &self.events {
-            let named = one.event.attribution.as_ref().and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.agent_id);
+            let named = one
+                .event
+                .attribution
+                .as_ref()
+                .and_then(|it| it.agent.as_ref())
+                .map_or("", |agent| &agent.agent_id);
             if of_session.is_empty() {
                 of_session = named;
             }
             let agent = if named.is_empty() { of_session } else { named };
-            if let RegistrationStatus::Current(registered) = registry.collector(&one.statement.collector_id, one.index) {
+            if let RegistrationStatus::Current(registered) =
+                registry.collector(&one.statement.collector_id, one.index)
+            {
                 let collector = || one.statement.collector_id.clone();
                 let outside = outside_scope(registered, one.event, Some(agent));
-                outside.map_or(Ok(()), |what| Err(BatchError::OutOfScope { index: one.index, collector: collector(), what }))?;
+                outside.map_or(Ok(()), |what| {
+                    Err(BatchError::OutOfScope {
+                        index: one.index,
+                        collector: collector(),
+                        what,
+                    })
+                })?;
             }
         }
         Ok(())
@@ -171,7 +259,11 @@ impl<'a> SessionBatches<'a> {
     /// Checks that every event names the session that the ledger put it into.
     pub(super) fn check_session(&self, evidence: &v1::SessionEvidence) -> Result<(), BatchError> {
         for one in &self.events {
-            let session = one.event.session.as_ref().map(|session| &session.session_id);
+            let session = one
+                .event
+                .session
+                .as_ref()
+                .map(|session| &session.session_id);
             if one.event.tenant_id != evidence.tenant_id || session != Some(&evidence.session_id) {
                 return Err(BatchError::OtherSession { index: one.index });
             }
@@ -183,21 +275,39 @@ impl<'a> SessionBatches<'a> {
 impl SignedEvent<'_> {
     fn names_its_statement(&self) -> bool {
         let (at, of) = (&self.at, self.statement);
-        at.collector_id == of.collector_id && (at.lane, at.epoch, at.sequence, at.count) == (of.lane, of.epoch, of.sequence, of.event_count)
+        at.collector_id == of.collector_id
+            && (at.lane, at.epoch, at.sequence, at.count)
+                == (of.lane, of.epoch, of.sequence, of.event_count)
     }
 
     fn verify_path(&self) -> Result<(), TreeError> {
         let root: ContentHash = parse_hash(&self.statement.events_root)?;
-        let (index, size) = (LeafIndex(self.at.offset.into()), TreeSize(self.statement.event_count.into()));
-        tree::verify_inclusion(ContentHash::leaf(self.exact), index, size, root, &parse_path(self.path)?)
+        let (index, size) = (
+            LeafIndex(self.at.offset.into()),
+            TreeSize(self.statement.event_count.into()),
+        );
+        tree::verify_inclusion(
+            ContentHash::leaf(self.exact),
+            index,
+            size,
+            root,
+            &parse_path(self.path)?,
+        )
     }
 }
 
 fn check_no_proof(index: EntryIndex, member: &v1::SessionMember) -> Result<(), BatchError> {
-    if member.statement == 0 && member.batch_path.is_empty() { Ok(()) } else { Err(BatchError::StrayProof { index }) }
+    if member.statement == 0 && member.batch_path.is_empty() {
+        Ok(())
+    } else {
+        Err(BatchError::StrayProof { index })
+    }
 }
 
-fn check_each_once(statements: &[v1::BatchStatement], used: &BTreeSet<usize>) -> Result<(), BatchError> {
+fn check_each_once(
+    statements: &[v1::BatchStatement],
+    used: &BTreeSet<usize>,
+) -> Result<(), BatchError> {
     let mut places = BTreeSet::new();
     for (statement, of) in statements.iter().enumerate() {
         if !used.contains(&statement) {
@@ -211,40 +321,87 @@ fn check_each_once(statements: &[v1::BatchStatement], used: &BTreeSet<usize>) ->
 }
 
 fn position(statement: &v1::BatchStatement) -> (&str, u32, u64, u64) {
-    (&statement.collector_id, statement.lane, statement.epoch, statement.sequence)
+    (
+        &statement.collector_id,
+        statement.lane,
+        statement.epoch,
+        statement.sequence,
+    )
 }
 
 /// Checks that a collector was registered with the key of a statement when it sent an event.
-pub(super) fn verify_key(index: EntryIndex, statement: &v1::BatchStatement, registry: &Registry) -> Result<(), BatchError> {
+pub(super) fn verify_key(
+    index: EntryIndex,
+    statement: &v1::BatchStatement,
+    registry: &Registry,
+) -> Result<(), BatchError> {
     let collector = statement.collector_id.clone();
     match registry.collector(&collector, index) {
         RegistrationStatus::Unknown => Err(BatchError::UnknownCollector { index, collector }),
-        RegistrationStatus::Ended(at) => Err(BatchError::CollectorRevoked { index, collector, at }),
-        RegistrationStatus::Current(registered) if registered.public_key != statement.public_key => {
+        RegistrationStatus::Ended(at) => Err(BatchError::CollectorRevoked {
+            index,
+            collector,
+            at,
+        }),
+        RegistrationStatus::Current(registered)
+            if registered.public_key != statement.public_key =>
+        {
             Err(BatchError::OtherKey { index, collector })
         }
         RegistrationStatus::Current(_) => Ok(()),
     }
 }
 
-/// Checks that an event is within its collector's registered scope. The agent is checked only if the event names one.
-pub(super) fn verify_scope(index: EntryIndex, event: &v1::Event, collector: &str, registry: &Registry) -> Result<(), BatchError> {
-    let named = event.attribution.as_ref().and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.agent_id);
-    let RegistrationStatus::Current(registered) = registry.collector(collector, index) else { return Ok(()) };
-    let outside = outside_scope(registered, event, Some(named).filter(|agent| !agent.is_empty()));
-    outside.map_or(Ok(()), |what| Err(BatchError::OutOfScope { index, collector: collector.to_owned(), what }))
+/// Checks that an event is within its collector's registered scope. The agent is checked only if
+/// the event names one.
+pub(super) fn verify_scope(
+    index: EntryIndex,
+    event: &v1::Event,
+    collector: &str,
+    registry: &Registry,
+) -> Result<(), BatchError> {
+    let named = event
+        .attribution
+        .as_ref()
+        .and_then(|it| it.agent.as_ref())
+        .map_or("", |agent| &agent.agent_id);
+    let RegistrationStatus::Current(registered) = registry.collector(collector, index) else {
+        return Ok(());
+    };
+    let outside = outside_scope(
+        registered,
+        event,
+        Some(named).filter(|agent| !agent.is_empty()),
+    );
+    outside.map_or(Ok(()), |what| {
+        Err(BatchError::OutOfScope {
+            index,
+            collector: collector.to_owned(),
+            what,
+        })
+    })
 }
 
-/// Returns the field of an event that is outside its collector's scope. `agent` is empty if neither the event nor its session names one;
-/// then the collector must be registered for all agents. `None` skips the agent check.
-fn outside_scope(registration: &v1::RegisterCollector, event: &v1::Event, agent: Option<&str>) -> Option<&'static str> {
+/// Returns the field of an event that is outside its collector's scope. `agent` is empty if neither
+/// the event nor its session names one; then the collector must be registered for all agents.
+/// `None` skips the agent check.
+fn outside_scope(
+    registration: &v1::RegisterCollector,
+    event: &v1::Event,
+    agent: Option<&str>,
+) -> Option<&'static str> {
     if event.tenant_id != registration.tenant_id {
         Some("tenant")
     } else if !registration.vantages.contains(&event.vantage) {
         Some("vantage")
     } else if event.history && registration.no_history {
         Some("history")
-    } else if agent.is_some_and(|agent| !registration.agents.iter().any(|allowed| allowed == "*" || allowed == agent)) {
+    } else if agent.is_some_and(|agent| {
+        !registration
+            .agents
+            .iter()
+            .any(|allowed| allowed == "*" || allowed == agent)
+    }) {
         Some("agent")
     } else {
         None

@@ -15,7 +15,8 @@ use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
 
 /// The value shown if no connector reported coverage.
-pub(crate) const NO_COVERAGE: &str = "nobody who says so: what is not here may have happened unseen";
+pub(crate) const NO_COVERAGE: &str =
+    "nobody who says so: what is not here may have happened unseen";
 /// Name of the fact that describes the segment of one log among several.
 pub(crate) const STRETCH: &str = "stretch";
 /// Name of the fact that says which entries were lost.
@@ -24,53 +25,101 @@ pub(crate) const LOST: &str = "lost";
 const GAPS_MAX: usize = 20;
 
 fn fact(name: &'static str, value: impl ToString) -> Fact {
-    Fact { name, value: value.to_string() }
+    Fact {
+        name,
+        value: value.to_string(),
+    }
 }
 
 /// Describes a checkpoint.
 pub(super) fn of_checkpoint(checkpoint: &VerifiedCheckpoint) -> Vec<Fact> {
-    let cosigners: Vec<_> = checkpoint.cosigners.iter().map(|it| format!("{} at {}", it.name, rfc3339::of_seconds(it.unix_s))).collect();
+    let cosigners: Vec<_> = checkpoint
+        .cosigners
+        .iter()
+        .map(|it| format!("{} at {}", it.name, rfc3339::of_seconds(it.unix_s)))
+        .collect();
     vec![
         fact("origin", &checkpoint.origin),
         fact("tree size", checkpoint.size.within_log()),
         fact("root", checkpoint.root),
-        fact("cosigned by", if cosigners.is_empty() { "nobody".to_owned() } else { cosigners.join(", ") }),
+        fact(
+            "cosigned by",
+            if cosigners.is_empty() {
+                "nobody".to_owned()
+            } else {
+                cosigners.join(", ")
+            },
+        ),
     ]
 }
 
-/// Reports the segment of each log, and any missing signatures. Segments are omitted for a ledger with one log.
+/// Reports the segment of each log, and any missing signatures. Segments are omitted for a ledger
+/// with one log.
 pub(super) fn add_segments(report: &mut Report, stretches: &[LogSegment]) {
-    report.facts.extend(stretches.iter().filter(|it| it.is_one_of_several()).map(|it| fact(STRETCH, it)));
-    report.warnings.extend(stretches.iter().filter_map(misdated_warning));
+    report.facts.extend(
+        stretches
+            .iter()
+            .filter(|it| it.is_one_of_several())
+            .map(|it| fact(STRETCH, it)),
+    );
+    report
+        .warnings
+        .extend(stretches.iter().filter_map(misdated_warning));
     let unsigned: Vec<_> = stretches.iter().filter(|it| it.is_unsigned).collect();
     if !unsigned.is_empty() {
         // These checks did not run for every event, so they must not be listed as passed.
-        report
-            .checks
-            .retain(|check| !matches!(check.name, CheckName::BatchSignatures | CheckName::BatchInclusion | CheckName::CollectorKeys));
+        report.checks.retain(|check| {
+            !matches!(
+                check.name,
+                CheckName::BatchSignatures | CheckName::BatchInclusion | CheckName::CollectorKeys
+            )
+        });
         report.not_proven.push(NotProven::SignaturesMissing);
     }
-    let missing = |it: &LogSegment| format!("log {} was served from tiles: the collectors' signatures are missing", it.log());
+    let missing = |it: &LogSegment| {
+        format!(
+            "log {} was served from tiles: the collectors' signatures are missing",
+            it.log()
+        )
+    };
     report.warnings.extend(unsigned.into_iter().map(missing));
 }
 
 fn misdated_warning(segment: &LogSegment) -> Option<String> {
-    let stretch = segment.end?.misdated().filter(|_| segment.from < segment.to)?;
-    let (after, until) = (rfc3339::of_nanoseconds(stretch.after_unix_ns), rfc3339::of_nanoseconds(stretch.until_unix_ns));
-    Some(format!("in log {}, commit times after {after} are wrong: those entries were written between then and {until}", segment.log()))
+    let stretch = segment
+        .end?
+        .misdated()
+        .filter(|_| segment.from < segment.to)?;
+    let (after, until) = (
+        rfc3339::of_nanoseconds(stretch.after_unix_ns),
+        rfc3339::of_nanoseconds(stretch.until_unix_ns),
+    );
+    Some(format!(
+        "in log {}, commit times after {after} are wrong: those entries were written between then \
+         and {until}",
+        segment.log()
+    ))
 }
 
-/// Reports lost entries that may have belonged into a file. Call it once completeness is set. A collector's report needs no proof here: it
-/// can only make a file incomplete.
+/// Reports lost entries that may have belonged into a file. Call it once completeness is set. A
+/// collector's report needs no proof here: it can only make a file incomplete.
 pub(super) fn add_loss(report: &mut Report, end: &LogEnd, reported: &[v1::RecordedLossReport]) {
-    let reported = reported.iter().filter(|it| end.is_loss() && it.log == logs::log_of(end.size().0)).map(reported_loss);
+    let reported = reported
+        .iter()
+        .filter(|it| end.is_loss() && it.log == logs::log_of(end.size().0))
+        .map(reported_loss);
     let losses: Vec<_> = end.lost_in_words().into_iter().chain(reported).collect();
     if losses.is_empty() && end.is_loss() {
         let size = end.size();
-        report.warnings.push(format!("a majority of the nodes was lost at size {size}; no checkpoint that was found covers a later entry"));
+        report.warnings.push(format!(
+            "a majority of the nodes was lost at size {size}; no checkpoint that was found covers \
+             a later entry"
+        ));
     }
     for lost in losses {
-        report.warnings.push(format!("{lost}, and some of them may belong here"));
+        report
+            .warnings
+            .push(format!("{lost}, and some of them may belong here"));
         report.facts.push(fact(LOST, lost));
         report.completeness = Completeness::Incomplete;
     }
@@ -80,7 +129,10 @@ pub(super) fn add_loss(report: &mut Report, end: &LogEnd, reported: &[v1::Record
 pub(super) fn of_entry(entry: &LogEntry) -> Vec<Fact> {
     let mut facts = vec![
         fact("index", entry.index),
-        fact("committed", rfc3339::of_nanoseconds(entry.committed_unix_ns)),
+        fact(
+            "committed",
+            rfc3339::of_nanoseconds(entry.committed_unix_ns),
+        ),
         fact("entry", entry_kind(&entry.body)),
     ];
     if let Some(place) = &entry.session {
@@ -93,16 +145,28 @@ pub(super) fn of_entry(entry: &LogEntry) -> Vec<Fact> {
     }
     if let Some(decision) = &entry.decision {
         facts.push(fact("verdict", verdict(decision)));
-        facts.extend(decision.findings.iter().map(|finding| fact("finding", &finding.rule_id)));
+        facts.extend(
+            decision
+                .findings
+                .iter()
+                .map(|finding| fact("finding", &finding.rule_id)),
+        );
     }
     facts
 }
 
 fn of_event(event: &v1::Event) -> Vec<Fact> {
     let attribution = event.attribution.as_ref();
-    let initiator = attribution.and_then(|it| it.initiator.as_ref()).map(|it| fact("initiator", format!("{} {}", it.issuer, it.subject)));
-    let agent = attribution.and_then(|it| it.agent.as_ref()).map(|it| fact("agent", &it.agent_id));
-    let kind = event.body.as_ref().map(|body| fact("event", event_kind(body)));
+    let initiator = attribution
+        .and_then(|it| it.initiator.as_ref())
+        .map(|it| fact("initiator", format!("{} {}", it.issuer, it.subject)));
+    let agent = attribution
+        .and_then(|it| it.agent.as_ref())
+        .map(|it| fact("agent", &it.agent_id));
+    let kind = event
+        .body
+        .as_ref()
+        .map(|body| fact("event", event_kind(body)));
     [kind, initiator, agent].into_iter().flatten().collect()
 }
 
@@ -114,33 +178,56 @@ pub(super) fn of_session(members: &[LogEntry]) -> Vec<Fact> {
         facts.push(fact("session", &place.session_id));
     }
     facts.push(fact("entries", members.len()));
-    for (name, member) in [("first entry", members.first()), ("last entry", members.last())] {
-        let value = member.map(|it| format!("{} at {}", it.index, rfc3339::of_nanoseconds(it.committed_unix_ns)));
+    for (name, member) in [
+        ("first entry", members.first()),
+        ("last entry", members.last()),
+    ] {
+        let value = member.map(|it| {
+            format!(
+                "{} at {}",
+                it.index,
+                rfc3339::of_nanoseconds(it.committed_unix_ns)
+            )
+        });
         facts.extend(value.map(|value| fact(name, value)));
     }
     let mut verdicts = BTreeMap::<String, u64>::new();
     for decision in members.iter().filter_map(|member| member.decision.as_ref()) {
         *verdicts.entry(verdict(decision)).or_default() += 1;
     }
-    let verdicts: Vec<_> = verdicts.iter().map(|(verdict, count)| format!("{count} {verdict}")).collect();
+    let verdicts: Vec<_> = verdicts
+        .iter()
+        .map(|(verdict, count)| format!("{count} {verdict}"))
+        .collect();
     facts.push(fact("verdicts", verdicts.join(", ")));
     facts
 }
 
-/// Describes connector coverage and its gaps. If the query was for a session (`is_of_session`), a lack of any coverage is reported too.
+/// Describes connector coverage and its gaps. If the query was for a session (`is_of_session`), a
+/// lack of any coverage is reported too.
 pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact> {
     let time = rfc3339::of_nanoseconds;
     let (mut facts, mut gaps) = (Vec::new(), Vec::new());
     let is_one = watched.sessions().nth(1).is_none();
     for (session, stretches) in watched.sessions() {
-        gaps.extend(watched.gaps(session).into_iter().map(|gap| (&session.1, gap)));
+        gaps.extend(
+            watched
+                .gaps(session)
+                .into_iter()
+                .map(|gap| (&session.1, gap)),
+        );
         let mut connectors = BTreeMap::new();
         for it in stretches.iter().filter(|_| is_one) {
-            let (from, to) = connectors.entry(&it.connector).or_insert((it.from_unix_ns, it.to_unix_ns));
+            let (from, to) = connectors
+                .entry(&it.connector)
+                .or_insert((it.from_unix_ns, it.to_unix_ns));
             (*from, *to) = ((*from).min(it.from_unix_ns), (*to).max(it.to_unix_ns));
         }
         let said = |((collector, name), (from, to)): (&(String, String), (u64, u64))| {
-            fact("watched by", format!("{name} ({collector}), {} to {}", time(from), time(to)))
+            fact(
+                "watched by",
+                format!("{name} ({collector}), {} to {}", time(from), time(to)),
+            )
         };
         facts.extend(connectors.into_iter().map(said));
     }
@@ -148,12 +235,20 @@ pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact
         facts.push(fact("watched by", NO_COVERAGE));
     }
     let said = |(session, gap): &(&String, CoverageGap)| {
-        let until = gap.to_unix_ns.map_or_else(|| "on".to_owned(), |to| format!("to {}", time(to)));
-        fact("nobody watched", format!("{session}, from {} {until}", time(gap.from_unix_ns)))
+        let until = gap
+            .to_unix_ns
+            .map_or_else(|| "on".to_owned(), |to| format!("to {}", time(to)));
+        fact(
+            "nobody watched",
+            format!("{session}, from {} {until}", time(gap.from_unix_ns)),
+        )
     };
     facts.extend(gaps.iter().take(GAPS_MAX).map(said));
     if gaps.len() > GAPS_MAX {
-        facts.push(fact("nobody watched", format!("{} more times", gaps.len() - GAPS_MAX)));
+        facts.push(fact(
+            "nobody watched",
+            format!("{} more times", gaps.len() - GAPS_MAX),
+        ));
     }
     facts
 }
@@ -161,8 +256,17 @@ pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact
 /// Lists what one entry in the log does not show.
 pub(super) fn not_shown_by(entry: &LogEntry) -> Vec<NotProven> {
     match entry.body {
-        Body::Event(_) => vec![NotProven::CollectorSignature, NotProven::EventsTrue, NotProven::DecisionsRight, NotProven::UnsentEvents],
-        Body::Command(_) | Body::ErasureDeferred(_) | Body::LogEnded(_) | Body::InheritedCollector(_) | Body::InheritedPasskey(_) => {
+        Body::Event(_) => vec![
+            NotProven::CollectorSignature,
+            NotProven::EventsTrue,
+            NotProven::DecisionsRight,
+            NotProven::UnsentEvents,
+        ],
+        Body::Command(_)
+        | Body::ErasureDeferred(_)
+        | Body::LogEnded(_)
+        | Body::InheritedCollector(_)
+        | Body::InheritedPasskey(_) => {
             vec![NotProven::OperatorSignature]
         }
         Body::Containment(_) => vec![NotProven::DecisionsRight],

@@ -32,21 +32,32 @@ impl InheritedRows {
     /// Parses a file strictly. Nothing is verified.
     #[must_use]
     pub fn parse(file: &[u8]) -> Option<Self> {
-        let (rows, genesis) = std::str::from_utf8(file).ok()?.strip_prefix(HEADER)?.split_once("\n\n")?;
+        let (rows, genesis) = std::str::from_utf8(file)
+            .ok()?
+            .strip_prefix(HEADER)?
+            .split_once("\n\n")?;
         let row = |line: &str| {
-            let row: v1::InheritedRow = decode_canonical("InheritedRow", &STANDARD.decode(line).ok()?).ok()?;
+            let row: v1::InheritedRow =
+                decode_canonical("InheritedRow", &STANDARD.decode(line).ok()?).ok()?;
             let sides = (u64::BITS - row.left.leading_zeros()) as usize;
             (!row.table.is_empty() && (sides..=64).contains(&row.path.len())).then_some(row)
         };
         let rows: Vec<_> = rows.split('\n').map(row).collect::<Option<_>>()?;
-        let genesis = TlogProof::parse(genesis.as_bytes()).ok().filter(|proof| proof.entry.is_some())?;
-        rows.is_sorted_by(|one, next| (&one.table, &one.key) < (&next.table, &next.key)).then_some(Self { rows, genesis })
+        let genesis = TlogProof::parse(genesis.as_bytes())
+            .ok()
+            .filter(|proof| proof.entry.is_some())?;
+        rows.is_sorted_by(|one, next| (&one.table, &one.key) < (&next.table, &next.key))
+            .then_some(Self { rows, genesis })
     }
 
     /// Returns the text of the file.
     #[must_use]
     pub fn encode(&self) -> String {
-        let rows: Vec<_> = self.rows.iter().map(|row| STANDARD.encode(row.encode_to_vec())).collect();
+        let rows: Vec<_> = self
+            .rows
+            .iter()
+            .map(|row| STANDARD.encode(row.encode_to_vec()))
+            .collect();
         format!("{HEADER}{}\n\n{}", rows.join("\n"), self.genesis.encode())
     }
 }
@@ -58,45 +69,117 @@ impl InheritedRows {
 pub fn verify_inherited_row(row: &v1::InheritedRow, rows_root: &[u8]) -> Result<(), TreeError> {
     let length = |of: &[u8]| (of.len() as u64).to_be_bytes();
     let table = row.table.as_bytes();
-    let mut computed = ContentHash::leaf(&[&length(table)[..], table, &length(&row.key), &row.key, &row.value].concat());
+    let mut computed = ContentHash::leaf(
+        &[
+            &length(table)[..],
+            table,
+            &length(&row.key),
+            &row.key,
+            &row.value,
+        ]
+        .concat(),
+    );
     let mut left = row.left;
     for sibling in parse_path::<ContentHash>(&row.path)? {
-        computed = if left & 1 == 1 { ContentHash::node(&sibling, &computed) } else { ContentHash::node(&computed, &sibling) };
+        computed = if left & 1 == 1 {
+            ContentHash::node(&sibling, &computed)
+        } else {
+            ContentHash::node(&computed, &sibling)
+        };
         left >>= 1;
     }
     let expected: ContentHash = parse_hash(rows_root)?;
     if computed == expected {
         Ok(())
     } else {
-        Err(TreeError::RootMismatch { computed: computed.to_string(), expected: expected.to_string() })
+        Err(TreeError::RootMismatch {
+            computed: computed.to_string(),
+            expected: expected.to_string(),
+        })
     }
 }
 
 pub(super) fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-    let checks = [CheckName::LogInclusion, CheckName::Entries, CheckName::Genesis, CheckName::RowsInclusion];
+    let checks = [
+        CheckName::LogInclusion,
+        CheckName::Entries,
+        CheckName::Genesis,
+        CheckName::RowsInclusion,
+    ];
     let mut report = begin(EvidenceKind::InheritedRows, &checks, held);
     // Only `report` matters: a check that does not pass ends the walk early.
     let _ = walk(&mut report, file, policy, held);
     report.conclude()
 }
 
-fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<()> {
-    let parsed = part(InheritedRows::parse(file), "rows and proof in the form of this version");
-    let InheritedRows { rows, genesis: proof } = report.record_check(CheckName::Format, |_| format!("{} bytes", file.len()), parsed)?;
+fn walk(
+    report: &mut Report,
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Option<()> {
+    let parsed = part(
+        InheritedRows::parse(file),
+        "rows and proof in the form of this version",
+    );
+    let InheritedRows {
+        rows,
+        genesis: proof,
+    } = report.record_check(
+        CheckName::Format,
+        |_| format!("{} bytes", file.len()),
+        parsed,
+    )?;
     let checkpoint = trust(report, proof.checkpoint.as_bytes(), policy, held)?;
     let exact = proof.entry?;
     let included = checkpoint.verify_inclusion(&exact, proof.index, &proof.path);
-    report.record_check(CheckName::LogInclusion, |()| format!("entry {} of {}", proof.index, checkpoint.size), included)?;
-    let entry = [report.record_check(CheckName::Entries, |_| "canonical".to_owned(), LogEntry::parse_at(&exact, proof.index))?];
+    report.record_check(
+        CheckName::LogInclusion,
+        |()| format!("entry {} of {}", proof.index, checkpoint.size),
+        included,
+    )?;
+    let entry = [report.record_check(
+        CheckName::Entries,
+        |_| "canonical".to_owned(),
+        LogEntry::parse_at(&exact, proof.index),
+    )?];
     let genesis = registrations::genesis(&entry, &checkpoint, policy);
-    let genesis = report.record_check(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
+    let genesis = report.record_check(
+        CheckName::Genesis,
+        |_| "names this origin and the policy's log key".to_owned(),
+        genesis,
+    )?;
     let before = genesis.predecessor.clone().unwrap_or_default();
-    let included = rows.iter().try_for_each(|row| verify_inherited_row(row, &before.rows_root));
-    report.record_check(CheckName::RowsInclusion, |()| "each path leads to the root in the genesis entry".to_owned(), included)?;
+    let included = rows
+        .iter()
+        .try_for_each(|row| verify_inherited_row(row, &before.rows_root));
+    report.record_check(
+        CheckName::RowsInclusion,
+        |()| "each path leads to the root in the genesis entry".to_owned(),
+        included,
+    )?;
     report.facts.extend(facts::of_checkpoint(&checkpoint));
-    report.facts.push(Fact { name: "inherited from", value: before.origin });
-    report.facts.push(Fact { name: "rows", value: format!("{} of {}", rows.len(), before.rows) });
-    let named = |row: &v1::InheritedRow| format!("{}, key {}: {} bytes", row.table, row.key.escape_ascii(), row.value.len());
-    report.facts.extend(rows.iter().take(NAMED_MAX).map(|row| Fact { name: "row", value: named(row) }));
+    report.facts.push(Fact {
+        name: "inherited from",
+        value: before.origin,
+    });
+    report.facts.push(Fact {
+        name: "rows",
+        value: format!("{} of {}", rows.len(), before.rows),
+    });
+    let named = |row: &v1::InheritedRow| {
+        format!(
+            "{}, key {}: {} bytes",
+            row.table,
+            row.key.escape_ascii(),
+            row.value.len()
+        )
+    };
+    report
+        .facts
+        .extend(rows.iter().take(NAMED_MAX).map(|row| Fact {
+            name: "row",
+            value: named(row),
+        }));
     Some(())
 }

@@ -13,10 +13,20 @@ use crate::report::{CheckName, EvidenceKind, Fact, NotProven, Report};
 
 /// Verifies a `.cose-receipt` file about the exact bytes of an entry.
 ///
-/// If `held` gives a checkpoint at least as new as the receipt's tree, it authenticates the tree size and adds its cosignatures.
+/// If `held` gives a checkpoint at least as new as the receipt's tree, it authenticates the tree
+/// size and adds its cosignatures.
 #[must_use]
-pub fn verify_cose_receipt(file: &[u8], entry: Option<&[u8]>, policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-    let mut names = vec![CheckName::Format, CheckName::LogInclusion, CheckName::LogSignature];
+pub fn verify_cose_receipt(
+    file: &[u8],
+    entry: Option<&[u8]>,
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Report {
+    let mut names = vec![
+        CheckName::Format,
+        CheckName::LogInclusion,
+        CheckName::LogSignature,
+    ];
     names.extend(held.map(|_| CheckName::Consistency));
     names.push(CheckName::Entries);
     let mut report = Report::new(Some(EvidenceKind::CoseReceipt), &names);
@@ -28,7 +38,9 @@ pub fn verify_cose_receipt(file: &[u8], entry: Option<&[u8]>, policy: &Policy, h
         (Some(SizeAuthority::ByCheckpoint), false) => Some(NotProven::NoQuorumAsked),
         (Some(SizeAuthority::ByLogKey) | None, _) => Some(NotProven::TreeSizeAndQuorum),
     });
-    report.not_proven.extend(held.is_none().then_some(NotProven::SingleView));
+    report
+        .not_proven
+        .extend(held.is_none().then_some(NotProven::SingleView));
     report.conclude()
 }
 
@@ -40,18 +52,43 @@ enum SizeAuthority {
     ByLogKey,
 }
 
-fn walk(report: &mut Report, file: &[u8], entry: Option<&[u8]>, policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<SizeAuthority> {
-    let parsed = CoseReceipt::parse(file).and_then(|receipt| Ok((entry.ok_or(CoseReceiptError::NoEntry)?, receipt)));
-    let describe = |(_, it): &(&[u8], CoseReceipt)| format!("COSE receipt of entry {}, {} bytes", it.subject, file.len());
+fn walk(
+    report: &mut Report,
+    file: &[u8],
+    entry: Option<&[u8]>,
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Option<SizeAuthority> {
+    let parsed = CoseReceipt::parse(file)
+        .and_then(|receipt| Ok((entry.ok_or(CoseReceiptError::NoEntry)?, receipt)));
+    let describe = |(_, it): &(&[u8], CoseReceipt)| {
+        format!("COSE receipt of entry {}, {} bytes", it.subject, file.len())
+    };
     let (entry, receipt) = report.record_check(CheckName::Format, describe, parsed)?;
     // A receipt counts from the start of its log.
     let first = logs::first(logs::number(receipt.origin.as_str()));
-    let (index, size) = (EntryIndex(first + receipt.index.0.min(logs::SPAN - 1)), TreeSize(first + receipt.size.0.min(logs::SPAN - 1)));
-    let root =
-        report.record_check(CheckName::LogInclusion, |root| format!("entry {index} of {size}, root {root}"), receipt.root_over(entry))?;
-    let tree = Checkpoint { origin: receipt.origin.clone(), size, root };
-    let key = receipt.verify_signature(&root, policy).and_then(|key| policy.check_end(&tree).map(|()| key));
-    report.record_check(CheckName::LogSignature, |key| format!("{} signed the root with key {}", key.name(), key.id()), key)?;
+    let (index, size) = (
+        EntryIndex(first + receipt.index.0.min(logs::SPAN - 1)),
+        TreeSize(first + receipt.size.0.min(logs::SPAN - 1)),
+    );
+    let root = report.record_check(
+        CheckName::LogInclusion,
+        |root| format!("entry {index} of {size}, root {root}"),
+        receipt.root_over(entry),
+    )?;
+    let tree = Checkpoint {
+        origin: receipt.origin.clone(),
+        size,
+        root,
+    };
+    let key = receipt
+        .verify_signature(&root, policy)
+        .and_then(|key| policy.check_end(&tree).map(|()| key));
+    report.record_check(
+        CheckName::LogSignature,
+        |key| format!("{} signed the root with key {}", key.name(), key.id()),
+        key,
+    )?;
     let mut bound = SizeAuthority::ByLogKey;
     if let Some(held) = held {
         let consistent = held.verify_with_head(&tree, policy);
@@ -65,8 +102,14 @@ fn walk(report: &mut Report, file: &[u8], entry: Option<&[u8]>, policy: &Policy,
         |it| format!("canonical, and names index {}", it.index),
         LogEntry::parse_at(entry, index),
     )?;
-    report.facts.push(Fact { name: "origin", value: receipt.origin.to_string() });
-    report.facts.push(Fact { name: "root", value: root.to_string() });
+    report.facts.push(Fact {
+        name: "origin",
+        value: receipt.origin.to_string(),
+    });
+    report.facts.push(Fact {
+        name: "root",
+        value: root.to_string(),
+    });
     report.facts.extend(facts::of_entry(&parsed));
     report.not_proven.extend(facts::not_shown_by(&parsed));
     Some(bound)

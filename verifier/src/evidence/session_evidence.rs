@@ -52,11 +52,20 @@ enum SessionError {
     #[error("the last entry, {index}, is not the last of the session's entries in the file")]
     LastDiffers { index: EntryIndex },
     #[error("the entry at position {position} is of {found:?}, not of this session")]
-    OtherSession { position: usize, found: Option<(String, String)> },
+    OtherSession {
+        position: usize,
+        found: Option<(String, String)>,
+    },
     #[error("the entry at position {position} names position {named}")]
-    Position { position: usize, named: SessionPosition },
+    Position {
+        position: usize,
+        named: SessionPosition,
+    },
     #[error("entry {index} is out of order: it follows entry {previous}")]
-    IndexFalls { previous: EntryIndex, index: EntryIndex },
+    IndexFalls {
+        previous: EntryIndex,
+        index: EntryIndex,
+    },
     #[error("entry {index} was committed at an earlier time than the one before it")]
     TimeFalls { index: EntryIndex },
     #[error("entry {index} comes after the seal of the session")]
@@ -64,7 +73,11 @@ enum SessionError {
     #[error("entry {index} is neither an event nor a seal of this session")]
     NoMember { index: EntryIndex },
     #[error("entry {index} names session root {named}, the entries up to it have {computed}")]
-    Root { index: EntryIndex, named: ContentHash, computed: ContentHash },
+    Root {
+        index: EntryIndex,
+        named: ContentHash,
+        computed: ContentHash,
+    },
     #[error("the session continues from entry {last} in log {log}, and the file leaves that part out", log = logs::log_of(last.0))]
     PartMissing { last: EntryIndex },
     #[error("entry {index} does not continue the part of the session that precedes it in the file")]
@@ -92,10 +105,19 @@ impl Refusal for SessionError {
 
 /// Verifies a `.session-evidence` file.
 #[must_use]
-pub fn verify_session_evidence(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
+pub fn verify_session_evidence(
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Report {
     let mut report = begin(EvidenceKind::SessionEvidence, &CHECKS, held);
     report.completeness = Completeness::Unknown;
-    report.not_proven.extend([NotProven::RegistrationsComplete, NotProven::EventsTrue, NotProven::DecisionsRight, NotProven::UnsentEvents]);
+    report.not_proven.extend([
+        NotProven::RegistrationsComplete,
+        NotProven::EventsTrue,
+        NotProven::DecisionsRight,
+        NotProven::UnsentEvents,
+    ]);
     // Only `report` matters: a check that does not pass ends the walk early.
     let _ = walk(&mut report, file, policy, held);
     report.conclude()
@@ -116,32 +138,65 @@ struct VerifiedParts {
     seal: Option<EntryIndex>,
 }
 
-fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<()> {
-    let parts = report.record_check(CheckName::Format, |_| format!("{SESSION_EVIDENCE_FORMAT}, {} bytes", file.len()), open(file))?;
+fn walk(
+    report: &mut Report,
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Option<()> {
+    let parts = report.record_check(
+        CheckName::Format,
+        |_| format!("{SESSION_EVIDENCE_FORMAT}, {} bytes", file.len()),
+        open(file),
+    )?;
     let checkpoint = trust(report, &parts.last()?.0.checkpoint, policy, held)?;
     let (unmade, mut checked) = (report.checks.clone(), VerifiedParts::default());
     for (evidence, last) in &parts {
-        // Reset the checks, so that one that passed for an earlier part is not reported as passed if this part fails before it.
+        // Reset the checks, so that one that passed for an earlier part is not reported as passed
+        // if this part fails before it.
         report.checks.clone_from(&unmade);
         let own = trust(report, &evidence.checkpoint, policy, None)?;
-        report.record_check(CheckName::Origin, |()| own.origin.to_string(), check_origin(evidence, &own, &checkpoint))?;
+        report.record_check(
+            CheckName::Origin,
+            |()| own.origin.to_string(),
+            check_origin(evidence, &own, &checkpoint),
+        )?;
         walk_part(report, (evidence, last), &own, policy, &mut checked)?;
     }
-    let VerifiedParts { members, stretches, seal } = checked;
+    let VerifiedParts {
+        members,
+        stretches,
+        seal,
+    } = checked;
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.extend(facts::of_session(&members));
     facts::add_segments(report, &stretches);
     let mut watched = WatchCoverage::default();
     members.iter().for_each(|member| watched.add(member));
-    checkpoint.cosigners.iter().for_each(|it| watched.read_at(it.unix_s.saturating_mul(1_000_000_000)));
+    checkpoint
+        .cosigners
+        .iter()
+        .for_each(|it| watched.read_at(it.unix_s.saturating_mul(1_000_000_000)));
     report.facts.extend(facts::of_watch(&watched, true));
-    report.completeness = if seal.is_some() { Completeness::Complete } else { Completeness::OpenEnded };
-    report.not_proven.extend(seal.is_none().then_some(NotProven::SessionContinues));
+    report.completeness = if seal.is_some() {
+        Completeness::Complete
+    } else {
+        Completeness::OpenEnded
+    };
+    report
+        .not_proven
+        .extend(seal.is_none().then_some(NotProven::SessionContinues));
     if seal.is_none() && checkpoint.end.is_some() {
-        report.warnings.push(format!("the session was open when log {} ended, and the file says nothing of later logs", checkpoint.log()));
+        report.warnings.push(format!(
+            "the session was open when log {} ended, and the file says nothing of later logs",
+            checkpoint.log()
+        ));
     }
     let open_during = stretches.first()?.log()..seal.map_or(u32::MAX, |seal| logs::log_of(seal.0));
-    for ended in policy.ended_logs(checkpoint.origin.as_str()).filter(|ended| open_during.contains(&ended.number())) {
+    for ended in policy
+        .ended_logs(checkpoint.origin.as_str())
+        .filter(|ended| open_during.contains(&ended.number()))
+    {
         facts::add_loss(report, &ended.end(), &parts.last()?.0.loss_reports);
     }
     Some(())
@@ -156,11 +211,20 @@ fn walk_part(
     before: &mut VerifiedParts,
 ) -> Option<()> {
     let included = verify_proven(last, checkpoint);
-    report.record_check(CheckName::LastInclusion, |()| format!("entry {} of {}", last.index, checkpoint.size), included)?;
+    report.record_check(
+        CheckName::LastInclusion,
+        |()| format!("entry {} of {}", last.index, checkpoint.size),
+        included,
+    )?;
     let session = SessionPart::parse(evidence, last);
     let session = report.record_check(
         CheckName::Entries,
-        |it| format!("{} entries are canonical", before.members.len() + it.members.len()),
+        |it| {
+            format!(
+                "{} entries are canonical",
+                before.members.len() + it.members.len()
+            )
+        },
         session,
     )?;
     report.record_check(
@@ -171,9 +235,15 @@ fn walk_part(
     let seal = report.record_check(
         CheckName::SessionOrder,
         describe_order,
-        session.check_continues(before).and_then(|()| session.check_order()),
+        session
+            .check_continues(before)
+            .and_then(|()| session.check_order()),
     )?;
-    report.record_check(CheckName::SessionRoots, |it| format!("all committed roots; the last is {it}"), session.check_roots())?;
+    report.record_check(
+        CheckName::SessionRoots,
+        |it| format!("all committed roots; the last is {it}"),
+        session.check_roots(),
+    )?;
 
     let registry = registry(report, evidence, checkpoint, &session, policy)?;
     let batches = report.record_check(
@@ -186,18 +256,38 @@ fn walk_part(
         |()| "all verify".to_owned(),
         batches.check_signatures(checkpoint, evidence.unsigned),
     )?;
-    report.record_check(CheckName::BatchInclusion, |()| "each event is in its signed batch".to_owned(), batches.check_inclusion())?;
-    report.record_check(CheckName::CollectorKeys, |()| "each was registered when used".to_owned(), batches.check_keys(&registry))?;
+    report.record_check(
+        CheckName::BatchInclusion,
+        |()| "each event is in its signed batch".to_owned(),
+        batches.check_inclusion(),
+    )?;
+    report.record_check(
+        CheckName::CollectorKeys,
+        |()| "each was registered when used".to_owned(),
+        batches.check_keys(&registry),
+    )?;
     report.record_check(
         CheckName::CollectorScope,
         |()| "tenant, agent and vantage are registered".to_owned(),
         batches.check_scope(&registry, &before.members),
     )?;
-    report.record_check(CheckName::EventSession, |()| "each event names the session".to_owned(), batches.check_session(evidence))?;
+    report.record_check(
+        CheckName::EventSession,
+        |()| "each event names the session".to_owned(),
+        batches.check_session(evidence),
+    )?;
 
     report.warnings.extend(registry.retired_keys_in(policy));
-    let stretch = LogSegment::new(checkpoint, session.members.first()?.index, EntryIndex(last.index + 1));
-    before.stretches.push(LogSegment { entries: session.members.len() as u64, is_unsigned: evidence.unsigned, ..stretch });
+    let stretch = LogSegment::new(
+        checkpoint,
+        session.members.first()?.index,
+        EntryIndex(last.index + 1),
+    );
+    before.stretches.push(LogSegment {
+        entries: session.members.len() as u64,
+        is_unsigned: evidence.unsigned,
+        ..stretch
+    });
     before.members.extend(session.members);
     before.seal = seal;
     Some(())
@@ -212,21 +302,43 @@ fn registry(
     policy: &Policy,
 ) -> Option<Registry> {
     let proven = registrations::verify(&evidence.registrations, checkpoint);
-    let proven = report.record_check(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
+    let proven = report.record_check(
+        CheckName::RegistrationsInclusion,
+        |it| format!("{} entries", it.len()),
+        proven,
+    )?;
     let genesis = registrations::genesis(&proven, checkpoint, policy);
-    let genesis = report.record_check(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
+    let genesis = report.record_check(
+        CheckName::Genesis,
+        |_| "names this origin and the policy's log key".to_owned(),
+        genesis,
+    )?;
     let registry = registrations::replay(genesis, &proven).and_then(|registry| {
-        session.seals().try_for_each(|(entry, seal)| registry.authorised(entry, seal).map(drop).map_err(RegistrationError::Command))?;
+        session.seals().try_for_each(|(entry, seal)| {
+            registry
+                .authorised(entry, seal)
+                .map(drop)
+                .map_err(RegistrationError::Command)
+        })?;
         Ok(registry)
     });
-    report.record_check(CheckName::CommandSignatures, |_| "operators with the role signed each command".to_owned(), registry)
+    report.record_check(
+        CheckName::CommandSignatures,
+        |_| "operators with the role signed each command".to_owned(),
+        registry,
+    )
 }
 
 fn open(file: &[u8]) -> Result<Vec<(v1::SessionEvidence, v1::ProvenEntry)>, FormatError> {
-    parts(decode_file("SessionEvidence", file)?).into_iter().map(open_part).collect()
+    parts(decode_file("SessionEvidence", file)?)
+        .into_iter()
+        .map(open_part)
+        .collect()
 }
 
-fn open_part(mut evidence: v1::SessionEvidence) -> Result<(v1::SessionEvidence, v1::ProvenEntry), FormatError> {
+fn open_part(
+    mut evidence: v1::SessionEvidence,
+) -> Result<(v1::SessionEvidence, v1::ProvenEntry), FormatError> {
     if !evidence.earlier.is_empty() {
         return Err(FormatError::Missing("flat list of earlier parts"));
     }
@@ -237,16 +349,32 @@ fn open_part(mut evidence: v1::SessionEvidence) -> Result<(v1::SessionEvidence, 
     Ok((evidence, last))
 }
 
-fn check_origin(part: &v1::SessionEvidence, own: &VerifiedCheckpoint, newest: &VerifiedCheckpoint) -> Result<(), SessionError> {
-    let other = |than: &VerifiedCheckpoint| Err(SessionError::OtherOrigin { file: part.origin.clone(), checkpoint: than.origin.clone() });
+fn check_origin(
+    part: &v1::SessionEvidence,
+    own: &VerifiedCheckpoint,
+    newest: &VerifiedCheckpoint,
+) -> Result<(), SessionError> {
+    let other = |than: &VerifiedCheckpoint| {
+        Err(SessionError::OtherOrigin {
+            file: part.origin.clone(),
+            checkpoint: than.origin.clone(),
+        })
+    };
     if part.origin != own.origin.as_str() {
         return other(own);
     }
-    if logs::split(&part.origin).0 == logs::split(newest.origin.as_str()).0 { Ok(()) } else { other(newest) }
+    if logs::split(&part.origin).0 == logs::split(newest.origin.as_str()).0 {
+        Ok(())
+    } else {
+        other(newest)
+    }
 }
 
 fn describe_order(seal: &Option<EntryIndex>) -> String {
-    seal.map_or_else(|| "no gap; not sealed".to_owned(), |index| format!("no gap; sealed by entry {index}"))
+    seal.map_or_else(
+        || "no gap; not sealed".to_owned(),
+        |index| format!("no gap; sealed by entry {index}"),
+    )
 }
 
 /// The entries of a file, in the order of their positions.
@@ -256,22 +384,44 @@ struct SessionPart<'a> {
 }
 
 impl<'a> SessionPart<'a> {
-    fn parse(evidence: &'a v1::SessionEvidence, last: &v1::ProvenEntry) -> Result<Self, SessionError> {
+    fn parse(
+        evidence: &'a v1::SessionEvidence,
+        last: &v1::ProvenEntry,
+    ) -> Result<Self, SessionError> {
         let entries = evidence.members.iter().map(|member| &member.entry);
-        let parse =
-            |(position, bytes): (usize, &Vec<u8>)| LogEntry::parse(bytes).map_err(|source| SessionError::Entry { position, source });
-        let members = entries.enumerate().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let is_last = members.last().is_some_and(|member| member.index.0 == last.index);
-        if !is_last || evidence.members.last().is_none_or(|member| member.entry != last.entry) {
-            return Err(SessionError::LastDiffers { index: EntryIndex(last.index) });
+        let parse = |(position, bytes): (usize, &Vec<u8>)| {
+            LogEntry::parse(bytes).map_err(|source| SessionError::Entry { position, source })
+        };
+        let members = entries
+            .enumerate()
+            .map(parse)
+            .collect::<Result<Vec<_>, _>>()?;
+        let is_last = members
+            .last()
+            .is_some_and(|member| member.index.0 == last.index);
+        if !is_last
+            || evidence
+                .members
+                .last()
+                .is_none_or(|member| member.entry != last.entry)
+        {
+            return Err(SessionError::LastDiffers {
+                index: EntryIndex(last.index),
+            });
         }
         Ok(Self { evidence, members })
     }
 
     fn check_identity(&self) -> Result<(), SessionError> {
-        let expected = (self.evidence.tenant_id.clone(), self.evidence.session_id.clone());
+        let expected = (
+            self.evidence.tenant_id.clone(),
+            self.evidence.session_id.clone(),
+        );
         for (position, member) in self.members.iter().enumerate() {
-            let found = member.session.as_ref().map(|place| (place.tenant_id.clone(), place.session_id.clone()));
+            let found = member
+                .session
+                .as_ref()
+                .map(|place| (place.tenant_id.clone(), place.session_id.clone()));
             if found.as_ref() != Some(&expected) {
                 return Err(SessionError::OtherSession { position, found });
             }
@@ -279,21 +429,30 @@ impl<'a> SessionPart<'a> {
         Ok(())
     }
 
-    /// Checks that the first entry refers to exactly the preceding part, or to none if there is none.
+    /// Checks that the first entry refers to exactly the preceding part, or to none if there is
+    /// none.
     fn check_continues(&self, before: &VerifiedParts) -> Result<(), SessionError> {
-        let Some((first, exact)) = self.members.first().zip(self.evidence.members.first()) else { return Ok(()) };
+        let Some((first, exact)) = self.members.first().zip(self.evidence.members.first()) else {
+            return Ok(());
+        };
         let index = first.index;
-        let previous = before.members.last().and_then(|last| Some((last.index.0, last.session.as_ref()?)));
+        let previous = before
+            .members
+            .last()
+            .and_then(|last| Some((last.index.0, last.session.as_ref()?)));
         match (continued_by(&exact.entry), previous) {
             (None, None) => Ok(()),
             _ if before.seal.is_some() => Err(SessionError::BehindSeal { index }),
             (Some(named), _) if previous.is_none_or(|(last, _)| last < named.last_index) => {
-                Err(SessionError::PartMissing { last: EntryIndex(named.last_index) })
+                Err(SessionError::PartMissing {
+                    last: EntryIndex(named.last_index),
+                })
             }
             (Some(named), Some((last, place)))
                 if (named.last_index, named.entries) == (last, place.position.0 + 1)
                     && named.root == place.root.as_bytes()
-                    && (&place.tenant_id, &place.session_id) == (&self.evidence.tenant_id, &self.evidence.session_id)
+                    && (&place.tenant_id, &place.session_id)
+                        == (&self.evidence.tenant_id, &self.evidence.session_id)
                     && logs::log_of(last) < logs::log_of(index.0) =>
             {
                 Ok(())
@@ -302,19 +461,30 @@ impl<'a> SessionPart<'a> {
         }
     }
 
-    /// Checks that no entry is missing, reordered or after the seal; returns the entry that seals the session.
+    /// Checks that no entry is missing, reordered or after the seal; returns the entry that seals
+    /// the session.
     fn check_order(&self) -> Result<Option<EntryIndex>, SessionError> {
         let mut sealed_by = None;
         let mut previous: Option<&LogEntry> = None;
         for (position, member) in self.members.iter().enumerate() {
             let index = member.index;
-            if let Some(named) = member.session.as_ref().map(|place| place.position).filter(|named| named.0 != position as u64) {
+            if let Some(named) = member
+                .session
+                .as_ref()
+                .map(|place| place.position)
+                .filter(|named| named.0 != position as u64)
+            {
                 return Err(SessionError::Position { position, named });
             }
             if let Some(previous) = previous.filter(|previous| previous.index >= index) {
-                return Err(SessionError::IndexFalls { previous: previous.index, index });
+                return Err(SessionError::IndexFalls {
+                    previous: previous.index,
+                    index,
+                });
             }
-            if previous.is_some_and(|previous| previous.committed_unix_ns > member.committed_unix_ns) {
+            if previous
+                .is_some_and(|previous| previous.committed_unix_ns > member.committed_unix_ns)
+            {
                 return Err(SessionError::TimeFalls { index });
             }
             if sealed_by.is_some() {
@@ -330,16 +500,28 @@ impl<'a> SessionPart<'a> {
         Ok(sealed_by)
     }
 
-    fn check_containment(&self, index: EntryIndex, change: &v1::Containment) -> Result<(), SessionError> {
+    fn check_containment(
+        &self,
+        index: EntryIndex,
+        change: &v1::Containment,
+    ) -> Result<(), SessionError> {
         let is_of_session = change.targets.first().is_some_and(|target| {
-            target.kind() == v1::TargetKind::Session && target.tenant_id == self.evidence.tenant_id && target.id == self.evidence.session_id
+            target.kind() == v1::TargetKind::Session
+                && target.tenant_id == self.evidence.tenant_id
+                && target.id == self.evidence.session_id
         });
-        if is_of_session { Ok(()) } else { Err(SessionError::NoMember { index }) }
+        if is_of_session {
+            Ok(())
+        } else {
+            Err(SessionError::NoMember { index })
+        }
     }
 
     fn check_seal(&self, member: &LogEntry) -> Result<EntryIndex, SessionError> {
         let command = match &member.body {
-            Body::Command(signed) => <v1::Command as prost::Message>::decode(&signed.command[..]).ok().and_then(|it| it.action),
+            Body::Command(signed) => <v1::Command as prost::Message>::decode(&signed.command[..])
+                .ok()
+                .and_then(|it| it.action),
             Body::Event(_)
             | Body::Genesis(_)
             | Body::Rejection(_)
@@ -356,10 +538,15 @@ impl<'a> SessionPart<'a> {
             | Body::InheritedPasskey(_) => None,
         };
         match command {
-            Some(Action::SealSession(seal)) if seal.tenant_id == self.evidence.tenant_id && seal.session_id == self.evidence.session_id => {
+            Some(Action::SealSession(seal))
+                if seal.tenant_id == self.evidence.tenant_id
+                    && seal.session_id == self.evidence.session_id =>
+            {
                 Ok(member.index)
             }
-            Some(_) | None => Err(SessionError::NoMember { index: member.index }),
+            Some(_) | None => Err(SessionError::NoMember {
+                index: member.index,
+            }),
         }
     }
 
@@ -369,8 +556,17 @@ impl<'a> SessionPart<'a> {
         for member in &self.members {
             tree.push(member.session_leaf);
             let computed = tree.root();
-            if let Some(named) = member.session.as_ref().map(|place| place.root).filter(|named| *named != computed) {
-                return Err(SessionError::Root { index: member.index, named, computed });
+            if let Some(named) = member
+                .session
+                .as_ref()
+                .map(|place| place.root)
+                .filter(|named| *named != computed)
+            {
+                return Err(SessionError::Root {
+                    index: member.index,
+                    named,
+                    computed,
+                });
             }
         }
         Ok(tree.root())

@@ -29,17 +29,37 @@ enum SessionProofError {
     #[error("an entry belongs to no session")]
     NoSession,
     #[error("the entry is of session {entry:?}, the last entry of {last:?}")]
-    OtherSession { entry: (String, String), last: (String, String) },
+    OtherSession {
+        entry: (String, String),
+        last: (String, String),
+    },
     #[error("the proof names position {named}, the entry {actual}")]
-    Position { named: SessionPosition, actual: SessionPosition },
+    Position {
+        named: SessionPosition,
+        actual: SessionPosition,
+    },
     #[error("the proof names a session of {named} entries, the last entry is at position {last}")]
-    SessionSize { named: TreeSize, last: SessionPosition },
-    #[error("entry {index} at position {position} does not fit the last entry, {last_index} at position {last_position}")]
-    Order { index: EntryIndex, position: SessionPosition, last_index: EntryIndex, last_position: SessionPosition },
+    SessionSize {
+        named: TreeSize,
+        last: SessionPosition,
+    },
+    #[error(
+        "entry {index} at position {position} does not fit the last entry, {last_index} at \
+         position {last_position}"
+    )]
+    Order {
+        index: EntryIndex,
+        position: SessionPosition,
+        last_index: EntryIndex,
+        last_position: SessionPosition,
+    },
     #[error(transparent)]
     Tree(#[from] TreeError),
     #[error("the path leads to session root {computed}, {named} is committed")]
-    Root { computed: ContentHash, named: ContentHash },
+    Root {
+        computed: ContentHash,
+        named: ContentHash,
+    },
 }
 
 impl Refusal for SessionProofError {
@@ -67,21 +87,58 @@ pub fn verify_session_proof(file: &[u8], policy: &Policy, held: Option<&HeldChec
     report.conclude()
 }
 
-fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<()> {
-    let (proof, last) = report.record_check(CheckName::Format, |_| format!("canonical SessionProof, {} bytes", file.len()), open(file))?;
+fn walk(
+    report: &mut Report,
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Option<()> {
+    let (proof, last) = report.record_check(
+        CheckName::Format,
+        |_| format!("canonical SessionProof, {} bytes", file.len()),
+        open(file),
+    )?;
     let checkpoint = trust(report, &proof.checkpoint, policy, held)?;
     let included = verify_proven(&last, &checkpoint);
-    report.record_check(CheckName::LastInclusion, |()| format!("entry {} of {}", last.index, checkpoint.size), included)?;
+    report.record_check(
+        CheckName::LastInclusion,
+        |()| format!("entry {} of {}", last.index, checkpoint.size),
+        included,
+    )?;
     let both = EntryPair::parse(&proof, &last);
-    let both =
-        report.record_check(CheckName::Entries, |it| format!("entries {} and {} are canonical", it.entry.index, it.last.index), both)?;
-    let places = report.record_check(CheckName::SessionIdentity, |_| "both entries are of one session".to_owned(), both.locations())?;
+    let both = report.record_check(
+        CheckName::Entries,
+        |it| {
+            format!(
+                "entries {} and {} are canonical",
+                it.entry.index, it.last.index
+            )
+        },
+        both,
+    )?;
+    let places = report.record_check(
+        CheckName::SessionIdentity,
+        |_| "both entries are of one session".to_owned(),
+        both.locations(),
+    )?;
     let order = both.check_order(&proof, places);
-    report.record_check(CheckName::SessionOrder, |()| format!("position {} of {}", proof.position, proof.session_size), order)?;
+    report.record_check(
+        CheckName::SessionOrder,
+        |()| format!("position {} of {}", proof.position, proof.session_size),
+        order,
+    )?;
     let roots = both.fold(&proof, places);
-    let roots = report.record_check(CheckName::SessionInclusion, |it| format!("the path leads to session root {}", it.whole), roots)?;
+    let roots = report.record_check(
+        CheckName::SessionInclusion,
+        |it| format!("the path leads to session root {}", it.whole),
+        roots,
+    )?;
     let own = expect_root(roots.through_leaf, places.entry.root);
-    report.record_check(CheckName::SessionRoots, |()| "the entry's own session root follows from the path".to_owned(), own)?;
+    report.record_check(
+        CheckName::SessionRoots,
+        |()| "the entry's own session root follows from the path".to_owned(),
+        own,
+    )?;
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.extend(facts::of_entry(&both.entry));
     report.not_proven.extend(facts::not_shown_by(&both.entry));
@@ -108,7 +165,10 @@ struct LocationPair<'a> {
 
 impl EntryPair {
     fn parse(proof: &v1::SessionProof, last: &v1::ProvenEntry) -> Result<Self, SessionProofError> {
-        Ok(Self { entry: LogEntry::parse(&proof.entry)?, last: LogEntry::parse_at(&last.entry, EntryIndex(last.index))? })
+        Ok(Self {
+            entry: LogEntry::parse(&proof.entry)?,
+            last: LogEntry::parse_at(&last.entry, EntryIndex(last.index))?,
+        })
     }
 
     fn locations(&self) -> Result<LocationPair<'_>, SessionProofError> {
@@ -119,32 +179,65 @@ impl EntryPair {
         if name(entry) == name(last) {
             Ok(LocationPair { entry, last })
         } else {
-            Err(SessionProofError::OtherSession { entry: name(entry), last: name(last) })
+            Err(SessionProofError::OtherSession {
+                entry: name(entry),
+                last: name(last),
+            })
         }
     }
 
-    fn check_order(&self, proof: &v1::SessionProof, places: LocationPair<'_>) -> Result<(), SessionProofError> {
+    fn check_order(
+        &self,
+        proof: &v1::SessionProof,
+        places: LocationPair<'_>,
+    ) -> Result<(), SessionProofError> {
         let (position, last_position) = (places.entry.position, places.last.position);
         if proof.position != position.0 {
-            return Err(SessionProofError::Position { named: SessionPosition(proof.position), actual: position });
+            return Err(SessionProofError::Position {
+                named: SessionPosition(proof.position),
+                actual: position,
+            });
         }
         if proof.session_size.checked_sub(1) != Some(last_position.0) {
-            return Err(SessionProofError::SessionSize { named: TreeSize(proof.session_size), last: last_position });
+            return Err(SessionProofError::SessionSize {
+                named: TreeSize(proof.session_size),
+                last: last_position,
+            });
         }
-        if position.cmp(&last_position) != self.entry.index.cmp(&self.last.index) || position > last_position {
-            return Err(SessionProofError::Order { index: self.entry.index, position, last_index: self.last.index, last_position });
+        if position.cmp(&last_position) != self.entry.index.cmp(&self.last.index)
+            || position > last_position
+        {
+            return Err(SessionProofError::Order {
+                index: self.entry.index,
+                position,
+                last_index: self.last.index,
+                last_position,
+            });
         }
         Ok(())
     }
 
-    fn fold(&self, proof: &v1::SessionProof, places: LocationPair<'_>) -> Result<PathRoots<ContentHash>, SessionProofError> {
+    fn fold(
+        &self,
+        proof: &v1::SessionProof,
+        places: LocationPair<'_>,
+    ) -> Result<PathRoots<ContentHash>, SessionProofError> {
         let path = parse_path(&proof.session_path)?;
-        let roots = fold_path(self.entry.session_leaf, places.entry.position.into(), TreeSize(proof.session_size), &path)?;
+        let roots = fold_path(
+            self.entry.session_leaf,
+            places.entry.position.into(),
+            TreeSize(proof.session_size),
+            &path,
+        )?;
         expect_root(roots.whole, places.last.root)?;
         Ok(roots)
     }
 }
 
 fn expect_root(computed: ContentHash, named: ContentHash) -> Result<(), SessionProofError> {
-    if computed == named { Ok(()) } else { Err(SessionProofError::Root { computed, named }) }
+    if computed == named {
+        Ok(())
+    } else {
+        Err(SessionProofError::Root { computed, named })
+    }
 }

@@ -27,14 +27,28 @@ pub(super) struct ContentRef {
 impl ContentRef {
     pub(super) fn of(entry: &LogEntry) -> Option<Self> {
         let event = entry.event.as_ref()?;
-        let (kind, commitment) = event.payloads.iter().find_map(|it| Some((ContentKind::of(event, it)?, it.clone())))?;
-        let intent =
-            ContentText::intent_of(event).map(|it| v1::ActionIntent { verb: it.verb, tool: it.tool.clone(), ..Default::default() });
-        Some(Self { index: entry.index, kind, commitment, intent })
+        let (kind, commitment) = event
+            .payloads
+            .iter()
+            .find_map(|it| Some((ContentKind::of(event, it)?, it.clone())))?;
+        let intent = ContentText::intent_of(event).map(|it| v1::ActionIntent {
+            verb: it.verb,
+            tool: it.tool.clone(),
+            ..Default::default()
+        });
+        Some(Self {
+            index: entry.index,
+            kind,
+            commitment,
+            intent,
+        })
     }
 
     pub(super) fn is_in(&self, payloads: &DisclosedPayloads<'_>) -> bool {
-        matches!(payloads.get(self.index, &self.commitment), Disclosure::Content(_))
+        matches!(
+            payloads.get(self.index, &self.commitment),
+            Disclosure::Content(_)
+        )
     }
 
     /// Renders a row of the timeline.
@@ -45,11 +59,19 @@ impl ContentRef {
             ContentKind::Result => "Result",
         };
         let note = |text: &str| format!("<span class=\"note\">{label}: {text}</span>");
-        let cell = match (payloads.get(self.index, &self.commitment), DroppedPayload::of(&self.commitment)) {
-            (Disclosure::Content(stored), _) => text(label, &ContentText::new(self.kind, self.intent.as_ref(), &stored)),
+        let cell = match (
+            payloads.get(self.index, &self.commitment),
+            DroppedPayload::of(&self.commitment),
+        ) {
+            (Disclosure::Content(stored), _) => text(
+                label,
+                &ContentText::new(self.kind, self.intent.as_ref(), &stored),
+            ),
             (Disclosure::ErasedBy(by), _) => note(&format!("erased by entry {by}")),
             (Disclosure::Absent, Some(dropped)) => note(&describe::dropped(dropped)),
-            (Disclosure::Absent, None) => note("not in this file: never stored, or expired before the export"),
+            (Disclosure::Absent, None) => {
+                note("not in this file: never stored, or expired before the export")
+            }
         };
         format!("<tr class=\"content\"><td></td><td colspan=\"5\">{cell}</td></tr>")
     }
@@ -58,12 +80,20 @@ impl ContentRef {
 fn text(label: &str, content: &ContentText) -> String {
     let (shown, left_out) = content.excerpt(LINES_MAX, CHARACTERS_MAX);
     let label = if content.is_command { "Command" } else { label };
-    let caveats: String = content.caveats().iter().map(|caveat| format!(" <span class=\"wait\">({caveat})</span>")).collect();
-    let others = content
-        .other_arguments
-        .as_deref()
-        .map(|json| format!("<span class=\"note\">Other arguments: {}</span> ", crate::markup::safe(json)));
-    let more = (left_out > 0).then(|| format!("<span class=\"note\">{left_out} more characters are in the file.</span>"));
+    let caveats: String = content
+        .caveats()
+        .iter()
+        .map(|caveat| format!(" <span class=\"wait\">({caveat})</span>"))
+        .collect();
+    let others = content.other_arguments.as_deref().map(|json| {
+        format!(
+            "<span class=\"note\">Other arguments: {}</span> ",
+            crate::markup::safe(json)
+        )
+    });
+    let more = (left_out > 0).then(|| {
+        format!("<span class=\"note\">{left_out} more characters are in the file.</span>")
+    });
     format!(
         "<span class=\"note\">{label}</span>{caveats}<pre>{}</pre>{}{}",
         block(shown),

@@ -46,14 +46,25 @@ impl Findings {
                 found.first.push(row.index);
             }
         }
-        if matches!(row.verdict, Verdict::Deny | Verdict::RequireApproval | Verdict::StepUp) {
+        if matches!(
+            row.verdict,
+            Verdict::Deny | Verdict::RequireApproval | Verdict::StepUp
+        ) {
             self.add_stopped(row);
         }
     }
 
     fn add_stopped(&mut self, row: &TimelineRow) {
-        let alike = self.stopped.iter().filter(|(known, _)| known.verdict == row.verdict).count();
-        match self.stopped.iter_mut().find(|(known, _)| known.is_like(row)) {
+        let alike = self
+            .stopped
+            .iter()
+            .filter(|(known, _)| known.verdict == row.verdict)
+            .count();
+        match self
+            .stopped
+            .iter_mut()
+            .find(|(known, _)| known.is_like(row))
+        {
             Some((_, more)) => *more += 1,
             None if alike < STOPPED_MAX => self.stopped.push((row.clone(), 0)),
             None => self.omitted += 1,
@@ -62,22 +73,36 @@ impl Findings {
 
     /// Returns the number of findings for each rule.
     pub(super) fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.rules.iter().map(|(id, found)| (id.as_str(), found.count))
+        self.rules
+            .iter()
+            .map(|(id, found)| (id.as_str(), found.count))
     }
 
     /// Renders denied actions, then held ones, with rule descriptions.
     pub(super) fn denials(&self, options: DisplayOptions) -> String {
         if self.stopped.is_empty() {
-            return "<h2>Denials</h2><p>No actions were denied or held for approval.</p>\n".to_owned();
+            return "<h2>Denials</h2><p>No actions were denied or held for approval.</p>\n"
+                .to_owned();
         }
         let mut stopped: Vec<_> = self.stopped.iter().collect();
         stopped.sort_by_key(|(row, _)| (row.verdict, row.index));
-        let rows: String = stopped.into_iter().map(|(row, more)| denial(row, *more, options)).collect();
-        let further =
-            if self.omitted > 0 { format!("<p class=\"note\">{} more in the timeline.</p>", self.omitted) } else { String::new() };
-        let head =
-            "<tr><th>Entry</th><th>Observed</th><th>Agent</th><th>On behalf of</th><th>Action</th><th>Verdict</th><th>Reason</th></tr>";
-        format!("<h2>Denials</h2><table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n")
+        let rows: String = stopped
+            .into_iter()
+            .map(|(row, more)| denial(row, *more, options))
+            .collect();
+        let further = if self.omitted > 0 {
+            format!(
+                "<p class=\"note\">{} more in the timeline.</p>",
+                self.omitted
+            )
+        } else {
+            String::new()
+        };
+        let head = "<tr><th>Entry</th><th>Observed</th><th>Agent</th><th>On behalf \
+                    of</th><th>Action</th><th>Verdict</th><th>Reason</th></tr>";
+        format!(
+            "<h2>Denials</h2><table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n"
+        )
     }
 
     /// Renders the findings by rule, most severe first.
@@ -87,25 +112,41 @@ impl Findings {
         }
         let mut rules: Vec<_> = self.rules.iter().collect();
         rules.sort_by_key(|(_, found)| Reverse((found.severity, found.count)));
-        let rows: String = rules.iter().take(RULES_MAX).map(|(id, found)| found.html(id)).collect();
+        let rows: String = rules
+            .iter()
+            .take(RULES_MAX)
+            .map(|(id, found)| found.html(id))
+            .collect();
         let further = match rules.len().saturating_sub(RULES_MAX) {
             0 => String::new(),
             further => format!("<p class=\"note\">{further} more rules have findings.</p>"),
         };
-        let note = "<p class=\"note\">Descriptions are shown for Proofline's shipped rules and built-in findings. Custom rules are listed by id only.</p>";
+        let note = "<p class=\"note\">Descriptions are shown for Proofline's shipped rules and \
+                    built-in findings. Custom rules are listed by id only.</p>";
         let head = "<tr><th>Description</th><th>Rule</th><th>Severity</th><th>Findings</th><th>Entries</th></tr>";
-        format!("<h2>Findings by rule</h2>{note}<table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n")
+        format!(
+            "<h2>Findings by \
+             rule</h2>{note}<table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n"
+        )
     }
 }
 
 impl RuleFindings {
     fn html(&self, id: &str) -> String {
-        let severity = Severity::try_from(self.severity).unwrap_or_default().label().to_lowercase();
+        let severity = Severity::try_from(self.severity)
+            .unwrap_or_default()
+            .label()
+            .to_lowercase();
         let entries: Vec<_> = self.first.iter().map(u64::to_string).collect();
         let more = self.count.saturating_sub(self.first.len() as u64);
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let more = if more > 0 {
+            format!(" and {more} more")
+        } else {
+            String::new()
+        };
         format!(
-            "<tr><td>{}</td><td>{}</td><td>{severity}</td><td class=\"n\">{}</td><td>{}{more}</td></tr>",
+            "<tr><td>{}</td><td>{}</td><td>{severity}</td><td \
+             class=\"n\">{}</td><td>{}{more}</td></tr>",
             safe(rule_description(id).unwrap_or_default()),
             safe(id),
             self.count,
@@ -115,9 +156,15 @@ impl RuleFindings {
 }
 
 fn denial(row: &TimelineRow, more: u64, options: DisplayOptions) -> String {
-    let alike = if more > 0 { format!(" <span class=\"note\">(and {more} similar)</span>") } else { String::new() };
+    let alike = if more > 0 {
+        format!(" <span class=\"note\">(and {more} similar)</span>")
+    } else {
+        String::new()
+    };
     format!(
-        "<tr><td class=\"n\">{}</td><td class=\"t\">{}</td><td>{}</td><td>{}</td><td>{}{alike}</td><td class=\"t\">{}</td><td>{}</td></tr>",
+        "<tr><td class=\"n\">{}</td><td \
+         class=\"t\">{}</td><td>{}</td><td>{}</td><td>{}{alike}</td><td \
+         class=\"t\">{}</td><td>{}</td></tr>",
         row.index,
         row.day_and_time(),
         safe(&row.agent),
@@ -128,11 +175,24 @@ fn denial(row: &TimelineRow, more: u64, options: DisplayOptions) -> String {
     )
 }
 
-/// Describes the rules that caused a verdict, most severe first. Observe-only, informational and approved findings are skipped.
+/// Describes the rules that caused a verdict, most severe first. Observe-only, informational and
+/// approved findings are skipped.
 fn reasons(row: &TimelineRow) -> String {
-    let decides = |it: &&Finding| !matches!(it.kind(), FindingKind::ObserveOnly | FindingKind::Approved) && it.severity() != Severity::Info;
-    let ids: Vec<_> = row.findings.iter().filter(decides).map(|it| it.rule_id.as_str()).collect();
-    let mut said: Vec<_> = ids.iter().take(REASONS_MAX).map(|id| in_words(id)).collect();
+    let decides = |it: &&Finding| {
+        !matches!(it.kind(), FindingKind::ObserveOnly | FindingKind::Approved)
+            && it.severity() != Severity::Info
+    };
+    let ids: Vec<_> = row
+        .findings
+        .iter()
+        .filter(decides)
+        .map(|it| it.rule_id.as_str())
+        .collect();
+    let mut said: Vec<_> = ids
+        .iter()
+        .take(REASONS_MAX)
+        .map(|id| in_words(id))
+        .collect();
     if ids.len() > REASONS_MAX {
         said.push(format!("{} more", ids.len() - REASONS_MAX));
     }
@@ -141,7 +201,11 @@ fn reasons(row: &TimelineRow) -> String {
 
 fn in_words(rule_id: &str) -> String {
     match rule_description(rule_id) {
-        Some(words) => format!("{} <span class=\"note\">({})</span>", safe(words), safe(rule_id)),
+        Some(words) => format!(
+            "{} <span class=\"note\">({})</span>",
+            safe(words),
+            safe(rule_id)
+        ),
         None => safe(rule_id),
     }
 }

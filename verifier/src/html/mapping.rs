@@ -20,14 +20,20 @@ pub(super) struct EntryCounts {
 impl EntryCounts {
     pub(super) fn add(&mut self, entry: &LogEntry) {
         self.entries += 1;
-        kinds_of(entry).into_iter().for_each(|kind| *self.kinds.entry(kind).or_default() += 1);
+        kinds_of(entry)
+            .into_iter()
+            .for_each(|kind| *self.kinds.entry(kind).or_default() += 1);
     }
 
     /// Renders the table. A row does not mean that the control is met.
     pub(super) fn mapping(&self, findings: &Findings) -> String {
         let mut rows = String::new();
         for control in controls() {
-            let counts: Vec<_> = control.topics().into_iter().filter_map(|topic| self.count(&control, topic, findings)).collect();
+            let counts: Vec<_> = control
+                .topics()
+                .into_iter()
+                .filter_map(|topic| self.count(&control, topic, findings))
+                .collect();
             if !counts.is_empty() {
                 rows += &format!(
                     "<tr><td class=\"t\">{}</td><td>{}</td><td>{}</td></tr>",
@@ -38,12 +44,17 @@ impl EntryCounts {
             }
         }
         if rows.is_empty() {
-            return "<h2>Control mapping</h2><p>This file contains no evidence for any mapped control.</p>\n".to_owned();
+            return "<h2>Control mapping</h2><p>This file contains no evidence for any mapped \
+                    control.</p>\n"
+                .to_owned();
         }
-        let note = "<p class=\"note\">This table points to relevant evidence. It does not assert that a control is met, or that this file \
-            has all the evidence for it.</p>";
+        let note = "<p class=\"note\">This table points to relevant evidence. It does not assert \
+                    that a control is met, or that this file has all the evidence for it.</p>";
         let head = "<tr><th>Control</th><th>Source</th><th>In this file</th></tr>";
-        format!("<h2>Control mapping</h2>{note}<table><thead>{head}</thead><tbody>{rows}</tbody></table>\n")
+        format!(
+            "<h2>Control \
+             mapping</h2>{note}<table><thead>{head}</thead><tbody>{rows}</tbody></table>\n"
+        )
     }
 
     /// Counts the evidence for one topic of a control, unless there is none.
@@ -60,9 +71,16 @@ impl EntryCounts {
             Topic::Gaps => ("gap", "gaps"),
             Topic::Events => ("event", "events"),
         };
-        let is_taken = |rule: &str| !rule.starts_with(BUILT_IN) && (control.rules == ControlRules::EveryEntry || control.takes_rule(rule));
+        let is_taken = |rule: &str| {
+            !rule.starts_with(BUILT_IN)
+                && (control.rules == ControlRules::EveryEntry || control.takes_rule(rule))
+        };
         let number = match topic {
-            Topic::Findings => findings.counts().filter(|(rule, _)| is_taken(rule)).map(|(_, count)| count).sum(),
+            Topic::Findings => findings
+                .counts()
+                .filter(|(rule, _)| is_taken(rule))
+                .map(|(_, count)| count)
+                .sum(),
             _ => self.kinds.get(&topic.kind()?).copied().unwrap_or(0),
         };
         (number > 0).then(|| count(number, one, many))

@@ -50,46 +50,73 @@ fn of_facts(report: &Report) -> String {
         let value = report.facts.iter().find(|it| it.name == fact)?;
         Some(format!("{name} {}", value.value))
     };
-    let parts: Vec<_> = [("index", "entry"), ("session", "session"), ("tenant", "tenant")].into_iter().filter_map(named).collect();
+    let parts: Vec<_> = [
+        ("index", "entry"),
+        ("session", "session"),
+        ("tenant", "tenant"),
+    ]
+    .into_iter()
+    .filter_map(named)
+    .collect();
     parts.join(", ")
 }
 
 fn of_question(query: &LineageQuery) -> String {
     let mut parts: Vec<String> = match query.starts.len() {
         0 => vec!["all entries in a range".to_owned()],
-        rules if rules > KEYS_MAX && asks_for_rules(query) => vec![format!("findings of {rules} rules")],
-        _ => query.starts.iter().take(KEYS_MAX).map(|key| format!("{} {}", dimension_name(key.dimension), key.value)).collect(),
+        rules if rules > KEYS_MAX && asks_for_rules(query) => {
+            vec![format!("findings of {rules} rules")]
+        }
+        _ => query
+            .starts
+            .iter()
+            .take(KEYS_MAX)
+            .map(|key| format!("{} {}", dimension_name(key.dimension), key.value))
+            .collect(),
     };
     if query.starts.len() > KEYS_MAX && !asks_for_rules(query) {
         parts.push(format!("{} more", query.starts.len() - KEYS_MAX));
     }
-    let tenants: BTreeSet<_> = query.starts.iter().map(|key| key.tenant_id.as_str()).filter(|tenant| !tenant.is_empty()).collect();
+    let tenants: BTreeSet<_> = query
+        .starts
+        .iter()
+        .map(|key| key.tenant_id.as_str())
+        .filter(|tenant| !tenant.is_empty())
+        .collect();
     parts.extend(tenants.into_iter().map(|tenant| format!("tenant {tenant}")));
     parts.join(", ")
 }
 
 fn asks_for_rules(query: &LineageQuery) -> bool {
-    !query.starts.is_empty() && query.starts.iter().all(|key| key.dimension == Dimension::Rule)
+    !query.starts.is_empty()
+        && query
+            .starts
+            .iter()
+            .all(|key| key.dimension == Dimension::Rule)
 }
 
-/// Renders the two verdicts. A proven empty result is not shown as a success, because a misspelt id gives the same result.
+/// Renders the two verdicts. A proven empty result is not shown as a success, because a misspelt id
+/// gives the same result.
 pub(super) fn badges(report: &Report, question: Option<&LineageQuery>, is_empty: bool) -> String {
-    let nothing = question.filter(|_| is_empty && report.completeness == Completeness::Complete).map(|question| {
-        if question.starts.is_empty() {
-            "Proven: no entries in this range."
-        } else if asks_for_rules(question) {
-            "Proven: no findings for these rules."
-        } else {
-            "Proven: no entry carries this id. Check its spelling."
-        }
-    });
+    let nothing = question
+        .filter(|_| is_empty && report.completeness == Completeness::Complete)
+        .map(|question| {
+            if question.starts.is_empty() {
+                "Proven: no entries in this range."
+            } else if asks_for_rules(question) {
+                "Proven: no findings for these rules."
+            } else {
+                "Proven: no entry carries this id. Check its spelling."
+            }
+        });
     let (class, text) = match (nothing, report.completeness) {
         (Some(nothing), _) => ("open", nothing.to_owned()),
         (None, Completeness::Complete) => ("good", "Completeness: complete".to_owned()),
         (None, other) => ("open", format!("Completeness: {}", other.as_str())),
     };
     format!(
-        "<p><span class=\"verdict good\">Integrity: {}</span><span class=\"verdict {class}\">{text}</span></p>\n",
+        "<p><span class=\"verdict good\">Integrity: {}</span><span class=\"verdict \
+         {class}\">{text}</span></p>\n",
         report.integrity().as_str()
     )
 }
@@ -116,33 +143,63 @@ impl Summary {
             let (from, to) = self.happened.unwrap_or((at, at));
             self.happened = Some((from.min(at), to.max(at)));
         }
-        *self.acted.entry((row.agent.clone(), row.initiator.clone())).or_default() += 1;
-        self.in_force.extend(row.findings.iter().map(|it| it.containment_id).filter(|id| *id != 0));
+        *self
+            .acted
+            .entry((row.agent.clone(), row.initiator.clone()))
+            .or_default() += 1;
+        self.in_force.extend(
+            row.findings
+                .iter()
+                .map(|it| it.containment_id)
+                .filter(|id| *id != 0),
+        );
     }
 
     /// Returns whether the subjects are those of several issuers.
     pub(super) fn has_issuers(&self) -> bool {
-        let issuers: BTreeSet<_> = self.acted.keys().map(|(_, initiator)| initiator.issuer.as_str()).filter(|it| !it.is_empty()).collect();
+        let issuers: BTreeSet<_> = self
+            .acted
+            .keys()
+            .map(|(_, initiator)| initiator.issuer.as_str())
+            .filter(|it| !it.is_empty())
+            .collect();
         issuers.len() > 1
     }
 
     /// Returns the paragraph.
-    pub(super) fn paragraph(&self, report: &Report, question: Option<&LineageQuery>, options: DisplayOptions) -> String {
+    pub(super) fn paragraph(
+        &self,
+        report: &Report,
+        question: Option<&LineageQuery>,
+        options: DisplayOptions,
+    ) -> String {
         let mut sentences = Vec::new();
         if self.events > 0 {
             sentences.push(format!("{}{}.", self.who(options), self.when()));
             let quantities = self.quantities.total().phrases();
-            sentences.extend((!quantities.is_empty()).then(|| format!("The events report <strong>{}</strong>.", quantities.join(" and "))));
+            sentences.extend((!quantities.is_empty()).then(|| {
+                format!(
+                    "The events report <strong>{}</strong>.",
+                    quantities.join(" and ")
+                )
+            }));
             sentences.push(self.verdicts());
             sentences.push(self.contained());
         } else {
             sentences.push("The file contains no agent events.".to_owned());
         }
         sentences.push(extent(report).to_owned());
-        sentences.extend(report.facts.iter().filter(|it| it.name == STRETCH).map(|it| format!("From {}.", safe(&it.value))));
+        sentences.extend(
+            report
+                .facts
+                .iter()
+                .filter(|it| it.name == STRETCH)
+                .map(|it| format!("From {}.", safe(&it.value))),
+        );
         if question.is_some_and(LineageQuery::has_time) {
             sentences.push(
-                "The query filters by commit time: events that occurred in this period but were committed later are not included."
+                "The query filters by commit time: events that occurred in this period but were \
+                 committed later are not included."
                     .to_owned(),
             );
         }
@@ -169,28 +226,42 @@ impl Summary {
         };
         let mut parts: Vec<String> = acted.iter().take(NAMED_MAX).map(said).collect();
         if acted.len() > NAMED_MAX {
-            parts.push(format!("and {} more (see the timeline)", acted.len() - NAMED_MAX));
+            parts.push(format!(
+                "and {} more (see the timeline)",
+                acted.len() - NAMED_MAX
+            ));
         }
         let text = parts.join(", ");
-        text.strip_prefix('a').map_or_else(|| text.clone(), |rest| format!("A{rest}"))
+        text.strip_prefix('a')
+            .map_or_else(|| text.clone(), |rest| format!("A{rest}"))
     }
 
     fn when(&self) -> String {
-        let Some((from, to)) = self.happened else { return String::new() };
+        let Some((from, to)) = self.happened else {
+            return String::new();
+        };
         let (first, last) = (day_in_words(from), day_in_words(to));
         let (begin, end) = (time_of_day(from), time_of_day(to));
-        let time = if first == last { format!("on {first}, {begin} to {end}") } else { format!("from {first}, {begin}, to {last}, {end}") };
+        let time = if first == last {
+            format!("on {first}, {begin} to {end}")
+        } else {
+            format!("from {first}, {begin}, to {last}, {end}")
+        };
         format!(" {time} (UTC, as reported by the collectors)")
     }
 
     fn verdicts(&self) -> String {
-        let recorded = format!("The ledger recorded {}", count(self.events, "event", "events"));
+        let recorded = format!(
+            "The ledger recorded {}",
+            count(self.events, "event", "events")
+        );
         match (self.denied, self.waiting) {
             (0, 0) => format!("{recorded} and denied none."),
             (denied, 0) => format!("{recorded} and denied <strong>{denied}</strong>."),
             (denied, waiting) => {
                 format!(
-                    "{recorded}, denied <strong>{denied}</strong>, and required approval or a new sign-in for <strong>{waiting}</strong>."
+                    "{recorded}, denied <strong>{denied}</strong>, and required approval or a new \
+                     sign-in for <strong>{waiting}</strong>."
                 )
             }
         }
@@ -204,7 +275,11 @@ impl Summary {
             return "No containment is recorded in this file.".to_owned();
         }
         let said: Vec<_> = self.containments.iter().map(|it| safe(it)).collect();
-        let further = if self.further_containments > 0 { format!("; and {} more", self.further_containments) } else { String::new() };
+        let further = if self.further_containments > 0 {
+            format!("; and {} more", self.further_containments)
+        } else {
+            String::new()
+        };
         format!("Containment actions: {}{further}.", said.join("; "))
     }
 }
@@ -212,25 +287,44 @@ impl Summary {
 fn extent(report: &Report) -> &'static str {
     match report.completeness {
         Completeness::Incomplete if report.facts.iter().any(|it| it.name == LOST) => {
-            "The record is unaltered, but <strong>not known to be complete</strong>: the ledger lost entries."
+            "The record is unaltered, but <strong>not known to be complete</strong>: the ledger \
+             lost entries."
         }
         Completeness::Complete => "The record is complete and unaltered.",
-        Completeness::OpenEnded => "The record is unaltered, and complete up to its last entry. The session is open: more may follow.",
-        Completeness::Incomplete => "The record is unaltered, but <strong>not complete</strong>: the results are truncated.",
-        Completeness::NotClaimed | Completeness::Unknown => "The record is unaltered. It makes no claim of completeness.",
+        Completeness::OpenEnded => {
+            "The record is unaltered, and complete up to its last entry. The session is open: more \
+             may follow."
+        }
+        Completeness::Incomplete => {
+            "The record is unaltered, but <strong>not complete</strong>: the results are truncated."
+        }
+        Completeness::NotClaimed | Completeness::Unknown => {
+            "The record is unaltered. It makes no claim of completeness."
+        }
     }
 }
 
 /// Describes the coverage gaps in the report's facts.
 fn unwatched(report: &Report) -> Vec<String> {
-    let values = |name: &'static str| report.facts.iter().filter(move |it| it.name == name).map(|it| it.value.as_str());
+    let values = |name: &'static str| {
+        report
+            .facts
+            .iter()
+            .filter(move |it| it.name == name)
+            .map(|it| it.value.as_str())
+    };
     let silence = |value: &str| format!("Monitoring gap: {}.", safe(&in_seconds(value)));
-    let mut said: Vec<_> = values("nobody watched").take(NAMED_MAX).map(silence).collect();
+    let mut said: Vec<_> = values("nobody watched")
+        .take(NAMED_MAX)
+        .map(silence)
+        .collect();
     if values("nobody watched").count() > NAMED_MAX {
         said.push("The appendix lists more monitoring gaps.".to_owned());
     }
     if values("watched by").any(|it| it == NO_COVERAGE) {
-        said.push("No connector reported monitoring coverage, so actions may be missing.".to_owned());
+        said.push(
+            "No connector reported monitoring coverage, so actions may be missing.".to_owned(),
+        );
     }
     said
 }
@@ -240,7 +334,11 @@ fn in_seconds(fact: &str) -> String {
     let mut parts = fact.split('.');
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |shown, part| match part.split_at_checked(9) {
-        Some((digits, rest)) if rest.starts_with('Z') && digits.bytes().all(|it| it.is_ascii_digit()) => shown + rest,
+        Some((digits, rest))
+            if rest.starts_with('Z') && digits.bytes().all(|it| it.is_ascii_digit()) =>
+        {
+            shown + rest
+        }
         _ => shown + "." + part,
     })
 }
@@ -251,6 +349,9 @@ mod tests {
 
     #[test]
     fn only_fractions_of_seconds_are_cut() {
-        assert_eq!(in_seconds("run.1, from 2023-11-14T22:13:20.000000007Z on"), "run.1, from 2023-11-14T22:13:20Z on");
+        assert_eq!(
+            in_seconds("run.1, from 2023-11-14T22:13:20.000000007Z on"),
+            "run.1, from 2023-11-14T22:13:20Z on"
+        );
     }
 }

@@ -72,39 +72,70 @@ impl TimelineRow {
     pub(super) fn of(entry: &LogEntry) -> Self {
         let event = entry.event.as_ref();
         let attribution = event.and_then(|it| it.attribution.as_ref());
-        let agent = attribution.and_then(|it| it.agent.as_ref()).map(|it| it.agent_id.clone()).unwrap_or_default();
+        let agent = attribution
+            .and_then(|it| it.agent.as_ref())
+            .map(|it| it.agent_id.clone())
+            .unwrap_or_default();
         let initiator = attribution.and_then(|it| it.initiator.as_ref());
-        let mut findings = entry.decision.as_ref().map(|it| it.findings.clone()).unwrap_or_default();
+        let mut findings = entry
+            .decision
+            .as_ref()
+            .map(|it| it.findings.clone())
+            .unwrap_or_default();
         findings.sort_by_key(|it| Reverse(it.severity));
         Self {
             index: entry.index.0,
             happened_unix_ns: event.map(|it| it.observed_unix_ns).filter(|it| *it != 0),
             committed_unix_ns: entry.committed_unix_ns,
             agent,
-            initiator: initiator.map(|it| Initiator { issuer: it.issuer.clone(), subject: it.subject.clone() }).unwrap_or_default(),
-            session: entry.session.as_ref().map(|place| place.session_id.clone()).unwrap_or_default(),
+            initiator: initiator
+                .map(|it| Initiator {
+                    issuer: it.issuer.clone(),
+                    subject: it.subject.clone(),
+                })
+                .unwrap_or_default(),
+            session: entry
+                .session
+                .as_ref()
+                .map(|place| place.session_id.clone())
+                .unwrap_or_default(),
             action: describe::entry(entry),
-            verdict: entry.decision.as_ref().map_or(Verdict::Unspecified, v1::Decision::verdict),
+            verdict: entry
+                .decision
+                .as_ref()
+                .map_or(Verdict::Unspecified, v1::Decision::verdict),
             findings,
             is_event: event.is_some(),
             is_containment: matches!(entry.body, Body::Containment(_)),
             vantage: event.map_or("", |it| describe::vantage(it.vantage())),
-            records: event.and_then(|it| it.body.as_ref()).map_or(0, |body| describe::Quantities::of(body).records),
+            records: event
+                .and_then(|it| it.body.as_ref())
+                .map_or(0, |body| describe::Quantities::of(body).records),
             content: Vec::from_iter(ContentRef::of(entry)),
         }
     }
 
     /// Notes a duplicate report of this call, with its verdict if that differs.
     pub(super) fn add_duplicate(&mut self, by: &Self) {
-        let verdict = if by.verdict == self.verdict { String::new() } else { format!(", {}", verdict(by.verdict)) };
-        self.action += &format!("; also reported by {} (entry {}{verdict})", by.vantage, by.index);
+        let verdict = if by.verdict == self.verdict {
+            String::new()
+        } else {
+            format!(", {}", verdict(by.verdict))
+        };
+        self.action += &format!(
+            "; also reported by {} (entry {}{verdict})",
+            by.vantage, by.index
+        );
         self.content.extend(by.content.iter().cloned());
     }
 
     /// Returns whether two rows have the same actor, action, verdict and findings.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let same_actor = self.agent == other.agent && self.initiator == other.initiator;
-        same_actor && self.verdict == other.verdict && self.action == other.action && self.findings == other.findings
+        same_actor
+            && self.verdict == other.verdict
+            && self.action == other.action
+            && self.findings == other.findings
     }
 
     /// The observed time, or the commit time for the ledger's own entries.
@@ -125,12 +156,24 @@ impl TimelineRow {
         format!("<span class=\"{class}\">{}</span>", verdict(self.verdict))
     }
 
-    /// Returns the group header: day, agent and initiator. Consecutive rows with the same header are listed under it.
+    /// Returns the group header: day, agent and initiator. Consecutive rows with the same header
+    /// are listed under it.
     fn group(&self, options: DisplayOptions) -> String {
-        let session =
-            if options.sessions && !self.session.is_empty() { format!(", session {}", safe(&self.session)) } else { String::new() };
-        let agent = if self.agent.is_empty() { String::new() } else { format!(", {}", safe(&self.agent)) };
-        let initiator = if self.initiator.is_named() { format!(" on behalf of {}", self.initiator.html(options)) } else { String::new() };
+        let session = if options.sessions && !self.session.is_empty() {
+            format!(", session {}", safe(&self.session))
+        } else {
+            String::new()
+        };
+        let agent = if self.agent.is_empty() {
+            String::new()
+        } else {
+            format!(", {}", safe(&self.agent))
+        };
+        let initiator = if self.initiator.is_named() {
+            format!(" on behalf of {}", self.initiator.html(options))
+        } else {
+            String::new()
+        };
         format!("{}{session}{agent}{initiator}", day_in_words(self.time()))
     }
 
@@ -146,7 +189,9 @@ impl TimelineRow {
             many => format!(" ({} records)", describe::grouped(many)),
         };
         format!(
-            "<tr><td class=\"n\">{}</td><td class=\"t\">{}</td><td class=\"t\">{committed}</td><td>{}</td><td class=\"t\">{}</td><td class=\"t\">{}</td></tr>",
+            "<tr><td class=\"n\">{}</td><td class=\"t\">{}</td><td \
+             class=\"t\">{committed}</td><td>{}</td><td class=\"t\">{}</td><td \
+             class=\"t\">{}</td></tr>",
             self.index,
             self.happened_unix_ns.map(time_of_day).unwrap_or_default(),
             safe(&self.action) + &records,
@@ -155,9 +200,13 @@ impl TimelineRow {
         )
     }
 
-    /// Returns the most severe finding and the number of others. Informational findings appear only in the table of rules.
+    /// Returns the most severe finding and the number of others. Informational findings appear only
+    /// in the table of rules.
     fn most_severe_finding(&self) -> String {
-        let mut told = self.findings.iter().filter(|it| it.severity() != v1::Severity::Info);
+        let mut told = self
+            .findings
+            .iter()
+            .filter(|it| it.severity() != v1::Severity::Info);
         match (told.next(), told.count()) {
             (None, _) => String::new(),
             (Some(first), 0) => short(&first.rule_id, RULE_CHARACTERS),
@@ -167,7 +216,12 @@ impl TimelineRow {
 }
 
 /// Renders the timeline; `further` is the number of omitted entries.
-pub(super) fn timeline(rows: &[TimelineRow], further: u64, options: DisplayOptions, payloads: Option<&DisclosedPayloads<'_>>) -> String {
+pub(super) fn timeline(
+    rows: &[TimelineRow],
+    further: u64,
+    options: DisplayOptions,
+    payloads: Option<&DisclosedPayloads<'_>>,
+) -> String {
     let mut body = String::new();
     let mut group = String::new();
     for row in rows {
@@ -178,7 +232,10 @@ pub(super) fn timeline(rows: &[TimelineRow], further: u64, options: DisplayOptio
         }
         body += &row.html();
         if let Some(payloads) = payloads {
-            let stored = row.content.iter().find(|it| row.content.len() > 1 && it.is_in(payloads));
+            let stored = row
+                .content
+                .iter()
+                .find(|it| row.content.len() > 1 && it.is_in(payloads));
             body.extend(stored.or(row.content.first()).map(|it| it.html(payloads)));
         }
     }
@@ -187,7 +244,12 @@ pub(super) fn timeline(rows: &[TimelineRow], further: u64, options: DisplayOptio
         _ => format!("<p class=\"note\">{further} more entries in the file are not shown.</p>"),
     };
     format!(
-        "<h2>Timeline</h2><p class=\"note\">Times are in UTC. <em>Observed</em> is the time that the collector reported; <em>Committed</em> is the time that the ledger recorded the entry, by the cluster's clock.</p><table class=\"timeline\"><thead><tr><th>Entry</th><th>Observed</th><th>Committed</th><th>Action</th><th>Verdict</th><th>Findings</th></tr></thead><tbody>{body}</tbody></table>{more}\n"
+        "<h2>Timeline</h2><p class=\"note\">Times are in UTC. <em>Observed</em> is the time that \
+         the collector reported; <em>Committed</em> is the time that the ledger recorded the \
+         entry, by the cluster's clock.</p><table \
+         class=\"timeline\"><thead><tr><th>Entry</th><th>Observed</th><th>Committed</\
+         th><th>Action</th><th>Verdict</th><th>Findings</th></tr></thead><tbody>{body}</tbody></\
+         table>{more}\n"
     )
 }
 

@@ -1,6 +1,8 @@
-//! Logs that have a successor. They are stored as comments in the policy file, so other programs see only the current log.
+//! Logs that have a successor. They are stored as comments in the policy file, so other programs
+//! see only the current log.
 //!
-//! A log may have ended because its key was stolen. So no signature counts for it any more, only its final size and root.
+//! A log may have ended because its key was stolen. So no signature counts for it any more, only
+//! its final size and root.
 
 use std::ops::Range;
 
@@ -53,10 +55,14 @@ impl LogEnd {
     #[must_use]
     pub fn lost_in_words(&self) -> Option<String> {
         let (log, last) = (logs::log_of(self.size.0), self.lost().next_back()?);
-        Some(format!("entries {} to {last} of log {log} are lost", self.size))
+        Some(format!(
+            "entries {} to {last} of log {log} are lost",
+            self.size
+        ))
     }
 
-    /// Returns which of its entries are misdated, if the ledger's time was repaired at or after its end.
+    /// Returns which of its entries are misdated, if the ledger's time was repaired at or after its
+    /// end.
     #[must_use]
     pub fn misdated(&self) -> Option<MisdatedStretch> {
         self.misdated
@@ -65,7 +71,11 @@ impl LogEnd {
     /// Returns the end of the window for a query over the whole log.
     #[must_use]
     pub fn window_end(&self, is_by_key: bool) -> u64 {
-        if is_by_key && !self.is_loss() { self.size.0.saturating_sub(CLOSING_ENTRIES) } else { self.size.0 }
+        if is_by_key && !self.is_loss() {
+            self.size.0.saturating_sub(CLOSING_ENTRIES)
+        } else {
+            self.size.0
+        }
     }
 }
 
@@ -84,12 +94,25 @@ impl EndedLog {
     /// [`PolicyLineError::KeyRole`] unless the key is a log key of the checkpoint's origin.
     pub fn new(key: VerifierKey, last: Checkpoint) -> Result<Self, PolicyLineError> {
         if key.signature_type() != SignatureType::Ed25519 || key.name() != &last.origin {
-            return Err(PolicyLineError::KeyRole { key: key.to_string(), role: "log" });
+            return Err(PolicyLineError::KeyRole {
+                key: key.to_string(),
+                role: "log",
+            });
         }
-        Ok(Self { key, end: LogEnd { size: last.size, map_root: None, lost_entries: 0, misdated: None }, proven: PrefixProofs::of(last) })
+        Ok(Self {
+            key,
+            end: LogEnd {
+                size: last.size,
+                map_root: None,
+                lost_entries: 0,
+                misdated: None,
+            },
+            proven: PrefixProofs::of(last),
+        })
     }
 
-    /// Marks the end as the loss of a majority, with the root of the map that the registrars signed.
+    /// Marks the end as the loss of a majority, with the root of the map that the registrars
+    /// signed.
     #[must_use]
     pub fn after_loss(mut self, map_root: [u8; 32]) -> Self {
         self.end.map_root = Some(map_root);
@@ -99,18 +122,25 @@ impl EndedLog {
     /// Marks the end as a repair of the ledger's time, if `misdated` is set.
     #[must_use]
     pub fn with_misdated(mut self, misdated: Option<MisdatedStretch>) -> Self {
-        self.end.misdated = misdated.map(|stretch| MisdatedStretch { log: self.number(), ..stretch });
+        self.end.misdated = misdated.map(|stretch| MisdatedStretch {
+            log: self.number(),
+            ..stretch
+        });
         self
     }
 
     /// Records that a log which ended in a loss once had this size.
     pub fn add_lost(&mut self, size: TreeSize) {
         if self.end.is_loss() && logs::log_of(size.0) == self.number() {
-            self.end.lost_entries = self.end.lost_entries.max(size.0.saturating_sub(self.end.size.0));
+            self.end.lost_entries = self
+                .end
+                .lost_entries
+                .max(size.0.saturating_sub(self.end.size.0));
         }
     }
 
-    /// Adds the consistency path from a size to the last checkpoint. It is verified whenever it is used.
+    /// Adds the consistency path from a size to the last checkpoint. It is verified whenever it is
+    /// used.
     pub fn add_prefix(&mut self, size: TreeSize, path: Vec<LogHash>) {
         self.proven.paths.insert(size, path);
     }
@@ -146,19 +176,33 @@ impl EndedLog {
     }
 
     pub(super) fn parse(items: &[&str]) -> Result<Self, PolicyLineError> {
-        let [key, size, root, how @ ..] = items else { return Err(PolicyLineError::EndedForm) };
+        let [key, size, root, how @ ..] = items else {
+            return Err(PolicyLineError::EndedForm);
+        };
         let key = VerifierKey::parse(key)?;
         let last = parse_last(key.name().clone(), size, root).ok_or(PolicyLineError::EndedForm)?;
         let mut ended = Self::new(key, last)?;
         match how {
             [] => {}
             ["lost", entries, map_root] => {
-                ended.end.lost_entries = parse_decimal(entries).filter(|it| *it < logs::SPAN).ok_or(PolicyLineError::EndedForm)?;
-                ended.end.map_root = Some(*parse_base64_hash(map_root).ok_or(PolicyLineError::EndedForm)?.as_bytes());
+                ended.end.lost_entries = parse_decimal(entries)
+                    .filter(|it| *it < logs::SPAN)
+                    .ok_or(PolicyLineError::EndedForm)?;
+                ended.end.map_root = Some(
+                    *parse_base64_hash(map_root)
+                        .ok_or(PolicyLineError::EndedForm)?
+                        .as_bytes(),
+                );
             }
             ["misdated", after, until] => {
-                let (after_unix_ns, until_unix_ns) = parse_decimal(after).zip(parse_decimal(until)).ok_or(PolicyLineError::EndedForm)?;
-                ended.end.misdated = Some(MisdatedStretch { log: ended.number(), after_unix_ns, until_unix_ns });
+                let (after_unix_ns, until_unix_ns) = parse_decimal(after)
+                    .zip(parse_decimal(until))
+                    .ok_or(PolicyLineError::EndedForm)?;
+                ended.end.misdated = Some(MisdatedStretch {
+                    log: ended.number(),
+                    after_unix_ns,
+                    until_unix_ns,
+                });
             }
             _ => return Err(PolicyLineError::EndedForm),
         }
@@ -166,9 +210,23 @@ impl EndedLog {
     }
 
     pub(super) fn encode(&self) -> String {
-        let loss = self.end.map_root.map(|root| format!(" lost {} {}", self.end.lost_entries, STANDARD.encode(root)));
-        let repair = self.end.misdated.map(|stretch| format!(" misdated {} {}", stretch.after_unix_ns, stretch.until_unix_ns));
-        format!("{ENDED} {} {}{}\n{}", self.key, self.proven.encode_last(), loss.or(repair).unwrap_or_default(), self.proven.encode_lines())
+        let loss = self
+            .end
+            .map_root
+            .map(|root| format!(" lost {} {}", self.end.lost_entries, STANDARD.encode(root)));
+        let repair = self.end.misdated.map(|stretch| {
+            format!(
+                " misdated {} {}",
+                stretch.after_unix_ns, stretch.until_unix_ns
+            )
+        });
+        format!(
+            "{ENDED} {} {}{}\n{}",
+            self.key,
+            self.proven.encode_last(),
+            loss.or(repair).unwrap_or_default(),
+            self.proven.encode_lines()
+        )
     }
 }
 
@@ -176,7 +234,9 @@ impl Policy {
     /// Returns the policy with this ended log, replacing any earlier record for the same origin.
     #[must_use]
     pub fn with_ended(mut self, ended: EndedLog) -> Self {
-        self.lines.ended.retain(|known| known.last().origin != ended.last().origin);
+        self.lines
+            .ended
+            .retain(|known| known.last().origin != ended.last().origin);
         self.lines.ended.push(ended);
         self.lines.ended.sort_by_key(EndedLog::number);
         self
@@ -185,34 +245,56 @@ impl Policy {
     /// Returns the ended log with this origin.
     #[must_use]
     pub fn ended(&self, origin: &KeyName) -> Option<&EndedLog> {
-        self.lines.ended.iter().find(|ended| &ended.last().origin == origin)
+        self.lines
+            .ended
+            .iter()
+            .find(|ended| &ended.last().origin == origin)
     }
 
-    /// Returns how a log ended. Its misdated stretch includes what repairs in later logs say about it.
+    /// Returns how a log ended. Its misdated stretch includes what repairs in later logs say about
+    /// it.
     pub(crate) fn end_of(&self, ended: &EndedLog) -> LogEnd {
-        let repairs = self.ended_logs(ended.key.name().as_str()).filter_map(|log| log.end.misdated);
-        LogEnd { misdated: MisdatedStretch::of_log(ended.number(), repairs), ..ended.end }
+        let repairs = self
+            .ended_logs(ended.key.name().as_str())
+            .filter_map(|log| log.end.misdated);
+        LogEnd {
+            misdated: MisdatedStretch::of_log(ended.number(), repairs),
+            ..ended.end
+        }
     }
 
     /// Returns the ended logs of the ledger that an origin belongs to.
     pub fn ended_logs<'a>(&'a self, origin: &'a str) -> impl Iterator<Item = &'a EndedLog> {
-        self.lines.ended.iter().filter(move |ended| is_same_ledger(ended.key.name().as_str(), origin))
+        self.lines
+            .ended
+            .iter()
+            .filter(move |ended| is_same_ledger(ended.key.name().as_str(), origin))
     }
 
-    /// Returns the number of the newest log that the policy knows of the ledger that an origin belongs to.
+    /// Returns the number of the newest log that the policy knows of the ledger that an origin
+    /// belongs to.
     #[must_use]
     pub fn newest_log(&self, origin: &str) -> Option<u32> {
-        self.log_keys().map(|key| key.name().as_str()).filter(|known| is_same_ledger(known, origin)).map(logs::number).max()
+        self.log_keys()
+            .map(|key| key.name().as_str())
+            .filter(|known| is_same_ledger(known, origin))
+            .map(logs::number)
+            .max()
     }
 
     /// Returns the keys of all logs, ended or not.
     pub(crate) fn log_keys(&self) -> impl Iterator<Item = &VerifierKey> {
-        self.logs().iter().map(|log| &log.key).chain(self.lines.ended.iter().map(EndedLog::key))
+        self.logs()
+            .iter()
+            .map(|log| &log.key)
+            .chain(self.lines.ended.iter().map(EndedLog::key))
     }
 
     /// Replaces a log with its successor. Witnesses and quorum are unchanged.
     pub(crate) fn with_successor(mut self, ended: EndedLog, key: VerifierKey) -> Self {
-        self.lines.logs.retain(|log| log.key.name() != ended.key.name() && log.key != key);
+        self.lines
+            .logs
+            .retain(|log| log.key.name() != ended.key.name() && log.key != key);
         self.lines.logs.push(PolicyKey { key, url: None });
         self.with_ended(ended)
     }

@@ -1,6 +1,8 @@
-//! Sets of nodes that were replaced. They are stored as comments in the policy file, so other programs see only the current set.
+//! Sets of nodes that were replaced. They are stored as comments in the policy file, so other
+//! programs see only the current set.
 //!
-//! Keys of retired nodes end up on discarded disks. So a former set is trusted only for prefixes of its last checkpoint.
+//! Keys of retired nodes end up on discarded disks. So a former set is trusted only for prefixes of
+//! its last checkpoint.
 
 use std::collections::BTreeSet;
 
@@ -25,18 +27,29 @@ impl FormerSet {
     /// Makes a set of which a majority cosigned, up to the checkpoint `last`.
     ///
     /// # Errors
-    /// [`PolicyLineError`] without nodes, for a key that cannot cosign, and for one that is given twice.
+    /// [`PolicyLineError`] without nodes, for a key that cannot cosign, and for one that is given
+    /// twice.
     pub fn new(last: Checkpoint, nodes: Vec<VerifierKey>) -> Result<Self, PolicyLineError> {
         let mut seen = BTreeSet::new();
         for node in &nodes {
             if node.signature_type() != SignatureType::CosignatureV1 {
-                return Err(PolicyLineError::KeyRole { key: node.to_string(), role: "witness" });
+                return Err(PolicyLineError::KeyRole {
+                    key: node.to_string(),
+                    role: "witness",
+                });
             }
             if !seen.insert(node.public_key()) {
                 return Err(PolicyLineError::DuplicateKey(node.name().to_string()));
             }
         }
-        if nodes.is_empty() { Err(PolicyLineError::FormerForm) } else { Ok(Self { proven: PrefixProofs::of(last), nodes }) }
+        if nodes.is_empty() {
+            Err(PolicyLineError::FormerForm)
+        } else {
+            Ok(Self {
+                proven: PrefixProofs::of(last),
+                nodes,
+            })
+        }
     }
 
     /// Returns the checkpoint at which the set was replaced.
@@ -56,7 +69,8 @@ impl FormerSet {
         self.proven.paths.keys().copied()
     }
 
-    /// Adds the consistency path from a size to the last checkpoint. It is verified whenever it is used.
+    /// Adds the consistency path from a size to the last checkpoint. It is verified whenever it is
+    /// used.
     pub fn add_prefix(&mut self, size: TreeSize, path: Vec<LogHash>) {
         self.proven.paths.insert(size, path);
     }
@@ -67,13 +81,28 @@ impl FormerSet {
     }
 
     pub(super) fn parse(items: &[&str]) -> Result<Self, PolicyLineError> {
-        let [origin, size, root, nodes @ ..] = items else { return Err(PolicyLineError::FormerForm) };
-        let last = parse_last(KeyName::parse(origin)?, size, root).ok_or(PolicyLineError::FormerForm)?;
-        Self::new(last, nodes.iter().map(|node| VerifierKey::parse(node)).collect::<Result<_, _>>()?)
+        let [origin, size, root, nodes @ ..] = items else {
+            return Err(PolicyLineError::FormerForm);
+        };
+        let last =
+            parse_last(KeyName::parse(origin)?, size, root).ok_or(PolicyLineError::FormerForm)?;
+        Self::new(
+            last,
+            nodes
+                .iter()
+                .map(|node| VerifierKey::parse(node))
+                .collect::<Result<_, _>>()?,
+        )
     }
 
     pub(super) fn encode(&self) -> String {
         let nodes: Vec<_> = self.nodes.iter().map(ToString::to_string).collect();
-        format!("{FORMER} {} {} {}\n{}", self.last().origin, self.proven.encode_last(), nodes.join(" "), self.proven.encode_lines())
+        format!(
+            "{FORMER} {} {} {}\n{}",
+            self.last().origin,
+            self.proven.encode_last(),
+            nodes.join(" "),
+            self.proven.encode_lines()
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! The verifier's table of commands. Written from docs/reference/formats.md, sections 6.3 and 17.3, independently of the ledger's table.
+//! The verifier's table of commands. Written from docs/reference/formats.md, sections 6.3 and 17.3,
+//! independently of the ledger's table.
 
 use proofline_proto::v1::{self, command::Action};
 
@@ -20,8 +21,8 @@ pub(crate) enum CommandObject<'a> {
     Target(Option<&'a v1::Target>),
 }
 
-/// Defines the table of commands. Each row gives the number of distinct signers and their role, a description, the objects that it
-/// refers to, and its effect on the registry.
+/// Defines the table of commands. Each row gives the number of distinct signers and their role, a
+/// description, the objects that it refers to, and its effect on the registry.
 macro_rules! commands {
     (|$registry:ident, $index:ident| $(
         [$signers:literal $role:ident] $command:ident($it:ident) $words:literal $(, names $named:expr)*
@@ -87,7 +88,8 @@ commands! { |registry, index|
         registry.collectors.change(it.collector_id, index, None);
     [1 Registrar] RegisterAgent(it) "agent registered", names Agent(&it.tenant_id, &it.agent_id) => ();
     [1 Registrar] RevokeAgent(it) "agent revoked", names Agent(&it.tenant_id, &it.agent_id) => ();
-    // A suspended agent needs two signers, but the command does not show that state: only a replay of the log does.
+    // A suspended agent needs two signers, but the command does not show that state: only a replay
+    // of the log does.
     [1 Registrar] ChangeAgentState(it) "state of an agent changed", names Agent(&it.tenant_id, &it.agent_id) => ();
     [1 Registrar] GrantRole(it) "role granted" => ();
     [1 Registrar] RevokeRole(it) "role revoked" => ();

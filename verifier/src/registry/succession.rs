@@ -44,67 +44,125 @@ impl Refusal for SuccessionError {
 }
 
 fn ensure(holds: bool, otherwise: &'static str) -> Result<(), SuccessionError> {
-    if holds { Ok(()) } else { Err(SuccessionError::Mismatch(otherwise)) }
+    if holds {
+        Ok(())
+    } else {
+        Err(SuccessionError::Mismatch(otherwise))
+    }
 }
 
 impl Registry {
-    /// Verifies an order to end this log, after all of its commands were applied. Expiry is not checked.
+    /// Verifies an order to end this log, after all of its commands were applied. Expiry is not
+    /// checked.
     ///
-    /// The lost commands in the order are applied first and not rolled back, so this is not idempotent: call it once per registry.
+    /// The lost commands in the order are applied first and not rolled back, so this is not
+    /// idempotent: call it once per registry.
     ///
     /// # Errors
     /// [`SuccessionError`].
-    pub fn check_order(&mut self, order: &v1::SignedCommand) -> Result<v1::EndLog, SuccessionError> {
-        let decoded: v1::Command = prost::Message::decode(&order.command[..]).map_err(|_| SuccessionError::NoOrder)?;
-        let Some(Action::EndLog(end)) = decoded.action else { return Err(SuccessionError::NoOrder) };
+    pub fn check_order(
+        &mut self,
+        order: &v1::SignedCommand,
+    ) -> Result<v1::EndLog, SuccessionError> {
+        let decoded: v1::Command =
+            prost::Message::decode(&order.command[..]).map_err(|_| SuccessionError::NoOrder)?;
+        let Some(Action::EndLog(end)) = decoded.action else {
+            return Err(SuccessionError::NoOrder);
+        };
         let log = logs::number(&self.origin);
-        // The order takes effect at the index of the successor's genesis; lost commands come just before it.
+        // The order takes effect at the index of the successor's genesis; lost commands come just
+        // before it.
         let next = EntryIndex(logs::first(log + 1));
         for command in end.loss.iter().flat_map(|loss| &loss.later_commands) {
-            let action = self.signed(next, None, command).map_err(SuccessionError::LaterCommand)?;
+            let action = self
+                .signed(next, None, command)
+                .map_err(SuccessionError::LaterCommand)?;
             if !self.note_operator_command(&action, command) {
                 return Err(SuccessionError::NotLater);
             }
             carry_out(self, action, EntryIndex(next.0 - 1));
         }
-        self.signed(next, None, order).map_err(SuccessionError::Order)?;
-        ensure(end.log_public_key.len() == 32 && end.log_public_key != self.log_public_key, "the order names no new log key")?;
-        let is_next = log < logs::NUMBER_MAX && end.successor_origin == logs::successor(&self.origin, &end.log_public_key);
-        ensure(is_next, "the origin in the order does not follow from its log key")?;
+        self.signed(next, None, order)
+            .map_err(SuccessionError::Order)?;
+        ensure(
+            end.log_public_key.len() == 32 && end.log_public_key != self.log_public_key,
+            "the order names no new log key",
+        )?;
+        let is_next = log < logs::NUMBER_MAX
+            && end.successor_origin == logs::successor(&self.origin, &end.log_public_key);
+        ensure(
+            is_next,
+            "the origin in the order does not follow from its log key",
+        )?;
         if let Some(loss) = &end.loss {
-            ensure(logs::log_of(loss.size) == log && logs::within(loss.size) > 0, "the size in the order is not one of this log")?;
+            ensure(
+                logs::log_of(loss.size) == log && logs::within(loss.size) > 0,
+                "the size in the order is not one of this log",
+            )?;
             ensure(!loss.nodes.is_empty(), "the order names no node")?;
         }
         Ok(end)
     }
 
-    /// Checks that a genesis is the ordered successor of this log, and returns its registry. The collectors and passkeys are kept.
+    /// Checks that a genesis is the ordered successor of this log, and returns its registry. The
+    /// collectors and passkeys are kept.
     ///
-    /// The caller checks that the admitted commands are those of the tree which the genesis names as its predecessor.
+    /// The caller checks that the admitted commands are those of the tree which the genesis names
+    /// as its predecessor.
     ///
     /// # Errors
     /// [`SuccessionError`].
     pub fn succeed(mut self, genesis: &v1::Genesis) -> Result<Self, SuccessionError> {
-        let before = genesis.predecessor.as_deref().ok_or(SuccessionError::NoOrder)?;
-        ensure(before.origin == self.origin && before.log_public_key == self.log_public_key, "its genesis names another predecessor")?;
+        let before = genesis
+            .predecessor
+            .as_deref()
+            .ok_or(SuccessionError::NoOrder)?;
+        ensure(
+            before.origin == self.origin && before.log_public_key == self.log_public_key,
+            "its genesis names another predecessor",
+        )?;
         let end = self.check_order(before.order.as_ref().ok_or(SuccessionError::NoOrder)?)?;
-        let is_ordered = genesis.origin == end.successor_origin && genesis.log_public_key == end.log_public_key;
+        let is_ordered =
+            genesis.origin == end.successor_origin && genesis.log_public_key == end.log_public_key;
         ensure(is_ordered, "the order names another origin or log key")?;
-        let is_last =
-            |it: Checkpoint| it.origin.as_str() == before.origin && it.size.0 == before.size && it.root.as_bytes()[..] == before.root;
-        ensure(Checkpoint::parse_note(&before.checkpoint).is_ok_and(is_last), "the last checkpoint has another size or root")?;
-        ensure(before.misdated.is_some() == end.time_repair.is_some(), "only one of its genesis and the order repairs time")?;
+        let is_last = |it: Checkpoint| {
+            it.origin.as_str() == before.origin
+                && it.size.0 == before.size
+                && it.root.as_bytes()[..] == before.root
+        };
+        ensure(
+            Checkpoint::parse_note(&before.checkpoint).is_ok_and(is_last),
+            "the last checkpoint has another size or root",
+        )?;
+        ensure(
+            before.misdated.is_some() == end.time_repair.is_some(),
+            "only one of its genesis and the order repairs time",
+        )?;
         let nodes = match &end.loss {
             Some(loss) => {
-                ensure(loss.size == before.size && loss.root == before.root, "the order names another size or root")?;
+                ensure(
+                    loss.size == before.size && loss.root == before.root,
+                    "the order names another size or root",
+                )?;
                 by_id(loss.nodes.iter())
             }
             None => by_id(self.nodes()),
         };
-        ensure(by_id(genesis.nodes.iter()) == nodes, "its genesis lists other nodes")?;
-        ensure(powers(genesis.operators.iter()) == powers(self.operators()), "its genesis lists other operators")?;
+        ensure(
+            by_id(genesis.nodes.iter()) == nodes,
+            "its genesis lists other nodes",
+        )?;
+        ensure(
+            powers(genesis.operators.iter()) == powers(self.operators()),
+            "its genesis lists other operators",
+        )?;
         ensure(genesis.grants.is_empty(), "its genesis grants roles")?;
-        Ok(Self { collectors: self.collectors, passkeys: self.passkeys, retired: self.retired, ..Self::begin(genesis) })
+        Ok(Self {
+            collectors: self.collectors,
+            passkeys: self.passkeys,
+            retired: self.retired,
+            ..Self::begin(genesis)
+        })
     }
 }
 
@@ -118,8 +176,16 @@ fn by_id<'a>(nodes: impl Iterator<Item = &'a v1::NodeKey>) -> Vec<&'a v1::NodeKe
 type OperatorIdentity<'a> = (&'a str, &'a [u8], &'a str, BTreeSet<&'a i32>);
 
 fn powers<'a>(operators: impl Iterator<Item = &'a v1::OperatorKey>) -> Vec<OperatorIdentity<'a>> {
-    let mut all: Vec<_> =
-        operators.map(|it| (&it.operator_id[..], &it.public_key[..], &it.subject[..], it.roles.iter().collect())).collect();
+    let mut all: Vec<_> = operators
+        .map(|it| {
+            (
+                &it.operator_id[..],
+                &it.public_key[..],
+                &it.subject[..],
+                it.roles.iter().collect(),
+            )
+        })
+        .collect();
     all.sort();
     all
 }

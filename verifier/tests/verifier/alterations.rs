@@ -3,16 +3,23 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use proofline_verifier::{Fact, HeldCheckpoint, Integrity, Policy, Report, verify, verify_cose_receipt};
+use proofline_verifier::{
+    Fact, HeldCheckpoint, Integrity, Policy, Report, verify, verify_cose_receipt,
+};
 use proptest::prelude::*;
 
 use crate::evidence_file::{EvidenceFile, around_main, lineage};
 use crate::vectors;
 use crate::world;
 
-/// What evidence says, without who cosigned: a damaged cosignature line that the quorum does not need may be ignored.
+/// What evidence says, without who cosigned: a damaged cosignature line that the quorum does not
+/// need may be ignored.
 fn meaning(of: &Report) -> Vec<Fact> {
-    of.facts.iter().filter(|fact| fact.name != "cosigned by").cloned().collect()
+    of.facts
+        .iter()
+        .filter(|fact| fact.name != "cosigned by")
+        .cloned()
+        .collect()
 }
 
 fn policy() -> Policy {
@@ -22,12 +29,20 @@ fn policy() -> Policy {
 fn check(original: &[u8], altered: &[u8], how: &str) {
     let report = verify(altered, &policy(), None);
     if altered != original && report.integrity() == Integrity::Verified {
-        assert_eq!(meaning(&report), meaning(&verify(original, &policy(), None)), "{how}");
+        assert_eq!(
+            meaning(&report),
+            meaning(&verify(original, &policy(), None)),
+            "{how}"
+        );
     }
 }
 
-static FILES: LazyLock<BTreeMap<String, Vec<u8>>> =
-    LazyLock::new(|| vectors::valid().into_iter().map(|vector| (vector.file, vector.bytes)).collect());
+static FILES: LazyLock<BTreeMap<String, Vec<u8>>> = LazyLock::new(|| {
+    vectors::valid()
+        .into_iter()
+        .map(|vector| (vector.file, vector.bytes))
+        .collect()
+});
 
 #[test]
 fn no_single_bit_of_a_tlog_proof_changes_what_verifies() {
@@ -46,23 +61,52 @@ fn no_single_byte_of_session_evidence_changes_what_verifies() {
 
 #[test]
 fn no_single_bit_of_a_receipt_that_a_checkpoint_binds_verifies() {
-    let read = |name: &str| std::fs::read(format!("{}/vectors/{name}", std::env::var("CARGO_MANIFEST_DIR").unwrap())).unwrap();
+    let read = |name: &str| {
+        std::fs::read(format!(
+            "{}/vectors/{name}",
+            std::env::var("CARGO_MANIFEST_DIR").unwrap()
+        ))
+        .unwrap()
+    };
     let (original, entry) = (read("bound.cose-receipt"), read("event.entry"));
-    let held = HeldCheckpoint { checkpoint: read("usual.checkpoint"), proof: None };
-    let verdict = |file: &[u8], entry: &[u8]| verify_cose_receipt(file, Some(entry), &policy(), Some(&held)).integrity();
+    let held = HeldCheckpoint {
+        checkpoint: read("usual.checkpoint"),
+        proof: None,
+    };
+    let verdict = |file: &[u8], entry: &[u8]| {
+        verify_cose_receipt(file, Some(entry), &policy(), Some(&held)).integrity()
+    };
     assert_eq!(verdict(&original, &entry), Integrity::Verified);
     let flipped = |of: &[u8], bit: usize| {
-        of.iter().enumerate().map(|(at, byte)| if at == bit / 8 { byte ^ 1 << (bit % 8) } else { *byte }).collect::<Vec<_>>()
+        of.iter()
+            .enumerate()
+            .map(|(at, byte)| {
+                if at == bit / 8 {
+                    byte ^ 1 << (bit % 8)
+                } else {
+                    *byte
+                }
+            })
+            .collect::<Vec<_>>()
     };
     for bit in 0..original.len() * 8 {
-        assert_ne!(verdict(&flipped(&original, bit), &entry), Integrity::Verified, "bit {bit} of the receipt");
+        assert_ne!(
+            verdict(&flipped(&original, bit), &entry),
+            Integrity::Verified,
+            "bit {bit} of the receipt"
+        );
     }
     for bit in 0..entry.len() * 8 {
-        assert_ne!(verdict(&original, &flipped(&entry, bit)), Integrity::Verified, "bit {bit} of the entry");
+        assert_ne!(
+            verdict(&original, &flipped(&entry, bit)),
+            Integrity::Verified,
+            "bit {bit} of the entry"
+        );
     }
 }
 
-/// Flips bits one at a time; outside the lines of cosigners that the quorum can spare, nothing verifies any more.
+/// Flips bits one at a time; outside the lines of cosigners that the quorum can spare, nothing
+/// verifies any more.
 fn flip_each(name: &str, step: usize) {
     let original = &FILES[name];
     let spared = spared_bytes(original);
@@ -71,17 +115,29 @@ fn flip_each(name: &str, step: usize) {
         altered[bit / 8] ^= 1 << (bit % 8);
         check(original, &altered, &format!("{name}, bit {bit}"));
         if !spared.contains(&(bit / 8)) {
-            assert_ne!(verify(&altered, &policy(), None).integrity(), Integrity::Verified, "{name}, bit {bit}");
+            assert_ne!(
+                verify(&altered, &policy(), None).integrity(),
+                Integrity::Verified,
+                "{name}, bit {bit}"
+            );
         }
     }
 }
 
-/// The bytes of the cosigners' lines: two of three are needed, so a line whose name is damaged is one too few to matter.
+/// The bytes of the cosigners' lines: two of three are needed, so a line whose name is damaged is
+/// one too few to matter.
 fn spared_bytes(file: &[u8]) -> std::ops::Range<usize> {
     let needle = "\u{2014} node1".as_bytes();
-    let start = file.windows(needle.len()).position(|window| window == needle).unwrap();
+    let start = file
+        .windows(needle.len())
+        .position(|window| window == needle)
+        .unwrap();
     let text = String::from_utf8_lossy(&file[start..]);
-    let lines = text.split_inclusive('\n').take_while(|line| line.starts_with('\u{2014}')).map(str::len).sum::<usize>();
+    let lines = text
+        .split_inclusive('\n')
+        .take_while(|line| line.starts_with('\u{2014}'))
+        .map(str::len)
+        .sum::<usize>();
     start..start + lines
 }
 

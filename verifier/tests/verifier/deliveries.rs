@@ -52,7 +52,10 @@ pub(crate) fn dead_letter(entry_index: u64) -> v1::OutletDelivery {
 #[test]
 fn the_layout_is_the_one_that_is_written_down() {
     let delivery = dead_letter(12);
-    assert_eq!(outlet_delivery_signed_bytes(ORIGIN, &delivery).unwrap(), bytes(&delivery));
+    assert_eq!(
+        outlet_delivery_signed_bytes(ORIGIN, &delivery).unwrap(),
+        bytes(&delivery)
+    );
     verify_outlet_delivery(ORIGIN, &delivery).unwrap();
 }
 
@@ -76,9 +79,21 @@ fn a_delivery_that_says_something_else_does_not_verify() {
     for (place, alter) in alterations.iter().enumerate() {
         let mut delivery = dead_letter(12);
         alter(&mut delivery);
-        assert!(matches!(verify_outlet_delivery(ORIGIN, &delivery), Err(SignedError::Forged { .. })), "alteration {place}");
+        assert!(
+            matches!(
+                verify_outlet_delivery(ORIGIN, &delivery),
+                Err(SignedError::Forged { .. })
+            ),
+            "alteration {place}"
+        );
     }
     assert!(verify_outlet_delivery("another", &dead_letter(12)).is_err());
-    let short = v1::OutletDelivery { public_key: vec![1; 31], ..dead_letter(12) };
-    assert!(matches!(verify_outlet_delivery(ORIGIN, &short), Err(SignedError::FieldLength { .. })));
+    let short = v1::OutletDelivery {
+        public_key: vec![1; 31],
+        ..dead_letter(12)
+    };
+    assert!(matches!(
+        verify_outlet_delivery(ORIGIN, &short),
+        Err(SignedError::FieldLength { .. })
+    ));
 }

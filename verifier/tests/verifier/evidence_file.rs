@@ -6,7 +6,9 @@ use serde_json::json;
 use sha2::Digest as _;
 
 use crate::lineage::{Lineage, key, question};
-use crate::world::{self, ORIGIN, World, alice, carol, event, event_by, gateway, register, sidecar};
+use crate::world::{
+    self, ORIGIN, World, alice, carol, event, event_by, gateway, register, sidecar,
+};
 use v1::Dimension as D;
 use v1::LineageDirection as Way;
 use v1::event::Body as EventBody;
@@ -22,20 +24,44 @@ impl EvidenceFile {
     pub(crate) fn of(lineage: &Lineage, pages: &[v1::LineagePage]) -> Self {
         let world = &lineage.world;
         let mut members = vec![("checkpoint".to_owned(), pages[0].checkpoint.clone())];
-        let listed: std::collections::BTreeSet<u64> = pages.iter().flat_map(|page| &page.entries).map(|one| one.index).collect();
-        for (index, facts) in world.facts.iter().filter(|(index, _)| listed.contains(&(**index as u64))) {
+        let listed: std::collections::BTreeSet<u64> = pages
+            .iter()
+            .flat_map(|page| &page.entries)
+            .map(|one| one.index)
+            .collect();
+        for (index, facts) in world
+            .facts
+            .iter()
+            .filter(|(index, _)| listed.contains(&(**index as u64)))
+        {
             members.push((format!("facts/{index}.binpb"), facts.clone()));
         }
         for page in pages {
-            members.push((format!("pages/{:06}.binpb", page.number), page.encode_to_vec()));
+            members.push((
+                format!("pages/{:06}.binpb", page.number),
+                page.encode_to_vec(),
+            ));
         }
-        members.push(("registrations.binpb".to_owned(), world.registration_set().encode_to_vec()));
+        members.push((
+            "registrations.binpb".to_owned(),
+            world.registration_set().encode_to_vec(),
+        ));
         let window = pages[0].question.clone().unwrap();
-        let named: std::collections::BTreeSet<u64> =
-            pages.iter().flat_map(|page| &page.ranges).flat_map(|range| range.indexes.clone()).collect();
+        let named: std::collections::BTreeSet<u64> = pages
+            .iter()
+            .flat_map(|page| &page.ranges)
+            .flat_map(|range| range.indexes.clone())
+            .collect();
         let entries = if named.is_empty() { &listed } else { &named };
-        let in_window = entries.iter().filter(|it| window.from_index <= **it && **it < window.to_index).count();
-        let commitment_size = if pages[0].commitment_index == 0 { 0 } else { lineage.size };
+        let in_window = entries
+            .iter()
+            .filter(|it| window.from_index <= **it && **it < window.to_index)
+            .count();
+        let commitment_size = if pages[0].commitment_index == 0 {
+            0
+        } else {
+            lineage.size
+        };
         let mut file = Self {
             members,
             manifest: json!({
@@ -61,7 +87,12 @@ impl EvidenceFile {
     }
 
     pub(crate) fn member(&mut self, name: &str) -> &mut Vec<u8> {
-        &mut self.members.iter_mut().find(|(known, _)| known == name).unwrap().1
+        &mut self
+            .members
+            .iter_mut()
+            .find(|(known, _)| known == name)
+            .unwrap()
+            .1
     }
 
     /// Changes a page and everything that names its bytes.
@@ -74,14 +105,23 @@ impl EvidenceFile {
     }
 
     pub(crate) fn change_pages(&mut self, change: impl Fn(&mut v1::LineagePage)) {
-        let pages = self.members.iter().filter(|(name, _)| name.starts_with("pages/")).count();
+        let pages = self
+            .members
+            .iter()
+            .filter(|(name, _)| name.starts_with("pages/"))
+            .count();
         (0..pages as u64).for_each(|number| self.change_page(number, &change));
     }
 
     pub(crate) fn pack(&self) -> Vec<u8> {
-        // The order of members in JSON depends on what else is built beside this crate: their text does not.
+        // The order of members in JSON depends on what else is built beside this crate: their text
+        // does not.
         let manifest = crate::vectors::sorted_text(&self.manifest).into_bytes();
-        zip(&[vec![("manifest.json".to_owned(), manifest)], self.members.clone()].concat())
+        zip(&[
+            vec![("manifest.json".to_owned(), manifest)],
+            self.members.clone(),
+        ]
+        .concat())
     }
 }
 
@@ -90,7 +130,11 @@ pub(crate) fn zip(members: &[(String, Vec<u8>)]) -> Vec<u8> {
     let (mut file, mut directory) = (Vec::new(), Vec::new());
     for (place, (name, bytes)) in members.iter().enumerate() {
         let is_stored = place + 1 == members.len();
-        let packed = if is_stored { bytes.clone() } else { deflate(bytes) };
+        let packed = if is_stored {
+            bytes.clone()
+        } else {
+            deflate(bytes)
+        };
         let mut crc = flate2::Crc::new();
         crc.update(bytes);
         let shared = [
@@ -105,11 +149,32 @@ pub(crate) fn zip(members: &[(String, Vec<u8>)]) -> Vec<u8> {
         ]
         .concat();
         let at = (file.len() as u32).to_le_bytes();
-        directory.extend([b"PK\x01\x02\x14\x00", &shared[..], &[0; 10], &at, name.as_bytes()].concat());
+        directory.extend(
+            [
+                b"PK\x01\x02\x14\x00",
+                &shared[..],
+                &[0; 10],
+                &at,
+                name.as_bytes(),
+            ]
+            .concat(),
+        );
         file.extend([b"PK\x03\x04", &shared[..], name.as_bytes(), &packed].concat());
     }
-    let (count, at, size) = ((members.len() as u16).to_le_bytes(), file.len() as u32, directory.len() as u32);
-    let end = [b"PK\x05\x06\0\0\0\0", &count[..], &count, &size.to_le_bytes(), &at.to_le_bytes(), &[0, 0]].concat();
+    let (count, at, size) = (
+        (members.len() as u16).to_le_bytes(),
+        file.len() as u32,
+        directory.len() as u32,
+    );
+    let end = [
+        b"PK\x05\x06\0\0\0\0",
+        &count[..],
+        &count,
+        &size.to_le_bytes(),
+        &at.to_le_bytes(),
+        &[0, 0],
+    ]
+    .concat();
     [file, directory, end].concat()
 }
 
@@ -126,16 +191,31 @@ fn with(mut event: v1::Event, body: EventBody) -> v1::Event {
 }
 
 pub(crate) fn intent(session: &str, number: u8, tool: &str, uri: &str) -> v1::Event {
-    let tool = v1::Tool { server_id: "crm".to_owned(), name: tool.to_owned(), ..Default::default() };
-    let resource = v1::Resource { uri: uri.to_owned(), system: "crm-db".to_owned(), ..Default::default() };
+    let tool = v1::Tool {
+        server_id: "crm".to_owned(),
+        name: tool.to_owned(),
+        ..Default::default()
+    };
+    let resource = v1::Resource {
+        uri: uri.to_owned(),
+        system: "crm-db".to_owned(),
+        ..Default::default()
+    };
     with(
         event(session, number),
-        EventBody::ActionIntent(v1::ActionIntent { tool: Some(tool), resources: vec![resource], ..Default::default() }),
+        EventBody::ActionIntent(v1::ActionIntent {
+            tool: Some(tool),
+            resources: vec![resource],
+            ..Default::default()
+        }),
     )
 }
 
 fn credential(id: &str) -> Option<v1::Credential> {
-    Some(v1::Credential { credential_id: id.to_owned(), ..Default::default() })
+    Some(v1::Credential {
+        credential_id: id.to_owned(),
+        ..Default::default()
+    })
 }
 
 fn child_of(parent: &str, mut event: v1::Event) -> v1::Event {
@@ -163,17 +243,54 @@ pub(crate) fn story() -> World {
     );
     let mut by_coder = child_of("s-main", event_by("coder", "s-child", 4));
     by_coder.attribution.as_mut().unwrap().credential = credential("cred-2");
-    let memory = v1::MemoryAccess { store_id: "notes".to_owned(), record_id: "7".to_owned(), ..Default::default() };
-    world.batch(&sidecar(), &[by_coder, with(child_of("s-main", event_by("coder", "s-child", 5)), EventBody::MemoryAccess(memory))]);
+    let memory = v1::MemoryAccess {
+        store_id: "notes".to_owned(),
+        record_id: "7".to_owned(),
+        ..Default::default()
+    };
+    world.batch(
+        &sidecar(),
+        &[
+            by_coder,
+            with(
+                child_of("s-main", event_by("coder", "s-child", 5)),
+                EventBody::MemoryAccess(memory),
+            ),
+        ],
+    );
     world.finding = Some(("D02-new-production-data", b"facts of entry 8".to_vec()));
-    world.batch(&gateway(), &[intent("s-main", 6, "export", "crm://customers/all"), intent("s-other", 7, "search", "crm://customers/7")]);
-    let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: world::TENANT.to_owned(), id: "s-main".to_owned() };
-    let contain =
-        v1::Contain { target: Some(target), action: 2, reason: "the export".to_owned(), incident_id: String::new(), ..Default::default() };
+    world.batch(
+        &gateway(),
+        &[
+            intent("s-main", 6, "export", "crm://customers/all"),
+            intent("s-other", 7, "search", "crm://customers/7"),
+        ],
+    );
+    let target = v1::Target {
+        kind: v1::TargetKind::Session.into(),
+        tenant_id: world::TENANT.to_owned(),
+        id: "s-main".to_owned(),
+    };
+    let contain = v1::Contain {
+        target: Some(target),
+        action: 2,
+        reason: "the export".to_owned(),
+        incident_id: String::new(),
+        ..Default::default()
+    };
     world.command(v1::command::Action::Contain(contain), &[&carol()]);
     world.batch(
         &gateway(),
-        &(10..20).map(|number| intent("s-main", number, "search", &format!("crm://customers/{number}"))).collect::<Vec<_>>(),
+        &(10..20)
+            .map(|number| {
+                intent(
+                    "s-main",
+                    number,
+                    "search",
+                    &format!("crm://customers/{number}"),
+                )
+            })
+            .collect::<Vec<_>>(),
     );
     world
 }

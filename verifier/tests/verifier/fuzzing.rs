@@ -1,5 +1,5 @@
-//! The fuzz targets without a fuzzer: every vector, and altered copies of each. They may refuse, they may not panic. A fuzzer with
-//! coverage finds more: `make fuzz`.
+//! The fuzz targets without a fuzzer: every vector, and altered copies of each. They may refuse,
+//! they may not panic. A fuzzer with coverage finds more: `make fuzz`.
 
 use std::{fs, path::Path};
 
@@ -15,14 +15,15 @@ const COPIES: usize = 24;
 #[test]
 fn altered_vectors_are_refused_and_never_panic() {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[7; 32]);
-    let vectors: Vec<Vec<u8>> = fs::read_dir(Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("vectors"))
-        .unwrap()
-        .map(|file| file.unwrap().path())
-        .filter(|path| path.is_file())
-        .map(|path| fs::read(path).unwrap())
-        // One that is large says no more, and takes most of the time.
-        .filter(|vector| vector.len() < 200_000)
-        .collect();
+    let vectors: Vec<Vec<u8>> =
+        fs::read_dir(Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("vectors"))
+            .unwrap()
+            .map(|file| file.unwrap().path())
+            .filter(|path| path.is_file())
+            .map(|path| fs::read(path).unwrap())
+            // One that is large says no more, and takes most of the time.
+            .filter(|vector| vector.len() < 200_000)
+            .collect();
     assert!(vectors.len() > 200, "the vectors are there");
     for vector in &vectors {
         each(vector);

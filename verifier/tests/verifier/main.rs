@@ -1,4 +1,5 @@
-//! Tests of the verifier against evidence that these tests build themselves, with trees of their own.
+//! Tests of the verifier against evidence that these tests build themselves, with trees of their
+//! own.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,5 @@
-//! Merkle trees by the recursive definitions of RFC 9162 section 2.1, with no sharing of code with what is tested.
+//! Merkle trees by the recursive definitions of RFC 9162 section 2.1, with no sharing of code with
+//! what is tested.
 
 use sha2::Digest as _;
 
@@ -26,7 +27,10 @@ pub(crate) const CONTENT: Naive = Naive {
 
 impl Naive {
     pub(crate) fn leaves(&self, contents: &[impl AsRef<[u8]>]) -> Vec<Hash> {
-        contents.iter().map(|bytes| (self.leaf)(bytes.as_ref())).collect()
+        contents
+            .iter()
+            .map(|bytes| (self.leaf)(bytes.as_ref()))
+            .collect()
     }
 
     /// MTH of section 2.1.1.
@@ -48,8 +52,11 @@ impl Naive {
         }
         let middle = split(leaves.len());
         let (left, right) = leaves.split_at(middle);
-        let (mut path, sibling) =
-            if index < middle { (self.path(left, index), self.root(right)) } else { (self.path(right, index - middle), self.root(left)) };
+        let (mut path, sibling) = if index < middle {
+            (self.path(left, index), self.root(right))
+        } else {
+            (self.path(right, index - middle), self.root(left))
+        };
         path.push(sibling);
         path
     }
@@ -64,13 +71,25 @@ impl Naive {
         }
         let middle = split(leaves.len());
         let left: Vec<_> = listed.iter().copied().filter(|it| *it < middle).collect();
-        let right: Vec<_> = listed.iter().filter(|it| **it >= middle).map(|it| it - middle).collect();
-        [self.set_path(&leaves[..middle], &left), self.set_path(&leaves[middle..], &right)].concat()
+        let right: Vec<_> = listed
+            .iter()
+            .filter(|it| **it >= middle)
+            .map(|it| it - middle)
+            .collect();
+        [
+            self.set_path(&leaves[..middle], &left),
+            self.set_path(&leaves[middle..], &right),
+        ]
+        .concat()
     }
 
     /// PROOF of section 2.1.4.1.
     pub(crate) fn consistency(&self, leaves: &[Hash], older: usize) -> Vec<Hash> {
-        if older == 0 || older == leaves.len() { Vec::new() } else { self.subproof(leaves, older, Known::Yes) }
+        if older == 0 || older == leaves.len() {
+            Vec::new()
+        } else {
+            self.subproof(leaves, older, Known::Yes)
+        }
     }
 
     fn subproof(&self, leaves: &[Hash], older: usize, known: Known) -> Vec<Hash> {
@@ -85,7 +104,10 @@ impl Naive {
         let (mut proof, sibling) = if older <= middle {
             (self.subproof(left, older, known), self.root(right))
         } else {
-            (self.subproof(right, older - middle, Known::No), self.root(left))
+            (
+                self.subproof(right, older - middle, Known::No),
+                self.root(left),
+            )
         };
         proof.push(sibling);
         proof

@@ -4,7 +4,8 @@ use std::io::Read as _;
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
-    CheckName, Completeness, Integrity, LogHash, Policy, PolicyError, TlogProof, TreeHash as _, TreeSize, TrustError, verify,
+    CheckName, Completeness, Integrity, LogHash, Policy, PolicyError, TlogProof, TreeHash as _,
+    TreeSize, TrustError, verify,
 };
 use prost::Message as _;
 
@@ -19,8 +20,16 @@ fn first() -> Policy {
 /// Appends an entry that ends the log of `origin`.
 fn ended(mut world: World, origin: &str) -> World {
     let log_public_key = Signer::new("next", 77).public();
-    let end = v1::LogEnded { successor_origin: logs::successor(origin, &log_public_key), log_public_key, ..Default::default() };
-    let core = v1::EntryCore { index: world.size() as u64, body: Some(v1::entry_core::Body::LogEnded(end)), ..Default::default() };
+    let end = v1::LogEnded {
+        successor_origin: logs::successor(origin, &log_public_key),
+        log_public_key,
+        ..Default::default()
+    };
+    let core = v1::EntryCore {
+        index: world.size() as u64,
+        body: Some(v1::entry_core::Body::LogEnded(end)),
+        ..Default::default()
+    };
     world.append_core(core.encode_to_vec(), None);
     world
 }
@@ -33,32 +42,75 @@ fn proof(world: &World, from_end: usize) -> TlogProof {
 fn a_policy_follows_only_a_last_entry_that_its_quorum_cosigned() {
     let world = ended(usual(), ORIGIN);
     let followed = first().follow(&proof(&world, 1)).unwrap();
-    assert_eq!((followed.newest_log(ORIGIN), followed.logs().len(), followed.quorum()), (Some(1), 1, first().quorum()));
-    let by_one_node = TlogProof { checkpoint: sign_checkpoint(&world.checkpoint_text(), &nodes()[..1]), ..proof(&world, 1) };
-    let without_path = TlogProof { path: Vec::new(), ..proof(&world, 1) };
+    assert_eq!(
+        (
+            followed.newest_log(ORIGIN),
+            followed.logs().len(),
+            followed.quorum()
+        ),
+        (Some(1), 1, first().quorum())
+    );
+    let by_one_node = TlogProof {
+        checkpoint: sign_checkpoint(&world.checkpoint_text(), &nodes()[..1]),
+        ..proof(&world, 1)
+    };
+    let without_path = TlogProof {
+        path: Vec::new(),
+        ..proof(&world, 1)
+    };
     let longer = ended(world, ORIGIN);
-    for wrong in [by_one_node, without_path, proof(&usual(), 1), proof(&longer, 2), proof(&ended(usual(), "elsewhere.example"), 1)] {
+    for wrong in [
+        by_one_node,
+        without_path,
+        proof(&usual(), 1),
+        proof(&longer, 2),
+        proof(&ended(usual(), "elsewhere.example"), 1),
+    ] {
         assert_eq!(first().follow(&wrong), None, "{wrong:?}");
     }
     assert_eq!(followed.follow(&proof(&longer, 1)), None, "a log ends once");
-    assert_eq!(verify(proof(&longer, 1).encode().as_bytes(), &followed, None).integrity(), Integrity::ProvenWrong);
+    assert_eq!(
+        verify(proof(&longer, 1).encode().as_bytes(), &followed, None).integrity(),
+        Integrity::ProvenWrong
+    );
 }
 
 #[test]
 fn ended_logs_are_comments_and_are_parsed_strictly() {
     let world = ended(usual(), ORIGIN);
     let (followed, size) = (first().follow(&proof(&world, 1)).unwrap(), world.size());
-    let mut log = followed.ended_logs(ORIGIN).next().unwrap().clone().after_loss([7; 32]);
+    let mut log = followed
+        .ended_logs(ORIGIN)
+        .next()
+        .unwrap()
+        .clone()
+        .after_loss([7; 32]);
     log.add_lost(TreeSize(size as u64 + 3));
-    log.add_prefix(TreeSize(5), LOG.consistency(&world.log_leaves(), 5).into_iter().map(LogHash::from_bytes).collect());
+    log.add_prefix(
+        TreeSize(5),
+        LOG.consistency(&world.log_leaves(), 5)
+            .into_iter()
+            .map(LogHash::from_bytes)
+            .collect(),
+    );
     let policy = followed.with_ended(log);
-    policy.verify_checkpoint(usual().cut(5).checkpoint().as_bytes()).unwrap();
-    assert!(matches!(policy.verify_checkpoint(usual().cut(6).checkpoint().as_bytes()), Err(TrustError::EndedLog { .. })));
-    assert!(matches!(policy.verify_checkpoint(ended(world, ORIGIN).checkpoint().as_bytes()), Err(TrustError::Lost { .. })));
+    policy
+        .verify_checkpoint(usual().cut(5).checkpoint().as_bytes())
+        .unwrap();
+    assert!(matches!(
+        policy.verify_checkpoint(usual().cut(6).checkpoint().as_bytes()),
+        Err(TrustError::EndedLog { .. })
+    ));
+    assert!(matches!(
+        policy.verify_checkpoint(ended(world, ORIGIN).checkpoint().as_bytes()),
+        Err(TrustError::Lost { .. })
+    ));
 
     let text = policy.encode();
     assert_eq!(Policy::parse(text.as_bytes()).unwrap(), policy);
-    let (comments, lines): (Vec<_>, Vec<_>) = text.split_inclusive('\n').partition(|line| line.starts_with('#'));
+    let (comments, lines): (Vec<_>, Vec<_>) = text
+        .split_inclusive('\n')
+        .partition(|line| line.starts_with('#'));
     let (end, prefix) = (comments[0], comments[1]);
     for wrong in [
         [end, end].concat(),
@@ -68,7 +120,13 @@ fn ended_logs_are_comments_and_are_parsed_strictly() {
         end.replace(&format!(" {size} "), " 1000000000000 "),
         end.replace(end.split(' ').nth(1).unwrap(), &nodes()[0].vkey(4)),
     ] {
-        assert!(matches!(Policy::parse((lines.concat() + &wrong).as_bytes()), Err(PolicyError::Line { .. })), "{wrong}");
+        assert!(
+            matches!(
+                Policy::parse((lines.concat() + &wrong).as_bytes()),
+                Err(PolicyError::Line { .. })
+            ),
+            "{wrong}"
+        );
     }
 }
 
@@ -79,7 +137,9 @@ fn three_logs() -> EvidenceFile {
         let (name, packed) = rest[30..].split_at(rest[26].into());
         rest = packed;
         let mut content = Vec::new();
-        flate2::bufread::DeflateDecoder::new(&mut rest).read_to_end(&mut content).unwrap();
+        flate2::bufread::DeflateDecoder::new(&mut rest)
+            .read_to_end(&mut content)
+            .unwrap();
         members.push((String::from_utf8(name.to_vec()).unwrap(), content));
     }
     let manifest = serde_json::from_slice(&members.pop().unwrap().1).unwrap();
@@ -91,28 +151,56 @@ fn a_file_over_three_logs_needs_every_member_and_the_end_of_every_log() {
     let text = include_str!("three-logs.policy");
     let check = |mut file: EvidenceFile, policy: &str| {
         file.describe();
-        verify(&file.pack(), &Policy::parse(policy.as_bytes()).unwrap(), None)
+        verify(
+            &file.pack(),
+            &Policy::parse(policy.as_bytes()).unwrap(),
+            None,
+        )
     };
-    assert_eq!(check(three_logs(), text).completeness, Completeness::Complete);
+    assert_eq!(
+        check(three_logs(), text).completeness,
+        Completeness::Complete
+    );
     for place in 0..three_logs().members.len() {
         let mut file = three_logs();
         let (left_out, _) = file.members.remove(place);
         let mut pages = 0;
-        for (name, _) in file.members.iter_mut().filter(|(name, _)| name.starts_with("pages/")) {
+        for (name, _) in file
+            .members
+            .iter_mut()
+            .filter(|(name, _)| name.starts_with("pages/"))
+        {
             *name = format!("pages/{pages:06}.binpb");
             pages += 1;
         }
         file.manifest["pages"] = pages.to_string().into();
         let report = check(file, text);
-        assert_ne!(report.completeness, Completeness::Complete, "without {left_out}");
+        assert_ne!(
+            report.completeness,
+            Completeness::Complete,
+            "without {left_out}"
+        );
         if left_out == "pages/000001.binpb" {
-            assert_eq!((report.integrity(), report.decisive_check().unwrap().name), (Integrity::ProvenWrong, CheckName::Logs));
+            assert_eq!(
+                (report.integrity(), report.decisive_check().unwrap().name),
+                (Integrity::ProvenWrong, CheckName::Logs)
+            );
         }
     }
     let mut forked = three_logs();
-    let (_, proof) = forked.members.iter_mut().find(|(name, _)| name.starts_with("prefixes/")).unwrap();
+    let (_, proof) = forked
+        .members
+        .iter_mut()
+        .find(|(name, _)| name.starts_with("prefixes/"))
+        .unwrap();
     proof.extend(format!("{}=\n", "A".repeat(43)).bytes());
     assert_eq!(check(forked, text).integrity(), Integrity::ProvenWrong);
-    let current_only: String = text.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect();
-    assert_eq!(check(three_logs(), &current_only).integrity(), Integrity::Undecided);
+    let current_only: String = text
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with('#'))
+        .collect();
+    assert_eq!(
+        check(three_logs(), &current_only).integrity(),
+        Integrity::Undecided
+    );
 }

@@ -1,9 +1,12 @@
-//! The golden vectors in `verifier/vectors/`: valid evidence, and one altered file for each way to be refused.
+//! The golden vectors in `verifier/vectors/`: valid evidence, and one altered file for each way to
+//! be refused.
 //!
-//! `PROOFLINE_WRITE_VECTORS=1 cargo test -p proofline-verifier the_vectors_on_disk` writes them anew.
+//! `PROOFLINE_WRITE_VECTORS=1 cargo test -p proofline-verifier the_vectors_on_disk` writes them
+//! anew.
 //!
-//! Those in `audit/` were recorded from real nodes by `cluster/kit/tests/kit/audit.rs`. They are of layout 1, which is frozen: if one
-//! stops verifying, undo the change instead of recording it again.
+//! Those in `audit/` were recorded from real nodes by `cluster/kit/tests/kit/audit.rs`. They are of
+//! layout 1, which is frozen: if one stops verifying, undo the change instead of recording it
+//! again.
 
 mod evidence;
 mod passkeys;
@@ -50,7 +53,13 @@ struct Held {
 }
 
 impl Vector {
-    fn new(file: &str, bytes: impl Into<Vec<u8>>, exit_code: u8, check: Option<&'static str>, why: &'static str) -> Self {
+    fn new(
+        file: &str,
+        bytes: impl Into<Vec<u8>>,
+        exit_code: u8,
+        check: Option<&'static str>,
+        why: &'static str,
+    ) -> Self {
         Self {
             file: file.to_owned(),
             bytes: bytes.into(),
@@ -68,11 +77,21 @@ impl Vector {
         Self::new(file, bytes, 0, None, why)
     }
 
-    pub(crate) fn wrong(file: &str, bytes: impl Into<Vec<u8>>, check: &'static str, why: &'static str) -> Self {
+    pub(crate) fn wrong(
+        file: &str,
+        bytes: impl Into<Vec<u8>>,
+        check: &'static str,
+        why: &'static str,
+    ) -> Self {
         Self::new(file, bytes, 3, Some(check), why)
     }
 
-    pub(crate) fn undecided(file: &str, bytes: impl Into<Vec<u8>>, check: &'static str, why: &'static str) -> Self {
+    pub(crate) fn undecided(
+        file: &str,
+        bytes: impl Into<Vec<u8>>,
+        check: &'static str,
+        why: &'static str,
+    ) -> Self {
         Self::new(file, bytes, 4, Some(check), why)
     }
 
@@ -120,15 +139,27 @@ fn directory() -> PathBuf {
 
 /// Returns the names of the generated files.
 fn on_disk() -> BTreeSet<String> {
-    let names = std::fs::read_dir(directory()).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
+    let names = std::fs::read_dir(directory())
+        .unwrap()
+        .map(|file| file.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name != "audit").collect()
 }
 
 /// Returns each directory with an index, and its vectors.
 fn indexes() -> Vec<(PathBuf, Vec<Value>)> {
-    let recorded = std::fs::read_dir(directory().join("audit")).unwrap().map(|ledger| ledger.unwrap().path());
-    let read = |path: &Path| json(&std::fs::read(path.join("index.json")).unwrap())["vectors"].as_array().unwrap().clone();
-    std::iter::once(directory()).chain(recorded).map(|path| (path.clone(), read(&path))).collect()
+    let recorded = std::fs::read_dir(directory().join("audit"))
+        .unwrap()
+        .map(|ledger| ledger.unwrap().path());
+    let read = |path: &Path| {
+        json(&std::fs::read(path.join("index.json")).unwrap())["vectors"]
+            .as_array()
+            .unwrap()
+            .clone()
+    };
+    std::iter::once(directory())
+        .chain(recorded)
+        .map(|path| (path.clone(), read(&path)))
+        .collect()
 }
 
 fn all() -> Vec<Vector> {
@@ -155,21 +186,49 @@ fn companions() -> BTreeMap<String, Vec<u8>> {
     forked.entries[3] = b"another history".to_vec();
     let consistency = |older: usize, newer: usize| {
         let path = LOG.consistency(&LOG.leaves(&usual.entries[..newer]), older);
-        let path: String = path.iter().map(|hash| format!("{}\n", STANDARD.encode(hash))).collect();
+        let path: String = path
+            .iter()
+            .map(|hash| format!("{}\n", STANDARD.encode(hash)))
+            .collect();
         format!("proofline/consistency-proof/v1\nold {older}\nnew {newer}\n{path}")
     };
     let companions = [
         (POLICY, world::policy()),
-        ("log-only.policy", format!("log {}\nquorum none\n", world::log_key().vkey(1))),
-        ("another-log.policy", format!("log {}\nquorum none\n", world::Signer::new("elsewhere.example/log", 9).vkey(1))),
-        ("another-key.policy", format!("log {}\nquorum none\n", world::Signer::new(world::ORIGIN, 9).vkey(1))),
+        (
+            "log-only.policy",
+            format!("log {}\nquorum none\n", world::log_key().vkey(1)),
+        ),
+        (
+            "another-log.policy",
+            format!(
+                "log {}\nquorum none\n",
+                world::Signer::new("elsewhere.example/log", 9).vkey(1)
+            ),
+        ),
+        (
+            "another-key.policy",
+            format!(
+                "log {}\nquorum none\n",
+                world::Signer::new(world::ORIGIN, 9).vkey(1)
+            ),
+        ),
         ("all-nodes-and-witness.policy", {
             let witness = world::Signer::new("witness.example/w1", 2);
-            let nodes = [&one, &two, &three].map(|node| format!("witness {} {}\n", node.name, node.vkey(4))).concat();
+            let nodes = [&one, &two, &three]
+                .map(|node| format!("witness {} {}\n", node.name, node.vkey(4)))
+                .concat();
             let names = [one.name, two.name, three.name].join(" ");
-            let groups = format!("group nodes all {names}\ngroup outside any w1\ngroup both all nodes outside\nquorum both\n");
+            let groups = format!(
+                "group nodes all {names}\n\
+                 group outside any w1\n\
+                 group both all nodes outside\n\
+                 quorum both\n"
+            );
             format!(
-                "# every node, and a witness\nlog {} https://ledger.example/\n{nodes}witness w1 {}\n{groups}",
+                "# every node, and a witness\n\
+                 log {} https://ledger.example/\n\
+                 {nodes}witness w1 {}\n\
+                 {groups}",
                 world::log_key().vkey(1),
                 witness.vkey(4)
             )
@@ -179,9 +238,14 @@ fn companions() -> BTreeMap<String, Vec<u8>> {
         ("story.checkpoint", evidence::held()),
         ("forked.checkpoint", forked.checkpoint()),
         ("older.consistency-proof", consistency(4, usual.size())),
-        ("shorter.consistency-proof", consistency(4, usual.size() - 1)),
+        (
+            "shorter.consistency-proof",
+            consistency(4, usual.size() - 1),
+        ),
     ];
-    let texts = companions.into_iter().map(|(name, text)| (name.to_owned(), text.into_bytes()));
+    let texts = companions
+        .into_iter()
+        .map(|(name, text)| (name.to_owned(), text.into_bytes()));
     texts.chain(receipt::entries()).collect()
 }
 
@@ -192,7 +256,10 @@ fn files() -> BTreeMap<String, Vec<u8>> {
         "schema": "proofline.vectors/v1",
         "vectors": vectors.iter().map(Vector::describe).collect::<Vec<_>>(),
     });
-    files.insert("index.json".to_owned(), format!("{}\n", serde_json::to_string_pretty(&index).unwrap()).into_bytes());
+    files.insert(
+        "index.json".to_owned(),
+        format!("{}\n", serde_json::to_string_pretty(&index).unwrap()).into_bytes(),
+    );
     for vector in vectors {
         let earlier = files.insert(vector.file.clone(), vector.bytes);
         assert!(earlier.is_none(), "two vectors are named {}", vector.file);
@@ -204,26 +271,43 @@ fn files() -> BTreeMap<String, Vec<u8>> {
 fn the_vectors_on_disk_are_the_generated_ones() {
     let generated = files();
     if std::env::var_os("PROOFLINE_WRITE_VECTORS").is_some() {
-        on_disk().iter().for_each(|name| std::fs::remove_file(directory().join(name)).unwrap());
-        generated.iter().for_each(|(name, bytes)| std::fs::write(directory().join(name), bytes).unwrap());
+        on_disk()
+            .iter()
+            .for_each(|name| std::fs::remove_file(directory().join(name)).unwrap());
+        generated
+            .iter()
+            .for_each(|(name, bytes)| std::fs::write(directory().join(name), bytes).unwrap());
     }
     assert_eq!(on_disk(), generated.keys().cloned().collect());
     for (name, bytes) in generated {
         let on_disk = std::fs::read(directory().join(&name)).unwrap();
         // The order of members depends on what else is built beside this crate.
         let is_same_json = || name == "index.json" && json(&on_disk) == json(&bytes);
-        assert!(on_disk == bytes || is_same_json(), "{name} is not what is generated");
+        assert!(
+            on_disk == bytes || is_same_json(),
+            "{name} is not what is generated"
+        );
     }
 }
 
 /// It is made from `docs/reference/formats.md` alone. Needs Python, and PyPI the first time.
 #[test]
 fn a_verifier_in_another_language_says_the_same_of_every_vector() {
-    let output = Command::new(directory().join("../interop/run.sh")).output().unwrap();
+    let output = Command::new(directory().join("../interop/run.sh"))
+        .output()
+        .unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{said}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     for (path, vectors) in indexes() {
-        assert!(said.contains(&format!("{} vectors, 0 differences", vectors.len())), "{}: {said}", path.display());
+        assert!(
+            said.contains(&format!("{} vectors, 0 differences", vectors.len())),
+            "{}: {said}",
+            path.display()
+        );
     }
 }
 
@@ -232,10 +316,16 @@ pub(crate) fn sorted_text(of: &Value) -> String {
     match of {
         Value::Object(members) => {
             let sorted: BTreeMap<_, _> = members.iter().collect();
-            let members: Vec<_> = sorted.iter().map(|(name, value)| format!("{}:{}", json!(name), sorted_text(value))).collect();
+            let members: Vec<_> = sorted
+                .iter()
+                .map(|(name, value)| format!("{}:{}", json!(name), sorted_text(value)))
+                .collect();
             format!("{{{}}}", members.join(","))
         }
-        Value::Array(values) => format!("[{}]", values.iter().map(sorted_text).collect::<Vec<_>>().join(",")),
+        Value::Array(values) => format!(
+            "[{}]",
+            values.iter().map(sorted_text).collect::<Vec<_>>().join(",")
+        ),
         other => other.to_string(),
     }
 }
@@ -247,10 +337,15 @@ fn json(bytes: &[u8]) -> Value {
 #[test]
 fn the_binary_makes_of_every_vector_what_the_index_says() {
     let (indexes, mut differences) = (indexes(), Vec::new());
-    for (directory, vector) in indexes.iter().flat_map(|(path, vectors)| vectors.iter().map(move |vector| (path, vector))) {
+    for (directory, vector) in indexes
+        .iter()
+        .flat_map(|(path, vectors)| vectors.iter().map(move |vector| (path, vector)))
+    {
         let name = |field: &str| vector[field].as_str().unwrap_or_default().to_owned();
         let mut command = Command::new(env!("CARGO_BIN_EXE_proofline-verify"));
-        command.current_dir(directory).args([name("file"), "--policy".to_owned(), name("policy")]);
+        command
+            .current_dir(directory)
+            .args([name("file"), "--policy".to_owned(), name("policy")]);
         for option in ["entry", "consistent_with", "consistency_proof"] {
             if let Some(file) = vector[option].as_str() {
                 command.args([format!("--{}", option.replace('_', "-")), file.to_owned()]);
@@ -259,7 +354,10 @@ fn the_binary_makes_of_every_vector_what_the_index_says() {
         let output = command.args(["--output", "json"]).output().unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         if let Some(difference) = difference(vector, output.status.code(), &report) {
-            differences.push(format!("{}: {difference}\n{:#}", vector["file"], report["files"][0]["checks"]));
+            differences.push(format!(
+                "{}: {difference}\n{:#}",
+                vector["file"], report["files"][0]["checks"]
+            ));
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
@@ -268,17 +366,32 @@ fn the_binary_makes_of_every_vector_what_the_index_says() {
 fn difference(vector: &Value, exit_code: Option<i32>, report: &Value) -> Option<String> {
     let of = &report["files"][0];
     if exit_code.map(Value::from).as_ref() != Some(&vector["exit_code"]) {
-        return Some(format!("exit code {exit_code:?} instead of {}", vector["exit_code"]));
+        return Some(format!(
+            "exit code {exit_code:?} instead of {}",
+            vector["exit_code"]
+        ));
     }
-    let wanted = if exit_code == Some(3) { "fail" } else { "not_checked" };
-    let decisive = of["checks"].as_array()?.iter().find(|check| check["outcome"] == wanted).map(|check| &check["name"]);
+    let wanted = if exit_code == Some(3) {
+        "fail"
+    } else {
+        "not_checked"
+    };
+    let decisive = of["checks"]
+        .as_array()?
+        .iter()
+        .find(|check| check["outcome"] == wanted)
+        .map(|check| &check["name"]);
     if decisive != vector.get("failing_check") {
         return Some(format!("decided by {decisive:?}"));
     }
-    if of["facts"].as_array()?.is_empty() != (exit_code != Some(0) && vector.get("completeness").is_none()) {
+    if of["facts"].as_array()?.is_empty()
+        != (exit_code != Some(0) && vector.get("completeness").is_none())
+    {
         return Some("facts are shown exactly when verified".to_owned());
     }
-    let completeness = vector.get("completeness").filter(|wanted| **wanted != of["completeness"]);
+    let completeness = vector
+        .get("completeness")
+        .filter(|wanted| **wanted != of["completeness"]);
     completeness.map(|wanted| format!("completeness {} instead of {wanted}", of["completeness"]))
 }
 
@@ -290,7 +403,12 @@ fn encoded(message: &impl prost::Message) -> Vec<u8> {
 pub(crate) fn valid() -> Vec<Vector> {
     all()
         .into_iter()
-        .filter(|vector| vector.exit_code == 0 && vector.held.is_none() && vector.entry.is_none() && vector.policy == POLICY)
+        .filter(|vector| {
+            vector.exit_code == 0
+                && vector.held.is_none()
+                && vector.entry.is_none()
+                && vector.policy == POLICY
+        })
         .collect()
 }
 

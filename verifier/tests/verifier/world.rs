@@ -27,7 +27,10 @@ pub(crate) struct Signer {
 
 impl Signer {
     pub(crate) fn new(name: &'static str, seed: u8) -> Self {
-        Self { name, key: SigningKey::from_bytes(&[seed; 32]) }
+        Self {
+            name,
+            key: SigningKey::from_bytes(&[seed; 32]),
+        }
     }
 
     pub(crate) fn public(&self) -> Vec<u8> {
@@ -35,7 +38,8 @@ impl Signer {
     }
 
     fn key_id(&self, kind: u8) -> [u8; 4] {
-        let hash = sha2::Sha256::digest([self.name.as_bytes(), &[b'\n', kind], &self.public()].concat());
+        let hash =
+            sha2::Sha256::digest([self.name.as_bytes(), &[b'\n', kind], &self.public()].concat());
         hash[..4].try_into().unwrap()
     }
 
@@ -46,11 +50,18 @@ impl Signer {
 
     pub(crate) fn log_line(&self, text: &str) -> String {
         let signature = self.key.sign(text.as_bytes()).to_bytes();
-        format!("\u{2014} {} {}\n", self.name, STANDARD.encode([&self.key_id(1)[..], &signature].concat()))
+        format!(
+            "\u{2014} {} {}\n",
+            self.name,
+            STANDARD.encode([&self.key_id(1)[..], &signature].concat())
+        )
     }
 
     pub(crate) fn cosignature_line(&self, text: &str, unix_s: u64) -> String {
-        let signature = self.key.sign(format!("cosignature/v1\ntime {unix_s}\n{text}").as_bytes()).to_bytes();
+        let signature = self
+            .key
+            .sign(format!("cosignature/v1\ntime {unix_s}\n{text}").as_bytes())
+            .to_bytes();
         let blob = [&self.key_id(4)[..], &unix_s.to_be_bytes(), &signature].concat();
         format!("\u{2014} {} {}\n", self.name, STANDARD.encode(blob))
     }
@@ -61,7 +72,11 @@ pub(crate) fn log_key() -> Signer {
 }
 
 pub(crate) fn nodes() -> [Signer; 3] {
-    [Signer::new("node1.ledger.example", 11), Signer::new("node2.ledger.example", 12), Signer::new("node3.ledger.example", 13)]
+    [
+        Signer::new("node1.ledger.example", 11),
+        Signer::new("node2.ledger.example", 12),
+        Signer::new("node3.ledger.example", 13),
+    ]
 }
 
 pub(crate) fn alice() -> Signer {
@@ -89,7 +104,12 @@ pub(crate) fn sidecar() -> Signer {
 pub(crate) fn policy() -> String {
     let [one, two, three] = nodes();
     format!(
-        "log {}\nwitness n1 {}\nwitness n2 {}\nwitness n3 {}\ngroup nodes 2 n1 n2 n3\nquorum nodes\n",
+        "log {}\n\
+         witness n1 {}\n\
+         witness n2 {}\n\
+         witness n3 {}\n\
+         group nodes 2 n1 n2 n3\n\
+         quorum nodes\n",
         log_key().vkey(1),
         one.vkey(4),
         two.vkey(4),
@@ -147,7 +167,10 @@ impl World {
 
     /// The same log when it had only `size` entries.
     pub(crate) fn cut(&self, size: usize) -> Self {
-        Self { entries: self.entries[..size].to_vec(), ..self.clone() }
+        Self {
+            entries: self.entries[..size].to_vec(),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -158,8 +181,12 @@ impl World {
     pub(crate) fn append(&mut self, body: Body, session: Option<&str>) -> usize {
         let decision = matches!(body, Body::Event(_)).then(|| self.decide());
         let members = session.map_or(0, |session| self.members(session).len() as u64);
-        let place =
-            session.map(|id| v1::SessionPosition { tenant_id: TENANT.into(), session_id: id.into(), position: members, continues: None });
+        let place = session.map(|id| v1::SessionPosition {
+            tenant_id: TENANT.into(),
+            session_id: id.into(),
+            position: members,
+            continues: None,
+        });
         let core = v1::EntryCore {
             tenant_id: String::new(),
             index: self.size() as u64,
@@ -177,12 +204,24 @@ impl World {
             return decision;
         }
         let Some((rule_id, facts)) = self.finding.take() else {
-            return v1::Decision { verdict: v1::Verdict::Allow.into(), ..Default::default() };
+            return v1::Decision {
+                verdict: v1::Verdict::Allow.into(),
+                ..Default::default()
+            };
         };
         let facts_digest = blake3::derive_key("proofline/v1 facts", &facts).to_vec();
         self.facts.insert(self.size(), facts);
-        let finding = v1::Finding { rule_id: rule_id.to_owned(), severity: 3, ..Default::default() };
-        v1::Decision { verdict: v1::Verdict::Deny.into(), findings: vec![finding], facts_digest, ..Default::default() }
+        let finding = v1::Finding {
+            rule_id: rule_id.to_owned(),
+            severity: 3,
+            ..Default::default()
+        };
+        v1::Decision {
+            verdict: v1::Verdict::Deny.into(),
+            findings: vec![finding],
+            facts_digest,
+            ..Default::default()
+        }
     }
 
     /// Appends an entry with exactly this core.
@@ -190,11 +229,22 @@ impl World {
         let index = self.size();
         let mut session_root = Vec::new();
         if let Some(session) = session {
-            let members = self.sessions.entry((TENANT.to_owned(), session.to_owned())).or_default();
+            let members = self
+                .sessions
+                .entry((TENANT.to_owned(), session.to_owned()))
+                .or_default();
             members.push((index, (CONTENT.leaf)(&core)));
-            session_root = CONTENT.root(&members.iter().map(|(_, leaf)| *leaf).collect::<Vec<_>>()).to_vec();
+            session_root = CONTENT
+                .root(&members.iter().map(|(_, leaf)| *leaf).collect::<Vec<_>>())
+                .to_vec();
         }
-        self.entries.push(v1::Entry { core: core.into(), session_root }.encode_to_vec());
+        self.entries.push(
+            v1::Entry {
+                core: core.into(),
+                session_root,
+            }
+            .encode_to_vec(),
+        );
         index
     }
 
@@ -210,18 +260,29 @@ impl World {
     }
 
     pub(crate) fn seal(&mut self, session: &str, signers: &[&Signer]) -> usize {
-        let seal = v1::SealSession { tenant_id: TENANT.to_owned(), session_id: session.to_owned(), reason: "closed".to_owned() };
+        let seal = v1::SealSession {
+            tenant_id: TENANT.to_owned(),
+            session_id: session.to_owned(),
+            reason: "closed".to_owned(),
+        };
         let signed = self.signed_command(Action::SealSession(seal), signers);
         self.append(Body::Command(signed), Some(session))
     }
 
-    pub(crate) fn signed_command(&mut self, action: Action, signers: &[&Signer]) -> v1::SignedCommand {
+    pub(crate) fn signed_command(
+        &mut self,
+        action: Action,
+        signers: &[&Signer],
+    ) -> v1::SignedCommand {
         self.commands += 1;
         let signed = v1::SignedCommand {
             origin: ORIGIN.to_owned(),
             nonce: vec![self.commands; 16],
             expires_unix_ns: self.now_ns + 60 * SECOND_NS,
-            command: v1::Command { action: Some(action) }.encode_to_vec(),
+            command: v1::Command {
+                action: Some(action),
+            }
+            .encode_to_vec(),
             signatures: Vec::new(),
         };
         sign_command(signed, signers)
@@ -233,9 +294,18 @@ impl World {
     }
 
     /// As `batch`, but signed by another key than the one that the statement names.
-    pub(crate) fn forged_batch(&mut self, collector: &Signer, signer: &Signer, events: &[v1::Event]) -> Vec<usize> {
+    pub(crate) fn forged_batch(
+        &mut self,
+        collector: &Signer,
+        signer: &Signer,
+        events: &[v1::Event],
+    ) -> Vec<usize> {
         let exact: Vec<_> = events.iter().map(prost::Message::encode_to_vec).collect();
-        let (sequence, previous) = self.lanes.get(&(collector.name.to_owned(), 0)).cloned().unwrap_or((0, vec![0; 32]));
+        let (sequence, previous) = self
+            .lanes
+            .get(&(collector.name.to_owned(), 0))
+            .cloned()
+            .unwrap_or((0, vec![0; 32]));
         let mut statement = v1::BatchStatement {
             public_key: collector.public(),
             collector_id: collector.name.to_owned(),
@@ -250,20 +320,45 @@ impl World {
         let bytes = batch_bytes(&statement);
         statement.signature = signer.key.sign(&bytes).to_bytes().to_vec();
         let digest = blake3::derive_key("proofline/v1 batch statement", &bytes).to_vec();
-        self.lanes.insert((collector.name.to_owned(), 0), (sequence + 1, digest));
-        self.batches.push(KeptBatch { statement: statement.clone(), events: exact.clone() });
-        let sessions = events.iter().map(|event| event.session.as_ref().map(|session| session.session_id.clone()));
+        self.lanes
+            .insert((collector.name.to_owned(), 0), (sequence + 1, digest));
+        self.batches.push(KeptBatch {
+            statement: statement.clone(),
+            events: exact.clone(),
+        });
+        let sessions = events.iter().map(|event| {
+            event
+                .session
+                .as_ref()
+                .map(|session| session.session_id.clone())
+        });
         let recorded =
-            exact.into_iter().zip(sessions).enumerate().map(|(offset, (event, session))| {
-                (v1::RecordedEvent { at: Some(place(&statement, offset)), event: event.into() }, session)
-            });
-        recorded.map(|(event, session)| self.append(Body::Event(event), session.as_deref())).collect()
+            exact
+                .into_iter()
+                .zip(sessions)
+                .enumerate()
+                .map(|(offset, (event, session))| {
+                    (
+                        v1::RecordedEvent {
+                            at: Some(place(&statement, offset)),
+                            event: event.into(),
+                        },
+                        session,
+                    )
+                });
+        recorded
+            .map(|(event, session)| self.append(Body::Event(event), session.as_deref()))
+            .collect()
     }
 
     /// Log indexes of a session's entries.
     pub(crate) fn members(&self, session: &str) -> Vec<usize> {
         let members = self.sessions.get(&(TENANT.to_owned(), session.to_owned()));
-        members.into_iter().flatten().map(|(index, _)| *index).collect()
+        members
+            .into_iter()
+            .flatten()
+            .map(|(index, _)| *index)
+            .collect()
     }
 
     pub(crate) fn log_leaves(&self) -> Vec<Hash> {
@@ -271,7 +366,11 @@ impl World {
     }
 
     pub(crate) fn checkpoint_text(&self) -> String {
-        format!("{ORIGIN}\n{}\n{}\n", self.size(), STANDARD.encode(LOG.root(&self.log_leaves())))
+        format!(
+            "{ORIGIN}\n{}\n{}\n",
+            self.size(),
+            STANDARD.encode(LOG.root(&self.log_leaves()))
+        )
     }
 
     /// The checkpoint that a healthy cluster publishes: the log key and all three nodes.
@@ -280,15 +379,27 @@ impl World {
     }
 
     pub(crate) fn log_path(&self, index: usize) -> Vec<Vec<u8>> {
-        LOG.path(&self.log_leaves(), index).iter().map(|hash| hash.to_vec()).collect()
+        LOG.path(&self.log_leaves(), index)
+            .iter()
+            .map(|hash| hash.to_vec())
+            .collect()
     }
 
     pub(crate) fn tlog_proof(&self, index: usize) -> String {
-        tlog_text(&self.entries[index], index as u64, &self.log_path(index), &self.checkpoint())
+        tlog_text(
+            &self.entries[index],
+            index as u64,
+            &self.log_path(index),
+            &self.checkpoint(),
+        )
     }
 
     pub(crate) fn proven(&self, index: usize) -> v1::ProvenEntry {
-        v1::ProvenEntry { index: index as u64, entry: self.entries[index].clone(), log_path: self.log_path(index) }
+        v1::ProvenEntry {
+            index: index as u64,
+            entry: self.entries[index].clone(),
+            log_path: self.log_path(index),
+        }
     }
 
     pub(crate) fn session_proof(&self, session: &str, position: usize) -> v1::SessionProof {
@@ -299,7 +410,11 @@ impl World {
             position: position as u64,
             session_size: members.len() as u64,
             entry: self.entries[members[position].0].clone(),
-            session_path: CONTENT.path(&leaves, position).iter().map(|hash| hash.to_vec()).collect(),
+            session_path: CONTENT
+                .path(&leaves, position)
+                .iter()
+                .map(|hash| hash.to_vec())
+                .collect(),
             last: Some(self.proven(members[members.len() - 1].0)),
         }
     }
@@ -308,7 +423,10 @@ impl World {
     pub(crate) fn session_evidence(&self, session: &str) -> v1::SessionEvidence {
         let indexes = self.members(session);
         let mut statements: Vec<v1::BatchStatement> = Vec::new();
-        let members = indexes.iter().map(|&index| self.member(index, &mut statements)).collect();
+        let members = indexes
+            .iter()
+            .map(|&index| self.member(index, &mut statements))
+            .collect();
         v1::SessionEvidence {
             format: "proofline/session-evidence/v1".to_owned(),
             origin: ORIGIN.to_owned(),
@@ -325,32 +443,66 @@ impl World {
 
     fn member(&self, index: usize, statements: &mut Vec<v1::BatchStatement>) -> v1::SessionMember {
         let entry = self.entries[index].clone();
-        let Some(at) = batch_position(&entry) else { return v1::SessionMember { entry, ..Default::default() } };
-        let is_its = |of: &v1::BatchStatement| of.collector_id == at.collector_id && of.sequence == at.sequence;
-        let batch = self.batches.iter().find(|batch| is_its(&batch.statement)).unwrap();
+        let Some(at) = batch_position(&entry) else {
+            return v1::SessionMember {
+                entry,
+                ..Default::default()
+            };
+        };
+        let is_its = |of: &v1::BatchStatement| {
+            of.collector_id == at.collector_id && of.sequence == at.sequence
+        };
+        let batch = self
+            .batches
+            .iter()
+            .find(|batch| is_its(&batch.statement))
+            .unwrap();
         let known = statements.iter().position(is_its);
         let statement = known.unwrap_or_else(|| {
             statements.push(batch.statement.clone());
             statements.len() - 1
         });
         let path = CONTENT.path(&CONTENT.leaves(&batch.events), at.offset as usize);
-        v1::SessionMember { entry, statement: statement as u32, batch_path: path.iter().map(|hash| hash.to_vec()).collect() }
+        v1::SessionMember {
+            entry,
+            statement: statement as u32,
+            batch_path: path.iter().map(|hash| hash.to_vec()).collect(),
+        }
     }
 
     /// Genesis and commands outside sessions, under one set proof.
     pub(crate) fn registration_set(&self) -> v1::Registrations {
         let proven = self.registrations();
         let listed: Vec<_> = proven.iter().map(|one| one.index as usize).collect();
-        let entries = proven.into_iter().map(|one| v1::IndexedEntry { index: one.index, entry: one.entry.into() }).collect();
-        v1::Registrations { entries, log_path: LOG.set_path(&self.log_leaves(), &listed).iter().map(|hash| hash.to_vec()).collect() }
+        let entries = proven
+            .into_iter()
+            .map(|one| v1::IndexedEntry {
+                index: one.index,
+                entry: one.entry.into(),
+            })
+            .collect();
+        v1::Registrations {
+            entries,
+            log_path: LOG
+                .set_path(&self.log_leaves(), &listed)
+                .iter()
+                .map(|hash| hash.to_vec())
+                .collect(),
+        }
     }
 
     fn registrations(&self) -> Vec<v1::ProvenEntry> {
         let is_registration = |&index: &usize| match core(&self.entries[index]) {
-            Some(core) => core.session.is_none() && matches!(core.body, Some(Body::Genesis(_) | Body::Command(_))),
+            Some(core) => {
+                core.session.is_none()
+                    && matches!(core.body, Some(Body::Genesis(_) | Body::Command(_)))
+            }
             None => false,
         };
-        (0..self.size()).filter(is_registration).map(|index| self.proven(index)).collect()
+        (0..self.size())
+            .filter(is_registration)
+            .map(|index| self.proven(index))
+            .collect()
     }
 }
 
@@ -384,13 +536,20 @@ pub(crate) fn genesis() -> v1::Genesis {
         roles: roles.iter().map(|role| i32::from(*role)).collect(),
         ..Default::default()
     };
-    let node =
-        |(number, who): (usize, &Signer)| v1::NodeKey { node_id: number as u64 + 1, name: who.name.to_owned(), public_key: who.public() };
+    let node = |(number, who): (usize, &Signer)| v1::NodeKey {
+        node_id: number as u64 + 1,
+        name: who.name.to_owned(),
+        public_key: who.public(),
+    };
     v1::Genesis {
         origin: ORIGIN.to_owned(),
         apply_version: 1,
         log_public_key: log_key().public(),
-        operators: vec![operator(&alice(), &[Registrar]), operator(&bob(), &[Registrar, Responder]), operator(&carol(), &[Responder])],
+        operators: vec![
+            operator(&alice(), &[Registrar]),
+            operator(&bob(), &[Registrar, Responder]),
+            operator(&carol(), &[Responder]),
+        ],
         nodes: nodes().iter().enumerate().map(node).collect(),
         ..Default::default()
     }
@@ -421,7 +580,10 @@ pub(crate) fn command_bytes(command: &v1::SignedCommand) -> Vec<u8> {
     .concat()
 }
 
-pub(crate) fn sign_command(mut command: v1::SignedCommand, signers: &[&Signer]) -> v1::SignedCommand {
+pub(crate) fn sign_command(
+    mut command: v1::SignedCommand,
+    signers: &[&Signer],
+) -> v1::SignedCommand {
     let bytes = command_bytes(&command);
     command.signatures = signers
         .iter()
@@ -467,7 +629,10 @@ pub(crate) fn event_by(agent: &str, session: &str, number: u8) -> v1::Event {
         tenant_id: TENANT.to_owned(),
         observed_unix_ns: START_NS + u64::from(number),
         vantage: v1::Vantage::GatewayObserved.into(),
-        session: Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: session.to_owned(),
+            ..Default::default()
+        }),
         attribution: Some(v1::Attribution {
             initiator: Some(v1::Principal {
                 kind: v1::PrincipalKind::Human.into(),
@@ -475,7 +640,10 @@ pub(crate) fn event_by(agent: &str, session: &str, number: u8) -> v1::Event {
                 subject: "u-7".to_owned(),
                 ..Default::default()
             }),
-            agent: Some(v1::Agent { agent_id: agent.to_owned(), ..Default::default() }),
+            agent: Some(v1::Agent {
+                agent_id: agent.to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         }),
         body: Some(v1::event::Body::ActionIntent(v1::ActionIntent {
@@ -488,19 +656,36 @@ pub(crate) fn event_by(agent: &str, session: &str, number: u8) -> v1::Event {
 }
 
 pub(crate) fn sign_checkpoint(text: &str, cosigners: &[Signer]) -> String {
-    let lines: String = cosigners.iter().zip(1_700_000_100..).map(|(node, unix_s)| node.cosignature_line(text, unix_s)).collect();
+    let lines: String = cosigners
+        .iter()
+        .zip(1_700_000_100..)
+        .map(|(node, unix_s)| node.cosignature_line(text, unix_s))
+        .collect();
     format!("{text}\n{}{lines}", log_key().log_line(text))
 }
 
 pub(crate) fn tlog_text(entry: &[u8], index: u64, path: &[Vec<u8>], checkpoint: &str) -> String {
-    let path: String = path.iter().map(|hash| format!("{}\n", STANDARD.encode(hash))).collect();
-    format!("c2sp.org/tlog-proof@v1\nextra {}\nindex {index}\n{path}\n{checkpoint}", STANDARD.encode(entry))
+    let path: String = path
+        .iter()
+        .map(|hash| format!("{}\n", STANDARD.encode(hash)))
+        .collect();
+    format!(
+        "c2sp.org/tlog-proof@v1\nextra {}\nindex {index}\n{path}\n{checkpoint}",
+        STANDARD.encode(entry)
+    )
 }
 
 /// The usual story: two collectors, two sessions, one of them sealed by bob.
 pub(crate) fn usual() -> World {
     let mut world = World::new();
-    world.batch(&gateway(), &[event("s-open", 1), event("s-sealed", 2), event("s-sealed", 3)]);
+    world.batch(
+        &gateway(),
+        &[
+            event("s-open", 1),
+            event("s-sealed", 2),
+            event("s-sealed", 3),
+        ],
+    );
     world.command(register(&sidecar(), &["planner", "coder"]), &[&bob()]);
     world.batch(&sidecar(), &[event("s-sealed", 4)]);
     world.batch(&gateway(), &[event("s-sealed", 5), event("s-open", 6)]);

@@ -17,7 +17,8 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 const SIZE: &str = "text/x.tlog.size";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// Serves `add-checkpoint` and the newest checkpoints until the future is dropped. Plain HTTP: use it on loopback, or behind a TLS proxy.
+/// Serves `add-checkpoint` and the newest checkpoints until the future is dropped. Plain HTTP: use
+/// it on loopback, or behind a TLS proxy.
 ///
 /// # Errors
 /// When the listener fails.
@@ -33,10 +34,18 @@ pub async fn serve(witness: Arc<Witness>, listener: TcpListener) -> std::io::Res
 async fn add(State(witness): State<Arc<Witness>>, request: Bytes) -> Response {
     match witness.add_checkpoint(&request).await {
         Ok(line) => ([(header::CONTENT_TYPE, TEXT)], line).into_response(),
-        Err(CosignError::Conflict { newest }) => {
-            (StatusCode::CONFLICT, [(header::CONTENT_TYPE, SIZE)], format!("{newest}\n")).into_response()
-        }
-        Err(refused) => (status(&refused), [(header::CONTENT_TYPE, TEXT)], format!("{refused}\n")).into_response(),
+        Err(CosignError::Conflict { newest }) => (
+            StatusCode::CONFLICT,
+            [(header::CONTENT_TYPE, SIZE)],
+            format!("{newest}\n"),
+        )
+            .into_response(),
+        Err(refused) => (
+            status(&refused),
+            [(header::CONTENT_TYPE, TEXT)],
+            format!("{refused}\n"),
+        )
+            .into_response(),
     }
 }
 
@@ -54,7 +63,11 @@ const fn status(refused: &CosignError) -> StatusCode {
 async fn newest(State(witness): State<Arc<Witness>>, Path(origin): Path<String>) -> Response {
     match witness.newest(&origin) {
         Ok(Some(note)) => ([(header::CONTENT_TYPE, TEXT)], note).into_response(),
-        Ok(None) => (StatusCode::NOT_FOUND, "nothing was cosigned for a log with this origin\n").into_response(),
+        Ok(None) => (
+            StatusCode::NOT_FOUND,
+            "nothing was cosigned for a log with this origin\n",
+        )
+            .into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }
 }

@@ -1,8 +1,8 @@
-//! A witness: cosigns the checkpoints of logs that it knows, each only when it extends what it cosigned before. Speaks C2SP
-//! tlog-witness.
+//! A witness: cosigns the checkpoints of logs that it knows, each only when it extends what it
+//! cosigned before. Speaks C2SP tlog-witness.
 //!
-//! The last cosigned checkpoint of a log is on disk before the cosignature is returned, so that no crash makes the witness cosign two
-//! histories.
+//! The last cosigned checkpoint of a log is on disk before the cosignature is returned, so that no
+//! crash makes the witness cosign two histories.
 
 mod http;
 mod store;
@@ -13,8 +13,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_proto::{clock, logs};
 use proofline_verifier::{
-    Checkpoint, KeyName, LogHash, NoteSignature, Policy, PolicyDraft, SignatureType, SignedNote, TreeHash as _, TreeHead, TreeSize,
-    TrustError, VerifierKey, cosignature_signed_bytes, verify_consistency,
+    Checkpoint, KeyName, LogHash, NoteSignature, Policy, PolicyDraft, SignatureType, SignedNote,
+    TreeHash as _, TreeHead, TreeSize, TrustError, VerifierKey, cosignature_signed_bytes,
+    verify_consistency,
 };
 use thiserror::Error;
 
@@ -49,7 +50,8 @@ pub enum WitnessError {
     },
 }
 
-/// Why a checkpoint is not cosigned. The variants correspond to the status codes of C2SP tlog-witness.
+/// Why a checkpoint is not cosigned. The variants correspond to the status codes of C2SP
+/// tlog-witness.
 #[derive(Debug, Error)]
 pub enum CosignError {
     /// 400: the request cannot be read, or its old size is beyond the checkpoint's.
@@ -64,7 +66,8 @@ pub enum CosignError {
     /// 404: not a log of this witness.
     #[error("this witness knows no log {0}")]
     UnknownLog(KeyName),
-    /// 409: the request's old size is not that of the last cosigned checkpoint. The response gives that size.
+    /// 409: the request's old size is not that of the last cosigned checkpoint. The response gives
+    /// that size.
     #[error("the newest checkpoint that was cosigned has size {newest}")]
     Conflict {
         /// Size of the last cosigned checkpoint.
@@ -99,21 +102,42 @@ impl Witness {
     ///
     /// # Errors
     /// [`WitnessError`].
-    pub fn open(policy: &[u8], name: &str, key: SigningKey, directory: &Path) -> Result<Self, WitnessError> {
+    pub fn open(
+        policy: &[u8],
+        name: &str,
+        key: SigningKey,
+        directory: &Path,
+    ) -> Result<Self, WitnessError> {
         let mut logs = PolicyDraft::default();
         let policy = Policy::parse(policy)?;
         for log in policy.logs() {
             logs.add_log(log.key.clone(), None)?;
         }
         logs.set_quorum("none")?;
-        let ended = policy.logs().iter().flat_map(|log| policy.ended_logs(log.key.name().as_str()));
+        let ended = policy
+            .logs()
+            .iter()
+            .flat_map(|log| policy.ended_logs(log.key.name().as_str()));
         let logs = ended.cloned().fold(logs.finish()?, Policy::with_ended);
         if logs.logs().is_empty() {
             return Err(WitnessError::NoLogs);
         }
-        let name = VerifierKey::new(KeyName::parse(name)?, SignatureType::CosignatureV1, key.verifying_key().as_bytes())?;
-        let memory = CheckpointStore::open(directory).map_err(|source| WitnessError::Directory { path: directory.to_owned(), source })?;
-        Ok(Self { logs, key, name, store: memory })
+        let name = VerifierKey::new(
+            KeyName::parse(name)?,
+            SignatureType::CosignatureV1,
+            key.verifying_key().as_bytes(),
+        )?;
+        let memory =
+            CheckpointStore::open(directory).map_err(|source| WitnessError::Directory {
+                path: directory.to_owned(),
+                source,
+            })?;
+        Ok(Self {
+            logs,
+            key,
+            name,
+            store: memory,
+        })
     }
 
     /// Returns the key that identifies this witness in a trust policy.
@@ -122,26 +146,38 @@ impl Witness {
         &self.name
     }
 
-    /// Handles `add-checkpoint`: returns a signature line if the checkpoint extends the last cosigned one.
+    /// Handles `add-checkpoint`: returns a signature line if the checkpoint extends the last
+    /// cosigned one.
     ///
     /// # Errors
     /// [`CosignError`]; nothing was signed or stored then.
     pub async fn add_checkpoint(&self, request: &[u8]) -> Result<String, CosignError> {
         let parsed = AddCheckpointRequest::parse(request)?;
-        let signed = SignedNote::parse(parsed.note).map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))?;
+        let signed = SignedNote::parse(parsed.note)
+            .map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))?;
         let checkpoint = self.check_log(&signed)?;
         if parsed.old > checkpoint.head().size.0 {
-            return Err(CosignError::Malformed("the old size is beyond the checkpoint's"));
+            return Err(CosignError::Malformed(
+                "the old size is beyond the checkpoint's",
+            ));
         }
         // The lock makes the comparison and the replacement atomic.
         let mut store = self.store.lock().await;
         let newest = store.newest(&checkpoint.origin)?;
-        let older = newest.map_or(TreeHead { size: TreeSize(0), root: LogHash::empty() }, |it| it.head());
+        let older = newest.map_or(
+            TreeHead {
+                size: TreeSize(0),
+                root: LogHash::empty(),
+            },
+            |it| it.head(),
+        );
         if checkpoint.head().size > older.size {
             self.check_not_ended(&checkpoint, &store)?;
         }
         if parsed.old != older.size.0 {
-            return Err(CosignError::Conflict { newest: older.size.0 });
+            return Err(CosignError::Conflict {
+                newest: older.size.0,
+            });
         }
         verify_consistency(older, checkpoint.head(), &parsed.proof)?;
         if checkpoint.head().size.0 == 0 && checkpoint.root != LogHash::empty() {
@@ -150,18 +186,34 @@ impl Witness {
         }
         let text = signed.text().to_owned();
         let unix_s = clock::since_epoch().as_secs().max(1);
-        let signature = self.key.sign(&cosignature_signed_bytes(unix_s, &text)).to_bytes();
+        let signature = self
+            .key
+            .sign(&cosignature_signed_bytes(unix_s, &text))
+            .to_bytes();
         let line = NoteSignature::of_cosigner(&self.name, unix_s, &signature);
-        let of_log = signed.signatures().iter().filter(|it| it.name == checkpoint.origin).cloned();
+        let of_log = signed
+            .signatures()
+            .iter()
+            .filter(|it| it.name == checkpoint.origin)
+            .cloned();
         let note = SignedNote::new(text.clone(), of_log.chain([line.clone()]).collect());
-        let note = note.map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))?;
+        let note =
+            note.map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))?;
         store.save(&checkpoint.origin, &note.encode())?;
         SignedNote::new(text, vec![line])
-            .map(|alone| alone.encode().rsplit("\n\n").next().unwrap_or_default().to_owned())
+            .map(|alone| {
+                alone
+                    .encode()
+                    .rsplit("\n\n")
+                    .next()
+                    .unwrap_or_default()
+                    .to_owned()
+            })
             .map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))
     }
 
-    /// Returns the newest note that was cosigned for the log whose origin has this SHA-256, in hexadecimal digits.
+    /// Returns the newest note that was cosigned for the log whose origin has this SHA-256, in
+    /// hexadecimal digits.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -169,12 +221,22 @@ impl Witness {
         self.store.named(origin_sha256)
     }
 
-    /// A log has ended once a later log of its ledger has entries. An empty checkpoint only probes whether its key is known.
-    fn check_not_ended(&self, checkpoint: &Checkpoint, store: &StoreGuard<'_>) -> Result<(), CosignError> {
+    /// A log has ended once a later log of its ledger has entries. An empty checkpoint only probes
+    /// whether its key is known.
+    fn check_not_ended(
+        &self,
+        checkpoint: &Checkpoint,
+        store: &StoreGuard<'_>,
+    ) -> Result<(), CosignError> {
         let (ledger, number) = logs::split(checkpoint.origin.as_str());
         for other in self.logs.logs().iter().map(|log| log.key.name()) {
             let (its_ledger, its_number) = logs::split(other.as_str());
-            if its_ledger == ledger && its_number > number && store.newest(other)?.is_some_and(|newest| newest.head().size.0 > 0) {
+            if its_ledger == ledger
+                && its_number > number
+                && store
+                    .newest(other)?
+                    .is_some_and(|newest| newest.head().size.0 > 0)
+            {
                 return Err(CosignError::Ended(checkpoint.origin.clone()));
             }
         }
@@ -183,9 +245,17 @@ impl Witness {
 
     fn check_log(&self, note: &SignedNote) -> Result<Checkpoint, CosignError> {
         match self.logs.verify_extended(note) {
-            Ok(it) => Ok(Checkpoint { origin: it.origin, size: it.size, root: it.root }),
-            Err(TrustError::UnknownOrigin { origin } | TrustError::UnknownSuccessor { origin }) => Err(CosignError::UnknownLog(origin)),
-            Err(TrustError::Checkpoint(_)) => Err(CosignError::Malformed("the checkpoint cannot be read")),
+            Ok(it) => Ok(Checkpoint {
+                origin: it.origin,
+                size: it.size,
+                root: it.root,
+            }),
+            Err(TrustError::UnknownOrigin { origin } | TrustError::UnknownSuccessor { origin }) => {
+                Err(CosignError::UnknownLog(origin))
+            }
+            Err(TrustError::Checkpoint(_)) => {
+                Err(CosignError::Malformed("the checkpoint cannot be read"))
+            }
             Err(other) => Err(CosignError::NotSigned(other)),
         }
     }
@@ -194,17 +264,41 @@ impl Witness {
 impl<'a> AddCheckpointRequest<'a> {
     fn parse(request: &'a [u8]) -> Result<Self, CosignError> {
         let malformed = CosignError::Malformed;
-        let end = request.windows(2).position(|window| window == b"\n\n").ok_or(malformed("no empty line ends the proof"))?;
+        let end = request
+            .windows(2)
+            .position(|window| window == b"\n\n")
+            .ok_or(malformed("no empty line ends the proof"))?;
         let (head, note) = request.split_at(end);
         let head = std::str::from_utf8(head).map_err(|_| malformed("the request is not text"))?;
         let mut lines = head.split('\n');
-        let old = lines.next().and_then(|line| line.strip_prefix("old ")).ok_or(malformed("the request does not begin with \"old\""))?;
-        let size = old.parse::<u64>().ok().filter(|size| size.to_string() == old).ok_or(malformed("the old size is not a number"))?;
-        let hash = |line: &str| STANDARD.decode(line).ok()?.try_into().ok().map(LogHash::from_bytes);
-        let proof = lines.map(hash).collect::<Option<Vec<_>>>().ok_or(malformed("a line of the proof is not a hash"))?;
+        let old = lines
+            .next()
+            .and_then(|line| line.strip_prefix("old "))
+            .ok_or(malformed("the request does not begin with \"old\""))?;
+        let size = old
+            .parse::<u64>()
+            .ok()
+            .filter(|size| size.to_string() == old)
+            .ok_or(malformed("the old size is not a number"))?;
+        let hash = |line: &str| {
+            STANDARD
+                .decode(line)
+                .ok()?
+                .try_into()
+                .ok()
+                .map(LogHash::from_bytes)
+        };
+        let proof = lines
+            .map(hash)
+            .collect::<Option<Vec<_>>>()
+            .ok_or(malformed("a line of the proof is not a hash"))?;
         if proof.len() > PROOF_HASHES_MAX {
             return Err(malformed("the proof has more than 63 hashes"));
         }
-        Ok(Self { old: size, proof, note: note.get(2..).unwrap_or_default() })
+        Ok(Self {
+            old: size,
+            proof,
+            note: note.get(2..).unwrap_or_default(),
+        })
     }
 }

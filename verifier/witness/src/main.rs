@@ -51,11 +51,18 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: Arguments) -> Result<()> {
-    ensure!(arguments.listen.ip().is_loopback(), "{} is not a loopback address: the witness has no TLS", arguments.listen);
-    let policy = fs::read(&arguments.policy).with_context(|| arguments.policy.display().to_string())?;
+    ensure!(
+        arguments.listen.ip().is_loopback(),
+        "{} is not a loopback address: the witness has no TLS",
+        arguments.listen
+    );
+    let policy =
+        fs::read(&arguments.policy).with_context(|| arguments.policy.display().to_string())?;
     let key = read_key(&arguments.key)?;
     let witness = Witness::open(&policy, &arguments.name, key, &arguments.data)?;
-    let listener = TcpListener::bind(arguments.listen).await.with_context(|| arguments.listen.to_string())?;
+    let listener = TcpListener::bind(arguments.listen)
+        .await
+        .with_context(|| arguments.listen.to_string())?;
     println!("{}", witness.verifier_key());
     eprintln!("listening on http://{}/", listener.local_addr()?);
     tokio::select! {

@@ -26,27 +26,45 @@ pub(super) struct StoreGuard<'a> {
 impl CheckpointStore {
     pub(super) fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
-        Ok(Self { directory: directory.to_owned(), turn: Mutex::default() })
+        Ok(Self {
+            directory: directory.to_owned(),
+            turn: Mutex::default(),
+        })
     }
 
     pub(super) async fn lock(&self) -> StoreGuard<'_> {
-        StoreGuard { _turn: self.turn.lock().await, directory: &self.directory }
+        StoreGuard {
+            _turn: self.turn.lock().await,
+            directory: &self.directory,
+        }
     }
 
     pub(super) fn named(&self, origin_sha256: &str) -> io::Result<Option<String>> {
-        let is_name = origin_sha256.len() == 64 && origin_sha256.bytes().all(|it| it.is_ascii_hexdigit());
-        if is_name { read(&self.directory.join(origin_sha256)) } else { Ok(None) }
+        let is_name =
+            origin_sha256.len() == 64 && origin_sha256.bytes().all(|it| it.is_ascii_hexdigit());
+        if is_name {
+            read(&self.directory.join(origin_sha256))
+        } else {
+            Ok(None)
+        }
     }
 }
 
 impl StoreGuard<'_> {
     pub(super) fn newest(&self, origin: &KeyName) -> io::Result<Option<Checkpoint>> {
-        let Some(note) = read(&self.path(origin))? else { return Ok(None) };
-        let parsed = SignedNote::parse(note.as_bytes()).ok().and_then(|note| Checkpoint::parse_extended(note.text()).ok());
+        let Some(note) = read(&self.path(origin))? else {
+            return Ok(None);
+        };
+        let parsed = SignedNote::parse(note.as_bytes())
+            .ok()
+            .and_then(|note| Checkpoint::parse_extended(note.text()).ok());
         // An unreadable note must not be treated as a missing one.
-        parsed
-            .map(Some)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("{} is not a valid checkpoint", self.path(origin).display())))
+        parsed.map(Some).ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("{} is not a valid checkpoint", self.path(origin).display()),
+            )
+        })
     }
 
     pub(super) fn save(&mut self, origin: &KeyName, note: &str) -> io::Result<()> {
@@ -66,7 +84,10 @@ impl StoreGuard<'_> {
 
 /// Returns the SHA-256 of an origin in hexadecimal digits.
 fn name(origin: &KeyName) -> String {
-    Sha256::digest(origin.as_str()).iter().map(|byte| format!("{byte:02x}")).collect()
+    Sha256::digest(origin.as_str())
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 fn read(path: &Path) -> io::Result<Option<String>> {

@@ -6,7 +6,9 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{read_text, read_text_from};
 use proofline_proto::v1;
-use proofline_tools::{Call, CallClassifier, CallIntent, Pseudonyms, ToolMap, UnreadableValue, Workspace};
+use proofline_tools::{
+    Call, CallClassifier, CallIntent, Pseudonyms, ToolMap, UnreadableValue, Workspace,
+};
 use serde_json::Value;
 
 use super::tool_map::ToolMapArguments;
@@ -21,10 +23,12 @@ pub(crate) struct CallArguments {
     pub(crate) server: String,
     #[command(flatten)]
     pub(crate) map: ToolMapArguments,
-    /// Arguments of the call: JSON, @FILE, or - for standard input. A call without them cannot be approved
+    /// Arguments of the call: JSON, @FILE, or - for standard input. A call without them cannot be
+    /// approved
     #[arg(long, value_name = "JSON")]
     pub(crate) arguments: Option<String>,
-    /// Directory against which paths are resolved; it counts as the project [default: the current one]
+    /// Directory against which paths are resolved; it counts as the project [default: the current
+    /// one]
     #[arg(long, value_name = "DIR")]
     pub(crate) cwd: Option<PathBuf>,
 }
@@ -41,14 +45,29 @@ pub(crate) struct ClassifiedCall {
 impl CallArguments {
     /// `issuer` is the identity provider of the users that the arguments name.
     pub(crate) fn classify(&self, map: &ToolMap, issuer: &str) -> Result<ClassifiedCall> {
-        let given = self.arguments.as_deref().map(json_of).transpose()?.unwrap_or_default();
-        let call = Call { server: &self.server, tool: &self.tool, arguments: &given };
+        let given = self
+            .arguments
+            .as_deref()
+            .map(json_of)
+            .transpose()?
+            .unwrap_or_default();
+        let call = Call {
+            server: &self.server,
+            tool: &self.tool,
+            arguments: &given,
+        };
         let cwd = std::path::absolute(self.cwd.as_deref().unwrap_or(".".as_ref()));
         let cwd = cwd.context("cannot find the working directory: give --cwd")?;
         let workspace = Workspace::new(&cwd.to_string_lossy(), &cwd.to_string_lossy());
-        let mut classifier = CallClassifier::new(map, issuer, &Pseudonyms::AsGiven).in_workspace(workspace);
+        let mut classifier =
+            CallClassifier::new(map, issuer, &Pseudonyms::AsGiven).in_workspace(workspace);
         let (CallIntent { intent, arguments }, unreadable) = classifier.intend_checked(&call);
-        Ok(ClassifiedCall { intent, arguments, unreadable, is_mapped: classifier.knows(&call) })
+        Ok(ClassifiedCall {
+            intent,
+            arguments,
+            unreadable,
+            is_mapped: classifier.knows(&call),
+        })
     }
 }
 

@@ -16,7 +16,8 @@ pub(crate) struct CollectorArguments {
     /// The collector's key file [default: the profile's]
     #[arg(long, env = "PROOFLINE_COLLECTOR_KEY", value_name = "FILE", help_heading = COLLECTOR)]
     pub(crate) key: Option<PathBuf>,
-    /// Directory of the journals, one for each collector and lane [default: `journals` next to the profile]
+    /// Directory of the journals, one for each collector and lane [default: `journals` next to the
+    /// profile]
     #[arg(long, env = "PROOFLINE_JOURNALS", value_name = "DIR", help_heading = COLLECTOR)]
     pub(crate) journals: Option<PathBuf>,
 }

@@ -64,7 +64,8 @@ pub(crate) struct ScopeArguments {
     /// Start at this entry index, or at this time of commit (RFC 3339, a date, yesterday, 24h)
     #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
     pub(crate) from: Option<WindowBound>,
-    /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+    /// Stop before this entry index or time [default: the end of the log now; waits until that is
+    /// provable]
     #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
     pub(crate) to: Option<WindowBound>,
     /// Purpose of the query: recorded in the log with your identity
@@ -72,13 +73,15 @@ pub(crate) struct ScopeArguments {
     pub(crate) purpose: String,
 }
 
-/// Filters on the entries that are shown. The proof covers the whole result, including hidden entries.
+/// Filters on the entries that are shown. The proof covers the whole result, including hidden
+/// entries.
 #[derive(Debug, Args)]
 pub(crate) struct FilterArguments {
     /// Show only entries with this verdict
     #[arg(long, value_enum, help_heading = FILTERS)]
     pub(crate) verdict: Option<VerdictName>,
-    /// Show only what happened at this time (RFC 3339, a date, yesterday, 24h) or later, by the collector's clock
+    /// Show only what happened at this time (RFC 3339, a date, yesterday, 24h) or later, by the
+    /// collector's clock
     #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
     pub(crate) happened_from: Option<u64>,
     /// Show only what happened before this time, by the collector's clock
@@ -100,7 +103,8 @@ pub(crate) struct WindowArguments {
     /// Start at this entry index, or at this time of commit (RFC 3339, a date, yesterday, 24h)
     #[arg(long, value_name = "INDEX|TIME")]
     pub(crate) from: Option<WindowBound>,
-    /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+    /// Stop before this entry index or time [default: the end of the log now; waits until that is
+    /// provable]
     #[arg(long, value_name = "INDEX|TIME")]
     pub(crate) to: Option<WindowBound>,
     /// Purpose of the query: recorded in the log with your identity
@@ -167,7 +171,8 @@ impl VerdictName {
 
 /// Parses a time into nanoseconds since the Unix epoch.
 pub(crate) fn unix_ns(text: &str) -> Result<u64, &'static str> {
-    views::clock::parse_time(text).ok_or("expected a time, such as 2026-07-01T00:00:00Z, 2026-07-01, yesterday or 24h")
+    views::clock::parse_time(text)
+        .ok_or("expected a time, such as 2026-07-01T00:00:00Z, 2026-07-01, yesterday or 24h")
 }
 
 impl From<WindowArguments> for Window {

@@ -15,7 +15,8 @@ pub(crate) struct SigningArguments {
     #[arg(long = "signer", value_name = "OPERATOR=KEYFILE", value_parser = signer, help_heading = SIGNING)]
     pub(crate) signers: Vec<SignerFile>,
 
-    /// Write the signed command to this file instead of submitting it, so that a second person can sign it
+    /// Write the signed command to this file instead of submitting it, so that a second person can
+    /// sign it
     #[arg(long, value_name = "FILE", help_heading = SIGNING)]
     pub(crate) sign_to: Option<PathBuf>,
 
@@ -39,9 +40,10 @@ pub(crate) struct SignerFile {
 
 pub(crate) fn signer(text: &str) -> Result<SignerFile, String> {
     match text.split_once('=') {
-        Some((operator, file)) if !operator.is_empty() && !file.is_empty() => {
-            Ok(SignerFile { operator_id: operator.to_owned(), file: file.into() })
-        }
+        Some((operator, file)) if !operator.is_empty() && !file.is_empty() => Ok(SignerFile {
+            operator_id: operator.to_owned(),
+            file: file.into(),
+        }),
         Some(_) | None => Err("expected OPERATOR=KEYFILE, such as alice=alice.key.pem".to_owned()),
     }
 }
@@ -61,7 +63,9 @@ pub(crate) struct PublicKeyArguments {
 
 fn public_key(text: &str) -> Result<[u8; 32], String> {
     let bytes = hex::decode(text).map_err(|error| error.to_string())?;
-    bytes.try_into().map_err(|_| "an Ed25519 public key has 32 bytes: 64 hex digits".to_owned())
+    bytes
+        .try_into()
+        .map_err(|_| "an Ed25519 public key has 32 bytes: 64 hex digits".to_owned())
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -76,7 +80,8 @@ impl VantageName {
     /// Parses a name from a profile or a join request.
     pub(crate) fn parse(name: &str) -> anyhow::Result<Self> {
         let expected = "self-reported, gateway-observed, target-observed or idp-observed";
-        Self::from_str(name, true).map_err(|_| anyhow::anyhow!("{name:?} is not a vantage: expected {expected}"))
+        Self::from_str(name, true)
+            .map_err(|_| anyhow::anyhow!("{name:?} is not a vantage: expected {expected}"))
     }
 }
 

@@ -11,7 +11,8 @@ use proofline_views::Connection;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct ToolMapArguments {
-    /// Tool map, which says what each tool does: a file, log:NAME, or one of claude-code, codex, gemini-cli, mcp-servers. Repeatable: the last wins
+    /// Tool map, which says what each tool does: a file, log:NAME, or one of claude-code, codex,
+    /// gemini-cli, mcp-servers. Repeatable: the last wins
     #[arg(long, value_name = "MAP")]
     pub(crate) tools: Vec<PathBuf>,
 }
@@ -33,21 +34,44 @@ impl LoadedMaps {
 impl ToolMapArguments {
     /// Reads the maps as this release ships them.
     pub(crate) fn load(&self) -> Result<LoadedMaps> {
-        Ok(LoadedMaps { selection: select(&self.choices()?, None, 0)?, apply_version: 0 })
+        Ok(LoadedMaps {
+            selection: select(&self.choices()?, None, 0)?,
+            apply_version: 0,
+        })
     }
 
-    /// Reads the maps. A map of the log replaces the shipped one of its name. `collector_id` is empty for a reader.
-    pub(crate) async fn load_from_log(&self, connection: &Connection, client: &Client, collector_id: &str) -> Result<LoadedMaps> {
+    /// Reads the maps. A map of the log replaces the shipped one of its name. `collector_id` is
+    /// empty for a reader.
+    pub(crate) async fn load_from_log(
+        &self,
+        connection: &Connection,
+        client: &Client,
+        collector_id: &str,
+    ) -> Result<LoadedMaps> {
         let choices = self.choices()?;
-        let Some(rules) = client.active_rules(collector_id, 0).await? else { return self.load() };
-        let (apply_version, index) = (rules.apply_version, rules.rule_set.as_ref().map_or(0, |set| set.activated_index));
+        let Some(rules) = client.active_rules(collector_id, 0).await? else {
+            return self.load();
+        };
+        let (apply_version, index) = (
+            rules.apply_version,
+            rules.rule_set.as_ref().map_or(0, |set| set.activated_index),
+        );
         let is_needed = rules.bundle.is_some() && !choices.is_empty();
-        let bundle = if is_needed { client.proven_bundle(&connection.policy()?, rules).await? } else { None };
-        Ok(LoadedMaps { selection: select(&choices, bundle.as_ref(), index)?, apply_version })
+        let bundle = if is_needed {
+            client.proven_bundle(&connection.policy()?, rules).await?
+        } else {
+            None
+        };
+        Ok(LoadedMaps {
+            selection: select(&choices, bundle.as_ref(), index)?,
+            apply_version,
+        })
     }
 
     pub(crate) fn needs_log(&self) -> bool {
-        self.tools.iter().any(|given| given.to_string_lossy().starts_with(LOG_PREFIX))
+        self.tools
+            .iter()
+            .any(|given| given.to_string_lossy().starts_with(LOG_PREFIX))
     }
 
     fn choices(&self) -> Result<Vec<MapChoice>> {
@@ -55,10 +79,17 @@ impl ToolMapArguments {
     }
 }
 
-fn select(choices: &[MapChoice], bundle: Option<&v1::RuleBundle>, index: u64) -> Result<MapSelection> {
+fn select(
+    choices: &[MapChoice],
+    bundle: Option<&v1::RuleBundle>,
+    index: u64,
+) -> Result<MapSelection> {
     let selection = MapSelection::new(choices, bundle, index)?;
     if let Some(name) = &selection.missing {
-        bail!("the log has no tool map {name:?}: registrars add it with `proofline rules activate --tools`");
+        bail!(
+            "the log has no tool map {name:?}: registrars add it with `proofline rules activate \
+             --tools`"
+        );
     }
     Ok(selection)
 }
@@ -69,11 +100,18 @@ fn read(given: &Path) -> Result<MapChoice> {
     }
     if !given.exists() && given.extension().is_none() {
         let names: Vec<_> = ToolMap::shipped_names().collect();
-        bail!("{} is neither a file nor a shipped map: {}", given.display(), names.join(", "));
+        bail!(
+            "{} is neither a file nor a shipped map: {}",
+            given.display(),
+            names.join(", ")
+        );
     }
     let text = proofline_client::read_text(given).with_context(|| given.display().to_string())?;
-    let map = MapChoice::of_file(given, &text).with_context(|| format!("{} is not a tool map", given.display()))?;
-    map.warnings().iter().for_each(|warning| errln!("warning: {}: {warning}", given.display()));
+    let map = MapChoice::of_file(given, &text)
+        .with_context(|| format!("{} is not a tool map", given.display()))?;
+    map.warnings()
+        .iter()
+        .for_each(|warning| errln!("warning: {}: {warning}", given.display()));
     Ok(map)
 }
 
@@ -83,13 +121,33 @@ mod tests {
 
     #[test]
     fn a_map_is_a_shipped_one_or_a_file_and_what_is_neither_is_named() {
-        let load = |tools: &[&str]| ToolMapArguments { tools: tools.iter().map(PathBuf::from).collect() }.load().map(drop);
+        let load = |tools: &[&str]| {
+            ToolMapArguments {
+                tools: tools.iter().map(PathBuf::from).collect(),
+            }
+            .load()
+            .map(drop)
+        };
         assert!(load(&["claude-code", "codex"]).is_ok());
         let error = load(&["claude"]).unwrap_err().to_string();
         assert!(error.contains("claude-code, codex, gemini-cli"), "{error}");
-        assert!(load(&["claude-code", "nowhere.toml"]).unwrap_err().to_string().contains("nowhere.toml"));
-        assert!(load(&["log:crm"]).unwrap_err().to_string().contains("the log has no tool map \"crm\""));
-        let manifest = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("Cargo.toml");
-        assert!(format!("{:#}", load(&[manifest.to_str().unwrap()]).unwrap_err()).contains("is not a tool map"));
+        assert!(
+            load(&["claude-code", "nowhere.toml"])
+                .unwrap_err()
+                .to_string()
+                .contains("nowhere.toml")
+        );
+        assert!(
+            load(&["log:crm"])
+                .unwrap_err()
+                .to_string()
+                .contains("the log has no tool map \"crm\"")
+        );
+        let manifest =
+            PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("Cargo.toml");
+        assert!(
+            format!("{:#}", load(&[manifest.to_str().unwrap()]).unwrap_err())
+                .contains("is not a tool map")
+        );
     }
 }

@@ -26,7 +26,8 @@ pub(crate) enum AccessCommand {
     /// List everybody who may call the ledger or sign for it
     #[command(after_help = "Example:\n  proofline access list")]
     List,
-    /// Undo an admission: revoke the roles and keys of a person or collector, and stop renewing the certificate
+    /// Undo an admission: revoke the roles and keys of a person or collector, and stop renewing the
+    /// certificate
     Remove(holders::RemoveArguments),
     /// Grant, revoke and list the roles of client certificates: what their holders may call
     #[command(subcommand)]
@@ -45,7 +46,10 @@ pub(crate) enum AccessCommand {
     CommandFile(command_file::CommandFileCommand),
 }
 
-pub(super) async fn run(command: AccessCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: AccessCommand,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         AccessCommand::Join(it) => join::run(it),
         AccessCommand::Admit(it) => admit::run(it, connect).await,

@@ -15,18 +15,30 @@ use crate::{
     output::{CommandOutput, line_width, lines},
 };
 
-const HEADINGS: [&str; 7] = ["AGENT", "STATE", "FIRST SEEN", "BUSINESS OWNER", "TECHNICAL OWNER", "REVOCATION", "REVISION"];
+const HEADINGS: [&str; 7] = [
+    "AGENT",
+    "STATE",
+    "FIRST SEEN",
+    "BUSINESS OWNER",
+    "TECHNICAL OWNER",
+    "REVOCATION",
+    "REVISION",
+];
 /// Column shares. Other commands take the agent id, so it is truncated last.
 const SHARES: [usize; 7] = [16, 16, 16, 2, 2, 1, 1];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AgentCommand {
     /// Register an agent with its owners and the means to stop it
-    #[command(after_help = "Example:\n  proofline agent register billing-01 --tenant acme --business-owner finance \
-        --technical-owner platform --revocation-path https://idp.acme.example/apps/billing --signer alice=alice.key.pem")]
+    #[command(
+        after_help = "Example:\n  proofline agent register billing-01 --tenant acme --business-owner finance \
+        --technical-owner platform --revocation-path https://idp.acme.example/apps/billing --signer alice=alice.key.pem"
+    )]
     Register(Box<AgentRegistration>),
     /// Decommission an agent, for good
-    #[command(after_help = "Example:\n  proofline agent revoke billing-01 --tenant acme --reason retired --signer alice=alice.key.pem")]
+    #[command(after_help = "Example:\n  \
+                      proofline agent revoke billing-01 --tenant acme --reason retired --signer \
+                      alice=alice.key.pem")]
     Revoke {
         /// Agent id
         id: String,
@@ -40,9 +52,9 @@ pub(crate) enum AgentCommand {
         signing: SigningArguments,
     },
     /// Change the state of an agent: first approved, then production, which needs rules in force
-    #[command(
-        after_help = "Example:\n  proofline agent state billing-01 production --tenant acme --reason 'reviewed' --signer alice=alice.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline agent state billing-01 production --tenant acme --reason \
+                      'reviewed' --signer alice=alice.key.pem")]
     State {
         /// Agent id
         id: String,
@@ -137,16 +149,39 @@ impl From<AgentStateName> for v1::AgentState {
     }
 }
 
-pub(super) async fn run(command: AgentCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: AgentCommand,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         AgentCommand::Register(it) => register(*it, &connect()?).await,
-        AgentCommand::Revoke { id, tenant, reason, signing } => {
-            let action = Action::RevokeAgent(v1::RevokeAgent { tenant_id: tenant, agent_id: id, reason });
+        AgentCommand::Revoke {
+            id,
+            tenant,
+            reason,
+            signing,
+        } => {
+            let action = Action::RevokeAgent(v1::RevokeAgent {
+                tenant_id: tenant,
+                agent_id: id,
+                reason,
+            });
             submit(action, &signing, &connect()?).await
         }
-        AgentCommand::State { id, state, tenant, reason, signing } => {
+        AgentCommand::State {
+            id,
+            state,
+            tenant,
+            reason,
+            signing,
+        } => {
             let state = v1::AgentState::from(state).into();
-            let change = v1::ChangeAgentState { tenant_id: tenant, agent_id: id, state, reason };
+            let change = v1::ChangeAgentState {
+                tenant_id: tenant,
+                agent_id: id,
+                state,
+                reason,
+            };
             submit(Action::ChangeAgentState(change), &signing, &connect()?).await
         }
         AgentCommand::List { tenant, state } => list(&tenant, state, &connect()?).await,
@@ -175,19 +210,33 @@ async fn register(arguments: AgentRegistration, connection: &Connection) -> Resu
     submit(action, &arguments.signing, connection).await
 }
 
-pub(super) async fn list(tenant: &str, state: Option<AgentStateName>, connection: &Connection) -> Result<CommandOutput> {
-    let list = views::agent::list(tenant, state.map(Into::into), connection).await?.value;
-    Ok(CommandOutput::new(lines(HEADINGS, SHARES, list.agents.iter().map(row), line_width()), list))
+pub(super) async fn list(
+    tenant: &str,
+    state: Option<AgentStateName>,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let list = views::agent::list(tenant, state.map(Into::into), connection)
+        .await?
+        .value;
+    Ok(CommandOutput::new(
+        lines(HEADINGS, SHARES, list.agents.iter().map(row), line_width()),
+        list,
+    ))
 }
 
 fn row(agent: &Agent) -> [String; 7] {
     [
         agent.agent_id.clone(),
         agent.state().label().to_ascii_lowercase(),
-        agent.first_event().map_or_else(String::new, |first| describe::time(first.unix_ns)),
+        agent
+            .first_event()
+            .map_or_else(String::new, |first| describe::time(first.unix_ns)),
         agent.business_owner.clone(),
         agent.technical_owner.clone(),
         agent.revocation_paths.join(" "),
-        agent.deployment.as_ref().map_or_else(String::new, |deployment| deployment.revision.clone()),
+        agent
+            .deployment
+            .as_ref()
+            .map_or_else(String::new, |deployment| deployment.revision.clone()),
     ]
 }

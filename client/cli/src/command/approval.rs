@@ -51,17 +51,20 @@ pub(crate) enum ApprovalCommand {
         tenant: String,
     },
     /// Approve this exact action; first shows which later calls that also allows
-    #[command(
-        after_help = "Example:\n  proofline approval grant 4711 --tenant acme --reason 'called the customer' --signer rita=rita.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline approval grant 4711 --tenant acme --reason 'called the customer' \
+                      --signer rita=rita.key.pem")]
     Grant(ResolveArguments),
     /// Deny this action
-    #[command(after_help = "Example:\n  proofline approval deny 4711 --tenant acme --reason 'not ours' --signer rita=rita.key.pem")]
+    #[command(after_help = "Example:\n  \
+                      proofline approval deny 4711 --tenant acme --reason 'not ours' --signer \
+                      rita=rita.key.pem")]
     Deny(ResolveArguments),
-    /// Withdraw an approval that is unused or still covers later calls; the agent must then request it again
-    #[command(
-        after_help = "Example:\n  proofline approval withdraw 4711 --tenant acme --reason 'wrong customer' --signer rita=rita.key.pem"
-    )]
+    /// Withdraw an approval that is unused or still covers later calls; the agent must then request
+    /// it again
+    #[command(after_help = "Example:\n  \
+                      proofline approval withdraw 4711 --tenant acme --reason 'wrong customer' \
+                      --signer rita=rita.key.pem")]
     Withdraw {
         /// Number of the approval request, as in `approval list --answered`
         intent: u64,
@@ -93,15 +96,30 @@ pub(crate) struct ResolveArguments {
     signing: SigningArguments,
 }
 
-pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: ApprovalCommand,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     match command {
-        ApprovalCommand::List { tenant, answered, all } => list(&tenant, answered, all, connection).await,
+        ApprovalCommand::List {
+            tenant,
+            answered,
+            all,
+        } => list(&tenant, answered, all, connection).await,
         ApprovalCommand::Show { intent, tenant } => show(intent, &tenant, connection).await,
         ApprovalCommand::Grant(it) => answer(it, v1::Verdict::Allow, connection).await,
         ApprovalCommand::Deny(it) => answer(it, v1::Verdict::Deny, connection).await,
-        ApprovalCommand::Withdraw { intent, tenant, reason, signing } => {
-            let granted = views::approval::find(intent, &tenant, Listing::All, connection).await?.value;
-            let granted = granted.with_context(|| format!("entry {intent} of tenant {tenant} was never approved"))?;
+        ApprovalCommand::Withdraw {
+            intent,
+            tenant,
+            reason,
+            signing,
+        } => {
+            let granted = views::approval::find(intent, &tenant, Listing::All, connection)
+                .await?
+                .value;
+            let granted = granted
+                .with_context(|| format!("entry {intent} of tenant {tenant} was never approved"))?;
             let withdrawal = v1::WithdrawApproval {
                 tenant_id: granted.tenant_id.clone(),
                 session_id: granted.session_id.clone(),
@@ -114,9 +132,17 @@ pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Re
     }
 }
 
-/// Lists approval requests. JSON has all unresolved ones, each with a `live` flag; the table has only the live ones unless `all` is set.
-async fn list(tenant: &str, answered: bool, all: bool, connection: &Connection) -> Result<CommandOutput> {
-    let mut list = views::approval::list(tenant, Listing::all_if(answered), connection).await?.value;
+/// Lists approval requests. JSON has all unresolved ones, each with a `live` flag; the table has
+/// only the live ones unless `all` is set.
+async fn list(
+    tenant: &str,
+    answered: bool,
+    all: bool,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let mut list = views::approval::list(tenant, Listing::all_if(answered), connection)
+        .await?
+        .value;
     let (mut rows, mut read, mut stale) = (Vec::new(), 0, Vec::new());
     for request in &mut list.approvals {
         if !all && let ApprovalState::Stale(reason) = request.state() {
@@ -126,11 +152,15 @@ async fn list(tenant: &str, answered: bool, all: bool, connection: &Connection) 
             request.read_arguments(connection).await?;
             rows.push(row(request, request.call.truncated(CALL_CHARACTERS)));
         } else {
-            let call = std::iter::once(request.call.tool.clone()).chain(request.answers()).collect::<Vec<_>>();
+            let call = std::iter::once(request.call.tool.clone())
+                .chain(request.answers())
+                .collect::<Vec<_>>();
             rows.push(row(request, call.join("; ")));
         }
     }
-    let headings = ["INTENT", "ASKED", "SESSION", "AGENT", "FOR", "RULES", "STATE", "CALL"];
+    let headings = [
+        "INTENT", "ASKED", "SESSION", "AGENT", "FOR", "RULES", "STATE", "CALL",
+    ];
     Ok(CommandOutput::new(table(headings, rows), list).with_note(left_out(&stale)))
 }
 
@@ -143,47 +173,100 @@ fn left_out(stale: &[StaleReason]) -> String {
         (lapsed, "expired without an answer"),
         (stale.len() - past - lapsed, "finished without an answer"),
     ];
-    let reasons: Vec<_> = reasons.iter().filter(|(count, _)| *count > 0).map(|(count, why)| format!("{count} {why}")).collect();
-    if reasons.is_empty() { String::new() } else { format!("not listed: {} (use --all)", reasons.join("; ")) }
+    let reasons: Vec<_> = reasons
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, why)| format!("{count} {why}"))
+        .collect();
+    if reasons.is_empty() {
+        String::new()
+    } else {
+        format!("not listed: {} (use --all)", reasons.join("; "))
+    }
 }
 
 /// Shows one action as a whole.
 async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<CommandOutput> {
-    let request = views::approval::find(intent, tenant, Listing::All, connection).await?.value;
+    let request = views::approval::find(intent, tenant, Listing::All, connection)
+        .await?
+        .value;
     let mut request = request.with_context(|| {
-        format!("tenant {tenant} lists no approval request for entry {intent}: `proofline review action {intent}` shows what the log has")
+        format!(
+            "tenant {tenant} lists no approval request for entry {intent}: `proofline review \
+             action {intent}` shows what the log has"
+        )
     })?;
     request.read_arguments(connection).await?;
     request.read_targets(connection).await;
     request.read_prompt(connection).await?;
     request.read_scope(connection).await?;
-    let names = ["intent", "asked", "session", "agent", "for", "rules", "state", "call"];
-    let answers = request.answers().into_iter().map(|answer| ("answer", answer));
-    let text = facts(Vec::from_iter(names.into_iter().zip(row(&request, call_line(&request))).chain(answers))) + &details(&request);
+    let names = [
+        "intent", "asked", "session", "agent", "for", "rules", "state", "call",
+    ];
+    let answers = request
+        .answers()
+        .into_iter()
+        .map(|answer| ("answer", answer));
+    let text = facts(Vec::from_iter(
+        names
+            .into_iter()
+            .zip(row(&request, call_line(&request)))
+            .chain(answers),
+    )) + &details(&request);
     Ok(CommandOutput::new(text, request))
 }
 
 /// A command line is left to [`details`], which shows it as it was typed.
 fn call_line(request: &Approval) -> String {
-    if request.call.shown.as_ref().is_some_and(|it| it.is_command) { request.call.tool.clone() } else { request.call.to_string() }
+    if request.call.shown.as_ref().is_some_and(|it| it.is_command) {
+        request.call.tool.clone()
+    } else {
+        request.call.to_string()
+    }
 }
 
-/// Formats the command line, the prompt, the untrusted targets, the scope, and last of all a warning if the arguments are incomplete.
+/// Formats the command line, the prompt, the untrusted targets, the scope, and last of all a
+/// warning if the arguments are incomplete.
 fn details(request: &Approval) -> String {
-    let command = request.call.shown.iter().filter(|it| it.is_command).map(|it| text_block("command", it, Length::Whole));
-    let prompt = request.prompt.iter().map(|it| content_block(it, Length::Excerpt));
+    let command = request
+        .call
+        .shown
+        .iter()
+        .filter(|it| it.is_command)
+        .map(|it| text_block("command", it, Length::Whole));
+    let prompt = request
+        .prompt
+        .iter()
+        .map(|it| content_block(it, Length::Excerpt));
     let scope = request.scope.iter().map(|scope| {
-        scope.resources.iter().fold(format!("{}\n", escape(&scope.to_string())), |text, uri| text + "  " + &escape(uri) + "\n")
+        scope
+            .resources
+            .iter()
+            .fold(format!("{}\n", escape(&scope.to_string())), |text, uri| {
+                text + "  " + &escape(uri) + "\n"
+            })
     });
     let targets = request.untrusted_targets.iter().map(|target| {
-        let excerpt: String = target.excerpt.iter().map(|excerpt| format!("  │ {}\n", escape(excerpt))).collect();
-        format!("UNTRUSTED TARGET: {}\n{excerpt}", escape(&target.to_string()))
+        let excerpt: String = target
+            .excerpt
+            .iter()
+            .map(|excerpt| format!("  │ {}\n", escape(excerpt)))
+            .collect();
+        format!(
+            "UNTRUSTED TARGET: {}\n{excerpt}",
+            escape(&target.to_string())
+        )
     });
     command
         .chain(prompt)
         .chain(targets)
         .chain(scope)
-        .chain(request.call.warning().map(|warning| format!("INCOMPLETE: {warning}\n")))
+        .chain(
+            request
+                .call
+                .warning()
+                .map(|warning| format!("INCOMPLETE: {warning}\n")),
+        )
         .collect()
 }
 
@@ -193,17 +276,35 @@ fn row(request: &Approval, call: String) -> [String; 8] {
         describe::time(request.asked_unix_ns),
         request.session_id.clone(),
         request.agent_id.clone(),
-        request.requester.as_ref().map_or_else(String::new, |requester| requester.subject.clone()),
+        request
+            .requester
+            .as_ref()
+            .map_or_else(String::new, |requester| requester.subject.clone()),
         request.rules.join(" "),
         request.state().to_string(),
         call,
     ]
 }
 
-async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &Connection) -> Result<CommandOutput> {
-    let request = views::approval::find(arguments.intent, &arguments.tenant, Listing::Active, connection).await?.value;
-    let mut request =
-        request.with_context(|| format!("entry {} of tenant {} does not wait for an approval", arguments.intent, arguments.tenant))?;
+async fn answer(
+    arguments: ResolveArguments,
+    verdict: v1::Verdict,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let request = views::approval::find(
+        arguments.intent,
+        &arguments.tenant,
+        Listing::Active,
+        connection,
+    )
+    .await?
+    .value;
+    let mut request = request.with_context(|| {
+        format!(
+            "entry {} of tenant {} does not wait for an approval",
+            arguments.intent, arguments.tenant
+        )
+    })?;
     // Show the call before signing, so that the approver knows what they approve.
     request.read_arguments(connection).await?;
     request.read_targets(connection).await;
@@ -211,12 +312,28 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
     if verdict == v1::Verdict::Allow {
         request.read_scope(connection).await?;
     }
-    let effect = if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" };
-    err!("{effect} {}: {}\n{}", arguments.intent, escape(&call_line(&request)), details(&request));
+    let effect = if verdict == v1::Verdict::Allow {
+        "lets through"
+    } else {
+        "refuses"
+    };
+    err!(
+        "{effect} {}: {}\n{}",
+        arguments.intent,
+        escape(&call_line(&request)),
+        details(&request)
+    );
     if verdict == v1::Verdict::Allow {
-        views::approval::check_approvers(&request, &signer_ids(&arguments.signing.signers, connection)?, connection).await?;
+        views::approval::check_approvers(
+            &request,
+            &signer_ids(&arguments.signing.signers, connection)?,
+            connection,
+        )
+        .await?;
     }
-    let expires = clock::to_unix_ns(connection.ledger_time().await + Duration::from_secs(arguments.holds_for * 60));
+    let expires = clock::to_unix_ns(
+        connection.ledger_time().await + Duration::from_secs(arguments.holds_for * 60),
+    );
     let approval = v1::ResolveApproval {
         tenant_id: request.tenant_id.clone(),
         session_id: request.session_id.clone(),
@@ -226,7 +343,12 @@ async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &
         expires_unix_ns: expires,
         reason: arguments.reason,
     };
-    submit(Action::ResolveApproval(approval), &arguments.signing, connection).await
+    submit(
+        Action::ResolveApproval(approval),
+        &arguments.signing,
+        connection,
+    )
+    .await
 }
 
 #[cfg(test)]
@@ -236,8 +358,13 @@ mod tests {
     #[test]
     fn stale_requests_are_counted_by_reason() {
         assert_eq!(
-            left_out(&[StaleReason::Imported, StaleReason::Finished(7), StaleReason::Imported]),
-            "not listed: 2 happened more than a day before they were recorded; 1 finished without an answer (use --all)"
+            left_out(&[
+                StaleReason::Imported,
+                StaleReason::Finished(7),
+                StaleReason::Imported
+            ]),
+            "not listed: 2 happened more than a day before they were recorded; 1 finished without \
+             an answer (use --all)"
         );
         assert_eq!(left_out(&[]), "");
     }

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use clap::{ArgGroup, Args, builder::PossibleValuesParser};
 use proofline_proto::{clock, v1};
-use proofline_verifier::{Audit, Integrity, controls, describe::grouped, escape, frameworks, pack_scope, rfc3339_of_nanoseconds};
+use proofline_verifier::{
+    Audit, Integrity, controls, describe::grouped, escape, frameworks, pack_scope,
+    rfc3339_of_nanoseconds,
+};
 use proofline_views::{
     Connection,
     lineage::{Window, WindowBound},
@@ -55,8 +58,8 @@ pub(crate) struct AuditArguments {
     /// Include the prompts, arguments and results of the sample; the log records each read
     #[arg(long, requires = "sample")]
     payloads: bool,
-    /// A checkpoint, or an earlier pack, that the auditor holds: the pack proves that the log has only grown since, and draws the sample
-    /// from the actions that it covers
+    /// A checkpoint, or an earlier pack, that the auditor holds: the pack proves that the log has
+    /// only grown since, and draws the sample from the actions that it covers
     #[arg(long, value_name = "CHECKPOINT")]
     consistent_with: Option<PathBuf>,
     /// Replace an existing file
@@ -67,35 +70,92 @@ pub(crate) struct AuditArguments {
     purpose: String,
 }
 
-pub(super) async fn run(arguments: AuditArguments, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
-    let AuditArguments { period, from, to, tenant, out, framework, sample, seed, payloads, consistent_with, force, purpose } = arguments;
-    let window = period.map_or(Window { from, to, ..Window::default() }, Window::from);
+pub(super) async fn run(
+    arguments: AuditArguments,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
+    let AuditArguments {
+        period,
+        from,
+        to,
+        tenant,
+        out,
+        framework,
+        sample,
+        seed,
+        payloads,
+        consistent_with,
+        force,
+        purpose,
+    } = arguments;
+    let window = period.map_or(
+        Window {
+            from,
+            to,
+            ..Window::default()
+        },
+        Window::from,
+    );
     let scope = scope(window.of_tenant(&tenant), &framework, sample.zip(seed))?;
-    let options = ExportOptions { purpose, out, payloads, force, empty_is_fine: true, consistent_with };
+    let options = ExportOptions {
+        purpose,
+        out,
+        payloads,
+        force,
+        empty_is_fine: true,
+        consistent_with,
+    };
     Ok(export(scope, &options, &connect()?).await?.0)
 }
 
 /// Checks the choices for a pack. Without frameworks it has all.
-pub(super) fn scope(period: v1::TenantQuery, chosen: &[String], sample: Option<(u32, String)>) -> Result<v1::AuditScope> {
+pub(super) fn scope(
+    period: v1::TenantQuery,
+    chosen: &[String],
+    sample: Option<(u32, String)>,
+) -> Result<v1::AuditScope> {
     const SEED_BYTES_MAX: usize = 200;
     let size_max = proofline_ledger::limits::SAMPLE_SIZE_MAX;
     if period.from_unix_ns > clock::now_unix_ns() {
-        bail!("the period has not begun: it starts at {}", rfc3339_of_nanoseconds(period.from_unix_ns));
+        bail!(
+            "the period has not begun: it starts at {}",
+            rfc3339_of_nanoseconds(period.from_unix_ns)
+        );
     }
     if let Some((size, seed)) = &sample {
         if !(1..=size_max).contains(&(*size as usize)) {
             bail!("a sample has 1 to {size_max} actions, not {size}");
         }
         if seed.trim().is_empty() || seed.len() > SEED_BYTES_MAX {
-            bail!("a sample needs a seed of 1 to {SEED_BYTES_MAX} bytes, which the auditor chooses");
+            bail!(
+                "a sample needs a seed of 1 to {SEED_BYTES_MAX} bytes, which the auditor chooses"
+            );
         }
     }
-    let controls = controls().filter(|control| chosen.is_empty() || chosen.iter().any(|id| id.eq_ignore_ascii_case(control.framework())));
-    Ok(pack_scope(period, controls, sample.map(|(size, seed)| v1::AuditSample { size, seed, before_index: 0 })))
+    let controls = controls().filter(|control| {
+        chosen.is_empty()
+            || chosen
+                .iter()
+                .any(|id| id.eq_ignore_ascii_case(control.framework()))
+    });
+    Ok(pack_scope(
+        period,
+        controls,
+        sample.map(|(size, seed)| v1::AuditSample {
+            size,
+            seed,
+            before_index: 0,
+        }),
+    ))
 }
 
-/// Writes a pack, and verifies it. Also returns its integrity, which a pack that is not proven complete may still have.
-pub(super) async fn export(scope: v1::AuditScope, options: &ExportOptions, connection: &Connection) -> Result<(CommandOutput, Integrity)> {
+/// Writes a pack, and verifies it. Also returns its integrity, which a pack that is not proven
+/// complete may still have.
+pub(super) async fn export(
+    scope: v1::AuditScope,
+    options: &ExportOptions,
+    connection: &Connection,
+) -> Result<(CommandOutput, Integrity)> {
     let mut file = AuditFile::fetch(scope, options, connection).await?;
     file.write(options, connection).await?;
     let name = &file.checked.file;
@@ -107,9 +167,20 @@ pub(super) async fn export(scope: v1::AuditScope, options: &ExportOptions, conne
     let pack = AuditPack {
         file: name.clone(),
         bytes: file.bytes.into(),
-        covered_through_unix_ns: file.audit.as_ref().and_then(Audit::open_through).map(Into::into),
+        covered_through_unix_ns: file
+            .audit
+            .as_ref()
+            .and_then(Audit::open_through)
+            .map(Into::into),
         not_proven: file.audit.as_ref().map(Audit::unproven).unwrap_or_default(),
-        figures: figures.map(|it| AuditFigure { name: it.name, value: it.value.into(), detail: it.detail, proven: it.is_proven }).collect(),
+        figures: figures
+            .map(|it| AuditFigure {
+                name: it.name,
+                value: it.value.into(),
+                detail: it.detail,
+                proven: it.is_proven,
+            })
+            .collect(),
         report: FileVerification::of(&file.checked)?,
         held: file.held.status(),
     };
@@ -118,18 +189,42 @@ pub(super) async fn export(scope: v1::AuditScope, options: &ExportOptions, conne
 
 fn summary(audit: &Audit, file: &AuditFile, policy: &Path) -> String {
     let row = |figure: proofline_verifier::Figure| {
-        [figure.name.to_owned(), grouped(figure.value), if figure.is_proven { "yes" } else { "NO" }.to_owned(), figure.detail]
+        [
+            figure.name.to_owned(),
+            grouped(figure.value),
+            if figure.is_proven { "yes" } else { "NO" }.to_owned(),
+            figure.detail,
+        ]
     };
     let report = &file.checked.report;
-    let notes = report.facts.iter().filter(|fact| ["open", "not proven", "sample"].contains(&fact.name));
-    let notes = notes.map(|fact| (fact.name, &fact.value)).chain(report.warnings.iter().map(|warning| ("warning", warning)));
-    let notes: String = notes.map(|(name, text)| format!("{name}: {}\n", escape(text))).collect();
+    let notes = report
+        .facts
+        .iter()
+        .filter(|fact| ["open", "not proven", "sample"].contains(&fact.name));
+    let notes = notes
+        .map(|fact| (fact.name, &fact.value))
+        .chain(report.warnings.iter().map(|warning| ("warning", warning)));
+    let notes: String = notes
+        .map(|(name, text)| format!("{name}: {}\n", escape(text)))
+        .collect();
     let name = escape(&file.checked.file);
     format!(
-        "{name}: {} bytes, verified\n{}\n\n{}\n{notes}The report is report.html in the file. To check the pack: proofline-verify {name} --policy {}\n",
+        "{name}: {} bytes, verified\n\
+         {}\n\n\
+         {}\n\
+         {notes}The report is report.html in the file. To check the pack: proofline-verify {name} \
+         --policy {}\n",
         grouped(file.bytes as u64),
         escape(&audit.title()),
-        table(["FIGURE", "COUNT", "PROVEN", "DETAILS"], audit.figures().into_iter().map(row)),
-        escape(&proofline_proto::shell::quote(&policy.canonicalize().unwrap_or_else(|_| policy.to_owned()).to_string_lossy()))
+        table(
+            ["FIGURE", "COUNT", "PROVEN", "DETAILS"],
+            audit.figures().into_iter().map(row)
+        ),
+        escape(&proofline_proto::shell::quote(
+            &policy
+                .canonicalize()
+                .unwrap_or_else(|_| policy.to_owned())
+                .to_string_lossy()
+        ))
     )
 }

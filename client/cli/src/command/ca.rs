@@ -7,11 +7,22 @@ use proofline_views::{Connection, report::admin::CaReport};
 
 use crate::output::CommandOutput;
 
-pub(super) async fn run(command: CaCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: CaCommand,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     let mut steps = Vec::new();
-    let result = command.run(|| Ok(connect()?.client.clone()), |step| steps.push(step)).await;
-    let text = steps.iter().map(|step| format!("{}\n", escape(&step.to_string()))).collect();
-    let (has_steps, output) = (!steps.is_empty(), CommandOutput::new(text, CaReport { steps }));
+    let result = command
+        .run(|| Ok(connect()?.client.clone()), |step| steps.push(step))
+        .await;
+    let text = steps
+        .iter()
+        .map(|step| format!("{}\n", escape(&step.to_string())))
+        .collect();
+    let (has_steps, output) = (
+        !steps.is_empty(),
+        CommandOutput::new(text, CaReport { steps }),
+    );
     match result {
         Ok(()) => Ok(output),
         Err(error) if !has_steps => Err(error),

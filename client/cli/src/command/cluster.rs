@@ -25,7 +25,8 @@ pub(crate) enum ClusterCommand {
     /// Add and remove nodes, and register and retire their keys
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Write the trust policy for the current and all former nodes and logs, derived from the verified entries
+    /// Write the trust policy for the current and all former nodes and logs, derived from the
+    /// verified entries
     TrustPolicy(trust_policy::TrustPolicyArguments),
     /// Write a verified backup into a directory; a later run adds what is new
     Backup(backup::BackupArguments),

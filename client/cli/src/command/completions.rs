@@ -19,7 +19,10 @@ pub(super) fn run(shell: Shell) -> Result<CommandOutput> {
     let mut script = Vec::new();
     generate(shell, &mut Arguments::command(), "proofline", &mut script);
     let script = String::from_utf8(script)?;
-    Ok(CommandOutput::new(script.clone(), CompletionScript { script }))
+    Ok(CommandOutput::new(
+        script.clone(),
+        CompletionScript { script },
+    ))
 }
 
 #[cfg(test)]

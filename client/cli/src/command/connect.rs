@@ -1,6 +1,7 @@
 //! `proofline connect`: gives a coding agent a caller, hooks and telemetry, and tests them.
 //!
-//! The agent's settings are changed last, once the relay knows the token: a hook that it refuses would block every call.
+//! The agent's settings are changed last, once the relay knows the token: a hook that it refuses
+//! would block every call.
 
 mod local_relay;
 
@@ -13,8 +14,8 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use proofline_connect::{
-    Agent, FileChange, Hook, Installation, Locations, NewCaller, RegisteredCaller, RelayConfig, Settings, StatusError, Telemetry, Token,
-    check_relay, diagnose,
+    Agent, FileChange, Hook, Installation, Locations, NewCaller, RegisteredCaller, RelayConfig,
+    Settings, StatusError, Telemetry, Token, check_relay, diagnose,
 };
 use proofline_verifier::escape_json;
 use proofline_views::report::agents::{ConnectReport, ConnectResult, PlannedChange};
@@ -34,9 +35,11 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
-#[command(after_help = "Exit code 6: the relay's administrator must add the caller first. Exit code 7: a check failed.\n\n\
+#[command(
+    after_help = "Exit code 6: the relay's administrator must add the caller first. Exit code 7: a check failed.\n\n\
     Examples:\n  proofline connect claude-code\n  proofline connect codex --relay https://relay.acme.example --tenant acme --subject 00u1\n  \
-    proofline connect claude-code --undo")]
+    proofline connect claude-code --undo"
+)]
 #[allow(clippy::struct_excessive_bools)]
 pub(crate) struct ConnectArguments {
     /// Coding agent to connect
@@ -51,13 +54,15 @@ pub(crate) struct ConnectArguments {
     /// Remove the settings, the caller and the token that this command added
     #[arg(long)]
     undo: bool,
-    /// Print settings that need only HTTP, for macOS or Windows, and leave those of this machine alone (claude-code only)
+    /// Print settings that need only HTTP, for macOS or Windows, and leave those of this machine
+    /// alone (claude-code only)
     #[arg(long, conflicts_with = "undo")]
     print: bool,
     /// URL of the relay [default: that in its configuration, or http://127.0.0.1:7460]
     #[arg(long, value_name = "URL", env = "PROOFLINE_RELAY")]
     relay: Option<String>,
-    /// Configuration that gets the caller [default: that of the development cluster or the system, if you can write it]
+    /// Configuration that gets the caller [default: that of the development cluster or the system,
+    /// if you can write it]
     #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG")]
     relay_config: Option<PathBuf>,
     /// Token of a caller that the relay has already
@@ -80,63 +85,162 @@ pub(crate) struct ConnectArguments {
     no_rules: bool,
 }
 
-pub(super) async fn run(arguments: ConnectArguments, global: &GlobalOptions) -> Result<CommandOutput> {
+pub(super) async fn run(
+    arguments: ConnectArguments,
+    global: &GlobalOptions,
+) -> Result<CommandOutput> {
     let locations = Locations::from_environment(arguments.agent)?;
-    if arguments.undo { undo(&arguments, &locations) } else { connect(&arguments, &locations, global).await }
+    if arguments.undo {
+        undo(&arguments, &locations)
+    } else {
+        connect(&arguments, &locations, global).await
+    }
 }
 
-async fn connect(arguments: &ConnectArguments, locations: &Locations, global: &GlobalOptions) -> Result<CommandOutput> {
+async fn connect(
+    arguments: &ConnectArguments,
+    locations: &Locations,
+    global: &GlobalOptions,
+) -> Result<CommandOutput> {
     let agent = arguments.agent;
     if arguments.print && agent != Agent::ClaudeCode {
-        bail!(UsageError("only claude-code has HTTP hooks. The hooks of codex and gemini-cli run proofline-relay, which needs Linux"));
+        bail!(UsageError(
+            "only claude-code has HTTP hooks. The hooks of codex and gemini-cli run \
+             proofline-relay, which needs Linux"
+        ));
     }
     let (relay, config) = arguments.relay(global)?;
-    let token_file = arguments.token_file.clone().unwrap_or_else(|| locations.token_file());
+    let token_file = arguments
+        .token_file
+        .clone()
+        .unwrap_or_else(|| locations.token_file());
     let has_token = arguments.token_file.is_some() || (!arguments.print && token_file.exists());
-    let token = if has_token { Token::read(&token_file)? } else { Token::generate()? };
-    let new_token = (!has_token && !arguments.print).then(|| FileChange::new(token_file.clone(), Some(format!("{}\n", token.secret()))));
+    let token = if has_token {
+        Token::read(&token_file)?
+    } else {
+        Token::generate()?
+    };
+    let new_token = (!has_token && !arguments.print)
+        .then(|| FileChange::new(token_file.clone(), Some(format!("{}\n", token.secret()))));
     let new_token = new_token.transpose()?;
     let probe = Hook::http(agent, &relay, &token);
     let is_known = match probe.status().await {
         Ok(_) => true,
         Err(StatusError::UnknownCaller) if arguments.token_file.is_none() => false,
-        Err(StatusError::UnknownCaller) => bail!("the relay at {relay} does not know the token in {}", token_file.display()),
-        Err(StatusError::Other(error)) => return Err(error.context("nothing was changed: start the relay, or name another with --relay")),
+        Err(StatusError::UnknownCaller) => bail!(
+            "the relay at {relay} does not know the token in {}",
+            token_file.display()
+        ),
+        Err(StatusError::Other(error)) => {
+            return Err(
+                error.context("nothing was changed: start the relay, or name another with --relay")
+            );
+        }
     };
-    let hook = if arguments.print { probe.clone() } else { Hook::command(agent, &local_relay::program()?, &relay, Some(&token_file))? };
-    let settings = Settings { agent, hook, telemetry: (!arguments.no_telemetry).then(|| Telemetry::new(&relay, &token)) };
+    let hook = if arguments.print {
+        probe.clone()
+    } else {
+        Hook::command(agent, &local_relay::program()?, &relay, Some(&token_file))?
+    };
+    let settings = Settings {
+        agent,
+        hook,
+        telemetry: (!arguments.no_telemetry).then(|| Telemetry::new(&relay, &token)),
+    };
     let printed = arguments.print.then(|| settings.to_text()).transpose()?;
-    let mut report = ConnectReport { settings: printed, ..empty_report(agent) };
+    let mut report = ConnectReport {
+        settings: printed,
+        ..empty_report(agent)
+    };
     if !is_known && config.is_none() {
-        new_token.iter().filter(|_| !arguments.dry_run).try_for_each(FileChange::apply)?;
-        let caller = arguments.caller(arguments.tenant.clone().unwrap_or_else(|| "TENANT".to_owned()), token)?;
+        new_token
+            .iter()
+            .filter(|_| !arguments.dry_run)
+            .try_for_each(FileChange::apply)?;
+        let caller = arguments.caller(
+            arguments
+                .tenant
+                .clone()
+                .unwrap_or_else(|| "TENANT".to_owned()),
+            token,
+        )?;
         report.instructions = Some(instructions(arguments, &relay, &caller)?);
-        return Ok(output(ConnectReport { result: ConnectResult::NeedsAdministrator, ..report }, String::new(), ""));
+        return Ok(output(
+            ConnectReport {
+                result: ConnectResult::NeedsAdministrator,
+                ..report
+            },
+            String::new(),
+            "",
+        ));
     }
 
     let own_config = config.as_ref().filter(|_| arguments.token_file.is_none());
-    let caller = own_config.map(|config| arguments.caller(config.tenant(arguments.tenant.as_deref())?, token.clone())).transpose()?;
+    let caller = own_config
+        .map(|config| arguments.caller(config.tenant(arguments.tenant.as_deref())?, token.clone()))
+        .transpose()?;
     let caller = own_config.zip(caller);
-    let registered = caller.as_ref().map(|(config, caller)| RegisteredCaller { config: config.path.clone(), name: caller.name.clone() });
-    let installation = (!arguments.print).then(|| Installation::connect(locations, &settings, registered)).transpose()?;
-    let earlier = installation.as_ref().and_then(|it| it.earlier_caller.as_ref());
+    let registered = caller.as_ref().map(|(config, caller)| RegisteredCaller {
+        config: config.path.clone(),
+        name: caller.name.clone(),
+    });
+    let installation = (!arguments.print)
+        .then(|| Installation::connect(locations, &settings, registered))
+        .transpose()?;
+    let earlier = installation
+        .as_ref()
+        .and_then(|it| it.earlier_caller.as_ref());
     let of_relay = caller.as_ref().map(|(config, caller)| {
-        config.with_caller(agent, caller, earlier.filter(|it| it.config == config.path).map(|it| it.name.as_str()))
+        config.with_caller(
+            agent,
+            caller,
+            earlier
+                .filter(|it| it.config == config.path)
+                .map(|it| it.name.as_str()),
+        )
     });
     let of_relay = of_relay.transpose()?;
     let cluster = match config.as_ref().filter(|_| !arguments.no_rules) {
         Some(config) => DevelopmentCluster::without_rules(config, global).await?,
         None => None,
     };
-    report.changes.extend(new_token.iter().map(|it| without_diff(format!("Create the token {}", it.path.display()))));
-    report.changes.extend(of_relay.iter().chain(installation.iter().map(|it| &it.settings)).filter_map(|it| described(it, Some(&token))));
-    report.changes.extend(cluster.iter().map(|cluster| without_diff(cluster.summary())));
+    report.changes.extend(
+        new_token
+            .iter()
+            .map(|it| without_diff(format!("Create the token {}", it.path.display()))),
+    );
+    report.changes.extend(
+        of_relay
+            .iter()
+            .chain(installation.iter().map(|it| &it.settings))
+            .filter_map(|it| described(it, Some(&token))),
+    );
+    report.changes.extend(
+        cluster
+            .iter()
+            .map(|cluster| without_diff(cluster.summary())),
+    );
     if !arguments.approve(&report.changes)? {
-        return Ok(output(ConnectReport { settings: None, ..report }, String::new(), ""));
+        return Ok(output(
+            ConnectReport {
+                settings: None,
+                ..report
+            },
+            String::new(),
+            "",
+        ));
     }
 
-    new_token.iter().chain(installation.iter().map(|it| &it.record)).chain(&of_relay).try_for_each(FileChange::apply)?;
-    wait_for_caller(&probe, caller.as_ref().map(|(_, caller)| caller.name.as_str())).await?;
+    new_token
+        .iter()
+        .chain(installation.iter().map(|it| &it.record))
+        .chain(&of_relay)
+        .try_for_each(FileChange::apply)?;
+    wait_for_caller(
+        &probe,
+        caller.as_ref().map(|(_, caller)| caller.name.as_str()),
+    )
+    .await?;
     if let Some(cluster) = &cluster {
         cluster.activate_rules().await?;
     }
@@ -148,33 +252,78 @@ async fn connect(arguments: &ConnectArguments, locations: &Locations, global: &G
         None => check_relay(agent, &probe).await.1,
     };
     report.checks = doctor::results(agent, checks);
-    report.result = if doctor::has_failed(&report.checks) { ConnectResult::CheckFailed } else { ConnectResult::Connected };
-    let kept = installation.and_then(|it| it.other_telemetry).map(|setting| {
-        format!("Telemetry was left alone, because `{setting}` sends it elsewhere. To record model calls, forward it to the relay.\n")
-    });
-    let next = match caller.as_ref().and_then(|(config, caller)| local_relay::next_steps(config, caller)) {
+    report.result = if doctor::has_failed(&report.checks) {
+        ConnectResult::CheckFailed
+    } else {
+        ConnectResult::Connected
+    };
+    let kept = installation
+        .and_then(|it| it.other_telemetry)
+        .map(|setting| {
+            format!(
+                "Telemetry was left alone, because `{setting}` sends it elsewhere. To record \
+                 model calls, forward it to the relay.\n"
+            )
+        });
+    let next = match caller
+        .as_ref()
+        .and_then(|(config, caller)| local_relay::next_steps(config, caller))
+    {
         Some(steps) => steps,
-        None => "A registrar must allow each MCP server that it uses, with `proofline agent server register`.".to_owned(),
+        None => "A registrar must allow each MCP server that it uses, with `proofline agent \
+                 server register`."
+            .to_owned(),
     };
     Ok(output(report, kept.unwrap_or_default(), &next))
 }
 
 fn undo(arguments: &ConnectArguments, locations: &Locations) -> Result<CommandOutput> {
     let installation = Installation::undo(locations)?;
-    let caller = installation.earlier_caller.as_ref().filter(|caller| caller.config.exists());
-    let of_relay = caller.map(|caller| RelayConfig::read(&caller.config)?.without_caller(&caller.name)).transpose()?;
+    let caller = installation
+        .earlier_caller
+        .as_ref()
+        .filter(|caller| caller.config.exists());
+    let of_relay = caller
+        .map(|caller| RelayConfig::read(&caller.config)?.without_caller(&caller.name))
+        .transpose()?;
     let token_file = FileChange::new(locations.token_file(), None)?;
-    let token = (!token_file.is_empty()).then(|| Token::read(&token_file.path)).transpose()?;
+    let token = (!token_file.is_empty())
+        .then(|| Token::read(&token_file.path))
+        .transpose()?;
     let mut report = empty_report(arguments.agent);
-    report.changes.extend([&installation.settings].into_iter().chain(&of_relay).filter_map(|it| described(it, token.as_ref())));
-    report.changes.extend(token.iter().map(|_| without_diff(format!("Delete the token {}", token_file.path.display()))));
+    report.changes.extend(
+        [&installation.settings]
+            .into_iter()
+            .chain(&of_relay)
+            .filter_map(|it| described(it, token.as_ref())),
+    );
+    report.changes.extend(
+        token
+            .iter()
+            .map(|_| without_diff(format!("Delete the token {}", token_file.path.display()))),
+    );
     if !arguments.approve(&report.changes)? {
         return Ok(output(report, String::new(), ""));
     }
-    [&installation.settings].into_iter().chain(&of_relay).chain([&token_file, &installation.record]).try_for_each(FileChange::apply)?;
+    [&installation.settings]
+        .into_iter()
+        .chain(&of_relay)
+        .chain([&token_file, &installation.record])
+        .try_for_each(FileChange::apply)?;
     let is_managed = token.is_some() && installation.earlier_caller.is_none();
-    let note = if is_managed { "Ask the relay's administrator to remove the caller.\n" } else { "" };
-    Ok(output(ConnectReport { result: ConnectResult::Disconnected, ..report }, note.to_owned(), ""))
+    let note = if is_managed {
+        "Ask the relay's administrator to remove the caller.\n"
+    } else {
+        ""
+    };
+    Ok(output(
+        ConnectReport {
+            result: ConnectResult::Disconnected,
+            ..report
+        },
+        note.to_owned(),
+        "",
+    ))
 }
 
 impl ConnectArguments {
@@ -183,7 +332,11 @@ impl ConnectArguments {
         let given = self.relay.as_deref().map(|url| url.trim_end_matches('/'));
         if let Some(url) = given {
             let is_url = url.starts_with("http://") || url.starts_with("https://");
-            ensure!(is_url, "--relay is {url:?}: expected http://HOST:PORT. `proofline-relay setup` prints hooks for a Unix socket");
+            ensure!(
+                is_url,
+                "--relay is {url:?}: expected http://HOST:PORT. `proofline-relay setup` prints \
+                 hooks for a Unix socket"
+            );
         }
         let config = match &self.relay_config {
             Some(path) => Some(RelayConfig::read(path)?),
@@ -191,34 +344,62 @@ impl ConnectArguments {
         };
         let url = match (given, &config) {
             (Some(url), _) => url.to_owned(),
-            (None, Some(config)) => config.address()?.context("the relay serves other machines: give its URL with --relay")?,
+            (None, Some(config)) => config
+                .address()?
+                .context("the relay serves other machines: give its URL with --relay")?,
             (None, None) => DEFAULT_RELAY.to_owned(),
         };
         Ok((url, config))
     }
 
     fn caller(&self, tenant: String, token: Token) -> Result<NewCaller> {
-        let of_home = || Some(PathBuf::from(env::var_os("HOME")?).file_name()?.to_str()?.to_owned());
-        let user =
-            || env::var("USER").ok().filter(|user| !user.is_empty()).or_else(of_home).context("USER is not set: give --name and --subject");
+        let of_home = || {
+            Some(
+                PathBuf::from(env::var_os("HOME")?)
+                    .file_name()?
+                    .to_str()?
+                    .to_owned(),
+            )
+        };
+        let user = || {
+            env::var("USER")
+                .ok()
+                .filter(|user| !user.is_empty())
+                .or_else(of_home)
+                .context("USER is not set: give --name and --subject")
+        };
         let suffix = if self.print { "-http" } else { "" };
-        let name = self.name.clone().map_or_else(|| user().map(|user| format!("{user}-{}{suffix}", self.agent.name())), Ok)?;
+        let name = self.name.clone().map_or_else(
+            || user().map(|user| format!("{user}-{}{suffix}", self.agent.name())),
+            Ok,
+        )?;
         let subject = self.subject.clone().map_or_else(user, Ok)?;
         let is_name = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
         ensure!(
             (1..=100).contains(&name.len()) && name.chars().all(is_name),
             "{name:?}: give a --name of up to 100 letters, digits, `.`, `_` and `-`"
         );
-        let is_subject = (1..=200).contains(&subject.len()) && subject != "*" && !subject.contains(char::is_control);
-        ensure!(is_subject, "{subject:?}: give the id of one person as --subject, in up to 200 bytes");
-        Ok(NewCaller { name, tenant, subject, token })
+        let is_subject = (1..=200).contains(&subject.len())
+            && subject != "*"
+            && !subject.contains(char::is_control);
+        ensure!(
+            is_subject,
+            "{subject:?}: give the id of one person as --subject, in up to 200 bytes"
+        );
+        Ok(NewCaller {
+            name,
+            tenant,
+            subject,
+            token,
+        })
     }
 
     /// Shows the changes, and returns whether to make them.
     fn approve(&self, changes: &[PlannedChange]) -> Result<bool> {
         if !self.dry_run && !changes.is_empty() {
             err!("{}", listed(changes));
-            let is_approved = self.yes || confirm("Make these changes?", "give --yes to make these changes")?;
+            let is_approved =
+                self.yes || confirm("Make these changes?", "give --yes to make these changes")?;
             ensure!(is_approved, "nothing was changed");
         }
         Ok(!self.dry_run)
@@ -233,8 +414,8 @@ async fn wait_for_caller(probe: &Hook, name: Option<&str>) -> Result<()> {
             Ok(status) if name.is_none_or(|name| name == status.caller) => return Ok(()),
             Ok(_) | Err(StatusError::UnknownCaller) => ensure!(
                 Instant::now() < until,
-                "the relay has not taken the caller, so the agent's settings are unchanged: see its log, and whether it runs with this \
-                 configuration. `--undo` removes the caller"
+                "the relay has not taken the caller, so the agent's settings are unchanged: see \
+                 its log, and whether it runs with this configuration. `--undo` removes the caller"
             ),
             Err(StatusError::Other(error)) => return Err(error),
         }
@@ -244,12 +425,20 @@ async fn wait_for_caller(probe: &Hook, name: Option<&str>) -> Result<()> {
 
 fn instructions(arguments: &ConnectArguments, relay: &str, caller: &NewCaller) -> Result<String> {
     let agent = arguments.agent.name();
-    let next = if arguments.print { "The settings block every call until then, and are untested." } else { "Then run this command again." };
+    let next = if arguments.print {
+        "The settings block every call until then, and are untested."
+    } else {
+        "Then run this command again."
+    };
     Ok(format!(
-        "The relay at {relay} does not know this caller yet. Send its administrator these steps; they contain no secret.\n\n\
-         1. Check the tenant and the subject, and add this to the relay's configuration. It needs no restart.\n\n{}\n\
+        "The relay at {relay} does not know this caller yet. Send its administrator these steps; \
+         they contain no secret.\n\n\
+         1. Check the tenant and the subject, and add this to the relay's configuration. It needs \
+         no restart.\n\n\
+         {}\n\
          2. Add \"{agent}\" to `tools` of that tenant.\n\
-         3. Have the rule pack `coding-agents` in force: `proofline rules show`.\n\n{next}\n",
+         3. Have the rule pack `coding-agents` in force: `proofline rules show`.\n\n\
+         {next}\n",
         caller.to_toml()?
     ))
 }
@@ -266,18 +455,32 @@ fn empty_report(agent: Agent) -> ConnectReport {
 }
 
 fn without_diff(summary: String) -> PlannedChange {
-    PlannedChange { summary, diff: String::new() }
+    PlannedChange {
+        summary,
+        diff: String::new(),
+    }
 }
 
 fn described(change: &FileChange, token: Option<&Token>) -> Option<PlannedChange> {
-    let secrets = token.into_iter().flat_map(|token| [token.clone(), token.for_telemetry()]);
-    let diff = secrets.fold(change.diff(), |diff, token| diff.replace(token.secret(), "[token]"));
-    (!change.is_empty()).then(|| PlannedChange { summary: format!("Change {}", change.path.display()), diff })
+    let secrets = token
+        .into_iter()
+        .flat_map(|token| [token.clone(), token.for_telemetry()]);
+    let diff = secrets.fold(change.diff(), |diff, token| {
+        diff.replace(token.secret(), "[token]")
+    });
+    (!change.is_empty()).then(|| PlannedChange {
+        summary: format!("Change {}", change.path.display()),
+        diff,
+    })
 }
 
 fn listed(changes: &[PlannedChange]) -> String {
     let lines = |change: &PlannedChange| {
-        let diff: String = change.diff.lines().map(|line| format!("  {}\n", escape_json(&line.replace('\t', "    ")))).collect();
+        let diff: String = change
+            .diff
+            .lines()
+            .map(|line| format!("  {}\n", escape_json(&line.replace('\t', "    "))))
+            .collect();
         format!("{}\n{diff}\n", escape_json(&change.summary))
     };
     changes.iter().map(lines).collect()
@@ -285,28 +488,54 @@ fn listed(changes: &[PlannedChange]) -> String {
 
 fn output(report: ConnectReport, note: String, next_steps: &str) -> CommandOutput {
     let (agent, checks) = (report.agent, doctor::lines(&report.checks));
-    let limits = Agent::ALL.into_iter().filter(|it| it.name() == agent).flat_map(Agent::limits);
+    let limits = Agent::ALL
+        .into_iter()
+        .filter(|it| it.name() == agent)
+        .flat_map(Agent::limits);
     let limits: String = limits.map(|limit| format!("- {limit}\n")).collect();
     let next = match report.settings {
-        Some(_) => "Merge the settings into ~/.claude/settings.json on the other machine. They contain the token.".to_owned(),
+        Some(_) => "Merge the settings into ~/.claude/settings.json on the other machine. They \
+                    contain the token."
+            .to_owned(),
         None => format!(
-            "{agent} is connected: start it anew. While the relay is down, its calls are blocked; `proofline connect {agent} --undo` \
-             disconnects it.\n{next_steps}"
+            "{agent} is connected: start it anew. While the relay is down, its calls are blocked; \
+             `proofline connect {agent} --undo` disconnects it.\n\
+             {next_steps}"
         ),
     };
     let (text, exit) = match report.result {
-        ConnectResult::Planned => (format!("{}Nothing was changed.\n", listed(&report.changes)), Exit::Done),
-        ConnectResult::Connected => (format!("{checks}\n{note}{next}\n\nWhat still gets through:\n{limits}"), Exit::Done),
+        ConnectResult::Planned => (
+            format!("{}Nothing was changed.\n", listed(&report.changes)),
+            Exit::Done,
+        ),
+        ConnectResult::Connected => (
+            format!("{checks}\n{note}{next}\n\nWhat still gets through:\n{limits}"),
+            Exit::Done,
+        ),
         ConnectResult::CheckFailed => (
-            format!("{checks}\n{note}The changes were made, but a check failed. Fix it, then run `proofline doctor {agent}`.\n"),
+            format!(
+                "{checks}\n\
+                 {note}The changes were made, but a check failed. Fix it, then run `proofline \
+                 doctor {agent}`.\n"
+            ),
             Exit::Degraded,
         ),
-        ConnectResult::NeedsAdministrator => (report.instructions.clone().unwrap_or_default(), Exit::Denied),
-        ConnectResult::Disconnected if report.changes.is_empty() => (format!("{agent} was not connected.\n"), Exit::Done),
-        ConnectResult::Disconnected => (format!("{agent} is disconnected: start it anew.\n{note}"), Exit::Done),
+        ConnectResult::NeedsAdministrator => (
+            report.instructions.clone().unwrap_or_default(),
+            Exit::Denied,
+        ),
+        ConnectResult::Disconnected if report.changes.is_empty() => {
+            (format!("{agent} was not connected.\n"), Exit::Done)
+        }
+        ConnectResult::Disconnected => (
+            format!("{agent} is disconnected: start it anew.\n{note}"),
+            Exit::Done,
+        ),
     };
     match report.settings.clone() {
-        Some(settings) => CommandOutput::new(settings, report).with_note(text.trim_end().to_owned()),
+        Some(settings) => {
+            CommandOutput::new(settings, report).with_note(text.trim_end().to_owned())
+        }
         None => CommandOutput::new(text, report),
     }
     .with_exit(exit)

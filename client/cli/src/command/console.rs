@@ -1,4 +1,5 @@
-//! `proofline console`: starts [`proofline_console`], and lends it the commands that export and submit.
+//! `proofline console`: starts [`proofline_console`], and lends it the commands that export and
+//! submit.
 
 use std::{
     env,
@@ -10,7 +11,8 @@ use clap::Args;
 use futures::future::BoxFuture;
 use proofline_client::TenantKeys;
 use proofline_console::{
-    AuditChoices, CommandOutcome, ConsoleOptions, ExportStatus, LaunchOptions, Operations, People, SharedConfig, SignerKey,
+    AuditChoices, CommandOutcome, ConsoleOptions, ExportStatus, LaunchOptions, Operations, People,
+    SharedConfig, SignerKey,
 };
 use proofline_proto::v1;
 use proofline_verifier::Integrity;
@@ -41,7 +43,8 @@ Examples:
   systemctl --user enable --now proofline-console
   proofline console --shared /etc/proofline-console/console.toml")]
 pub(crate) struct ConsoleArguments {
-    /// Serve a team over TLS, with this configuration file; the profile needs the role console, and no other
+    /// Serve a team over TLS, with this configuration file; the profile needs the role console, and
+    /// no other
     #[arg(long, value_name = "FILE", conflicts_with_all = ["signer", "port", "start_page"])]
     shared: Option<PathBuf>,
     /// Tenant to show first [default: the first for which you have a role]
@@ -50,19 +53,23 @@ pub(crate) struct ConsoleArguments {
     /// Operator and key file [default: the profile's]
     #[arg(long, value_name = "OPERATOR=KEYFILE", value_parser = signer)]
     signer: Option<SignerFile>,
-    /// A further pseudonym key, besides the tenant's and journals/pseudonym.key beside the profile; repeatable
+    /// A further pseudonym key, besides the tenant's and journals/pseudonym.key beside the profile;
+    /// repeatable
     #[arg(long, value_name = "FILE")]
     pseudonym_key: Vec<PathBuf>,
-    /// CSV file of display names, with the columns `subject` (or `id` or `email`), `name` and optionally `issuer`
+    /// CSV file of display names, with the columns `subject` (or `id` or `email`), `name` and
+    /// optionally `issuer`
     #[arg(long, env = "PROOFLINE_PEOPLE", value_name = "FILE")]
     people: Option<PathBuf>,
-    /// Directory for the index behind lists, charts and search; deleting it loses nothing [default: in $XDG_CACHE_HOME/proofline]
+    /// Directory for the index behind lists, charts and search; deleting it loses nothing [default:
+    /// in $XDG_CACHE_HOME/proofline]
     #[arg(long, env = "PROOFLINE_INDEX_DIR", value_name = "DIR")]
     index_dir: Option<PathBuf>,
     /// Port, or 0 for any. The links in outlet messages lead to the default
     #[arg(long, default_value_t = proofline_proto::console::PORT)]
     port: u16,
-    /// Directory for the file that opens a session; the browser must be able to read it [default: $XDG_RUNTIME_DIR/proofline]
+    /// Directory for the file that opens a session; the browser must be able to read it [default:
+    /// $XDG_RUNTIME_DIR/proofline]
     #[arg(long, env = "PROOFLINE_OPEN_DIR", value_name = "DIR")]
     open_dir: Option<PathBuf>,
     /// Page on which this console's sessions begin, such as '/?range=30d' or /approvals
@@ -73,37 +80,78 @@ pub(crate) struct ConsoleArguments {
     no_browser: bool,
 }
 
-pub(super) async fn run(arguments: ConsoleArguments, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
-    if let Some(config) = arguments.shared.as_deref().map(SharedConfig::load).transpose()? {
+pub(super) async fn run(
+    arguments: ConsoleArguments,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
+    if let Some(config) = arguments
+        .shared
+        .as_deref()
+        .map(SharedConfig::load)
+        .transpose()?
+    {
         // Each person begins with a tenant of their own.
-        let arguments = ConsoleArguments { tenant: None, people: arguments.people.or_else(|| config.people.clone()), ..arguments };
+        let arguments = ConsoleArguments {
+            tenant: None,
+            people: arguments.people.or_else(|| config.people.clone()),
+            ..arguments
+        };
         proofline_console::serve_shared(config, options(arguments, connect()?)?).await?;
         return Ok(CommandOutput::printed());
     }
-    let default_directory =
-        || env::var_os("XDG_RUNTIME_DIR").map_or_else(identity::directory, |runtime| Path::new(&runtime).join("proofline"));
+    let default_directory = || {
+        env::var_os("XDG_RUNTIME_DIR").map_or_else(identity::directory, |runtime| {
+            Path::new(&runtime).join("proofline")
+        })
+    };
     let directory = arguments.open_dir.clone().unwrap_or_else(default_directory);
     let start_page = arguments.start_page.clone();
-    let launch = LaunchOptions { directory, port: arguments.port, starts_browser: !arguments.no_browser, start_page };
+    let launch = LaunchOptions {
+        directory,
+        port: arguments.port,
+        starts_browser: !arguments.no_browser,
+        start_page,
+    };
     let connection = connect();
     // The desktop menu entry may have no profile, while the running service has one.
-    if !proofline_console::open_running(&launch, connection.as_ref().ok().map(|it| it.profile.path.as_path()))? {
+    if !proofline_console::open_running(
+        &launch,
+        connection.as_ref().ok().map(|it| it.profile.path.as_path()),
+    )? {
         proofline_console::serve(launch, options(arguments, connection?)?).await?;
     }
     Ok(CommandOutput::printed())
 }
 
 fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<ConsoleOptions> {
-    let given = arguments.signer.map(|SignerFile { operator_id, file }| SignerKey { operator_id, file });
-    let own = ProfileIdentity::of(&connection.profile.path)?.operator.map(|own| SignerKey { operator_id: own.id, file: own.key });
+    let given = arguments
+        .signer
+        .map(|SignerFile { operator_id, file }| SignerKey { operator_id, file });
+    let own = ProfileIdentity::of(&connection.profile.path)?
+        .operator
+        .map(|own| SignerKey {
+            operator_id: own.id,
+            file: own.key,
+        });
     for file in &arguments.pseudonym_key {
-        ensure!(!TenantKeys::read_file(file)?.is_empty(), "{} does not exist", file.display());
+        ensure!(
+            !TenantKeys::read_file(file)?.is_empty(),
+            "{} does not exist",
+            file.display()
+        );
         connection.tenant_keys = connection.tenant_keys.with_older_file(file);
     }
     let operations = Box::new(CommandOperations);
     Ok(ConsoleOptions {
-        index_directory: arguments.index_dir.map_or_else(|| default_index_directory(&connection.profile.path), Ok)?,
-        people: arguments.people.as_deref().map(People::read).transpose()?.unwrap_or_default(),
+        index_directory: arguments
+            .index_dir
+            .map_or_else(|| default_index_directory(&connection.profile.path), Ok)?,
+        people: arguments
+            .people
+            .as_deref()
+            .map(People::read)
+            .transpose()?
+            .unwrap_or_default(),
         connection,
         tenant: arguments.tenant,
         signer: given.or(own),
@@ -115,11 +163,17 @@ fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<Co
 /// Each profile has its own, because its roles decide what the index holds.
 fn default_index_directory(profile: &Path) -> Result<PathBuf> {
     let home = || env::var_os("HOME").map(|home| Path::new(&home).join(".cache"));
-    let Some(cache) = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|it| it.is_absolute()).or_else(home) else {
+    let Some(cache) = env::var_os("XDG_CACHE_HOME")
+        .map(PathBuf::from)
+        .filter(|it| it.is_absolute())
+        .or_else(home)
+    else {
         return Ok(profile.with_extension("index"));
     };
     let digest = blake3::hash(std::path::absolute(profile)?.as_os_str().as_encoded_bytes());
-    Ok(cache.join("proofline").join(format!("index-{:.16}", digest.to_hex().as_str())))
+    Ok(cache
+        .join("proofline")
+        .join(format!("index-{:.16}", digest.to_hex().as_str())))
 }
 
 struct CommandOperations;
@@ -133,32 +187,76 @@ impl Operations for CommandOperations {
         out: PathBuf,
     ) -> BoxFuture<'_, Result<ExportStatus>> {
         Box::pin(async move {
-            let options = ExportOptions { purpose, out, empty_is_fine: true, ..ExportOptions::default() };
-            Ok(file_status(&export::export(query, None, options, &connection).await?))
+            let options = ExportOptions {
+                purpose,
+                out,
+                empty_is_fine: true,
+                ..ExportOptions::default()
+            };
+            Ok(file_status(
+                &export::export(query, None, options, &connection).await?,
+            ))
         })
     }
 
     fn export_audit(
         &self,
         connection: Connection,
-        AuditChoices { period, frameworks, sample, purpose }: AuditChoices,
+        AuditChoices {
+            period,
+            frameworks,
+            sample,
+            purpose,
+        }: AuditChoices,
         out: PathBuf,
     ) -> BoxFuture<'_, Result<ExportStatus>> {
         Box::pin(async move {
-            let options = ExportOptions { purpose, out, ..ExportOptions::default() };
-            Ok(file_status(&audit::export(audit::scope(period, &frameworks, sample)?, &options, &connection).await?))
+            let options = ExportOptions {
+                purpose,
+                out,
+                ..ExportOptions::default()
+            };
+            Ok(file_status(
+                &audit::export(
+                    audit::scope(period, &frameworks, sample)?,
+                    &options,
+                    &connection,
+                )
+                .await?,
+            ))
         })
     }
 
-    fn export_proof(&self, connection: Connection, index: u64, out: PathBuf) -> BoxFuture<'_, Result<ExportStatus>> {
-        Box::pin(async move { Ok(export_status(prove::entry(index, &out, &connection).await?.exit)) })
+    fn export_proof(
+        &self,
+        connection: Connection,
+        index: u64,
+        out: PathBuf,
+    ) -> BoxFuture<'_, Result<ExportStatus>> {
+        Box::pin(async move {
+            Ok(export_status(
+                prove::entry(index, &out, &connection).await?.exit,
+            ))
+        })
     }
 
-    fn submit(&self, connection: Connection, command: v1::SignedCommand) -> BoxFuture<'_, Result<CommandOutcome>> {
+    fn submit(
+        &self,
+        connection: Connection,
+        command: v1::SignedCommand,
+    ) -> BoxFuture<'_, Result<CommandOutcome>> {
         Box::pin(async move {
             let submission = signing::send(command, &connection).await?;
-            let index = submission.committed().context("the command was not submitted")?.index.0;
-            Ok(CommandOutcome { index, is_verified: submission.exit == Exit::Done, message: submission.text })
+            let index = submission
+                .committed()
+                .context("the command was not submitted")?
+                .index
+                .0;
+            Ok(CommandOutcome {
+                index,
+                is_verified: submission.exit == Exit::Done,
+                message: submission.text,
+            })
         })
     }
 
@@ -168,8 +266,14 @@ impl Operations for CommandOperations {
 }
 
 fn file_status((output, integrity): &(CommandOutput, Integrity)) -> ExportStatus {
-    let is_incomplete = output.exit == Exit::Undecided && output.failure.is_none() && *integrity == Integrity::Verified;
-    if is_incomplete { ExportStatus::Incomplete } else { export_status(output.exit) }
+    let is_incomplete = output.exit == Exit::Undecided
+        && output.failure.is_none()
+        && *integrity == Integrity::Verified;
+    if is_incomplete {
+        ExportStatus::Incomplete
+    } else {
+        export_status(output.exit)
+    }
 }
 
 fn export_status(exit: Exit) -> ExportStatus {

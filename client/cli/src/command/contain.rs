@@ -33,33 +33,39 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 #[derive(Debug, Subcommand)]
 pub(crate) enum StopCommand {
     /// Stop a session and every session below it, until you have looked into it
-    #[command(
-        after_help = "Example:\n  proofline contain suspend run-42 --tenant acme --reason 'reads the payroll' --signer rita=rita.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline contain suspend run-42 --tenant acme --reason 'reads the payroll' \
+                      --signer rita=rita.key.pem")]
     Suspend(SessionArguments),
     /// Stop a session and every session below it, for good
-    #[command(after_help = "Example:\n  proofline contain revoke run-42 --tenant acme --reason 'incident 4711' --signer rita=rita.key.pem")]
+    #[command(after_help = "Example:\n  \
+                      proofline contain revoke run-42 --tenant acme --reason 'incident 4711' \
+                      --signer rita=rita.key.pem")]
     Revoke(SessionArguments),
     /// Stop every session that uses a credential, and say which ones continue
-    #[command(after_help = "Example:\n  proofline contain credential tok-7 --tenant acme --reason leaked --signer rita=rita.key.pem")]
+    #[command(after_help = "Example:\n  \
+                      proofline contain credential tok-7 --tenant acme --reason leaked --signer \
+                      rita=rita.key.pem")]
     Credential(TargetArguments),
     /// Stop an agent in all its sessions
-    #[command(
-        after_help = "Example:\n  proofline contain agent billing-01 --tenant acme --reason 'prompt injected' --signer rita=rita.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline contain agent billing-01 --tenant acme --reason 'prompt injected' \
+                      --signer rita=rita.key.pem")]
     Agent(TargetArguments),
     /// Stop one running instance of an agent: AGENT_ID/INSTANCE_ID
-    #[command(
-        after_help = "Example:\n  proofline contain instance billing-01/pod-7f9c --tenant acme --reason 'host compromised' --signer rita=rita.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline contain instance billing-01/pod-7f9c --tenant acme --reason 'host \
+                      compromised' --signer rita=rita.key.pem")]
     Instance(TargetArguments),
     /// Stop every action on an MCP server
-    #[command(
-        after_help = "Example:\n  proofline contain server mcp-files --tenant acme --reason 'tools changed' --signer rita=rita.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline contain server mcp-files --tenant acme --reason 'tools changed' \
+                      --signer rita=rita.key.pem")]
     Server(TargetArguments),
     /// Kill switch: stop every agent of a tenant, or of all tenants
-    #[command(after_help = "Example:\n  proofline contain halt --tenant '*' --reason 'incident 4711' --signer rita=rita.key.pem")]
+    #[command(after_help = "Example:\n  \
+                      proofline contain halt --tenant '*' --reason 'incident 4711' --signer \
+                      rita=rita.key.pem")]
     Halt {
         #[command(flatten)]
         why: ContainmentArguments,
@@ -68,7 +74,8 @@ pub(crate) enum StopCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct SessionArguments {
-    /// Also stop the credentials and agent instances that the session shows, in every session that uses them
+    /// Also stop the credentials and agent instances that the session shows, in every session that
+    /// uses them
     #[arg(long)]
     with_identities: bool,
     #[command(flatten)]
@@ -114,7 +121,9 @@ pub(crate) enum ContainCommand {
         released: bool,
     },
     /// Follow every change of the containments as it is committed
-    #[command(after_help = "Example:\n  proofline contain watch --tenant acme --from 0 --output json")]
+    #[command(
+        after_help = "Example:\n  proofline contain watch --tenant acme --from 0 --output json"
+    )]
     Watch {
         /// Tenant, or '*' for all
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -133,9 +142,9 @@ pub(crate) enum ContainCommand {
         tenant: String,
     },
     /// Release a containment; takes two responder keys
-    #[command(
-        after_help = "Example:\n  proofline contain release 7 --tenant acme --reason 'false alarm' --signer rita=rita.key.pem --signer sam=sam.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline contain release 7 --tenant acme --reason 'false alarm' --signer \
+                      rita=rita.key.pem --signer sam=sam.key.pem")]
     Release {
         /// Number of the containment
         id: u64,
@@ -157,46 +166,99 @@ impl StopCommand {
     /// Returns the command to sign, and its signers.
     fn into_parts(self) -> (v1::Contain, SigningArguments) {
         use v1::{ContainmentAction as Do, TargetKind as Kind};
-        let with_identities = matches!(&self, Self::Suspend(it) | Self::Revoke(it) if it.with_identities);
+        let with_identities =
+            matches!(&self, Self::Suspend(it) | Self::Revoke(it) if it.with_identities);
         let (kind, action, id, why) = match self {
-            Self::Suspend(SessionArguments { target: it, .. }) => (Kind::Session, Do::SuspendSession, it.id, it.why),
-            Self::Revoke(SessionArguments { target: it, .. }) => (Kind::Session, Do::RevokeSession, it.id, it.why),
+            Self::Suspend(SessionArguments { target: it, .. }) => {
+                (Kind::Session, Do::SuspendSession, it.id, it.why)
+            }
+            Self::Revoke(SessionArguments { target: it, .. }) => {
+                (Kind::Session, Do::RevokeSession, it.id, it.why)
+            }
             Self::Credential(it) => (Kind::Credential, Do::RevokeCredential, it.id, it.why),
             Self::Agent(it) => (Kind::Agent, Do::QuarantineAgent, it.id, it.why),
             Self::Instance(it) => (Kind::AgentInstance, Do::QuarantineAgent, it.id, it.why),
             Self::Server(it) => (Kind::Server, Do::BlockServer, it.id, it.why),
             Self::Halt { why } => (Kind::Tenant, Do::HaltAgents, String::new(), why),
         };
-        let target = Some(v1::Target { kind: kind.into(), tenant_id: why.tenant, id });
-        (v1::Contain { target, action: action.into(), reason: why.reason, incident_id: why.incident, with_identities }, why.signing)
+        let target = Some(v1::Target {
+            kind: kind.into(),
+            tenant_id: why.tenant,
+            id,
+        });
+        (
+            v1::Contain {
+                target,
+                action: action.into(),
+                reason: why.reason,
+                incident_id: why.incident,
+                with_identities,
+            },
+            why.signing,
+        )
     }
 }
 
 async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOutput> {
     let (mut contain, signing) = command.into_parts();
     if let Some(typed) = contain.target.take() {
-        let action = |target| Action::Contain(v1::Contain { target: Some(target), ..contain.clone() });
+        let action = |target| {
+            Action::Contain(v1::Contain {
+                target: Some(target),
+                ..contain.clone()
+            })
+        };
         contain.target = Some(cover_older_spellings(&typed, action, &signing, connection).await?);
     }
-    let tenant = contain.target.as_ref().map_or_else(String::new, |target| target.tenant_id.clone());
-    let answer = match sign_and_submit(Action::Contain(contain.clone()), &signing, connection).await {
+    let tenant = contain
+        .target
+        .as_ref()
+        .map_or_else(String::new, |target| target.tenant_id.clone());
+    let answer = match sign_and_submit(Action::Contain(contain.clone()), &signing, connection).await
+    {
         // Apply version 1 always contains a session with its identities.
-        Err(error) if contain.with_identities && refused_as(&error) == Some(Reason::LaterApplyVersion) => {
-            sign_and_submit(Action::Contain(v1::Contain { with_identities: false, ..contain }), &signing, connection).await?
+        Err(error)
+            if contain.with_identities && refused_as(&error) == Some(Reason::LaterApplyVersion) =>
+        {
+            sign_and_submit(
+                Action::Contain(v1::Contain {
+                    with_identities: false,
+                    ..contain
+                }),
+                &signing,
+                connection,
+            )
+            .await?
         }
         answer => answer?,
     };
-    let Some(&CommandResult { index, proven, checkpoint_size, .. }) = answer.committed().filter(|_| answer.exit == Exit::Done) else {
+    let Some(&CommandResult {
+        index,
+        proven,
+        checkpoint_size,
+        ..
+    }) = answer.committed().filter(|_| answer.exit == Exit::Done)
+    else {
         return Ok(answer.into());
     };
     // The containment is in force: optional lookups must not delay reporting it.
     let (patient, connection) = (connection, &connection.with_short_timeout());
     // Show the number, which a release needs, and the targets.
-    let listed = views::containment::list(&tenant, Listing::Active, connection).await.ok();
-    let Some(began) = listed.and_then(|list| list.value.containments.into_iter().find(|it| it.cause_index == index.0)) else {
+    let listed = views::containment::list(&tenant, Listing::Active, connection)
+        .await
+        .ok();
+    let Some(began) = listed.and_then(|list| {
+        list.value
+            .containments
+            .into_iter()
+            .find(|it| it.cause_index == index.0)
+    }) else {
         return Ok(answer.into());
     };
-    let mut text = format!("{}containment {} in force since entry {}, covers\n", answer.text, began.containment_id, began.cause_index);
+    let mut text = format!(
+        "{}containment {} in force since entry {}, covers\n",
+        answer.text, began.containment_id, began.cause_index
+    );
     for target in &began.targets {
         text.push_str(&target_line(target));
     }
@@ -205,85 +267,164 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
             text.push_str("and every session below it\n");
             text.push_str(&in_use(&began.in_use));
         }
-        let (target, incident) =
-            tokio::join!(unknown_target_warning(first, connection), unknown_incident_warning(&began.incident_id, &tenant, connection));
+        let (target, incident) = tokio::join!(
+            unknown_target_warning(first, connection),
+            unknown_incident_warning(&began.incident_id, &tenant, connection)
+        );
         text.extend(target);
         text.extend(incident);
     }
     let (continuing, continuing_sessions) = continuing::of(&began, patient).await;
-    Ok(CommandOutput::new(text + &continuing, NewContainment { containment: began, continuing_sessions, proven, checkpoint_size }))
+    Ok(CommandOutput::new(
+        text + &continuing,
+        NewContainment {
+            containment: began,
+            continuing_sessions,
+            proven,
+            checkpoint_size,
+        },
+    ))
 }
 
 /// Warns if the log does not know the target; `None` if that cannot be checked.
-async fn unknown_target_warning(target: &v1::Target, connection: &Connection) -> Option<&'static str> {
+async fn unknown_target_warning(
+    target: &v1::Target,
+    connection: &Connection,
+) -> Option<&'static str> {
     let v1::Target { tenant_id, id, .. } = target;
     match target.kind() {
         v1::TargetKind::Session => {
-            let name = SessionName { tenant_id: tenant_id.clone(), session_id: id.clone() };
+            let name = SessionName {
+                tenant_id: tenant_id.clone(),
+                session_id: id.clone(),
+            };
             let error = connection.client.session_summary(&name).await.err()?;
-            let is_unknown = error.refusal().is_some_and(|refusal| refusal.code == Code::NotFound);
-            is_unknown.then_some("no session with this id is in the log yet. Check that it is spelled right\n")
+            let is_unknown = error
+                .refusal()
+                .is_some_and(|refusal| refusal.code == Code::NotFound);
+            is_unknown.then_some(
+                "no session with this id is in the log yet. Check that it is spelled right\n",
+            )
         }
         v1::TargetKind::Agent | v1::TargetKind::AgentInstance => {
-            let agents = views::agent::list(tenant_id, None, connection).await.ok()?.value.agents;
+            let agents = views::agent::list(tenant_id, None, connection)
+                .await
+                .ok()?
+                .value
+                .agents;
             // An agent id may itself contain a slash; the instance id follows another.
-            let is_it = |name: &str| id.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-            (!agents.iter().any(|it| is_it(&it.agent_id)))
-                .then_some("no agent with this id is registered, or in the log yet. Check that it is spelled right\n")
+            let is_it = |name: &str| {
+                id.strip_prefix(name)
+                    .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            };
+            (!agents.iter().any(|it| is_it(&it.agent_id))).then_some(
+                "no agent with this id is registered, or in the log yet. Check that it is spelled \
+                 right\n",
+            )
         }
         v1::TargetKind::Server => {
-            let servers = views::registry::servers(tenant_id, connection).await.ok()?.value.servers;
+            let servers = views::registry::servers(tenant_id, connection)
+                .await
+                .ok()?
+                .value
+                .servers;
             (!servers.iter().any(|server| server.0.server_id == *id)).then_some(
-                "no server with this id is registered, or in the log yet. Check its spelling and case with `proofline agent server list`\n",
+                "no server with this id is registered, or in the log yet. Check its spelling and \
+                 case with `proofline agent server list`\n",
             )
         }
         v1::TargetKind::Tenant if tenant_id != "*" => {
-            let is_unknown = connection.client.sessions(tenant_id, 1).await.ok()?.0.is_empty();
-            is_unknown.then_some("this tenant has no sessions in the log yet. Check that it is spelled right\n")
+            let is_unknown = connection
+                .client
+                .sessions(tenant_id, 1)
+                .await
+                .ok()?
+                .0
+                .is_empty();
+            is_unknown.then_some(
+                "this tenant has no sessions in the log yet. Check that it is spelled right\n",
+            )
         }
         v1::TargetKind::Tenant | v1::TargetKind::Credential | v1::TargetKind::Unspecified => None,
     }
 }
 
-/// Warns if the containment names an incident that is not open yet. It is linked once that is opened.
-async fn unknown_incident_warning(id: &str, tenant: &str, connection: &Connection) -> Option<String> {
+/// Warns if the containment names an incident that is not open yet. It is linked once that is
+/// opened.
+async fn unknown_incident_warning(
+    id: &str,
+    tenant: &str,
+    connection: &Connection,
+) -> Option<String> {
     if id.is_empty() || tenant == "*" {
         return None;
     }
-    let known = views::incident::list(tenant, Listing::All, connection).await.ok()?;
+    let known = views::incident::list(tenant, Listing::All, connection)
+        .await
+        .ok()?;
     let is_unknown = known.get(id).and_then(Incident::opened).is_none();
     let id = escape(id);
     is_unknown.then(|| {
-        format!("incident {id} does not exist yet; it is linked to this containment when opened. Check that it is spelled right\n")
+        format!(
+            "incident {id} does not exist yet; it is linked to this containment when opened. \
+             Check that it is spelled right\n"
+        )
     })
 }
 
-pub(super) async fn run(command: ContainCommand, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: ContainCommand,
+    connection: &Connection,
+    format: OutputFormat,
+) -> Result<CommandOutput> {
     match command {
         ContainCommand::Stop(it) => stop(it, connection).await,
         ContainCommand::List { tenant, released } => list(&tenant, released, connection).await,
         ContainCommand::Watch { tenant, from } => watch(&tenant, from, connection, format).await,
         ContainCommand::Effect { id, tenant } => effect::run(id, &tenant, connection).await,
-        ContainCommand::Release { id, tenant, reason, incident, signing } => {
-            let release = v1::Release { containment_id: id, reason, incident_id: incident };
+        ContainCommand::Release {
+            id,
+            tenant,
+            reason,
+            incident,
+            signing,
+        } => {
+            let release = v1::Release {
+                containment_id: id,
+                reason,
+                incident_id: incident,
+            };
             self::release(release, &tenant, &signing, connection).await
         }
     }
 }
 
-/// Releases a containment of the tenant, and prints its targets because numbers are easily confused. Other containments may cover the same
-/// targets.
-async fn release(release: v1::Release, tenant: &str, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
+/// Releases a containment of the tenant, and prints its targets because numbers are easily
+/// confused. Other containments may cover the same targets.
+async fn release(
+    release: v1::Release,
+    tenant: &str,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let id = release.containment_id;
     check_owner(id, tenant, &connection.with_short_timeout()).await?;
     let mut submission = sign_and_submit(Action::Release(release), signing, connection).await?;
     if submission.exit == Exit::Done
         && submission.committed().is_some()
-        && let Ok(Some(released)) = views::containment::find(id, tenant, &connection.with_short_timeout().client).await
+        && let Ok(Some(released)) =
+            views::containment::find(id, tenant, &connection.with_short_timeout().client).await
     {
-        let (action, reason) = (describe::containment_action(released.action()), escape(&released.reason));
-        submission.text.push_str(&format!("containment {id} released ({action}, {reason}); it no longer covers\n"));
-        submission.text.extend(released.targets.iter().map(target_line));
+        let (action, reason) = (
+            describe::containment_action(released.action()),
+            escape(&released.reason),
+        );
+        submission.text.push_str(&format!(
+            "containment {id} released ({action}, {reason}); it no longer covers\n"
+        ));
+        submission
+            .text
+            .extend(released.targets.iter().map(target_line));
         submission.details().containment = Some(released.value);
     }
     Ok(submission.into())
@@ -296,7 +437,10 @@ fn in_use(identities: &[v1::IdentityInUse]) -> String {
     }
     let mut text = "seen with it, and NOT contained\n".to_owned();
     for identity in identities {
-        let target = identity.target.as_ref().map_or_else(String::new, describe::target);
+        let target = identity
+            .target
+            .as_ref()
+            .map_or_else(String::new, describe::target);
         let others = match identity.other_sessions {
             0 => "in no other session".to_owned(),
             1 => "in 1 other session".to_owned(),
@@ -319,27 +463,48 @@ fn target_line(target: &v1::Target) -> String {
     format!("  {}\n", escape(&describe::target(target)))
 }
 
-/// Refuses a containment that is not the tenant's. One that stops all tenants is in the list of each, and belongs to none.
+/// Refuses a containment that is not the tenant's. One that stops all tenants is in the list of
+/// each, and belongs to none.
 async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<()> {
     if tenant == "*" {
         return Ok(());
     }
     match views::containment::find_on_any_node(id, tenant, connection).await {
         Ok(Some(it)) if it.targets.iter().all(|target| target.tenant_id == tenant) => Ok(()),
-        Ok(Some(_)) => bail!("containment {id} covers all tenants, so nothing was released: give --tenant '*'"),
-        Ok(None) => bail!("no answering node knows containment {id} of tenant {tenant}, so nothing was released"),
+        Ok(Some(_)) => {
+            bail!("containment {id} covers all tenants, so nothing was released: give --tenant '*'")
+        }
+        Ok(None) => bail!(
+            "no answering node knows containment {id} of tenant {tenant}, so nothing was released"
+        ),
         // The signer may lack the role to read the list, and signing also works offline.
         Err(error) => {
-            errln!("{}", escape(&format!("could not check whether containment {id} belongs to tenant {tenant}: {error}")));
+            errln!(
+                "{}",
+                escape(&format!(
+                    "could not check whether containment {id} belongs to tenant {tenant}: {error}"
+                ))
+            );
             Ok(())
         }
     }
 }
 
-pub(super) async fn list(tenant: &str, released: bool, connection: &Connection) -> Result<CommandOutput> {
-    let list = views::containment::list(tenant, Listing::all_if(released), connection).await?.value;
-    let headings = ["ID", "ACTION", "TARGET", "TARGETS", "BEGAN", "BY", "REASON", "STATE"];
-    Ok(CommandOutput::new(table(headings, list.containments.iter().map(row)), list))
+pub(super) async fn list(
+    tenant: &str,
+    released: bool,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let list = views::containment::list(tenant, Listing::all_if(released), connection)
+        .await?
+        .value;
+    let headings = [
+        "ID", "ACTION", "TARGET", "TARGETS", "BEGAN", "BY", "REASON", "STATE",
+    ];
+    Ok(CommandOutput::new(
+        table(headings, list.containments.iter().map(row)),
+        list,
+    ))
 }
 
 fn row(containment: &Containment) -> [String; 8] {
@@ -347,8 +512,14 @@ fn row(containment: &Containment) -> [String; 8] {
     [
         containment.containment_id.to_string(),
         describe::containment_action(containment.action()),
-        containment.subject().map_or_else(String::new, describe::target),
-        if containment.incomplete { format!("{targets}, not all") } else { targets.to_string() },
+        containment
+            .subject()
+            .map_or_else(String::new, describe::target),
+        if containment.incomplete {
+            format!("{targets}, not all")
+        } else {
+            targets.to_string()
+        },
         describe::minute(containment.began_unix_ns),
         containment.ordered_by(),
         containment.reason.clone(),
@@ -357,11 +528,19 @@ fn row(containment: &Containment) -> [String; 8] {
 }
 
 /// Streams changes, reconnecting when a node fails. No change is printed twice.
-async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
+async fn watch(
+    tenant: &str,
+    from: u64,
+    connection: &Connection,
+    format: OutputFormat,
+) -> Result<CommandOutput> {
     let mut next = from;
     loop {
         let call = |link: Link| {
-            let request = v1::WatchContainmentRequest { tenant_id: tenant.to_owned(), from_index: next };
+            let request = v1::WatchContainmentRequest {
+                tenant_id: tenant.to_owned(),
+                from_index: next,
+            };
             async move { link.control_api().watch_containment(request).await }
         };
         let mut changes = connection.client.call(call).await?;
@@ -371,16 +550,27 @@ async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputF
                 Ok(Some(answer)) => answer,
                 Ok(None) => break,
                 Err(status) => {
-                    errln!("the node stopped answering ({}); continuing from entry {next}", status.message());
+                    errln!(
+                        "the node stopped answering ({}); continuing from entry {next}",
+                        status.message()
+                    );
                     tokio::time::sleep(RECONNECT_DELAY).await;
                     break;
                 }
             };
             next = answer.next_index;
-            let Some(change) = &answer.containment else { continue };
+            let Some(change) = &answer.containment else {
+                continue;
+            };
             match format {
-                OutputFormat::Table => print_text(&format!("entry {}  {}", answer.index, describe::containment(change)))?,
-                OutputFormat::Json => print_json(&ContainmentChange { response: Proto(answer) })?,
+                OutputFormat::Table => print_text(&format!(
+                    "entry {}  {}",
+                    answer.index,
+                    describe::containment(change)
+                ))?,
+                OutputFormat::Json => print_json(&ContainmentChange {
+                    response: Proto(answer),
+                })?,
             }
         }
     }

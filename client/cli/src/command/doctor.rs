@@ -1,4 +1,5 @@
-//! `proofline doctor`: checks the hooks, the relay and the rules that guard the user's coding agents.
+//! `proofline doctor`: checks the hooks, the relay and the rules that guard the user's coding
+//! agents.
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -8,13 +9,16 @@ use proofline_views::report::agents::{CheckResult, CheckStatus, DoctorReport};
 
 use crate::{exit::Exit, output::CommandOutput};
 
-const NOT_CHECKED: &str = "Not checked: the options and variables with which an agent is started elsewhere, settings from a server, and \
-    switches that this release does not know.";
+const NOT_CHECKED: &str = "Not checked: the options and variables with which an agent is started \
+                           elsewhere, settings from a server, and switches that this release does \
+                           not know.";
 
 #[derive(Debug, Args)]
-#[command(after_help = "Run it in the directory in which you start the agent, whose settings may differ.\n\
+#[command(
+    after_help = "Run it in the directory in which you start the agent, whose settings may differ.\n\
     Exit code 7: a check failed.\n\n\
-    Examples:\n  proofline doctor\n  proofline doctor codex")]
+    Examples:\n  proofline doctor\n  proofline doctor codex"
+)]
 pub(crate) struct DoctorArguments {
     /// Coding agent to check [default: each one that has a settings directory]
     #[arg(value_enum, value_name = "AGENT")]
@@ -23,33 +27,63 @@ pub(crate) struct DoctorArguments {
 
 pub(super) async fn run(arguments: DoctorArguments) -> Result<CommandOutput> {
     let (mut text, mut checks) = (String::new(), Vec::new());
-    for agent in arguments.agent.map_or(Agent::ALL.to_vec(), |agent| vec![agent]) {
+    for agent in arguments
+        .agent
+        .map_or(Agent::ALL.to_vec(), |agent| vec![agent])
+    {
         let locations = Locations::from_environment(agent)?;
         if arguments.agent.is_some() || locations.is_in_use() {
             let own = results(agent, diagnose(&locations).await);
-            text += &format!("{}: {}\n{}\n", agent.name(), if has_failed(&own) { "check failed" } else { "checks passed" }, lines(&own));
+            text += &format!(
+                "{}: {}\n{}\n",
+                agent.name(),
+                if has_failed(&own) {
+                    "check failed"
+                } else {
+                    "checks passed"
+                },
+                lines(&own)
+            );
             checks.extend(own);
         }
     }
-    ensure!(!checks.is_empty(), "no coding agent has settings in this home: run `proofline connect AGENT` first");
-    let exit = if has_failed(&checks) { Exit::Degraded } else { Exit::Done };
+    ensure!(
+        !checks.is_empty(),
+        "no coding agent has settings in this home: run `proofline connect AGENT` first"
+    );
+    let exit = if has_failed(&checks) {
+        Exit::Degraded
+    } else {
+        Exit::Done
+    };
     Ok(CommandOutput::new(text + NOT_CHECKED, DoctorReport { checks }).with_exit(exit))
 }
 
 pub(super) fn results(agent: Agent, checks: Vec<Check>) -> Vec<CheckResult> {
-    let result = |Check { name, state, detail }| {
+    let result = |Check {
+                      name,
+                      state,
+                      detail,
+                  }| {
         let status = match state {
             CheckState::Passed => CheckStatus::Ok,
             CheckState::Warning => CheckStatus::Warning,
             CheckState::Failed => CheckStatus::Failed,
         };
-        CheckResult { agent: agent.name(), name, status, detail }
+        CheckResult {
+            agent: agent.name(),
+            name,
+            status,
+            detail,
+        }
     };
     checks.into_iter().map(result).collect()
 }
 
 pub(super) fn has_failed(checks: &[CheckResult]) -> bool {
-    checks.iter().any(|check| check.status == CheckStatus::Failed)
+    checks
+        .iter()
+        .any(|check| check.status == CheckStatus::Failed)
 }
 
 pub(super) fn lines(checks: &[CheckResult]) -> String {

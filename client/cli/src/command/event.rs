@@ -26,7 +26,10 @@ pub(crate) enum EventCommand {
     Outcome(outcome::OutcomeArguments),
 }
 
-pub(super) async fn run(command: EventCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: EventCommand,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         EventCommand::Append(it) => append::run(it, &connect()?).await,
         EventCommand::Import(it) => import::run(it, connect).await,

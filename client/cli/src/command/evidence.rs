@@ -53,7 +53,9 @@ pub(super) async fn run(
         EvidenceCommand::Verify(it) => verify::run(&it, global),
         EvidenceCommand::Checkpoint(it) => checkpoint::run(it.out.as_deref(), &connect()?).await,
         EvidenceCommand::Decision(it) => decision::run(it, connect).await,
-        EvidenceCommand::Archive(ArchiveCommand::Export(it)) => archive::export(&it, &connect()?).await,
+        EvidenceCommand::Archive(ArchiveCommand::Export(it)) => {
+            archive::export(&it, &connect()?).await
+        }
         EvidenceCommand::Archive(ArchiveCommand::Check(it)) => archive::check(&it, global),
         EvidenceCommand::Replay(it) => replay::run(&it, global, connect).await,
     }

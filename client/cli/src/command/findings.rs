@@ -23,10 +23,15 @@ impl FindingCounts {
         }
     }
 
-    /// Formats the findings as a table after an empty line; empty without findings. Fetches the rules only if a rule has a finding.
+    /// Formats the findings as a table after an empty line; empty without findings. Fetches the
+    /// rules only if a rule has a finding.
     pub(super) async fn in_words(self, connection: &Connection) -> String {
         let is_of_rule = |id: &String| !id.starts_with(BUILT_IN);
-        let words = if self.0.keys().any(is_of_rule) { RuleDescriptions::in_force(connection).await } else { RuleDescriptions::default() };
+        let words = if self.0.keys().any(is_of_rule) {
+            RuleDescriptions::in_force(connection).await
+        } else {
+            RuleDescriptions::default()
+        };
         self.table(&words)
     }
 
@@ -38,7 +43,11 @@ impl FindingCounts {
             [id, times.to_string(), meaning]
         });
         let table = table(["FINDING", "TIMES", "WHAT IT MEANS"], rows);
-        if table.is_empty() { table } else { format!("\n{table}") }
+        if table.is_empty() {
+            table
+        } else {
+            format!("\n{table}")
+        }
     }
 }
 
@@ -49,7 +58,11 @@ mod tests {
     use super::*;
 
     fn finding(rule_id: &str, severity: v1::Severity) -> v1::Finding {
-        v1::Finding { rule_id: rule_id.to_owned(), severity: severity.into(), ..Default::default() }
+        v1::Finding {
+            rule_id: rule_id.to_owned(),
+            severity: severity.into(),
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -58,10 +71,19 @@ mod tests {
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
         let words = RuleDescriptions::of_set(&RuleSet::parse(own).unwrap());
         let mut findings = FindingCounts::default();
-        findings.add(&[finding("built-in/contained", v1::Severity::Low), finding("mine", v1::Severity::High)]);
-        findings.add(&[finding("mine", v1::Severity::High), finding("of-somebody-else", v1::Severity::Info)]);
+        findings.add(&[
+            finding("built-in/contained", v1::Severity::Low),
+            finding("mine", v1::Severity::High),
+        ]);
+        findings.add(&[
+            finding("mine", v1::Severity::High),
+            finding("of-somebody-else", v1::Severity::Info),
+        ]);
         let table = findings.table(&words);
-        let lines: Vec<_> = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        let lines: Vec<_> = table
+            .lines()
+            .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+            .collect();
         assert_eq!(
             lines,
             [
@@ -79,7 +101,10 @@ mod tests {
     fn a_rule_without_words_does_not_get_those_of_a_shipped_rule() {
         let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
-        assert_eq!(RuleDescriptions::of_set(&RuleSet::parse(own).unwrap()).of("D06-blast-radius"), "");
+        assert_eq!(
+            RuleDescriptions::of_set(&RuleSet::parse(own).unwrap()).of("D06-blast-radius"),
+            ""
+        );
         assert_ne!(RuleDescriptions::default().of("D06-blast-radius"), "");
     }
 }

@@ -17,10 +17,11 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum IncidentCommand {
-    /// Open an incident and start its clock: 24 hours to contain and preserve, 72 to scope, classify and revoke
-    #[command(
-        after_help = "Example:\n  proofline incident open inc-7 --tenant acme --title 'payroll read at night' --severity high --signer rita=rita.key.pem"
-    )]
+    /// Open an incident and start its clock: 24 hours to contain and preserve, 72 to scope,
+    /// classify and revoke
+    #[command(after_help = "Example:\n  \
+                      proofline incident open inc-7 --tenant acme --title 'payroll read at night' \
+                      --severity high --signer rita=rita.key.pem")]
     Open {
         /// Id for the new incident, which `contain --incident` takes
         id: String,
@@ -40,19 +41,23 @@ pub(crate) enum IncidentCommand {
         signing: SigningArguments,
     },
     /// Record that the incident has reached its next stage
-    #[command(
-        after_help = "Example:\n  proofline incident advance inc-7 classified --cause over-privilege --tenant acme --note 'token of the admin' --signer rita=rita.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline incident advance inc-7 classified --cause over-privilege --tenant \
+                      acme --note 'token of the admin' --signer rita=rita.key.pem")]
     Advance(Box<AdvanceArguments>),
-    /// Count what the contained sessions and agents reached: systems, resources, sessions, agents, credentials
-    #[command(after_help = "Example:\n  proofline incident scope inc-7 --tenant acme --purpose inc-7")]
+    /// Count what the contained sessions and agents reached: systems, resources, sessions, agents,
+    /// credentials
+    #[command(
+        after_help = "Example:\n  proofline incident scope inc-7 --tenant acme --purpose inc-7"
+    )]
     Scope {
         /// Id of the incident
         id: String,
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]
         tenant: String,
-        /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+        /// Stop before this entry index or time [default: the end of the log now; waits until that
+        /// is provable]
         #[arg(long, value_name = "INDEX|TIME")]
         to: Option<WindowBound>,
         /// Purpose of the query: recorded in the log with your identity
@@ -138,33 +143,84 @@ impl From<CauseName> for v1::IncidentCause {
     }
 }
 
-pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: IncidentCommand,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     match command {
-        IncidentCommand::Open { id, tenant, title, severity, containment, signing } => {
+        IncidentCommand::Open {
+            id,
+            tenant,
+            title,
+            severity,
+            containment,
+            signing,
+        } => {
             let severity = v1::Severity::from(severity).into();
-            let open = v1::OpenIncident { tenant_id: tenant, incident_id: id, title, severity, containment_ids: containment };
+            let open = v1::OpenIncident {
+                tenant_id: tenant,
+                incident_id: id,
+                title,
+                severity,
+                containment_ids: containment,
+            };
             submit(Action::OpenIncident(open), &signing, connection).await
         }
         IncidentCommand::Advance(it) => {
-            let AdvanceArguments { id, stage, tenant, cause, note, containment, signing } = *it;
+            let AdvanceArguments {
+                id,
+                stage,
+                tenant,
+                cause,
+                note,
+                containment,
+                signing,
+            } = *it;
             let step = v1::AdvanceIncident {
                 tenant_id: tenant,
                 incident_id: id,
                 stage: v1::IncidentStage::from(stage).into(),
-                cause: cause.map_or(v1::IncidentCause::Unspecified, Into::into).into(),
+                cause: cause
+                    .map_or(v1::IncidentCause::Unspecified, Into::into)
+                    .into(),
                 note,
                 containment_ids: containment,
             };
             submit(Action::AdvanceIncident(step), &signing, connection).await
         }
-        IncidentCommand::Scope { id, tenant, to, purpose } => scope(&id, &tenant, &Window { from: None, to, purpose }, connection).await,
+        IncidentCommand::Scope {
+            id,
+            tenant,
+            to,
+            purpose,
+        } => {
+            scope(
+                &id,
+                &tenant,
+                &Window {
+                    from: None,
+                    to,
+                    purpose,
+                },
+                connection,
+            )
+            .await
+        }
         IncidentCommand::List { tenant, closed } => list(&tenant, closed, connection).await,
     }
 }
 
-/// Counts the targets of the incident's containments and everything below them, like the blast radius of one session.
-async fn scope(id: &str, tenant: &str, window: &Window, connection: &Connection) -> Result<CommandOutput> {
-    let scope = views::incident::scope(id, tenant, window, connection).await?.value;
+/// Counts the targets of the incident's containments and everything below them, like the blast
+/// radius of one session.
+async fn scope(
+    id: &str,
+    tenant: &str,
+    window: &Window,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let scope = views::incident::scope(id, tenant, window, connection)
+        .await?
+        .value;
     let (text, exit) = (
         query_result::blast_radius(&scope.radius) + &not_proven(&scope.not_proven),
         query_result::exit_of(scope.radius.summary.completeness()),
@@ -173,9 +229,23 @@ async fn scope(id: &str, tenant: &str, window: &Window, connection: &Connection)
 }
 
 async fn list(tenant: &str, closed: bool, connection: &Connection) -> Result<CommandOutput> {
-    let list = views::incident::list(tenant, Listing::all_if(closed), connection).await?.value;
-    let headings = ["INCIDENT", "TITLE", "SEVERITY", "OPENED", "REACHED", "NEXT", "DUE", "CONTAINMENTS"];
-    Ok(CommandOutput::new(table(headings, list.incidents.iter().map(row)), list))
+    let list = views::incident::list(tenant, Listing::all_if(closed), connection)
+        .await?
+        .value;
+    let headings = [
+        "INCIDENT",
+        "TITLE",
+        "SEVERITY",
+        "OPENED",
+        "REACHED",
+        "NEXT",
+        "DUE",
+        "CONTAINMENTS",
+    ];
+    Ok(CommandOutput::new(
+        table(headings, list.incidents.iter().map(row)),
+        list,
+    ))
 }
 
 fn row(incident: &Incident) -> [String; 8] {
@@ -183,10 +253,21 @@ fn row(incident: &Incident) -> [String; 8] {
         incident.incident_id.clone(),
         incident.title.clone(),
         incident.severity().label().to_ascii_lowercase(),
-        incident.opened().map_or_else(String::new, |step| describe::time(step.at_unix_ns)),
-        incident.stage().map_or_else(String::new, describe::incident_stage),
-        incident.next_stage().map_or_else(String::new, describe::incident_stage),
+        incident
+            .opened()
+            .map_or_else(String::new, |step| describe::time(step.at_unix_ns)),
+        incident
+            .stage()
+            .map_or_else(String::new, describe::incident_stage),
+        incident
+            .next_stage()
+            .map_or_else(String::new, describe::incident_stage),
         incident.deadline().map_or_else(String::new, describe::time),
-        incident.containments.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+        incident
+            .containments
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(" "),
     ]
 }

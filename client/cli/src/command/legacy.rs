@@ -1,13 +1,16 @@
-//! The command names of releases up to 0.2. They are hidden from the help, and work as they did, without a warning.
+//! The command names of releases up to 0.2. They are hidden from the help, and work as they did,
+//! without a warning.
 //!
-//! A command line is first parsed with the old names mounted, so that help and errors use the name that was typed. If it used an old name,
-//! that is replaced, and the line is parsed again as a current one.
+//! A command line is first parsed with the old names mounted, so that help and errors use the name
+//! that was typed. If it used an old name, that is replaced, and the line is parsed again as a
+//! current one.
 
 use std::{ffi::OsString, iter};
 
 use clap::{ArgMatches, Command};
 
-/// Each old name with its current one. Subcommands and arguments that follow are the same under both.
+/// Each old name with its current one. Subcommands and arguments that follow are the same under
+/// both.
 pub(super) const RENAMED: &[(&str, &str)] = &[
     ("join", "access join"),
     ("admit", "access admit"),
@@ -58,12 +61,27 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("blast-radius", "session blast-radius"),
 ];
 
-/// Parses a command line that may use an old name. The matches are those of `program`, which has only the current names.
-pub(super) fn try_get_matches(program: Command, mut line: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+/// Parses a command line that may use an old name. The matches are those of `program`, which has
+/// only the current names.
+pub(super) fn try_get_matches(
+    program: Command,
+    mut line: Vec<OsString>,
+) -> Result<ArgMatches, clap::Error> {
     let matches = with_old_names(program.clone()).try_get_matches_from(&line)?;
-    let typed: Vec<_> = iter::successors(matches.subcommand(), |(_, below)| below.subcommand()).map(|(name, _)| name).collect();
-    let Some((old, current)) = RENAMED.iter().find(|(old, _)| typed.starts_with(&words(old))) else { return Ok(matches) };
-    for position in name_positions(&line).into_iter().take(words(old).len()).rev() {
+    let typed: Vec<_> = iter::successors(matches.subcommand(), |(_, below)| below.subcommand())
+        .map(|(name, _)| name)
+        .collect();
+    let Some((old, current)) = RENAMED
+        .iter()
+        .find(|(old, _)| typed.starts_with(&words(old)))
+    else {
+        return Ok(matches);
+    };
+    for position in name_positions(&line)
+        .into_iter()
+        .take(words(old).len())
+        .rev()
+    {
         line.remove(position);
     }
     line.splice(1..1, words(current).into_iter().map(OsString::from));
@@ -73,14 +91,19 @@ pub(super) fn try_get_matches(program: Command, mut line: Vec<OsString>) -> Resu
 /// Mounts a copy of each renamed command under its old name.
 pub(super) fn with_old_names(program: Command) -> Command {
     RENAMED.iter().fold(program, |program, (old, current)| {
-        match words(current).into_iter().try_fold(&program, |group, name| group.find_subcommand(name)).cloned() {
+        match words(current)
+            .into_iter()
+            .try_fold(&program, |group, name| group.find_subcommand(name))
+            .cloned()
+        {
             Some(command) => mount(program, &words(old), command),
             None => program,
         }
     })
 }
 
-/// Hides only the first part of `path` that is not a current name, so that the help of an old group still lists its commands.
+/// Hides only the first part of `path` that is not a current name, so that the help of an old group
+/// still lists its commands.
 fn mount(parent: Command, path: &[&'static str], command: Command) -> Command {
     match path {
         [] => parent,
@@ -88,16 +111,21 @@ fn mount(parent: Command, path: &[&'static str], command: Command) -> Command {
             let is_in_old_group = parent.is_hide_set();
             parent.subcommand(command.name(name).hide(!is_in_old_group))
         }
-        [group, rest @ ..] if parent.find_subcommand(group).is_some() => parent.mut_subcommand(group, |group| mount(group, rest, command)),
+        [group, rest @ ..] if parent.find_subcommand(group).is_some() => {
+            parent.mut_subcommand(group, |group| mount(group, rest, command))
+        }
         [group, rest @ ..] => {
-            let group = Command::new(group).hide(true).subcommand_required(true).arg_required_else_help(true);
+            let group = Command::new(group)
+                .hide(true)
+                .subcommand_required(true)
+                .arg_required_else_help(true);
             parent.subcommand(mount(group, rest, command))
         }
     }
 }
 
-/// Returns the positions of the words that are not options or their values. Exact up to the name of the last subcommand: before it there
-/// are only global options, and each of those takes one value.
+/// Returns the positions of the words that are not options or their values. Exact up to the name of
+/// the last subcommand: before it there are only global options, and each of those takes one value.
 fn name_positions(line: &[OsString]) -> Vec<usize> {
     let mut positions = Vec::new();
     let mut rest = line.iter().enumerate().skip(1);

@@ -38,7 +38,8 @@ pub(crate) struct LineageArguments {
     pub(crate) reach: ScopeArguments,
     #[command(flatten)]
     pub(crate) filter: FilterArguments,
-    /// Print lines for other systems: JSON events of the Open Cybersecurity Schema Framework (OCSF), or CSV
+    /// Print lines for other systems: JSON events of the Open Cybersecurity Schema Framework
+    /// (OCSF), or CSV
     #[arg(long, value_enum)]
     pub(crate) format: Option<LineFormat>,
 }
@@ -60,8 +61,17 @@ enum EntryFormat {
     Csv,
 }
 
-pub(super) async fn run(arguments: LineageArguments, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
-    let LineageArguments { keys, reach, filter, format: lines } = arguments;
+pub(super) async fn run(
+    arguments: LineageArguments,
+    connection: &Connection,
+    format: OutputFormat,
+) -> Result<CommandOutput> {
+    let LineageArguments {
+        keys,
+        reach,
+        filter,
+        format: lines,
+    } = arguments;
     let question = query::of_keys(&keys, &reach)?;
     let shown = match (lines, format) {
         (Some(LineFormat::Ocsf), _) => EntryFormat::Ocsf,
@@ -72,20 +82,37 @@ pub(super) async fn run(arguments: LineageArguments, connection: &Connection, fo
     if shown == EntryFormat::Csv {
         print_text(&csv::heading())?;
     }
-    let (mut kept, mut rows, mut findings, mut given) = (EntryCache::default(), Vec::new(), FindingCounts::default(), 0);
-    let traced = views::lineage::trace(question.clone(), reach.purpose.clone(), connection, |traced, origin| {
-        kept.add(traced);
-        for one in &traced.verified.found {
-            let Some(bytes) = kept.bytes(one.entry.index.0) else { continue };
-            let described = DecodedEntry::new(bytes)?;
-            if matches_filter(&filter, &described) {
-                given += 1;
-                findings.add(described.findings());
-                show(one, &described, origin, shown, &mut rows)?;
+    let (mut kept, mut rows, mut findings, mut given) = (
+        EntryCache::default(),
+        Vec::new(),
+        FindingCounts::default(),
+        0,
+    );
+    let traced = views::lineage::trace(
+        question.clone(),
+        reach.purpose.clone(),
+        connection,
+        |traced, origin| {
+            kept.add(traced);
+            for one in &traced.verified.found {
+                let Some(bytes) = kept.bytes(one.entry.index.0) else {
+                    continue;
+                };
+                let described = DecodedEntry::new(bytes)?;
+                if matches_filter(&filter, &described) {
+                    given += 1;
+                    findings.add(described.findings());
+                    show(one, &described, origin, shown, &mut rows)?;
+                }
             }
-        }
-        if shown == EntryFormat::Json { print_json(&LineageLine::from(&traced.verified)) } else { Ok(()) }.map_err(Into::into)
-    })
+            if shown == EntryFormat::Json {
+                print_json(&LineageLine::from(&traced.verified))
+            } else {
+                Ok(())
+            }
+            .map_err(Into::into)
+        },
+    )
     .await?;
     rows.sort_by_key(|row| row.index);
     if shown == EntryFormat::Text {
@@ -103,12 +130,15 @@ pub(super) async fn run(arguments: LineageArguments, connection: &Connection, fo
 /// Returns whether an entry passes the filters.
 pub(super) fn matches_filter(filter: &FilterArguments, entry: &DecodedEntry) -> bool {
     let happened = entry.happened_unix_ns();
-    filter.verdict.is_none_or(|wanted| entry.verdict() == Some(wanted.verdict()))
+    filter
+        .verdict
+        .is_none_or(|wanted| entry.verdict() == Some(wanted.verdict()))
         && filter.happened_from.is_none_or(|from| happened >= from)
         && filter.happened_to.is_none_or(|to| happened < to)
 }
 
-/// The exact bytes of the entries that a page may show: its own, and the boundary entries of the window.
+/// The exact bytes of the entries that a page may show: its own, and the boundary entries of the
+/// window.
 #[derive(Default)]
 struct EntryCache {
     first: BTreeMap<u64, Bytes>,
@@ -117,7 +147,12 @@ struct EntryCache {
 
 impl EntryCache {
     fn add(&mut self, page: &TracedPage) {
-        self.own = page.page.entries.iter().map(|one| (one.index, one.entry.clone())).collect();
+        self.own = page
+            .page
+            .entries
+            .iter()
+            .map(|one| (one.index, one.entry.clone()))
+            .collect();
         if page.page.number == 0 {
             self.first = page
                 .verified
@@ -135,13 +170,26 @@ impl EntryCache {
 }
 
 /// Prints an entry, or keeps it for the table, whose columns are as wide as their contents.
-fn show(one: &AnswerEntry, described: &DecodedEntry, origin: &str, shown: EntryFormat, rows: &mut Vec<EntryRow>) -> Result<()> {
+fn show(
+    one: &AnswerEntry,
+    described: &DecodedEntry,
+    origin: &str,
+    shown: EntryFormat,
+    rows: &mut Vec<EntryRow>,
+) -> Result<()> {
     match shown {
         EntryFormat::Text => rows.push(described.into()),
         EntryFormat::Json => print_json(described)?,
         EntryFormat::Csv => print_text(&csv::line(one, described))?,
         EntryFormat::Ocsf if one.entry.event.is_none() => (),
-        EntryFormat::Ocsf => OcsfEntry { entry: &one.entry, leaf: one.leaf, origin }.events().iter().try_for_each(|event| {
+        EntryFormat::Ocsf => OcsfEntry {
+            entry: &one.entry,
+            leaf: one.leaf,
+            origin,
+        }
+        .events()
+        .iter()
+        .try_for_each(|event| {
             let text = serde_json::to_string(event)?;
             print_text(&proofline_verifier::escape_json(&text))
         })?,
@@ -153,11 +201,17 @@ fn show(one: &AnswerEntry, described: &DecodedEntry, origin: &str, shown: EntryF
 fn ended(traced: &QueryResult, shown: EntryFormat, given: u64) -> Result<CommandOutput> {
     let (mut text, summary) = (query_result::summary(traced), &traced.summary);
     if given < summary.entries {
-        text.push_str(&format!("shown: {given} of the {} entries that the proof covers\n", summary.entries));
+        text.push_str(&format!(
+            "shown: {given} of the {} entries that the proof covers\n",
+            summary.entries
+        ));
     }
     match shown {
         EntryFormat::Text => print_text(&format!("\n{text}"))?,
-        EntryFormat::Json => print_json(&LineageLine::End { summary: Box::new(traced.clone()), shown: given.into() })?,
+        EntryFormat::Json => print_json(&LineageLine::End {
+            summary: Box::new(traced.clone()),
+            shown: given.into(),
+        })?,
         EntryFormat::Ocsf | EntryFormat::Csv => err!("{text}"),
     }
     Ok(CommandOutput::printed().with_exit(query_result::exit_of(traced.completeness())))

@@ -13,7 +13,8 @@ use crate::{arguments::OutputFormat, output::CommandOutput};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
-    /// List the entries of an agent, a resource, a person or another key, with proof that none is missing
+    /// List the entries of an agent, a resource, a person or another key, with proof that none is
+    /// missing
     Query(Box<query::QueryArguments>),
     /// Show one entry
     Show(show::EntryArguments),
@@ -21,7 +22,11 @@ pub(crate) enum LogCommand {
     Tail(tail::arguments::TailArguments),
 }
 
-pub(super) async fn run(command: LogCommand, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: LogCommand,
+    connection: &Connection,
+    format: OutputFormat,
+) -> Result<CommandOutput> {
     match command {
         LogCommand::Query(it) => lineage::run((*it).into(), connection, format).await,
         LogCommand::Show(it) => show::run(&it, connection).await,

@@ -6,20 +6,42 @@ use super::Command;
 
 /// Everyday questions, and the command for each.
 const QUESTIONS: [(&str, &str); 6] = [
-    ("For whom did this agent act?", "proofline log query --agent ID"),
-    ("What touched this record?", "proofline log query --resource URI"),
-    ("What was denied, and why?", "proofline log query --agent ID --verdict deny"),
+    (
+        "For whom did this agent act?",
+        "proofline log query --agent ID",
+    ),
+    (
+        "What touched this record?",
+        "proofline log query --resource URI",
+    ),
+    (
+        "What was denied, and why?",
+        "proofline log query --agent ID --verdict deny",
+    ),
     ("What did this session do?", "proofline session show ID"),
     ("Who ran this command?", "proofline search TEXT"),
     ("Is it stopped?", "proofline contain list"),
 ];
-/// Every command once. `cluster/deploy/package/manual.sh` finds the commands below headings that begin with "Commands".
+/// Every command once. `cluster/deploy/package/manual.sh` finds the commands below headings that
+/// begin with "Commands".
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Commands to look things up", &["console", "session", "log", "search", "lineage", "review"]),
-    ("Commands to control agents", &["contain", "incident", "approval", "rules", "agent"]),
-    ("Commands to send events", &["connect", "doctor", "event", "payload"]),
+    (
+        "Commands to look things up",
+        &["console", "session", "log", "search", "lineage", "review"],
+    ),
+    (
+        "Commands to control agents",
+        &["contain", "incident", "approval", "rules", "agent"],
+    ),
+    (
+        "Commands to send events",
+        &["connect", "doctor", "event", "payload"],
+    ),
     ("Commands to prove and verify", &["audit", "evidence"]),
-    ("Commands to administer", &["access", "ca", "cluster", "completions"]),
+    (
+        "Commands to administer",
+        &["access", "ca", "cluster", "completions"],
+    ),
 ];
 const WIDTH: usize = 100;
 /// Start of the second column: after the longest command name, and the longest question.
@@ -32,20 +54,33 @@ pub(super) fn template() -> String {
     let styles = Styles::default();
     let (header, literal) = (styles.get_header(), styles.get_literal());
     let mut text = "{before-help}{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
-    text.push_str(&format!("{header}Everyday questions{header:#} (of the tenant in PROOFLINE_TENANT, or --tenant):\n"));
+    text.push_str(&format!(
+        "{header}Everyday questions{header:#} (of the tenant in PROOFLINE_TENANT, or --tenant):\n"
+    ));
     for (question, answer) in QUESTIONS {
-        text.push_str(&format!("  {question:<width$}{literal}{answer}{literal:#}\n", width = ANSWER_AT - 2));
+        text.push_str(&format!(
+            "  {question:<width$}{literal}{answer}{literal:#}\n",
+            width = ANSWER_AT - 2
+        ));
     }
     for (group, names) in GROUPS {
         text.push_str(&format!("\n{header}{group}:{header:#}\n"));
         for name in names {
-            let about = commands.find_subcommand(name).and_then(clap::Command::get_about).map(ToString::to_string);
+            let about = commands
+                .find_subcommand(name)
+                .and_then(clap::Command::get_about)
+                .map(ToString::to_string);
             let about = in_column(&about.unwrap_or_default(), ABOUT_AT);
-            text.push_str(&format!("  {literal}{name:<width$}{literal:#}{about}\n", width = ABOUT_AT - 2));
+            text.push_str(&format!(
+                "  {literal}{name:<width$}{literal:#}{about}\n",
+                width = ABOUT_AT - 2
+            ));
         }
     }
     text.push_str("\n`proofline COMMAND --help` lists the options of a command.\n\n");
-    text.push_str(&format!("{header}Options:{header:#}\n{{options}}{{after-help}}"));
+    text.push_str(&format!(
+        "{header}Options:{header:#}\n{{options}}{{after-help}}"
+    ));
     text
 }
 
@@ -76,8 +111,14 @@ mod tests {
     #[test]
     fn every_command_is_in_one_group() {
         let commands = Command::augment_subcommands(clap::Command::new("proofline"));
-        let mut there: Vec<_> = commands.get_subcommands().map(clap::Command::get_name).collect();
-        let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let mut there: Vec<_> = commands
+            .get_subcommands()
+            .map(clap::Command::get_name)
+            .collect();
+        let mut grouped: Vec<_> = GROUPS
+            .iter()
+            .flat_map(|(_, names)| names.iter().copied())
+            .collect();
         there.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, there);
@@ -87,19 +128,31 @@ mod tests {
     fn every_question_is_answered_by_a_command_that_there_is() {
         for (question, answer) in QUESTIONS {
             let typed = answer.split(' ').chain(["--tenant", "acme"]);
-            assert!(Arguments::try_parse_from(typed).is_ok() && !answer.contains("--depth"), "{question} {answer}");
+            assert!(
+                Arguments::try_parse_from(typed).is_ok() && !answer.contains("--depth"),
+                "{question} {answer}"
+            );
         }
     }
 
     #[test]
     fn the_questions_come_first_and_each_line_of_the_lists_fits() {
-        let help = Arguments::command().term_width(WIDTH).render_help().to_string();
-        let place = |text: &str| help.find(text).unwrap_or_else(|| panic!("{text} is not in\n{help}"));
+        let help = Arguments::command()
+            .term_width(WIDTH)
+            .render_help()
+            .to_string();
+        let place = |text: &str| {
+            help.find(text)
+                .unwrap_or_else(|| panic!("{text} is not in\n{help}"))
+        };
         assert!(place("For whom did this agent act?") < place("Commands to look things up:"));
         assert!(place("Commands to administer:") < place("--profile <FILE>"));
         assert!(place("--profile <FILE>") < place("Exit codes:"));
         let lists = &help[..place("Options:")];
-        assert!(lists.lines().all(|line| line.chars().count() <= WIDTH), "{lists}");
+        assert!(
+            lists.lines().all(|line| line.chars().count() <= WIDTH),
+            "{lists}"
+        );
     }
 
     #[test]
@@ -107,6 +160,12 @@ mod tests {
         let text = ["word"; 30].join(" ");
         let lines = in_column(&text, ABOUT_AT);
         assert_eq!(lines.split_whitespace().count(), 30);
-        assert!(lines.lines().skip(1).all(|line| line.starts_with(&format!("{:ABOUT_AT$}word", ""))), "{lines}");
+        assert!(
+            lines
+                .lines()
+                .skip(1)
+                .all(|line| line.starts_with(&format!("{:ABOUT_AT$}word", ""))),
+            "{lines}"
+        );
     }
 }

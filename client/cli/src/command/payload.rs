@@ -30,25 +30,39 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PayloadCommand {
-    /// Make the commitment that an event carries, and keep content and salt in a file; works offline
-    #[command(
-        after_help = "Example:\n  proofline payload commit prompt.txt --name prompt --keep run-42.payloads.jsonl\n\nThe printed JSON goes into the `payloads` list of an event. Without the kept file, the digest cannot be checked."
-    )]
+    /// Make the commitment that an event carries, and keep content and salt in a file; works
+    /// offline
+    #[command(after_help = "Example:\n  \
+                      proofline payload commit prompt.txt --name prompt --keep \
+                      run-42.payloads.jsonl\n\n\
+                      The printed JSON goes into the `payloads` list of an event. Without the kept \
+                      file, the digest cannot be checked.")]
     Commit(CommitArguments),
-    /// Upload payloads that a collector's events commit to: the ledger then controls reading and erasure
-    #[command(
-        after_help = "Examples:\n  proofline payload put run-42.payloads.jsonl --index 41 --collector gateway\n  proofline payload put payloads/run-42.jsonl --session run-42 --tenant acme --collector gateway\n\nThe files are those of `payload commit --keep` and of `event import otlp --payloads`. --session finds the entries by the\ndigests, which needs the role AUDITOR."
-    )]
+    /// Upload payloads that a collector's events commit to: the ledger then controls reading and
+    /// erasure
+    #[command(after_help = "Examples:\n  \
+                      proofline payload put run-42.payloads.jsonl --index 41 --collector \
+                      gateway\n  \
+                      proofline payload put payloads/run-42.jsonl --session run-42 --tenant acme \
+                      --collector gateway\n\n\
+                      The files are those of `payload commit --keep` and of `event import otlp \
+                      --payloads`. --session finds the entries by the\n\
+                      digests, which needs the role AUDITOR.")]
     Put(PutArguments),
-    /// Read a payload, verify it against its entry, and write it to a file; the log records the read
-    #[command(after_help = "Example:\n  proofline payload get 41 --name prompt --out prompt.txt --purpose case-7")]
+    /// Read a payload, verify it against its entry, and write it to a file; the log records the
+    /// read
+    #[command(after_help = "Example:\n  \
+                      proofline payload get 41 --name prompt --out prompt.txt --purpose case-7")]
     Get(GetArguments),
-    /// Destroy the payloads of a person, a session or an entry on every node, for good; takes two registrars
+    /// Destroy the payloads of a person, a session or an entry on every node, for good; takes two
+    /// registrars
     Erase(erasure::EraseArguments),
-    /// Show whether the payloads of a person, a session or an entry are erased on each node; exit code 7 while an erasure is in progress
-    #[command(
-        after_help = "Examples:\n  proofline payload status --issuer https://idp.acme.example --subject 00u1 --tenant acme\n  proofline payload status --entry 41 --tenant acme"
-    )]
+    /// Show whether the payloads of a person, a session or an entry are erased on each node; exit
+    /// code 7 while an erasure is in progress
+    #[command(after_help = "Examples:\n  \
+                      proofline payload status --issuer https://idp.acme.example --subject 00u1 \
+                      --tenant acme\n  \
+                      proofline payload status --entry 41 --tenant acme")]
     Status(erasure::TargetArguments),
     /// Protect payloads from erasure: legal holds
     #[command(subcommand)]
@@ -82,7 +96,12 @@ pub(crate) struct PutArguments {
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Entry index of the event that commits to all of them
-    #[arg(long, value_name = "N", required_unless_present = "session", conflicts_with = "session")]
+    #[arg(
+        long,
+        value_name = "N",
+        required_unless_present = "session",
+        conflicts_with = "session"
+    )]
     index: Option<u64>,
     /// Session whose entries commit to them
     #[arg(long, value_name = "ID", requires = "tenant")]
@@ -110,7 +129,10 @@ pub(crate) struct GetArguments {
     purpose: String,
 }
 
-pub(super) async fn run(command: PayloadCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: PayloadCommand,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         PayloadCommand::Commit(it) => commit(&it),
         PayloadCommand::Put(it) => put(it, &connect()?).await,
@@ -123,9 +145,11 @@ pub(super) async fn run(command: PayloadCommand, connect: impl Fn() -> Result<Co
 }
 
 fn commit(arguments: &CommitArguments) -> Result<CommandOutput> {
-    let content = fs::read(&arguments.file).with_context(|| arguments.file.display().to_string())?;
+    let content =
+        fs::read(&arguments.file).with_context(|| arguments.file.display().to_string())?;
     let mut salt = [0; 32];
-    getrandom::fill(&mut salt).map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
+    getrandom::fill(&mut salt)
+        .map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
     let mut commitment = commit_to(&arguments.name, &arguments.media_type, &salt, &content);
     if let Some(subject) = &arguments.subject {
         if !subject.contains(' ') {
@@ -133,7 +157,11 @@ fn commit(arguments: &CommitArguments) -> Result<CommandOutput> {
         }
         commitment.key_ref = format!("subject:{subject}");
     }
-    let kept = PayloadRecord { digest: commitment.digest.clone(), salt: salt.to_vec(), content };
+    let kept = PayloadRecord {
+        digest: commitment.digest.clone(),
+        salt: salt.to_vec(),
+        content,
+    };
     kept.append(&arguments.keep, &arguments.name)?;
     let commitment = Proto(commitment);
     let text = format!("{}\n", serde_json::to_string(&commitment)?);
@@ -150,11 +178,27 @@ async fn put(arguments: PutArguments, connection: &Connection) -> Result<Command
         _ => BTreeMap::new(),
     };
     let (mut given, mut rows) = (Vec::new(), Vec::new());
-    for PayloadRecord { digest, salt, content } in kept {
+    for PayloadRecord {
+        digest,
+        salt,
+        content,
+    } in kept
+    {
         let index = arguments.index.or_else(|| places.get(&digest).copied());
-        let index = index.with_context(|| format!("no published entry of the session commits to {}", hex::encode(&digest)))?;
+        let index = index.with_context(|| {
+            format!(
+                "no published entry of the session commits to {}",
+                hex::encode(&digest)
+            )
+        })?;
         let bytes = content.len();
-        let request = v1::PutPayloadRequest { collector_id: arguments.collector.clone(), index, digest: digest.clone(), salt, content };
+        let request = v1::PutPayloadRequest {
+            collector_id: arguments.collector.clone(),
+            index,
+            digest: digest.clone(),
+            salt,
+            content,
+        };
         let answer = connection.client.put_payload(request).await?;
         let on = format!("{} of {} voters", answer.voters_holding, answer.voters);
         given.push(PayloadUpload {
@@ -163,14 +207,29 @@ async fn put(arguments: PutArguments, connection: &Connection) -> Result<Command
             voters_holding: answer.voters_holding,
             voters: answer.voters,
         });
-        rows.push([index.to_string(), hex::encode(&digest), bytes.to_string(), on]);
+        rows.push([
+            index.to_string(),
+            hex::encode(&digest),
+            bytes.to_string(),
+            on,
+        ]);
     }
-    Ok(CommandOutput::new(table(["ENTRY", "DIGEST", "BYTES", "ON DISK AT"], rows), PayloadUploads { payloads: given }))
+    Ok(CommandOutput::new(
+        table(["ENTRY", "DIGEST", "BYTES", "ON DISK AT"], rows),
+        PayloadUploads { payloads: given },
+    ))
 }
 
 /// Finds which entry of a session commits to which digest.
-async fn committed_in(session: &str, tenant: &str, connection: &Connection) -> Result<BTreeMap<Vec<u8>, u64>> {
-    let name = SessionName { tenant_id: tenant.to_owned(), session_id: session.to_owned() };
+async fn committed_in(
+    session: &str,
+    tenant: &str,
+    connection: &Connection,
+) -> Result<BTreeMap<Vec<u8>, u64>> {
+    let name = SessionName {
+        tenant_id: tenant.to_owned(),
+        session_id: session.to_owned(),
+    };
     // The events may have been appended just now.
     connection.client.all_published().await?;
     let members = connection.client.session(&name).await?.members;
@@ -187,39 +246,88 @@ async fn committed_in(session: &str, tenant: &str, connection: &Connection) -> R
 async fn get(arguments: &GetArguments, connection: &Connection) -> Result<CommandOutput> {
     let index = EntryIndex(arguments.index);
     let entry = LogEntry::parse_at(&connection.client.entry(index).await?, index)?;
-    let purpose = proofline_views::names::free_text(entry.event.as_ref().map_or("", |it| &it.tenant_id), &arguments.purpose, connection)?;
+    let purpose = proofline_views::names::free_text(
+        entry.event.as_ref().map_or("", |it| &it.tenant_id),
+        &arguments.purpose,
+        connection,
+    )?;
     let commitments = entry.event.map(|event| event.payloads).unwrap_or_default();
     if commitments.is_empty() {
         bail!("entry {index} commits to no payload");
     }
-    let is_wanted = |it: &&v1::Commitment| arguments.name.as_ref().is_none_or(|name| *name == it.name);
+    let is_wanted =
+        |it: &&v1::Commitment| arguments.name.as_ref().is_none_or(|name| *name == it.name);
     let wanted: Vec<_> = commitments.iter().filter(is_wanted).collect();
     let [commitment] = wanted[..] else {
         let names: Vec<_> = commitments.iter().map(|it| escape(&it.name)).collect();
-        bail!("entry {index} commits to {} payloads: {}; choose one with --name", names.len(), names.join(", "));
+        bail!(
+            "entry {index} commits to {} payloads: {}; choose one with --name",
+            names.len(),
+            names.join(", ")
+        );
     };
-    match connection.client.payload(index, commitment, &purpose).await? {
+    match connection
+        .client
+        .payload(index, commitment, &purpose)
+        .await?
+    {
         PayloadRead::Given { content, .. } => {
             write_new(&arguments.out, &content)?;
-            let text = format!("{}: {} bytes, as entry {index} commits to\n", arguments.out.display(), content.len());
-            Ok(CommandOutput::new(text, PayloadDownload::Written { index: index.into(), bytes: content.len().into() }))
+            let text = format!(
+                "{}: {} bytes, as entry {index} commits to\n",
+                arguments.out.display(),
+                content.len()
+            );
+            Ok(CommandOutput::new(
+                text,
+                PayloadDownload::Written {
+                    index: index.into(),
+                    bytes: content.len().into(),
+                },
+            ))
         }
         PayloadRead::Erased { by } => {
-            let erased = PayloadDownload::Erased { index: index.into(), erased_by: by.into() };
-            Ok(CommandOutput::new(format!("payload erased at index {by}\n"), erased).with_exit(Exit::Failed))
+            let erased = PayloadDownload::Erased {
+                index: index.into(),
+                erased_by: by.into(),
+            };
+            Ok(
+                CommandOutput::new(format!("payload erased at index {by}\n"), erased)
+                    .with_exit(Exit::Failed),
+            )
         }
         PayloadRead::NotHeld(reason) => {
             let text = match DroppedPayload::of(commitment) {
-                Some(dropped) => format!("the collector dropped the payload of {} bytes ({})\n", dropped.bytes, dropped.reason.name()),
-                None => format!("the ledger does not have the payload ({})\n", reason.as_str()),
+                Some(dropped) => format!(
+                    "the collector dropped the payload of {} bytes ({})\n",
+                    dropped.bytes,
+                    dropped.reason.name()
+                ),
+                None => format!(
+                    "the ledger does not have the payload ({})\n",
+                    reason.as_str()
+                ),
             };
-            Ok(CommandOutput::new(text, PayloadDownload::NotHeld { index: index.into(), not_held: reason.as_str() })
-                .with_exit(Exit::Failed))
+            Ok(CommandOutput::new(
+                text,
+                PayloadDownload::NotHeld {
+                    index: index.into(),
+                    not_held: reason.as_str(),
+                },
+            )
+            .with_exit(Exit::Failed))
         }
     }
 }
 
 fn write_new(path: &Path, content: &[u8]) -> Result<()> {
-    let write = || File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(content);
+    let write = || {
+        File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)?
+            .write_all(content)
+    };
     write().with_context(|| path.display().to_string())
 }

@@ -14,14 +14,22 @@ use crate::{
 pub(super) fn of_keys(keys: &KeyArguments, reach: &ScopeArguments) -> Result<v1::LineageQuestion> {
     let starts = starts(keys)?;
     if starts.is_empty() {
-        return Err(UsageError("nothing to start from: give --session, --agent, --resource or another key").into());
+        return Err(UsageError(
+            "nothing to start from: give --session, --agent, --resource or another key",
+        )
+        .into());
     }
     Ok(question(starts, reach))
 }
 
 /// Returns the query for every entry of a window.
 pub(super) fn of_window(reach: &ScopeArguments) -> v1::LineageQuestion {
-    v1::LineageQuestion { direction: 0, depth: 0, kinds: Vec::new(), ..question(Vec::new(), reach) }
+    v1::LineageQuestion {
+        direction: 0,
+        depth: 0,
+        kinds: Vec::new(),
+        ..question(Vec::new(), reach)
+    }
 }
 
 pub(crate) fn starts(keys: &KeyArguments) -> Result<Vec<v1::Key>> {
@@ -43,46 +51,99 @@ pub(crate) fn starts(keys: &KeyArguments) -> Result<Vec<v1::Key>> {
             let tenant_id = match (&keys.tenant, dimension) {
                 (_, Dimension::Collector) => String::new(),
                 (Some(tenant), _) => tenant.clone(),
-                (None, _) => return Err(UsageError("give --tenant, or set PROOFLINE_TENANT").into()),
+                (None, _) => {
+                    return Err(UsageError("give --tenant, or set PROOFLINE_TENANT").into());
+                }
             };
-            starts.push(EntryKey { dimension, tenant_id, value: value.clone() }.to_message());
+            starts.push(
+                EntryKey {
+                    dimension,
+                    tenant_id,
+                    value: value.clone(),
+                }
+                .to_message(),
+            );
         }
     }
     Ok(starts)
 }
 
 fn question(starts: Vec<v1::Key>, reach: &ScopeArguments) -> v1::LineageQuestion {
-    let window = Window { from: reach.from, to: reach.to, ..Window::default() };
-    let kinds = reach.kind.iter().map(|kind| kind.dimension().into()).collect();
-    v1::LineageQuestion { kinds, ..window.query(starts, reach.direction.direction(), reach.depth) }
+    let window = Window {
+        from: reach.from,
+        to: reach.to,
+        ..Window::default()
+    };
+    let kinds = reach
+        .kind
+        .iter()
+        .map(|kind| kind.dimension().into())
+        .collect();
+    v1::LineageQuestion {
+        kinds,
+        ..window.query(starts, reach.direction.direction(), reach.depth)
+    }
 }
 
 /// Describes a query.
 pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -> String {
-    let control = control.map_or_else(String::new, |it| format!("for control {} ({}): ", it.id, it.source));
-    let starts: Vec<_> = query.starts.iter().filter_map(EntryKey::parse).map(|key| key.to_string()).collect();
-    let what = if starts.is_empty() { "every entry".to_owned() } else { starts.join(", ") };
+    let control = control.map_or_else(String::new, |it| {
+        format!("for control {} ({}): ", it.id, it.source)
+    });
+    let starts: Vec<_> = query
+        .starts
+        .iter()
+        .filter_map(EntryKey::parse)
+        .map(|key| key.to_string())
+        .collect();
+    let what = if starts.is_empty() {
+        "every entry".to_owned()
+    } else {
+        starts.join(", ")
+    };
     let way = match query.direction() {
         v1::LineageDirection::Unspecified => String::new(),
-        way => format!(", {} {} steps", way.label().to_ascii_lowercase(), query.depth),
+        way => format!(
+            ", {} {} steps",
+            way.label().to_ascii_lowercase(),
+            query.depth
+        ),
     };
     let end = |name: &str, index: u64, unix_ns: u64| match (index, unix_ns) {
         (0, 0) => String::new(),
         (index, 0) => format!(", {name} entry {index}"),
-        (_, unix_ns) => format!(", {name} {}", proofline_verifier::rfc3339_of_nanoseconds(unix_ns)),
+        (_, unix_ns) => format!(
+            ", {name} {}",
+            proofline_verifier::rfc3339_of_nanoseconds(unix_ns)
+        ),
     };
-    format!("{control}{what}{way}{}{}", end("from", query.from_index, query.from_unix_ns), end("before", query.to_index, query.to_unix_ns))
+    format!(
+        "{control}{what}{way}{}{}",
+        end("from", query.from_index, query.from_unix_ns),
+        end("before", query.to_index, query.to_unix_ns)
+    )
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn reports_say_of_a_rule_what_its_pack_says() {
-        let packs = [include_str!("../../../rules/proofline.cedar"), include_str!("../../../rules/coding-agents.cedar")];
-        for rule in packs.into_iter().chain([include_str!("../../../rules/airline.cedar")]).flat_map(|pack| pack.split("@id(\"").skip(1)) {
+        let packs = [
+            include_str!("../../../rules/proofline.cedar"),
+            include_str!("../../../rules/coding-agents.cedar"),
+        ];
+        for rule in packs
+            .into_iter()
+            .chain([include_str!("../../../rules/airline.cedar")])
+            .flat_map(|pack| pack.split("@id(\"").skip(1))
+        {
             let (id, rest) = rule.split_once('"').unwrap();
             let (_, words) = rest.split_once("@description(\"").unwrap();
-            assert_eq!(proofline_verifier::rule_description(id), words.split('"').next(), "{id}");
+            assert_eq!(
+                proofline_verifier::rule_description(id),
+                words.split('"').next(),
+                "{id}"
+            );
         }
     }
 }

@@ -20,32 +20,76 @@ const NAMED_MAX: usize = 12;
 /// Says how far a result reaches.
 pub(crate) fn summary(result: &QueryResult) -> String {
     let summary = &result.summary;
-    let commitment = summary.commitment.map(|(index, size)| format!("entry {index}, over {}", entries_in_words(size)));
+    let commitment = summary
+        .commitment
+        .map(|(index, size)| format!("entry {index}, over {}", entries_in_words(size)));
     let mut rows = vec![
         ("entries", summary.entries.to_string()),
-        ("window", format!("{} to {}, the last excluded", summary.question.from, summary.question.to)),
+        (
+            "window",
+            format!(
+                "{} to {}, the last excluded",
+                summary.question.from, summary.question.to
+            ),
+        ),
         ("commitment", commitment.unwrap_or_default()),
     ];
-    rows.extend(result.segments.iter().map(|segment| ("stretch", segment.to_string())));
+    rows.extend(
+        result
+            .segments
+            .iter()
+            .map(|segment| ("stretch", segment.to_string())),
+    );
     rows.extend(result.losses().map(|lost| ("LOST", lost)));
-    rows.push(("completeness", format!("{}: {}", result.completeness().as_str(), result.detail())));
-    facts(rows) + if result.completeness() == Completeness::Complete { nothing_found(summary) } else { "" }
+    rows.push((
+        "completeness",
+        format!("{}: {}", result.completeness().as_str(), result.detail()),
+    ));
+    facts(rows)
+        + if result.completeness() == Completeness::Complete {
+            nothing_found(summary)
+        } else {
+            ""
+        }
 }
 
 pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
     let row = |(dimension, values): (&Dimension, &BTreeSet<String>)| {
         let named: Vec<_> = values.iter().take(NAMED_MAX).cloned().collect();
-        let more = if values.len() > named.len() { format!(", and {} more", values.len() - named.len()) } else { String::new() };
-        [dimension_name(*dimension).to_owned(), values.len().to_string(), format!("{}{more}", named.join(", "))]
+        let more = if values.len() > named.len() {
+            format!(", and {} more", values.len() - named.len())
+        } else {
+            String::new()
+        };
+        [
+            dimension_name(*dimension).to_owned(),
+            values.len().to_string(),
+            format!("{}{more}", named.join(", ")),
+        ]
     };
     let mut tables = table(["KIND", "REACHED", "WHICH"], radius.reached.iter().map(row));
     if !radius.blocked.is_empty() {
-        tables += &format!("\n{}", table(["KIND", "BLOCKED", "WHICH"], radius.blocked.iter().map(row)));
+        tables += &format!(
+            "\n{}",
+            table(["KIND", "BLOCKED", "WHICH"], radius.blocked.iter().map(row))
+        );
     }
-    let quantities = [("records", radius.records), ("minor units paid", radius.amount_minor)];
-    let quantities = Vec::from_iter(quantities.into_iter().filter(|(_, count)| count.0 > 0).map(|(name, count)| (name, grouped(count.0))));
+    let quantities = [
+        ("records", radius.records),
+        ("minor units paid", radius.amount_minor),
+    ];
+    let quantities = Vec::from_iter(
+        quantities
+            .into_iter()
+            .filter(|(_, count)| count.0 > 0)
+            .map(|(name, count)| (name, grouped(count.0))),
+    );
     let gap = if quantities.is_empty() { "" } else { "\n" };
-    format!("{}{gap}{tables}\n{}", facts(quantities), summary(&radius.summary))
+    format!(
+        "{}{gap}{tables}\n{}",
+        facts(quantities),
+        summary(&radius.summary)
+    )
 }
 
 /// A result that is not proven complete is undecided.
@@ -58,7 +102,10 @@ pub(crate) fn exit_of(completeness: Completeness) -> Exit {
 
 /// An empty result is valid, but a misspelled key gives one too.
 pub(super) fn nothing_found(summary: &AnswerSummary) -> &'static str {
-    if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !summary.question.starts.is_empty() {
+    if summary.entries == 0
+        && summary.extent == AnswerExtent::Complete
+        && !summary.question.starts.is_empty()
+    {
         "proven: no entry of the window matches. Check the spelling and the tenant\n"
     } else {
         ""

@@ -12,24 +12,48 @@ use prost::Message as _;
 use crate::output::facts;
 
 pub(super) fn read(file: &Path) -> Result<CommandFile> {
-    let no_order = || format!("{} is not an order of `proofline-node recover plan`", file.display());
+    let no_order = || {
+        format!(
+            "{} is not an order of `proofline-node recover plan`",
+            file.display()
+        )
+    };
     let bytes = fs::read(file).with_context(|| file.display().to_string())?;
-    let command = CommandFile::new(decode_canonical("SignedCommand", &bytes).with_context(no_order)?).with_context(no_order)?;
+    let command =
+        CommandFile::new(decode_canonical("SignedCommand", &bytes).with_context(no_order)?)
+            .with_context(no_order)?;
     in_words(&command).with_context(no_order)?;
     Ok(command)
 }
 
 pub(super) fn write(file: &Path, order: CommandFile) -> Result<()> {
-    write_file(file, &order.into_signed().encode_to_vec(), IfExists::Replaced).with_context(|| file.display().to_string())
+    write_file(
+        file,
+        &order.into_signed().encode_to_vec(),
+        IfExists::Replaced,
+    )
+    .with_context(|| file.display().to_string())
 }
 
 /// Says who continues, and with which command.
 pub(super) fn next_step(order: &CommandFile, file: &Path) -> String {
-    let plan = file.parent().filter(|plan| *plan != Path::new("")).unwrap_or(Path::new(".")).to_string_lossy();
+    let plan = file
+        .parent()
+        .filter(|plan| *plan != Path::new(""))
+        .unwrap_or(Path::new("."))
+        .to_string_lossy();
     if order.is_signed_by_enough() {
-        format!("take {plan} to the node that made it\nnext: proofline-node recover begin --plan {} --start\n", quote(&plan))
+        format!(
+            "take {plan} to the node that made it\n\
+             next: proofline-node recover begin --plan {} --start\n",
+            quote(&plan)
+        )
     } else {
-        format!("two registrars must sign: take {plan} to the next\nnext: proofline cluster logs sign {}\n", quote(&file.to_string_lossy()))
+        format!(
+            "two registrars must sign: take {plan} to the next\n\
+             next: proofline cluster logs sign {}\n",
+            quote(&file.to_string_lossy())
+        )
     }
 }
 
@@ -39,23 +63,64 @@ pub(super) fn in_words(command: &CommandFile) -> Result<String> {
     let loss = order.loss.as_ref().context("it names no loss")?;
     let mut lines = vec![
         ("log that ends", command.origin().to_owned()),
-        ("keeps", format!("{} entries, root {}", logs::within(loss.size), hex::encode(&loss.root))),
+        (
+            "keeps",
+            format!(
+                "{} entries, root {}",
+                logs::within(loss.size),
+                hex::encode(&loss.root)
+            ),
+        ),
         ("lost", lost_entries(loss)),
         ("set aside", format!("{} entries", loss.set_aside)),
-        ("lost nodes", loss.lost_nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
-        ("successor", verifier_key(&order.successor_origin, &order.log_public_key)?),
+        (
+            "lost nodes",
+            loss.lost_nodes
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(", "),
+        ),
+        (
+            "successor",
+            verifier_key(&order.successor_origin, &order.log_public_key)?,
+        ),
         ("begins at", describe::time(loss.at_unix_ns)),
     ];
-    lines.extend(loss.nodes.iter().map(|it| ("with node", format!("{} {}, key {}", it.node_id, it.name, hex::encode(&it.public_key)))));
-    lines.extend(loss.later_commands.iter().map(|it| ("still counts", describe::command_detail(it))));
-    lines.extend([("reason", order.reason.clone()), ("signed by", command.signers().join(", "))]);
+    lines.extend(loss.nodes.iter().map(|it| {
+        (
+            "with node",
+            format!(
+                "{} {}, key {}",
+                it.node_id,
+                it.name,
+                hex::encode(&it.public_key)
+            ),
+        )
+    }));
+    lines.extend(
+        loss.later_commands
+            .iter()
+            .map(|it| ("still counts", describe::command_detail(it))),
+    );
+    lines.extend([
+        ("reason", order.reason.clone()),
+        ("signed by", command.signers().join(", ")),
+    ]);
     Ok(facts(lines))
 }
 
 pub(super) fn lost_entries(loss: &v1::Loss) -> String {
     match loss.lost() {
-        lost if lost.is_empty() && loss.from_backup => format!("every entry after the backup, from {} on", lost.start),
+        lost if lost.is_empty() && loss.from_backup => {
+            format!("every entry after the backup, from {} on", lost.start)
+        }
         lost if lost.is_empty() => "none that a known checkpoint covers".to_owned(),
-        lost => format!("{}: entries {} to {}", lost.end - lost.start, lost.start, lost.end - 1),
+        lost => format!(
+            "{}: entries {} to {}",
+            lost.end - lost.start,
+            lost.start,
+            lost.end - 1
+        ),
     }
 }

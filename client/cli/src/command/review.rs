@@ -17,7 +17,10 @@ use proofline_views::{
     content::Content,
     lineage::{QueryResult, Window, WindowBound},
     period::Period,
-    review::{AccessReport, ActionExplanation, AuthorityReport, CollectorReport, CoverageReport, INTENT_WINDOW_S, link_label},
+    review::{
+        AccessReport, ActionExplanation, AuthorityReport, CollectorReport, CoverageReport,
+        INTENT_WINDOW_S, link_label,
+    },
 };
 
 use super::{findings::FindingCounts, query_result};
@@ -28,12 +31,14 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReviewCommand {
-    /// Explain one action: intent, policy decision, credential, session, action, outcome, and what is missing
+    /// Explain one action: intent, policy decision, credential, session, action, outcome, and what
+    /// is missing
     #[command(after_help = "Example:\n  proofline review action 4711")]
     Action {
         /// Entry index of an intent, its outcome, a data access or a model call
         index: u64,
-        /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+        /// Stop before this entry index or time [default: the end of the log now; waits until that
+        /// is provable]
         #[arg(long, value_name = "INDEX|TIME")]
         to: Option<WindowBound>,
         /// Purpose of the query: recorded in the log with your identity
@@ -74,9 +79,12 @@ Examples:
         sign_off: Box<sign_off::SignOffArguments>,
     },
     /// Measure how many of the recorded events can be attributed
-    #[command(after_help = "Examples:\n  proofline review coverage --from 2026-11-01T00:00:00Z\n  proofline review coverage --tenant acme")]
+    #[command(after_help = "Examples:\n  \
+                      proofline review coverage --from 2026-11-01T00:00:00Z\n  \
+                      proofline review coverage --tenant acme")]
     Coverage {
-        /// Count only events from collectors of this tenant [default: all, which needs a role for all tenants]
+        /// Count only events from collectors of this tenant [default: all, which needs a role for
+        /// all tenants]
         #[arg(long, value_name = "TENANT")]
         tenant: Option<String>,
         #[command(flatten)]
@@ -99,7 +107,8 @@ Example:
         #[command(flatten)]
         window: WindowArguments,
     },
-    /// Find gaps in the reports of a collector: epochs without an end, dropped events, late heartbeats
+    /// Find gaps in the reports of a collector: epochs without an end, dropped events, late
+    /// heartbeats
     #[command(after_help = "Example:\n  proofline review collector gateway --silence 60")]
     Collector {
         /// Collector id
@@ -111,48 +120,131 @@ Example:
         window: WindowArguments,
     },
     /// List intents that were allowed and have no outcome
-    #[command(after_help = "Example:\n  proofline review unresolved --tenant acme --older-than 600")]
+    #[command(
+        after_help = "Example:\n  proofline review unresolved --tenant acme --older-than 600"
+    )]
     Unresolved(unresolved::UnresolvedArguments),
 }
 
 pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         ReviewCommand::Action { index, to, purpose } => {
-            let explanation = views::review::action(index, &Window { from: None, to, purpose }, connection).await?.value;
-            Ok(output(action(&explanation, connection).await, explanation.summary.clone(), &[], explanation))
+            let explanation = views::review::action(
+                index,
+                &Window {
+                    from: None,
+                    to,
+                    purpose,
+                },
+                connection,
+            )
+            .await?
+            .value;
+            Ok(output(
+                action(&explanation, connection).await,
+                explanation.summary.clone(),
+                &[],
+                explanation,
+            ))
         }
-        ReviewCommand::Authority { session, tenant, window } => {
-            let session = views::names::session(&tenant, &session, connection).await?.session_id;
-            let report = views::review::authority(&session, &tenant, &window.into(), connection).await?.value;
-            Ok(output(authority(&report), report.summary.clone(), &[], report))
+        ReviewCommand::Authority {
+            session,
+            tenant,
+            window,
+        } => {
+            let session = views::names::session(&tenant, &session, connection)
+                .await?
+                .session_id;
+            let report = views::review::authority(&session, &tenant, &window.into(), connection)
+                .await?
+                .value;
+            Ok(output(
+                authority(&report),
+                report.summary.clone(),
+                &[],
+                report,
+            ))
         }
-        ReviewCommand::Access { agent, tenant, period, window, sign_off } => {
+        ReviewCommand::Access {
+            agent,
+            tenant,
+            period,
+            window,
+            sign_off,
+        } => {
             let window = Window::from(window);
-            let mut window = period.map_or(window.clone(), |period| Window { purpose: window.purpose, ..period.into() });
-            if let Some(output) = sign_off.submit((&tenant, &agent), &window, connection).await? {
+            let mut window = period.map_or(window.clone(), |period| Window {
+                purpose: window.purpose,
+                ..period.into()
+            });
+            if let Some(output) = sign_off
+                .submit((&tenant, &agent), &window, connection)
+                .await?
+            {
                 return Ok(output);
             }
             // A period that has not ended is reviewed so far.
-            window.to = window.to.filter(|_| period.is_none_or(|period| period.to_unix_ns <= views::clock::now_ns()));
-            let report = views::review::access(&agent, &tenant, &window, connection).await?.value;
-            Ok(output(access(&report), report.summary.clone(), &report.not_proven.clone(), report))
+            window.to = window.to.filter(|_| {
+                period.is_none_or(|period| period.to_unix_ns <= views::clock::now_ns())
+            });
+            let report = views::review::access(&agent, &tenant, &window, connection)
+                .await?
+                .value;
+            Ok(output(
+                access(&report),
+                report.summary.clone(),
+                &report.not_proven.clone(),
+                report,
+            ))
         }
         ReviewCommand::Coverage { tenant, window } => {
-            let report = views::review::coverage(tenant.as_deref(), &window.into(), connection).await?.value;
-            Ok(output(coverage(&report), report.summary.clone(), &report.not_proven.clone(), report))
+            let report = views::review::coverage(tenant.as_deref(), &window.into(), connection)
+                .await?
+                .value;
+            Ok(output(
+                coverage(&report),
+                report.summary.clone(),
+                &report.not_proven.clone(),
+                report,
+            ))
         }
-        ReviewCommand::Unasked { tenant, within, window } => unasked::run(&tenant, within, &window.into(), connection).await,
-        ReviewCommand::Collector { collector, silence, window } => {
-            let report = views::review::collector_gaps(&collector, silence, &window.into(), connection).await?.value;
-            Ok(output(collector_gaps(&report), report.summary.clone(), &[], report))
+        ReviewCommand::Unasked {
+            tenant,
+            within,
+            window,
+        } => unasked::run(&tenant, within, &window.into(), connection).await,
+        ReviewCommand::Collector {
+            collector,
+            silence,
+            window,
+        } => {
+            let report =
+                views::review::collector_gaps(&collector, silence, &window.into(), connection)
+                    .await?
+                    .value;
+            Ok(output(
+                collector_gaps(&report),
+                report.summary.clone(),
+                &[],
+                report,
+            ))
         }
         ReviewCommand::Unresolved(it) => unresolved::run(it, connection).await,
     }
 }
 
 /// Ends a review's text with how far its query reaches, and what it rests on that is not proven.
-fn output(text: String, result: QueryResult, unproven: &[&str], document: impl Document + Send + Sync + 'static) -> CommandOutput {
-    let text = format!("{text}\n{}{}", query_result::summary(&result), not_proven(unproven));
+fn output(
+    text: String,
+    result: QueryResult,
+    unproven: &[&str],
+    document: impl Document + Send + Sync + 'static,
+) -> CommandOutput {
+    let text = format!(
+        "{text}\n{}{}",
+        query_result::summary(&result),
+        not_proven(unproven)
+    );
     CommandOutput::new(text, document).with_exit(query_result::exit_of(result.completeness()))
 }
 
@@ -161,74 +253,191 @@ fn or_dash(index: Option<Decimal>) -> String {
 }
 
 async fn action(explanation: &ActionExplanation, connection: &Connection) -> String {
-    let is_blocked =
-        explanation.decision.as_ref().is_some_and(|decision| !matches!(decision.verdict(), v1::Verdict::Allow | v1::Verdict::Unspecified));
+    let is_blocked = explanation.decision.as_ref().is_some_and(|decision| {
+        !matches!(
+            decision.verdict(),
+            v1::Verdict::Allow | v1::Verdict::Unspecified
+        )
+    });
     let answers = || {
-        let approvals = explanation.approvals.iter().map(|it| ["approval".to_owned(), it.decision.index.to_string(), it.to_string()]);
-        approvals.chain(explanation.containments.iter().map(|it| ["containment".to_owned(), "-".to_owned(), it.clone()]))
+        let approvals = explanation.approvals.iter().map(|it| {
+            [
+                "approval".to_owned(),
+                it.decision.index.to_string(),
+                it.to_string(),
+            ]
+        });
+        approvals.chain(
+            explanation
+                .containments
+                .iter()
+                .map(|it| ["containment".to_owned(), "-".to_owned(), it.clone()]),
+        )
     };
     let rows = explanation.links.iter().flat_map(|link| {
         let detail = match &link.detail {
             Some(detail) => detail.clone(),
-            None if is_blocked && link.name == LinkName::Outcome && explanation.approvals.iter().any(|it| it.answer == "approved") => {
-                "none: this attempt was held. An approved call runs as a later entry, which `approval show` names".to_owned()
+            None if is_blocked
+                && link.name == LinkName::Outcome
+                && explanation
+                    .approvals
+                    .iter()
+                    .any(|it| it.answer == "approved") =>
+            {
+                "none: this attempt was held. An approved call runs as a later entry, which \
+                 `approval show` names"
+                    .to_owned()
             }
-            None if is_blocked && link.name == LinkName::Outcome => "none: the call was not allowed".to_owned(),
+            None if is_blocked && link.name == LinkName::Outcome => {
+                "none: the call was not allowed".to_owned()
+            }
             None => format!("ABSENT: {}", link.name.absence()),
         };
-        let row = [link_label(link.name).to_owned(), or_dash(link.index), detail];
+        let row = [
+            link_label(link.name).to_owned(),
+            or_dash(link.index),
+            detail,
+        ];
         std::iter::once(row).chain(answers().filter(|_| link.name == LinkName::PolicyDecision))
     });
     let mut findings = FindingCounts::default();
-    explanation.decision.iter().for_each(|decision| findings.add(&decision.findings));
-    let block = |it: &Content| format!("\nentry {}\n{}", it.index, content_block(it, Length::Whole));
+    explanation
+        .decision
+        .iter()
+        .for_each(|decision| findings.add(&decision.findings));
+    let block =
+        |it: &Content| format!("\nentry {}\n{}", it.index, content_block(it, Length::Whole));
     let content: String = explanation.content.0.iter().map(block).collect();
     table(["LINK", "ENTRY", "WHAT"], rows) + &findings.in_words(connection).await + &content
 }
 
 fn authority(report: &AuthorityReport) -> String {
-    let AuthorityReport { credentials, scopes, audiences, tools, systems, resources, spawned, .. } = report;
-    let counts = [credentials.len(), scopes.len(), audiences.len(), tools.len(), systems.len(), resources.len(), spawned.len()];
-    let counts =
-        table(["CREDENTIALS", "SCOPES", "AUDIENCES", "TOOLS", "SYSTEMS", "RESOURCES", "SPAWNED"], [counts.map(|count| count.to_string())]);
+    let AuthorityReport {
+        credentials,
+        scopes,
+        audiences,
+        tools,
+        systems,
+        resources,
+        spawned,
+        ..
+    } = report;
+    let counts = [
+        credentials.len(),
+        scopes.len(),
+        audiences.len(),
+        tools.len(),
+        systems.len(),
+        resources.len(),
+        spawned.len(),
+    ];
+    let counts = table(
+        [
+            "CREDENTIALS",
+            "SCOPES",
+            "AUDIENCES",
+            "TOOLS",
+            "SYSTEMS",
+            "RESOURCES",
+            "SPAWNED",
+        ],
+        [counts.map(|count| count.to_string())],
+    );
     let rows = credentials.iter().map(|it| {
-        let end = if it.not_after_unix_ns.0 == 0 { "none named".to_owned() } else { rfc3339_of_nanoseconds(it.not_after_unix_ns.0) };
+        let end = if it.not_after_unix_ns.0 == 0 {
+            "none named".to_owned()
+        } else {
+            rfc3339_of_nanoseconds(it.not_after_unix_ns.0)
+        };
         let scopes = it.scopes.iter().cloned().collect::<Vec<_>>().join(" ");
-        let used = it.first_used.zip(it.last_used).map_or_else(|| "never".to_owned(), |(first, last)| format!("{first} to {last}"));
-        [it.credential_id.clone(), it.audience.clone(), scopes, end, or_dash(it.issued), used]
+        let used = it.first_used.zip(it.last_used).map_or_else(
+            || "never".to_owned(),
+            |(first, last)| format!("{first} to {last}"),
+        );
+        [
+            it.credential_id.clone(),
+            it.audience.clone(),
+            scopes,
+            end,
+            or_dash(it.issued),
+            used,
+        ]
     });
-    format!("{counts}\n{}", table(["CREDENTIAL", "AUDIENCE", "SCOPES", "END", "ISSUED", "USED"], rows))
+    format!(
+        "{counts}\n{}",
+        table(
+            ["CREDENTIAL", "AUDIENCE", "SCOPES", "END", "ISSUED", "USED"],
+            rows
+        )
+    )
 }
 
 fn access(report: &AccessReport) -> String {
-    let purposes = report.purposes.iter().map(|it| format!("{}{}", escape(&it.id), if it.declared { "" } else { " (not declared)" }));
+    let purposes = report.purposes.iter().map(|it| {
+        format!(
+            "{}{}",
+            escape(&it.id),
+            if it.declared { "" } else { " (not declared)" }
+        )
+    });
     let mut text = format!("purposes: {}\n", purposes.collect::<Vec<_>>().join(", "));
     if !report.purposes.iter().any(|it| it.declared) {
-        text.push_str("no declared purpose applied, so nothing is granted: `proofline agent purpose propose` drafts one from these uses\n");
+        text.push_str(
+            "no declared purpose applied, so nothing is granted: `proofline agent purpose \
+             propose` drafts one from these uses\n",
+        );
     }
     for (is_any, kind) in [(report.any_tool, "tool"), (report.any_resource, "resource")] {
         if is_any {
-            text.push_str(&format!("a purpose allows any {kind}, so every use is granted\n"));
+            text.push_str(&format!(
+                "a purpose allows any {kind}, so every use is granted\n"
+            ));
         }
     }
-    let (ungranted, unused, mut rows) = (&report.used_not_granted, &report.granted_not_used, Vec::new());
-    for (kind, names, uses) in [("tool", &ungranted.tools, &report.tools_used), ("resource", &ungranted.resources, &report.resources_used)]
-    {
+    let (ungranted, unused, mut rows) = (
+        &report.used_not_granted,
+        &report.granted_not_used,
+        Vec::new(),
+    );
+    for (kind, names, uses) in [
+        ("tool", &ungranted.tools, &report.tools_used),
+        ("resource", &ungranted.resources, &report.resources_used),
+    ] {
         let names: BTreeSet<_> = names.iter().collect();
-        rows.extend(uses.iter().filter(|usage| names.contains(&usage.name)).map(|usage| {
-            let last = format!("{} at {}", usage.last_index, rfc3339_of_nanoseconds(usage.last_unix_ns.0));
-            ["used, not granted", kind, &usage.name, usage.risk, &last].map(str::to_owned)
-        }));
+        rows.extend(
+            uses.iter()
+                .filter(|usage| names.contains(&usage.name))
+                .map(|usage| {
+                    let last = format!(
+                        "{} at {}",
+                        usage.last_index,
+                        rfc3339_of_nanoseconds(usage.last_unix_ns.0)
+                    );
+                    ["used, not granted", kind, &usage.name, usage.risk, &last].map(str::to_owned)
+                }),
+        );
     }
-    for (kind, names) in [("tool", &unused.tools), ("resource", &unused.resources), ("credential", &unused.credentials)] {
-        rows.extend(names.iter().map(|name| ["granted, not used", kind, name, "", "never"].map(str::to_owned)));
+    for (kind, names) in [
+        ("tool", &unused.tools),
+        ("resource", &unused.resources),
+        ("credential", &unused.credentials),
+    ] {
+        rows.extend(
+            names
+                .iter()
+                .map(|name| ["granted, not used", kind, name, "", "never"].map(str::to_owned)),
+        );
     }
     text + &table(["FINDING", "KIND", "NAME", "RISK", "LAST USE"], rows)
 }
 
 fn coverage(report: &CoverageReport) -> String {
     let row = |name: &str, count: Decimal| {
-        let share = if report.events.0 == 0 { "-".to_owned() } else { format!("{:.1} %", 100.0 * count.0 as f64 / report.events.0 as f64) };
+        let share = if report.events.0 == 0 {
+            "-".to_owned()
+        } else {
+            format!("{:.1} %", 100.0 * count.0 as f64 / report.events.0 as f64)
+        };
         [name.to_owned(), count.to_string(), share]
     };
     let mut rows = vec![
@@ -239,30 +448,81 @@ fn coverage(report: &CoverageReport) -> String {
         row("every delegation hop verified", report.delegation_verified),
         row("a delegation hop only asserted", report.delegation_asserted),
     ];
-    rows.extend(report.unattributed.iter().map(|(reason, count)| row(&format!("unattributed: {reason}"), *count)));
-    rows.extend(report.vantages.iter().map(|(vantage, count)| row(&format!("seen from: {vantage}"), *count)));
+    rows.extend(
+        report
+            .unattributed
+            .iter()
+            .map(|(reason, count)| row(&format!("unattributed: {reason}"), *count)),
+    );
+    rows.extend(
+        report
+            .vantages
+            .iter()
+            .map(|(vantage, count)| row(&format!("seen from: {vantage}"), *count)),
+    );
     rows.push(row("repeated reports of a call", report.reported_again));
-    rows.push(["rejected (recorded, in no session)".to_owned(), report.rejected.to_string(), String::new()]);
+    rows.push([
+        "rejected (recorded, in no session)".to_owned(),
+        report.rejected.to_string(),
+        String::new(),
+    ]);
     table(["WHAT", "EVENTS", "SHARE"], rows)
 }
 
 fn collector_gaps(report: &CollectorReport) -> String {
     let rows = report.epochs.iter().map(|it| {
-        let missing = it.missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-        let end = if it.closed { "closed" } else { "no closing batch" };
-        let [epoch, batches, events, rejected] = [it.epoch, it.batches, it.events, it.rejected].map(|number| number.to_string());
-        [it.lane.to_string(), epoch, or_dash(it.opened), batches, events, rejected, missing, end.to_owned()]
+        let missing = it
+            .missing
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(" ");
+        let end = if it.closed {
+            "closed"
+        } else {
+            "no closing batch"
+        };
+        let [epoch, batches, events, rejected] =
+            [it.epoch, it.batches, it.events, it.rejected].map(|number| number.to_string());
+        [
+            it.lane.to_string(),
+            epoch,
+            or_dash(it.opened),
+            batches,
+            events,
+            rejected,
+            missing,
+            end.to_owned(),
+        ]
     });
-    let mut text = table(["LANE", "EPOCH", "OPENED", "BATCHES", "EVENTS", "REJECTED", "MISSING", "END"], rows);
-    text.push_str(&format!("\nheartbeats: {}, events reported as dropped: {}\n", report.heartbeats, report.dropped));
+    let mut text = table(
+        [
+            "LANE", "EPOCH", "OPENED", "BATCHES", "EVENTS", "REJECTED", "MISSING", "END",
+        ],
+        rows,
+    );
+    text.push_str(&format!(
+        "\nheartbeats: {}, events reported as dropped: {}\n",
+        report.heartbeats, report.dropped
+    ));
     for it in &report.silences {
-        text.push_str(&format!("no entry for {} s between entries {} and {}\n", it.ns.0 / SECOND_NS, it.before, it.after));
+        text.push_str(&format!(
+            "no entry for {} s between entries {} and {}\n",
+            it.ns.0 / SECOND_NS,
+            it.before,
+            it.after
+        ));
     }
     for it in &report.miscounted {
-        text.push_str(&format!("the heartbeat at entry {} counts {} events, but the log has {}\n", it.index, it.claimed, it.recorded));
+        text.push_str(&format!(
+            "the heartbeat at entry {} counts {} events, but the log has {}\n",
+            it.index, it.claimed, it.recorded
+        ));
     }
     for index in &report.equivocations {
-        text.push_str(&format!("two different batches were signed for one position: entry {index}\n"));
+        text.push_str(&format!(
+            "two different batches were signed for one position: entry {index}\n"
+        ));
     }
     text
 }

@@ -68,28 +68,40 @@ pub(crate) enum RulesCommand {
         scenarios: Vec<PathBuf>,
     },
     /// Show how tool maps read one call and how rules judge it, without recording it
-    #[command(
-        after_help = "Example:\n  proofline rules explain proofline coding-agents --tools claude-code --tool Bash --arguments '{\"command\": \"git reset --hard\"}'"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline rules explain proofline coding-agents --tools claude-code --tool \
+                      Bash --arguments '{\"command\": \"git reset --hard\"}'")]
     Explain(explain::ExplainArguments),
     /// Apply a rule set to past events, and show the findings it would add and remove
-    #[command(after_help = "Example:\n  proofline rules simulate rules.cedar --from 10000 --out simulation.json")]
+    #[command(after_help = "Example:\n  \
+                      proofline rules simulate rules.cedar --from 10000 --out simulation.json")]
     Simulate(SimulateArguments),
-    /// Put a rule set and tool maps in force; takes two registrars. Simulates it on recent events first, unless you give a report
-    #[command(
-        after_help = "Examples:\n  proofline rules activate proofline coding-agents --reason 'first packs' \\\n      --signer alice=alice.key.pem --signer bob=bob.key.pem\n  proofline rules activate rules.cedar --simulation simulation.json --reason 'reviewed' \\\n      --signer alice=alice.key.pem --signer bob=bob.key.pem"
-    )]
+    /// Put a rule set and tool maps in force; takes two registrars. Simulates it on recent events
+    /// first, unless you give a report
+    #[command(after_help = "Examples:\n  \
+                      proofline rules activate proofline coding-agents --reason 'first packs' \
+                      \\\n      \
+                      --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
+                      proofline rules activate rules.cedar --simulation simulation.json --reason \
+                      'reviewed' \\\n      \
+                      --signer alice=alice.key.pem --signer bob=bob.key.pem")]
     Activate(ActivateArguments),
     /// Show the rules in force, or one rule in full
-    #[command(
-        after_help = "Examples:\n  proofline rules show\n  proofline rules show D09-around-a-denial\n  proofline rules show --text > rules.cedar"
-    )]
+    #[command(after_help = "Examples:\n  \
+                      proofline rules show\n  \
+                      proofline rules show D09-around-a-denial\n  \
+                      proofline rules show --text > rules.cedar")]
     Show {
         /// Id of a rule or finding, as verdicts name it
         #[arg(value_name = "ID", conflicts_with = "text")]
         rule: Option<String>,
         /// Show the set that this entry activated
-        #[arg(long, value_name = "INDEX", default_value_t = 0, hide_default_value = true)]
+        #[arg(
+            long,
+            value_name = "INDEX",
+            default_value_t = 0,
+            hide_default_value = true
+        )]
         activated: u64,
         /// Print only the Cedar text
         #[arg(long)]
@@ -124,7 +136,8 @@ pub(crate) struct ActivateArguments {
     /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
     #[arg(required = true, value_name = "FILE")]
     rules: Vec<PathBuf>,
-    /// Report that `rules simulate --out` wrote for the same rules [default: simulates over the newest 20,000 events now]
+    /// Report that `rules simulate --out` wrote for the same rules [default: simulates over the
+    /// newest 20,000 events now]
     #[arg(long, value_name = "FILE")]
     simulation: Option<PathBuf>,
     /// Simulate from this entry index on, by replaying the whole log; 0 judges every event
@@ -133,7 +146,8 @@ pub(crate) struct ActivateArguments {
     /// File for the report of the simulation that this command runs
     #[arg(long, value_name = "FILE", conflicts_with = "simulation")]
     out: Option<PathBuf>,
-    /// Tool map for relays: a file, or one of claude-code, codex, gemini-cli, mcp-servers. Repeatable; needs apply version 3 [default: those in force]
+    /// Tool map for relays: a file, or one of claude-code, codex, gemini-cli, mcp-servers.
+    /// Repeatable; needs apply version 3 [default: those in force]
     #[arg(long, value_name = "MAP")]
     tools: Vec<PathBuf>,
     /// Remove the tool maps that are in force
@@ -149,15 +163,30 @@ pub(crate) struct ActivateArguments {
     signing: SigningArguments,
 }
 
-pub(super) async fn run(command: RulesCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: RulesCommand,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
-        RulesCommand::Check { file, denies_everything } => check(&file, denies_everything),
+        RulesCommand::Check {
+            file,
+            denies_everything,
+        } => check(&file, denies_everything),
         RulesCommand::Test { file, scenarios } => scenario::run(&pack::read(&file)?, &scenarios),
         RulesCommand::Explain(it) => explain::run(&it, connect).await,
-        RulesCommand::Schema => Ok(CommandOutput::new(RuleSet::schema().to_owned(), RuleSchema { schema_text: RuleSet::schema() })),
+        RulesCommand::Schema => Ok(CommandOutput::new(
+            RuleSet::schema().to_owned(),
+            RuleSchema {
+                schema_text: RuleSet::schema(),
+            },
+        )),
         RulesCommand::Simulate(it) => simulate::run(&it, &connect()?).await,
         RulesCommand::Activate(it) => activate(it, &connect()?).await,
-        RulesCommand::Show { rule, activated, text } => show(rule.as_deref(), activated, text, &connect()?).await,
+        RulesCommand::Show {
+            rule,
+            activated,
+            text,
+        } => show(rule.as_deref(), activated, text, &connect()?).await,
     }
 }
 
@@ -166,7 +195,8 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
         Ok(set) => set,
         Err(problems) => {
             let text = format!("{}\n", format_problems(&file.to_string_lossy(), &problems));
-            return Ok(CommandOutput::new(text, RuleCheck::invalid(&problems)).with_exit(Exit::ProvenWrong));
+            return Ok(CommandOutput::new(text, RuleCheck::invalid(&problems))
+                .with_exit(Exit::ProvenWrong));
         }
     };
     let digest = hex::encode(set.digest().0);
@@ -176,7 +206,8 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
     let answer = CommandOutput::new(text + &warnings(&set), RuleCheck::valid(&set));
     if set.denies_everything() && !denies_everything {
         return Ok(answer.with_error(anyhow::anyhow!(
-            "the set denies every event, even the most harmless one. If that is intended, give --denies-everything"
+            "the set denies every event, even the most harmless one. If that is intended, give \
+             --denies-everything"
         )));
     }
     Ok(answer)
@@ -185,46 +216,93 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
 fn warnings(set: &RuleSet) -> String {
     let warning = |found: &views::report::rules::AddressInRules| {
         format!(
-            "warning: line {} has the e-mail address {}. Events have a pseudonym in its place, so a comparison never matches, and activating \
-             the rules puts the address into the log. Use the result of `proofline access keys tenant --pseudonym-of ADDRESS`\n",
+            "warning: line {} has the e-mail address {}. Events have a pseudonym in its place, so \
+             a comparison never matches, and activating the rules puts the address into the log. \
+             Use the result of `proofline access keys tenant --pseudonym-of ADDRESS`\n",
             found.line,
             escape(&found.address)
         )
     };
-    let literals = set.impossible_literals().into_iter().map(|ImpossibleLiteral { rule, fact, literal, hint, .. }| {
-        format!("warning: {}\n", escape(&format!("rule {rule}: `{fact}` is never \"{literal}\": {hint}")))
-    });
-    views::report::rules::AddressInRules::find(set.text()).iter().map(warning).chain(literals).collect()
+    let literals = set.impossible_literals().into_iter().map(
+        |ImpossibleLiteral {
+             rule,
+             fact,
+             literal,
+             hint,
+             ..
+         }| {
+            format!(
+                "warning: {}\n",
+                escape(&format!(
+                    "rule {rule}: `{fact}` is never \"{literal}\": {hint}"
+                ))
+            )
+        },
+    );
+    views::report::rules::AddressInRules::find(set.text())
+        .iter()
+        .map(warning)
+        .chain(literals)
+        .collect()
 }
 
 fn row(rule: &RuleSummary) -> [String; 5] {
-    let mode = if rule.mode == RuleMode::Observe { " (observe only)" } else { "" };
-    [rule.id.clone(), format!("{}{mode}", rule.containment), rule.on_error.to_owned(), rule.severity.clone(), escape(&rule.asi)]
+    let mode = if rule.mode == RuleMode::Observe {
+        " (observe only)"
+    } else {
+        ""
+    };
+    [
+        rule.id.clone(),
+        format!("{}{mode}", rule.containment),
+        rule.on_error.to_owned(),
+        rule.severity.clone(),
+        escape(&rule.asi),
+    ]
 }
 
 async fn activate(arguments: ActivateArguments, connection: &Connection) -> Result<CommandOutput> {
     let set = pack::load(&arguments.rules)?;
     if set.denies_everything() && !arguments.denies_everything {
-        bail!("the set denies every event, even the most harmless one. If that is intended, give --denies-everything");
+        bail!(
+            "the set denies every event, even the most harmless one. If that is intended, give \
+             --denies-everything"
+        );
     }
     let mut maps = bundle::read_maps(&arguments.tools)?;
     let active = views::rules::activated(None, connection).await?.value;
     if maps.is_empty() && !arguments.no_tools {
-        maps.extend(active.tool_map_files.into_iter().map(|it| BundleFile { name: it.name, tool_maps: it.tool_maps, text: it.text }));
+        maps.extend(active.tool_map_files.into_iter().map(|it| BundleFile {
+            name: it.name,
+            tool_maps: it.tool_maps,
+            text: it.text,
+        }));
     }
     let (rules, mut bundle) = if active.apply_version >= 3 {
         bundle::pack(set.text(), maps)?
     } else if !maps.is_empty() {
-        bail!("tool maps in the log need apply version 3: omit --tools, or run `proofline cluster upgrade` once that version is final");
+        bail!(
+            "tool maps in the log need apply version 3: omit --tools, or run `proofline cluster \
+             upgrade` once that version is final"
+        );
     } else {
-        let too_large = |problems: Vec<_>| anyhow::anyhow!("{}", format_problems("the rules", &problems));
-        (RuleSet::parse_under(set.text(), 2).map_err(too_large)?.text().to_owned(), None)
+        let too_large =
+            |problems: Vec<_>| anyhow::anyhow!("{}", format_problems("the rules", &problems));
+        (
+            RuleSet::parse_under(set.text(), 2)
+                .map_err(too_large)?
+                .text()
+                .to_owned(),
+            None,
+        )
     };
     err!("{}", warnings(&set));
     let (report, found) = match &arguments.simulation {
         Some(file) => (simulate::report_digest(file, &set, connection)?, None),
         None => {
-            let found = simulate::simulate(&set, arguments.from.map(|from| (from, None)), connection).await?;
+            let found =
+                simulate::simulate(&set, arguments.from.map(|from| (from, None)), connection)
+                    .await?;
             // The signer sees the result first.
             err!("{}", simulate::text(&found, arguments.out.as_deref())?);
             (found.digest, Some(found))
@@ -241,33 +319,76 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
         denies_everything: arguments.denies_everything,
         reason: arguments.reason,
     };
-    let mut submission = sign_and_submit(Action::ActivateRules(activation), &arguments.signing, connection).await?;
+    let mut submission = sign_and_submit(
+        Action::ActivateRules(activation),
+        &arguments.signing,
+        connection,
+    )
+    .await?;
     submission.details().simulation = found;
     Ok(submission.into())
 }
 
-async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connection: &Connection) -> Result<CommandOutput> {
-    let found = views::rules::activated(Some(activated_index).filter(|index| *index != 0), connection).await?.value;
+async fn show(
+    rule: Option<&str>,
+    activated_index: u64,
+    only_text: bool,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let found = views::rules::activated(
+        Some(activated_index).filter(|index| *index != 0),
+        connection,
+    )
+    .await?
+    .value;
     if only_text {
-        return Ok(CommandOutput::new(found.rules.lines().map(|line| format!("{}\n", escape(line))).collect(), found));
+        return Ok(CommandOutput::new(
+            found
+                .rules
+                .lines()
+                .map(|line| format!("{}\n", escape(line)))
+                .collect(),
+            found,
+        ));
     }
     let set = found.parse()?;
     if let Some(id) = rule {
         return show::show(id, set.as_ref());
     }
     let Some((set, activation)) = set.zip(found.rule_set.as_ref()) else {
-        return Ok(CommandOutput::new("no rules are in force\n".to_owned(), found));
+        return Ok(CommandOutput::new(
+            "no rules are in force\n".to_owned(),
+            found,
+        ));
     };
-    let rules = table(["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"], set.rules().map(|rule| row(&rule.into())));
-    let file = |it: &views::rules::ToolMapFile| [it.name.clone(), it.tool_maps.join(" "), it.sha256.clone()];
+    let rules = table(
+        ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"],
+        set.rules().map(|rule| row(&rule.into())),
+    );
+    let file = |it: &views::rules::ToolMapFile| {
+        [it.name.clone(), it.tool_maps.join(" "), it.sha256.clone()]
+    };
     let maps = if found.tool_map_files.is_empty() {
         String::new()
     } else {
-        table(["FILE", "TOOL MAPS", "SHA-256"], found.tool_map_files.iter().map(file))
+        table(
+            ["FILE", "TOOL MAPS", "SHA-256"],
+            found.tool_map_files.iter().map(file),
+        )
     };
-    let views::rules::Activation { activated_index, activated, digest, simulation_digest, .. } = activation;
+    let views::rules::Activation {
+        activated_index,
+        activated,
+        digest,
+        simulation_digest,
+        ..
+    } = activation;
     Ok(CommandOutput::new(
-        format!("{rules}{maps}in force since entry {activated_index}, {activated}\ndigest {digest}\nsimulation {simulation_digest}\n"),
+        format!(
+            "{rules}{maps}in force since entry {activated_index}, {activated}\n\
+             digest {digest}\n\
+             simulation {simulation_digest}\n"
+        ),
         found,
     ))
 }

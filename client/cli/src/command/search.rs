@@ -31,12 +31,14 @@ Examples:
 One node searches, newest entries first, for at most 30 seconds, and the list is not proven. It needs the role AUDITOR.
 The log records the search, but not the text.")]
 pub(crate) struct SearchArguments {
-    /// Text to find, not a pattern; `-` reads it from standard input. In JSON, type quotes and backslashes without their escapes
+    /// Text to find, not a pattern; `-` reads it from standard input. In JSON, type quotes and
+    /// backslashes without their escapes
     text: String,
     /// Tenant
     #[arg(long, env = "PROOFLINE_TENANT")]
     tenant: String,
-    /// Start at this time of commit (RFC 3339, a date, yesterday, 24h) [default: a week before the end]
+    /// Start at this time of commit (RFC 3339, a date, yesterday, 24h) [default: a week before the
+    /// end]
     #[arg(long, value_name = "TIME", value_parser = unix_ns)]
     from: Option<u64>,
     /// Stop before this time of commit [default: now]
@@ -55,24 +57,56 @@ pub(crate) struct SearchArguments {
     #[arg(long)]
     case_sensitive: bool,
     /// Purpose of the search: recorded in the log with your identity
-    #[arg(long, visible_alias = "reason", value_name = "TEXT", default_value = "")]
+    #[arg(
+        long,
+        visible_alias = "reason",
+        value_name = "TEXT",
+        default_value = ""
+    )]
     purpose: String,
 }
 
-pub(super) async fn run(arguments: SearchArguments, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
-    let SearchArguments { text, tenant, from, to, before, limit, results, case_sensitive, purpose } = arguments;
+pub(super) async fn run(
+    arguments: SearchArguments,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
+    let SearchArguments {
+        text,
+        tenant,
+        from,
+        to,
+        before,
+        limit,
+        results,
+        case_sensitive,
+        purpose,
+    } = arguments;
     let text = if text == "-" { read_text()? } else { text };
     if !(1..=TEXT_BYTES_MAX).contains(&text.len()) {
         return Err(UsageError("the text must have 1 to 1024 bytes").into());
     }
-    let from_unix_ns = from.unwrap_or_else(|| to.unwrap_or_else(now_ns).saturating_sub(DEFAULT_PERIOD_NS));
+    let from_unix_ns =
+        from.unwrap_or_else(|| to.unwrap_or_else(now_ns).saturating_sub(DEFAULT_PERIOD_NS));
     if to.is_some_and(|to| to <= from_unix_ns) {
         return Err(UsageError("--to must be after --from").into());
     }
-    let kinds = [ContentKind::Prompt, ContentKind::Arguments].into_iter().chain(results.then_some(ContentKind::Result)).collect();
+    let kinds = [ContentKind::Prompt, ContentKind::Arguments]
+        .into_iter()
+        .chain(results.then_some(ContentKind::Result))
+        .collect();
     let connection = &connect()?;
     let purpose = views::names::free_text(&tenant, &purpose, connection)?;
-    let query = SearchQuery { text, case_sensitive, tenant, kinds, from_unix_ns, to_unix_ns: to, before_index: before, limit, purpose };
+    let query = SearchQuery {
+        text,
+        case_sensitive,
+        tenant,
+        kinds,
+        from_unix_ns,
+        to_unix_ns: to,
+        before_index: before,
+        limit,
+        purpose,
+    };
     let bar = progress::bar(0, "entries");
     let show = |done, total| {
         bar.set_length(total);
@@ -87,8 +121,14 @@ pub(super) async fn run(arguments: SearchArguments, connect: impl Fn() -> Result
 /// Reads the text without a byte-order mark or a final line break.
 fn read_text() -> Result<String> {
     let mut text = String::new();
-    std::io::stdin().take(2 * TEXT_BYTES_MAX as u64).read_to_string(&mut text).context("cannot read the text from standard input")?;
-    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
+    std::io::stdin()
+        .take(2 * TEXT_BYTES_MAX as u64)
+        .read_to_string(&mut text)
+        .context("cannot read the text from standard input")?;
+    Ok(text
+        .trim_start_matches('\u{feff}')
+        .trim_end_matches(['\r', '\n'])
+        .to_owned())
 }
 
 fn render(found: &SearchResult) -> String {
@@ -99,21 +139,50 @@ fn render(found: &SearchResult) -> String {
             SearchedKind::Arguments => (tool, it.verdict),
             SearchedKind::Result => (format!("{tool} (result)"), "-".to_owned()),
         };
-        [it.index.to_string(), it.time, it.session, it.agent, what, verdict, it.excerpt]
+        [
+            it.index.to_string(),
+            it.time,
+            it.session,
+            it.agent,
+            what,
+            verdict,
+            it.excerpt,
+        ]
     });
-    let mut text = table(["ENTRY", "TIME", "SESSION", "AGENT", "TOOL", "VERDICT", "EXCERPT"], rows);
+    let mut text = table(
+        [
+            "ENTRY", "TIME", "SESSION", "AGENT", "TOOL", "VERDICT", "EXCERPT",
+        ],
+        rows,
+    );
     let count = match found.matches.len() {
         0 => "No matches".to_owned(),
         1 => "\n1 match".to_owned(),
         count => format!("\n{count} matches"),
     };
-    let payloads = if found.searched.0 == 1 { "payload" } else { "payloads" };
-    text += &format!("{count} in {} {payloads}, from {} to {}\n", found.searched, found.from, found.to.as_deref().unwrap_or("now"));
-    text += &format!("Not proven: this list is the report of {}\n", escape(&found.node));
+    let payloads = if found.searched.0 == 1 {
+        "payload"
+    } else {
+        "payloads"
+    };
+    text += &format!(
+        "{count} in {} {payloads}, from {} to {}\n",
+        found.searched,
+        found.from,
+        found.to.as_deref().unwrap_or("now")
+    );
+    text += &format!(
+        "Not proven: this list is the report of {}\n",
+        escape(&found.node)
+    );
     let gaps = found.gaps();
     if !gaps.is_empty() {
         text += &format!("Not searched: {}\n", gaps.join(", "));
     }
-    text.extend(found.continue_before.map(|index| format!("To continue, add --before {index}\n")));
+    text.extend(
+        found
+            .continue_before
+            .map(|index| format!("To continue, add --before {index}\n")),
+    );
     text
 }

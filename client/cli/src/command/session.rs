@@ -24,16 +24,26 @@ use crate::{
     output::{CommandOutput, EntryRow, entry_table, facts, line_width, lines, transcript},
 };
 
-const HEADINGS: [&str; 8] = ["SESSION", "AGENT", "INITIATOR", "PARENT", "ENTRIES", "FIRST", "LAST", "STATE"];
-/// Column shares. Other commands take the session id, so it is truncated last. `session show` has the parent and the initiator in full.
+const HEADINGS: [&str; 8] = [
+    "SESSION",
+    "AGENT",
+    "INITIATOR",
+    "PARENT",
+    "ENTRIES",
+    "FIRST",
+    "LAST",
+    "STATE",
+];
+/// Column shares. Other commands take the session id, so it is truncated last. `session show` has
+/// the parent and the initiator in full.
 const SHARES: [usize; 8] = [16, 2, 1, 1, 16, 16, 16, 8];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SessionCommand {
     /// List the sessions of a tenant
-    #[command(
-        after_help = "Examples:\n  proofline session list --tenant acme\n  proofline session list --tenant acme --agent billing-01 --verdict deny"
-    )]
+    #[command(after_help = "Examples:\n  \
+                      proofline session list --tenant acme\n  \
+                      proofline session list --tenant acme --agent billing-01 --verdict deny")]
     List {
         /// Tenant of the sessions
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -56,11 +66,18 @@ pub(crate) enum SessionCommand {
         #[arg(long)]
         no_content: bool,
         /// Purpose of reading the content: recorded in the log with your identity
-        #[arg(long, value_name = "TEXT", default_value = "", conflicts_with = "no_content")]
+        #[arg(
+            long,
+            value_name = "TEXT",
+            default_value = "",
+            conflicts_with = "no_content"
+        )]
         purpose: String,
     },
     /// Seal a session: the ledger rejects its later events, and its evidence is complete
-    #[command(after_help = "Example:\n  proofline session seal run-42 --tenant acme --reason closed --signer rita=rita.key.pem")]
+    #[command(after_help = "Example:\n  \
+                      proofline session seal run-42 --tenant acme --reason closed --signer \
+                      rita=rita.key.pem")]
     Seal {
         #[command(flatten)]
         session: SessionSelector,
@@ -85,18 +102,43 @@ pub(crate) struct SessionSelector {
 
 pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
-        SessionCommand::List { tenant, limit, log, selection } => list(&tenant, selection.filter().as_ref(), log, limit, connection).await,
-        SessionCommand::Show { session, no_content, purpose } => show(session, (!no_content).then_some(&purpose), connection).await,
-        SessionCommand::Seal { session, reason, signing } => {
+        SessionCommand::List {
+            tenant,
+            limit,
+            log,
+            selection,
+        } => list(&tenant, selection.filter().as_ref(), log, limit, connection).await,
+        SessionCommand::Show {
+            session,
+            no_content,
+            purpose,
+        } => show(session, (!no_content).then_some(&purpose), connection).await,
+        SessionCommand::Seal {
+            session,
+            reason,
+            signing,
+        } => {
             let name = views::names::session(&session.tenant, &session.session, connection).await?;
             if signing.sign_to.is_none()
                 && let Some(doubt) = seal_warning(&name, &connection.with_short_timeout()).await
             {
                 errln!("{doubt}");
             }
-            let SessionName { tenant_id, session_id } = name.clone();
-            let seal = v1::SealSession { tenant_id, session_id, reason };
-            suggestion::with_suggestion(submit(Action::SealSession(seal), &signing, connection).await, &name, connection).await
+            let SessionName {
+                tenant_id,
+                session_id,
+            } = name.clone();
+            let seal = v1::SealSession {
+                tenant_id,
+                session_id,
+                reason,
+            };
+            suggestion::with_suggestion(
+                submit(Action::SealSession(seal), &signing, connection).await,
+                &name,
+                connection,
+            )
+            .await
         }
         SessionCommand::BlastRadius(it) => blast_radius::run(it, connection).await,
     }
@@ -110,24 +152,48 @@ async fn list(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let list = views::session::list(tenant, filter, log, limit, connection).await?;
-    views::session::losses(tenant, 0..u32::MAX, connection).await?.iter().for_each(|lost| errln!("{lost}"));
-    let mut notes = Vec::from_iter(
-        list.basis.size().map(|size| format!("as of the newest checkpoint, which covers {}", entries_in_words(TreeSize(size)))),
-    );
+    views::session::losses(tenant, 0..u32::MAX, connection)
+        .await?
+        .iter()
+        .for_each(|lost| errln!("{lost}"));
+    let mut notes = Vec::from_iter(list.basis.size().map(|size| {
+        format!(
+            "as of the newest checkpoint, which covers {}",
+            entries_in_words(TreeSize(size))
+        )
+    }));
     if list.sessions.is_empty() && filter.is_none() {
-        notes.push(format!("tenant \"{}\" has no sessions in this log. Check that it is spelled right", escape(tenant)));
+        notes.push(format!(
+            "tenant \"{}\" has no sessions in this log. Check that it is spelled right",
+            escape(tenant)
+        ));
     }
     if !list.is_whole {
-        notes.push(format!("THERE ARE MORE: only {limit} are listed; raise --limit"));
+        notes.push(format!(
+            "THERE ARE MORE: only {limit} are listed; raise --limit"
+        ));
     }
-    Ok(CommandOutput::new(lines(HEADINGS, SHARES, list.sessions.iter().map(row), line_width()), list.value).with_note(notes.join("\n")))
+    Ok(CommandOutput::new(
+        lines(
+            HEADINGS,
+            SHARES,
+            list.sessions.iter().map(row),
+            line_width(),
+        ),
+        list.value,
+    )
+    .with_note(notes.join("\n")))
 }
 
 fn row(session: &Session) -> [String; 8] {
     [
         session.session_id.clone(),
         session.agent_id.clone(),
-        session.initiator.as_ref().map(|it| it.subject.clone()).unwrap_or_default(),
+        session
+            .initiator
+            .as_ref()
+            .map(|it| it.subject.clone())
+            .unwrap_or_default(),
         session.parent_session_id.clone(),
         session.entries.to_string(),
         session.first_index.to_string(),
@@ -137,49 +203,134 @@ fn row(session: &Session) -> [String; 8] {
 }
 
 /// Reads the content if there is a purpose for it, which may be empty.
-async fn show(selector: SessionSelector, purpose: Option<&str>, connection: &Connection) -> Result<CommandOutput> {
+async fn show(
+    selector: SessionSelector,
+    purpose: Option<&str>,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let name = views::names::session(&selector.tenant, &selector.session, connection).await?;
-    let mut detail = suggestion::with_suggestion(views::session::detail(&name, connection).await, &name, connection).await?.value;
+    let mut detail = suggestion::with_suggestion(
+        views::session::detail(&name, connection).await,
+        &name,
+        connection,
+    )
+    .await?
+    .value;
     if let Some(purpose) = purpose {
         detail.read_content(purpose, connection).await?;
     }
     let session = &detail.session;
-    views::session::losses(&session.tenant_id, session.open_during(), connection).await?.iter().for_each(|lost| errln!("{lost}"));
+    views::session::losses(&session.tenant_id, session.open_during(), connection)
+        .await?
+        .iter()
+        .for_each(|lost| errln!("{lost}"));
     let mut rows = vec![
         ("session", session.session_id.clone()),
         ("tenant", session.tenant_id.clone()),
         ("agent", session.agent_id.clone()),
-        ("initiator", session.initiator.as_ref().map(principal).unwrap_or_default()),
+        (
+            "initiator",
+            session
+                .initiator
+                .as_ref()
+                .map(principal)
+                .unwrap_or_default(),
+        ),
         ("parent", session.parent_session_id.clone()),
         ("entries", session.entries.to_string()),
         ("state", session.state_label()),
-        ("as of", as_of(TreeSize(detail.checkpoint_size.0), connection)),
+        (
+            "as of",
+            as_of(TreeSize(detail.checkpoint_size.0), connection),
+        ),
     ];
     let mut tally = QuantityTally::default();
     detail.log_entries.iter().for_each(|entry| tally.add(entry));
-    rows.extend(Some(tally.total().phrases()).filter(|it| !it.is_empty()).map(|phrases| ("reported", phrases.join(", "))));
-    rows.extend(session.sealed.then(|| ("rejected since", detail.rejections.to_string())));
+    rows.extend(
+        Some(tally.total().phrases())
+            .filter(|it| !it.is_empty())
+            .map(|phrases| ("reported", phrases.join(", "))),
+    );
+    rows.extend(
+        session
+            .sealed
+            .then(|| ("rejected since", detail.rejections.to_string())),
+    );
     rows.extend(watch_rows(&detail.watched));
-    rows.extend(approval_answers(&detail.log_entries, &session.tenant_id, connection).await.into_iter().map(|it| ("approval", it)));
-    let met = detail.entries.iter().flat_map(|entry| entry.findings()).map(|finding| finding.containment_id);
-    let ids: Vec<_> = met.chain(session.containment().main().map(|it| it.containment_id)).collect();
-    rows.extend(views::containment::accounts(ids, &session.tenant_id, connection).await.into_iter().map(|it| ("containment", it)));
+    rows.extend(
+        approval_answers(&detail.log_entries, &session.tenant_id, connection)
+            .await
+            .into_iter()
+            .map(|it| ("approval", it)),
+    );
+    let met = detail
+        .entries
+        .iter()
+        .flat_map(|entry| entry.findings())
+        .map(|finding| finding.containment_id);
+    let ids: Vec<_> = met
+        .chain(session.containment().main().map(|it| it.containment_id))
+        .collect();
+    rows.extend(
+        views::containment::accounts(ids, &session.tenant_id, connection)
+            .await
+            .into_iter()
+            .map(|it| ("containment", it)),
+    );
     let mut findings = FindingCounts::default();
-    detail.entries.iter().for_each(|entry| findings.add(entry.findings()));
-    let entries = entry_table(detail.entries.iter().map(EntryRow::from).collect(), line_width());
+    detail
+        .entries
+        .iter()
+        .for_each(|entry| findings.add(entry.findings()));
+    let entries = entry_table(
+        detail.entries.iter().map(EntryRow::from).collect(),
+        line_width(),
+    );
     let transcript = transcript(&detail.log_entries, &detail.content);
-    Ok(CommandOutput::new(format!("{}\n{entries}{}{transcript}", facts(rows), findings.in_words(connection).await), detail))
+    Ok(CommandOutput::new(
+        format!(
+            "{}\n{entries}{}{transcript}",
+            facts(rows),
+            findings.in_words(connection).await
+        ),
+        detail,
+    ))
 }
 
-/// Says who answered the session's latest approval requests. Their commands are no part of its proof, so this is one node's word.
-async fn approval_answers(entries: &[LogEntry], tenant: &str, connection: &Connection) -> Vec<String> {
-    let is_held = |entry: &&LogEntry| entry.decision.as_ref().is_some_and(|it| it.verdict() == v1::Verdict::RequireApproval);
-    let held: Vec<_> = entries.iter().filter(is_held).map(|entry| entry.index.0).collect();
+/// Says who answered the session's latest approval requests. Their commands are no part of its
+/// proof, so this is one node's word.
+async fn approval_answers(
+    entries: &[LogEntry],
+    tenant: &str,
+    connection: &Connection,
+) -> Vec<String> {
+    let is_held = |entry: &&LogEntry| {
+        entry
+            .decision
+            .as_ref()
+            .is_some_and(|it| it.verdict() == v1::Verdict::RequireApproval)
+    };
+    let held: Vec<_> = entries
+        .iter()
+        .filter(is_held)
+        .map(|entry| entry.index.0)
+        .collect();
     let (earlier, latest) = held.split_at(held.len().saturating_sub(READ_MAX));
-    let mut lines = Vec::from_iter((!earlier.is_empty()).then(|| format!("`approval list --answered` has {} earlier ones", earlier.len())));
+    let mut lines = Vec::from_iter((!earlier.is_empty()).then(|| {
+        format!(
+            "`approval list --answered` has {} earlier ones",
+            earlier.len()
+        )
+    }));
     for &index in latest {
         match views::approval::find(index, tenant, Listing::All, connection).await {
-            Ok(found) => lines.extend(found.value.iter().flat_map(Approval::answers).map(|answer| format!("entry {index} {answer}"))),
+            Ok(found) => lines.extend(
+                found
+                    .value
+                    .iter()
+                    .flat_map(Approval::answers)
+                    .map(|answer| format!("entry {index} {answer}")),
+            ),
             Err(error) => return vec![format!("the answers cannot be read: {error}")],
         }
     }
@@ -194,11 +345,25 @@ fn watch_rows(report: &WatchReport) -> impl Iterator<Item = (&'static str, Strin
             WatchStatus::Ended => "when it stopped watching",
             WatchStatus::Lost => "then silent",
         };
-        ("watched by", format!("{} ({}), {} to {}, {how}", it.connector, it.collector_id, time(it.from_unix_ns), time(it.to_unix_ns)))
+        (
+            "watched by",
+            format!(
+                "{} ({}), {} to {}, {how}",
+                it.connector,
+                it.collector_id,
+                time(it.from_unix_ns),
+                time(it.to_unix_ns)
+            ),
+        )
     });
     periods.chain(report.gaps.iter().map(move |gap| {
-        let until = gap.to_unix_ns.map_or_else(|| "on".to_owned(), |to| format!("to {}", time(to)));
-        ("NOBODY WATCHED", format!("from {} {until}", time(gap.from_unix_ns)))
+        let until = gap
+            .to_unix_ns
+            .map_or_else(|| "on".to_owned(), |to| format!("to {}", time(to)));
+        (
+            "NOBODY WATCHED",
+            format!("from {} {until}", time(gap.from_unix_ns)),
+        )
     }))
 }
 
@@ -206,13 +371,23 @@ fn as_of(size: TreeSize, connection: &Connection) -> String {
     match (logs::log_of(size.0), connection.client.newest_log()) {
         (_, 0) => format!("the newest checkpoint, which covers {size} entries of the log"),
         (log, newest) if log < newest => {
-            format!("the end of log {log}; later logs have no entries of it, and are not searched for rejections")
+            format!(
+                "the end of log {log}; later logs have no entries of it, and are not searched for \
+                 rejections"
+            )
         }
-        _ => format!("the newest checkpoint, which covers {}", entries_in_words(size)),
+        _ => format!(
+            "the newest checkpoint, which covers {}",
+            entries_in_words(size)
+        ),
     }
 }
 
 /// Names a person or a service, with the identity provider where there is one.
 fn principal(principal: &v1::Principal) -> String {
-    if principal.issuer.is_empty() { principal.subject.clone() } else { format!("{} at {}", principal.subject, principal.issuer) }
+    if principal.issuer.is_empty() {
+        principal.subject.clone()
+    } else {
+        format!("{} at {}", principal.subject, principal.issuer)
+    }
 }

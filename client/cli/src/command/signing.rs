@@ -7,7 +7,8 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use proofline_client::{
-    CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, Reason, RetryPolicy, Signatory, sign_command,
+    CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, Reason,
+    RetryPolicy, Signatory, sign_command,
 };
 use proofline_proto::{
     clock, logs,
@@ -32,7 +33,8 @@ use crate::{
     prompt::read_key,
 };
 
-/// Margin for clock skew: the ledger rejects commands that expire more than 24 hours ahead of its own time.
+/// Margin for clock skew: the ledger rejects commands that expire more than 24 hours ahead of its
+/// own time.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
 const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for each other node when the first node's acknowledgement cannot be proven.
@@ -68,7 +70,13 @@ impl Submission {
 }
 
 impl From<Submission> for CommandOutput {
-    fn from(Submission { text, exit, document }: Submission) -> Self {
+    fn from(
+        Submission {
+            text,
+            exit,
+            document,
+        }: Submission,
+    ) -> Self {
         let output = match document {
             SubmissionDocument::Committed(result) => Self::new(text, *result),
             SubmissionDocument::Written(file) => Self::new(text, *file),
@@ -78,12 +86,20 @@ impl From<Submission> for CommandOutput {
 }
 
 /// Runs [`sign_and_submit`] for a command that adds nothing to its output.
-pub(crate) async fn submit(action: Action, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(crate) async fn submit(
+    action: Action,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     Ok(sign_and_submit(action, signing, connection).await?.into())
 }
 
 /// Signs an action with every signer, and submits it or writes it to a file.
-pub(super) async fn sign_and_submit(action: Action, signing: &SigningArguments, connection: &Connection) -> Result<Submission> {
+pub(super) async fn sign_and_submit(
+    action: Action,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<Submission> {
     let signatories = signatories(&signing.signers, connection)?;
     let action = names::private_action(action, connection).await?;
     if signing.sign_to.is_some() {
@@ -92,16 +108,28 @@ pub(super) async fn sign_and_submit(action: Action, signing: &SigningArguments, 
     }
     loop {
         let logs = connection.client.known_logs();
-        let answer = submit_for(logs.newest_origin(), action.clone(), &signatories, signing, connection).await;
-        let is_refused =
-            answer.as_ref().is_err_and(|error| matches!(error.downcast_ref(), Some(CommandError::Call(CallError::Refused(_)))));
+        let answer = submit_for(
+            logs.newest_origin(),
+            action.clone(),
+            &signatories,
+            signing,
+            connection,
+        )
+        .await;
+        let is_refused = answer.as_ref().is_err_and(|error| {
+            matches!(
+                error.downcast_ref(),
+                Some(CommandError::Call(CallError::Refused(_)))
+            )
+        });
         if !is_refused || connection.client.known_logs().newest_origin() == logs.newest_origin() {
             return answer;
         }
     }
 }
 
-/// Returns the target as new events name it. If older entries spell it differently, this first submits `action` for each such spelling.
+/// Returns the target as new events name it. If older entries spell it differently, this first
+/// submits `action` for each such spelling.
 pub(super) async fn cover_older_spellings(
     typed: &v1::Target,
     action: impl Fn(v1::Target) -> Action,
@@ -113,9 +141,17 @@ pub(super) async fn cover_older_spellings(
     for older in targets {
         let id = escape(&older.id);
         if signing.sign_to.is_some() {
-            errln!("warning: older entries spell it {id}, which a command file cannot cover too: repeat this without --sign-to");
+            errln!(
+                "warning: older entries spell it {id}, which a command file cannot cover too: \
+                 repeat this without --sign-to"
+            );
         } else {
-            err!("as {id}, in older entries: {}", sign_and_submit(action(older), signing, connection).await?.text);
+            err!(
+                "as {id}, in older entries: {}",
+                sign_and_submit(action(older), signing, connection)
+                    .await?
+                    .text
+            );
         }
     }
     Ok(current)
@@ -123,11 +159,20 @@ pub(super) async fn cover_older_spellings(
 
 /// Returns the ids of the signers without opening their keys.
 pub(super) fn signer_ids(given: &[SignerFile], connection: &Connection) -> Result<Vec<String>> {
-    let own = if given.is_empty() { ProfileIdentity::of(&connection.profile.path)?.operator } else { None };
-    Ok(given.iter().map(|it| it.operator_id.clone()).chain(own.map(|it| it.id)).collect())
+    let own = if given.is_empty() {
+        ProfileIdentity::of(&connection.profile.path)?.operator
+    } else {
+        None
+    };
+    Ok(given
+        .iter()
+        .map(|it| it.operator_id.clone())
+        .chain(own.map(|it| it.id))
+        .collect())
 }
 
-/// Like `submit`, for a command that is meant for one log and must not be signed again for its successor.
+/// Like `submit`, for a command that is meant for one log and must not be signed again for its
+/// successor.
 pub(super) async fn submit_for(
     origin: &str,
     action: Action,
@@ -142,18 +187,32 @@ pub(super) async fn submit_for(
     }
 
     // Asking for the ledger's time first would make every containment wait for the slowest node.
-    let refusal = match send(sign_command(origin, action.clone(), clock::now() + COMMAND_LIFETIME, by)?, connection).await {
+    let refusal = match send(
+        sign_command(origin, action.clone(), clock::now() + COMMAND_LIFETIME, by)?,
+        connection,
+    )
+    .await
+    {
         Err(error) if is_refused_for_its_time(&error) => error,
         other => return other,
     };
     let now = connection.deviating_time().await.ok_or(refusal)?;
-    send(sign_command(origin, action, now + COMMAND_LIFETIME, by)?, connection).await
+    send(
+        sign_command(origin, action, now + COMMAND_LIFETIME, by)?,
+        connection,
+    )
+    .await
 }
 
 /// Such a command had no effect, so signing it again does not repeat it.
 fn is_refused_for_its_time(error: &anyhow::Error) -> bool {
-    let Some(CommandError::Call(CallError::Refused(refusal))) = error.downcast_ref() else { return false };
-    matches!(refusal.reason, Reason::CommandExpired | Reason::CommandLivesTooLong)
+    let Some(CommandError::Call(CallError::Refused(refusal))) = error.downcast_ref() else {
+        return false;
+    };
+    matches!(
+        refusal.reason,
+        Reason::CommandExpired | Reason::CommandLivesTooLong
+    )
 }
 
 /// Returns the signers: those of the flags, else the profile's operator.
@@ -162,12 +221,20 @@ pub(super) fn signatories(given: &[SignerFile], connection: &Connection) -> Resu
         return given.iter().map(SignerFile::load).collect();
     }
     let own = ProfileIdentity::of(&connection.profile.path)?.operator;
-    let own = own.ok_or(UsageError("no signer: give --signer OPERATOR=KEYFILE, or use a profile with a signing key"))?;
-    Ok(vec![Signatory { operator_id: own.id, key: read_key(&own.key)? }])
+    let own = own.ok_or(UsageError(
+        "no signer: give --signer OPERATOR=KEYFILE, or use a profile with a signing key",
+    ))?;
+    Ok(vec![Signatory {
+        operator_id: own.id,
+        key: read_key(&own.key)?,
+    }])
 }
 
 /// Like [`signatories`], for a command that also works without a signer or a profile.
-pub(super) fn signatories_if_any(given: &[SignerFile], connect: impl FnOnce() -> Result<Connection>) -> Result<Vec<Signatory>> {
+pub(super) fn signatories_if_any(
+    given: &[SignerFile],
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<Vec<Signatory>> {
     if !given.is_empty() {
         return given.iter().map(SignerFile::load).collect();
     }
@@ -177,21 +244,36 @@ pub(super) fn signatories_if_any(given: &[SignerFile], connect: impl FnOnce() ->
     }
 }
 
-/// Submits a signed command and verifies its inclusion: an acknowledgement alone is unverified. If the proof fails, retries on every other
-/// node, which is safe because commands are idempotent.
+/// Submits a signed command and verifies its inclusion: an acknowledgement alone is unverified. If
+/// the proof fails, retries on every other node, which is safe because commands are idempotent.
 pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<Submission> {
     let committed = connection.client.submit(command.clone()).await?;
     let node = connection.client.link().endpoint().to_owned();
     if registers_second_node(&command, connection).await {
-        return Ok(Submission { exit: Exit::Undecided, ..answer(&committed, ProofStatus::NotYet, String::new()) });
+        return Ok(Submission {
+            exit: Exit::Undecided,
+            ..answer(&committed, ProofStatus::NotYet, String::new())
+        });
     }
     let error = match prove(&connection.client, &command, &committed, connection).await {
-        Ok(proven) => return Ok(answer(&committed, ProofStatus::Proven(&proven), String::new())),
+        Ok(proven) => {
+            return Ok(answer(
+                &committed,
+                ProofStatus::Proven(&proven),
+                String::new(),
+            ));
+        }
         Err(error) => error,
     };
-    let doubt = format!("{node} acknowledged the command as entry {}, without proof: {error:#}\n", committed.index);
+    let doubt = format!(
+        "{node} acknowledged the command as entry {}, without proof: {error:#}\n",
+        committed.index
+    );
     let found = retry_on_other_nodes(&command, connection).await;
-    let lied = Exit::of(&error) == Exit::ProvenWrong || found.as_ref().is_some_and(|(other, _)| other.index != committed.index);
+    let lied = Exit::of(&error) == Exit::ProvenWrong
+        || found
+            .as_ref()
+            .is_some_and(|(other, _)| other.index != committed.index);
     let exit = match (lied, &found) {
         (true, _) => Exit::ProvenWrong,
         (false, Some(_)) => Exit::Done,
@@ -206,16 +288,24 @@ pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Res
     Ok(Submission { exit, ..submission })
 }
 
-/// A majority of two registered nodes is both, so waiting for a checkpoint would only keep the second one from joining.
+/// A majority of two registered nodes is both, so waiting for a checkpoint would only keep the
+/// second one from joining.
 async fn registers_second_node(command: &SignedCommand, connection: &Connection) -> bool {
-    let Ok(v1::Command { action: Some(Action::RegisterNode(v1::RegisterNode { node: Some(new) })) }) =
-        v1::Command::decode(&command.command[..])
+    let Ok(v1::Command {
+        action: Some(Action::RegisterNode(v1::RegisterNode { node: Some(new) })),
+    }) = v1::Command::decode(&command.command[..])
     else {
         return false;
     };
-    let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
+    let call = |link: Link| async move {
+        link.control_api()
+            .cluster_status(v1::ClusterStatusRequest {})
+            .await
+    };
     let status = connection.with_short_timeout().client.call(call).await;
-    status.is_ok_and(|status| matches!(status.nodes.as_slice(), [only] if only.node_id != new.node_id))
+    status.is_ok_and(
+        |status| matches!(status.nodes.as_slice(), [only] if only.node_id != new.node_id),
+    )
 }
 
 /// The result of fetching the proof of a command.
@@ -231,22 +321,37 @@ enum ProofStatus<'a> {
 }
 
 /// Proves that the command is in the log, and that the log extends the held checkpoint.
-async fn prove(client: &Client, command: &SignedCommand, committed: &CommandReceipt, connection: &Connection) -> Result<ProvenEntry> {
-    let proven = client.prove_command(&connection.policy()?, command, committed).await?;
+async fn prove(
+    client: &Client,
+    command: &SignedCommand,
+    committed: &CommandReceipt,
+    connection: &Connection,
+) -> Result<ProvenEntry> {
+    let proven = client
+        .prove_command(&connection.policy()?, command, committed)
+        .await?;
     connection.compare(&proven.note).await?;
     Ok(proven)
 }
 
 /// Retries on each other node until one commits or already has the command, and proves it.
-async fn retry_on_other_nodes(command: &SignedCommand, connection: &Connection) -> Option<(CommandReceipt, ProvenEntry)> {
-    let retry = RetryPolicy { within: FALLBACK_TIMEOUT.min(connection.client.retry().within), ..connection.client.retry() };
+async fn retry_on_other_nodes(
+    command: &SignedCommand,
+    connection: &Connection,
+) -> Option<(CommandReceipt, ProvenEntry)> {
+    let retry = RetryPolicy {
+        within: FALLBACK_TIMEOUT.min(connection.client.retry().within),
+        ..connection.client.retry()
+    };
     let first = connection.client.link().endpoint().to_owned();
     for node in connection.client.each_node() {
         if node.link().endpoint() == first {
             continue;
         }
         let node = node.with_retry(retry);
-        let Ok(committed) = node.submit(command.clone()).await else { continue };
+        let Ok(committed) = node.submit(command.clone()).await else {
+            continue;
+        };
         if let Ok(proven) = prove(&node, command, &committed, connection).await {
             return Some((committed, proven));
         }
@@ -259,19 +364,30 @@ fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> 
     let index = committed.index;
     let text = match found {
         ProofStatus::Proven(proven) => {
-            let (size, by) = (proven.checkpoint.size.within_log(), cosigners(&proven.checkpoint));
-            format!("{doubt}committed as entry {index}, proven in the tree of {size} entries, cosigned by {by}\n")
+            let (size, by) = (
+                proven.checkpoint.size.within_log(),
+                cosigners(&proven.checkpoint),
+            );
+            format!(
+                "{doubt}committed as entry {index}, proven in the tree of {size} entries, \
+                 cosigned by {by}\n"
+            )
         }
-        ProofStatus::NotAllowed => format!(
-            "{doubt}NOT CHECKED: your certificate may not read the entry; nothing suggests that the node is wrong. Ask someone with the role AUDITOR \
-             of '*' to run `proofline log show {index}`, or have it granted to you\n"
-        ),
+        ProofStatus::NotAllowed => {
+            format!(
+                "{doubt}NOT CHECKED: your certificate may not read the entry; nothing suggests \
+                 that the node is wrong. Ask someone with the role AUDITOR of '*' to run \
+                 `proofline log show {index}`, or have it granted to you\n"
+            )
+        }
         ProofStatus::NotYet => format!(
-            "acknowledged as entry {index}, without proof for now: checkpoints need both nodes, and pause until the new one is a member\n"
+            "acknowledged as entry {index}, without proof for now: checkpoints need both nodes, \
+             and pause until the new one is a member\n"
         ),
         ProofStatus::Unproven => {
             format!(
-                "{doubt}NOT PROVEN: do not rely on it. No other node can prove it either; compare the nodes with `proofline cluster status`\n"
+                "{doubt}NOT PROVEN: do not rely on it. No other node can prove it either; compare \
+                 the nodes with `proofline cluster status`\n"
             )
         }
     };
@@ -286,7 +402,11 @@ fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> 
         checkpoint_size: proven.map(|proven| proven.checkpoint.size.into()),
         details: CommandDetails::default(),
     };
-    Submission { text, exit: Exit::Done, document: SubmissionDocument::Committed(Box::new(result)) }
+    Submission {
+        text,
+        exit: Exit::Done,
+        document: SubmissionDocument::Committed(Box::new(result)),
+    }
 }
 
 fn write(command: &CommandFile, file: &Path) -> Result<Submission> {
@@ -296,8 +416,16 @@ fn write(command: &CommandFile, file: &Path) -> Result<Submission> {
 
 /// Describes a command file, and the next step.
 pub(super) fn written(command: &CommandFile, file: &Path) -> Result<Submission> {
-    let text = format!("{}\nnext: {}\n", command_text(command)?, next_step(command, file));
-    Ok(Submission { text, exit: Exit::Done, document: SubmissionDocument::Written(Box::new(command.document())) })
+    let text = format!(
+        "{}\nnext: {}\n",
+        command_text(command)?,
+        next_step(command, file)
+    );
+    Ok(Submission {
+        text,
+        exit: Exit::Done,
+        document: SubmissionDocument::Written(Box::new(command.document())),
+    })
 }
 
 /// Returns what the holder of a command file types.
@@ -312,7 +440,10 @@ pub(super) fn next_step(command: &CommandFile, file: &Path) -> String {
 
 impl SignerFile {
     pub(super) fn load(&self) -> Result<Signatory> {
-        Ok(Signatory { operator_id: self.operator_id.clone(), key: read_key(&self.file)? })
+        Ok(Signatory {
+            operator_id: self.operator_id.clone(),
+            key: read_key(&self.file)?,
+        })
     }
 }
 
@@ -340,29 +471,51 @@ pub(crate) fn command_text(command: &CommandFile) -> Result<String> {
         ("command", document.summary),
         ("expires", document.expires),
         ("signed by", document.signed_by.join(", ")),
-        ("needs", format!("{needed} different keys, each of a {role}")),
+        (
+            "needs",
+            format!("{needed} different keys, each of a {role}"),
+        ),
     ]);
-    Ok(format!("{facts}\n{}\n", escape_json(&serde_json::to_string_pretty(&document.command)?)))
+    Ok(format!(
+        "{facts}\n{}\n",
+        escape_json(&serde_json::to_string_pretty(&document.command)?)
+    ))
 }
 
 /// Waits for the successor that a committed order names, and adds it to the output.
-pub(crate) async fn await_successor(order: &v1::EndLog, mut answer: Submission, connection: &Connection) -> CommandOutput {
-    let (origin, until) = (&order.successor_origin, Instant::now() + connection.client.retry().within);
+pub(crate) async fn await_successor(
+    order: &v1::EndLog,
+    mut answer: Submission,
+    connection: &Connection,
+) -> CommandOutput {
+    let (origin, until) = (
+        &order.successor_origin,
+        Instant::now() + connection.client.retry().within,
+    );
     let progress = progress::counter("attempts");
     progress.set_message("waiting for the successor");
-    while !connection.client.learn_logs().await.is_ok_and(|known| known.has(origin)) {
+    while !connection
+        .client
+        .learn_logs()
+        .await
+        .is_ok_and(|known| known.has(origin))
+    {
         if Instant::now() > until {
             let late = anyhow!(
-                "the log has ended, but {origin} has not begun yet. It needs a majority of the nodes: see `proofline cluster status`"
+                "the log has ended, but {origin} has not begun yet. It needs a majority of the \
+                 nodes: see `proofline cluster status`"
             );
-            return CommandOutput::from(answer).with_error(late).with_exit(Exit::Unreachable);
+            return CommandOutput::from(answer)
+                .with_error(late)
+                .with_exit(Exit::Unreachable);
         }
         progress.inc(1);
         tokio::time::sleep(SUCCESSOR_POLL_INTERVAL).await;
     }
     answer.details().successor = Some(origin.clone());
     answer.text.push_str(&format!(
-        "log {0} has begun: {1}. Clients follow by themselves; witnesses and offline verifiers need a new trust policy\n\n\
+        "log {0} has begun: {1}. Clients follow by themselves; witnesses and offline verifiers \
+         need a new trust policy\n\n\
          next: proofline cluster trust-policy --out log-{0}.policy\n",
         logs::number(origin),
         escape(origin)

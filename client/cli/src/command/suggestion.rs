@@ -14,19 +14,35 @@ use crate::exit::NotFoundError;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Explains why a query has no results, if a cause can be found.
-pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connection: &Connection) -> Result<Option<String>> {
+pub(super) async fn reason(
+    question: &v1::LineageQuestion,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<Option<String>> {
     if question.starts.is_empty() {
         return Ok(None);
     }
     if question.from_unix_ns != 0 || question.to_unix_ns != 0 {
-        let whole = v1::LineageQuestion { depth: 0, from_index: 0, to_index: 0, from_unix_ns: 0, to_unix_ns: 0, ..question.clone() };
-        let outside = views::lineage::trace(whole, purpose.to_owned(), connection, |_, _| Ok(())).await?.summary.entries;
+        let whole = v1::LineageQuestion {
+            depth: 0,
+            from_index: 0,
+            to_index: 0,
+            from_unix_ns: 0,
+            to_unix_ns: 0,
+            ..question.clone()
+        };
+        let outside = views::lineage::trace(whole, purpose.to_owned(), connection, |_, _| Ok(()))
+            .await?
+            .summary
+            .entries;
         if outside > 0 {
             let entries = match outside {
                 1 => "1 entry of the same query was".to_owned(),
                 _ => format!("{outside} entries of the same query were"),
             };
-            return Ok(Some(format!("the window counts by time of commit; {entries} committed outside it.")));
+            return Ok(Some(format!(
+                "the window counts by time of commit; {entries} committed outside it."
+            )));
         }
     }
     for key in question.starts.iter().filter_map(EntryKey::parse) {
@@ -50,19 +66,36 @@ pub(super) async fn with_suggestion<T>(
     if !is_unknown_session(&error) {
         return Err(error);
     }
-    let SessionName { tenant_id, session_id: value } = session.clone();
-    Err(match suggestion(&EntryKey { dimension: Dimension::Session, tenant_id, value }, connection).await {
-        Some(hint) => {
-            let what = error.to_string();
-            error.context(NotFoundError { what, hint })
-        }
-        None => error,
-    })
+    let SessionName {
+        tenant_id,
+        session_id: value,
+    } = session.clone();
+    Err(
+        match suggestion(
+            &EntryKey {
+                dimension: Dimension::Session,
+                tenant_id,
+                value,
+            },
+            connection,
+        )
+        .await
+        {
+            Some(hint) => {
+                let what = error.to_string();
+                error.context(NotFoundError { what, hint })
+            }
+            None => error,
+        },
+    )
 }
 
 /// Suggests the known name that is closest to the key's.
 async fn suggestion(key: &EntryKey, connection: &Connection) -> Option<String> {
-    let known = tokio::time::timeout(LOOKUP_TIMEOUT, known(key, connection)).await.ok()?.ok()?;
+    let known = tokio::time::timeout(LOOKUP_TIMEOUT, known(key, connection))
+        .await
+        .ok()?
+        .ok()?;
     nearest(&key.value, known).map(|id| format!("did you mean \"{}\"?", escape(&id)))
 }
 
@@ -71,7 +104,10 @@ async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>> {
     match key.dimension {
         Dimension::Session => sessions(&key.tenant_id, connection).await,
         Dimension::Agent => {
-            let agents = views::agent::list(&key.tenant_id, None, connection).await?.value.agents;
+            let agents = views::agent::list(&key.tenant_id, None, connection)
+                .await?
+                .value
+                .agents;
             Ok(agents.iter().map(|it| it.agent_id.clone()).collect())
         }
         _ => Ok(Vec::new()),
@@ -85,7 +121,10 @@ async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>> 
 
 /// Returns the closest known name; `None` if none is close, or if the name itself is known.
 fn nearest(typed: &str, known: Vec<String>) -> Option<String> {
-    let (edits, name) = known.into_iter().map(|name| (edit_distance(typed, &name), name)).min()?;
+    let (edits, name) = known
+        .into_iter()
+        .map(|name| (edit_distance(typed, &name), name))
+        .min()?;
     (edits > 0 && edits * 3 <= typed.chars().count()).then_some(name)
 }
 
@@ -96,8 +135,14 @@ fn edit_distance(one: &str, other: &str) -> usize {
     for (read, character) in one.chars().enumerate() {
         let mut next = vec![read + 1];
         let mut before = read + 1;
-        for ((replaced, removed), same) in row.iter().zip(row.iter().skip(1)).zip(other.chars().map(|it| it == character)) {
-            before = (replaced + usize::from(!same)).min(removed + 1).min(before + 1);
+        for ((replaced, removed), same) in row
+            .iter()
+            .zip(row.iter().skip(1))
+            .zip(other.chars().map(|it| it == character))
+        {
+            before = (replaced + usize::from(!same))
+                .min(removed + 1)
+                .min(before + 1);
             next.push(before);
         }
         row = next;
@@ -111,14 +156,28 @@ mod tests {
 
     #[test]
     fn edits_are_counted_as_a_person_would_make_them() {
-        for (one, other, expected) in [("", "", 0), ("", "ab", 2), ("ab", "", 2), ("tickt-88", "ticket-88", 1), ("kitten", "sitting", 3)] {
-            assert_eq!((edit_distance(one, other), edit_distance(other, one)), (expected, expected), "{one} {other}");
+        for (one, other, expected) in [
+            ("", "", 0),
+            ("", "ab", 2),
+            ("ab", "", 2),
+            ("tickt-88", "ticket-88", 1),
+            ("kitten", "sitting", 3),
+        ] {
+            assert_eq!(
+                (edit_distance(one, other), edit_distance(other, one)),
+                (expected, expected),
+                "{one} {other}"
+            );
         }
     }
 
     #[test]
     fn only_a_near_name_is_suggested_and_never_the_one_that_was_typed() {
-        let known = || ["run-42", "ticket-88", "ticket-99"].map(str::to_owned).to_vec();
+        let known = || {
+            ["run-42", "ticket-88", "ticket-99"]
+                .map(str::to_owned)
+                .to_vec()
+        };
         assert_eq!(nearest("tickt-88", known()).as_deref(), Some("ticket-88"));
         assert_eq!(nearest("run42", known()).as_deref(), Some("run-42"));
         assert_eq!(nearest("ticket-99", known()), None, "it is there");

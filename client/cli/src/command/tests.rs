@@ -10,7 +10,8 @@ use super::{
 use crate::arguments::SignerFile;
 
 fn parse(line: &str) -> Result<Arguments, String> {
-    Arguments::from_line(Arguments::command(), line.split_whitespace()).map_err(|error| error.to_string())
+    Arguments::from_line(Arguments::command(), line.split_whitespace())
+        .map_err(|error| error.to_string())
 }
 
 #[test]
@@ -23,9 +24,15 @@ fn every_command_that_does_something_has_an_example() {
     fn check(command: &clap::Command, path: &str) {
         let path = format!("{path} {}", command.get_name());
         if command.has_subcommands() {
-            command.get_subcommands().filter(|it| it.get_name() != "help").for_each(|below| check(below, &path));
+            command
+                .get_subcommands()
+                .filter(|it| it.get_name() != "help")
+                .for_each(|below| check(below, &path));
         } else {
-            let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let text = command
+                .get_after_help()
+                .map(ToString::to_string)
+                .unwrap_or_default();
             assert!(text.contains("proofline "), "{path} has no example");
         }
     }
@@ -34,18 +41,42 @@ fn every_command_that_does_something_has_an_example() {
 
 #[test]
 fn a_signer_is_an_operator_with_a_file() {
-    let arguments = parse("proofline role grant spiffe://a/b auditor --tenant acme --signer alice=keys/a=1.pem").unwrap();
-    let Command::Access(AccessCommand::Role(RoleCommand::Grant(grant))) = arguments.command else { panic!("another command") };
-    assert_eq!(grant.signing.signers, [SignerFile { operator_id: "alice".to_owned(), file: "keys/a=1.pem".into() }]);
+    let arguments = parse(
+        "proofline role grant spiffe://a/b auditor --tenant acme --signer alice=keys/a=1.pem",
+    )
+    .unwrap();
+    let Command::Access(AccessCommand::Role(RoleCommand::Grant(grant))) = arguments.command else {
+        panic!("another command")
+    };
+    assert_eq!(
+        grant.signing.signers,
+        [SignerFile {
+            operator_id: "alice".to_owned(),
+            file: "keys/a=1.pem".into()
+        }]
+    );
     for wrong in ["alice", "=file", "alice="] {
-        assert!(parse(&format!("proofline role grant spiffe://a/b auditor --tenant acme --signer {wrong}")).is_err(), "{wrong}");
+        assert!(
+            parse(&format!(
+                "proofline role grant spiffe://a/b auditor --tenant acme --signer {wrong}"
+            ))
+            .is_err(),
+            "{wrong}"
+        );
     }
 }
 
 #[test]
 fn the_session_of_a_blast_radius_is_typed_either_way() {
-    for typed in ["proofline blast-radius run-42 --tenant t", "proofline blast-radius --session run-42 --tenant t"] {
-        let Command::Session(SessionCommand::BlastRadius(arguments)) = parse(typed).unwrap().command else { panic!("another command") };
+    for typed in [
+        "proofline blast-radius run-42 --tenant t",
+        "proofline blast-radius --session run-42 --tenant t",
+    ] {
+        let Command::Session(SessionCommand::BlastRadius(arguments)) =
+            parse(typed).unwrap().command
+        else {
+            panic!("another command")
+        };
         assert_eq!(arguments.keys().session, ["run-42"], "{typed}");
     }
 }
@@ -59,7 +90,8 @@ fn what_belongs_together_is_asked_for_together() {
         "proofline verify",
         "proofline verify f --consistency-proof p",
         "proofline collector register c --spiffe-id s --tenant t --signer a=b",
-        "proofline collector register c --key k --public-key 00 --spiffe-id s --tenant t --signer a=b",
+        "proofline collector register c --key k --public-key 00 --spiffe-id s --tenant t --signer \
+         a=b",
         "proofline collector register c --public-key 00 --spiffe-id s --tenant t --signer a=b",
         "proofline append - --collector c --key k --lane 64",
         "proofline blast-radius --tenant t",
@@ -73,8 +105,16 @@ fn what_belongs_together_is_asked_for_together() {
 /// The lines of a help text that call this program, in words, without what a shell does with them.
 fn examples(text: &str) -> Vec<Vec<String>> {
     let whole = text.replace("\\\n", " ");
-    let calls = whole.lines().map(str::trim).filter(|line| line.starts_with("proofline "));
-    let typed = |line: &str| [" > ", " <<", " #"].iter().fold(line, |line, ends| line.split(ends).next().unwrap()).to_owned();
+    let calls = whole
+        .lines()
+        .map(str::trim)
+        .filter(|line| line.starts_with("proofline "));
+    let typed = |line: &str| {
+        [" > ", " <<", " #"]
+            .iter()
+            .fold(line, |line, ends| line.split(ends).next().unwrap())
+            .to_owned()
+    };
     calls.map(|line| words(&typed(line))).collect()
 }
 
@@ -85,7 +125,9 @@ fn words(line: &str) -> Vec<String> {
             Some(end) if it == end => quote = None,
             Some(_) => word.push(it),
             None if it == '\'' || it == '"' => quote = Some(it),
-            None if it == ' ' => words.extend(Some(std::mem::take(&mut word)).filter(|word| !word.is_empty())),
+            None if it == ' ' => {
+                words.extend(Some(std::mem::take(&mut word)).filter(|word| !word.is_empty()))
+            }
             None => word.push(it),
         }
     }
@@ -100,29 +142,43 @@ fn every_example_of_the_help_has_what_the_command_needs() {
     for words in examples {
         // Without the old names. Keys and digests are shortened for people.
         if let Err(error) = Arguments::try_parse_from(&words) {
-            assert_eq!(error.kind(), clap::error::ErrorKind::ValueValidation, "{words:?}: {error}");
+            assert_eq!(
+                error.kind(),
+                clap::error::ErrorKind::ValueValidation,
+                "{words:?}: {error}"
+            );
         }
     }
 }
 
 /// Every top-level command of release 0.2, with its subcommands.
-const RELEASED: &str = "join person collector node log-server answer; admit; keys generate lock show; collector register revoke list head; \
-    agent register revoke state list; operator register revoke list; role grant revoke list; \
-    contain suspend revoke credential agent instance server halt; containment list watch effect release; \
-    outlet key register list deliveries resume verify remove; rules check test simulate activate show schema; decision export check; \
-    approval list show grant deny withdraw; unresolved; incident open advance scope list; hold place release list; \
-    payload commit put get erase erasure; retention set show; purpose declare list; server register list; tool list pin accept; \
-    node register retire policy; membership add remove; log list prepare end sign confirm; upgrade; command show sign submit; \
-    genesis create show; append; propose; outcome; import otlp ocsf; console; session list show seal; entry; lineage; blast-radius; \
-    review action authority access coverage unasked collector; evidence export controls; prove; verify; checkpoint; status; tail; archive; \
-    backup; archive-check; replay; completions";
+const RELEASED: &str = "join person collector node log-server answer; admit; keys generate lock show; collector \
+     register revoke list head; agent register revoke state list; operator register revoke list; \
+     role grant revoke list; contain suspend revoke credential agent instance server halt; \
+     containment list watch effect release; outlet key register list deliveries resume verify \
+     remove; rules check test simulate activate show schema; decision export check; approval list \
+     show grant deny withdraw; unresolved; incident open advance scope list; hold place release \
+     list; payload commit put get erase erasure; retention set show; purpose declare list; server \
+     register list; tool list pin accept; node register retire policy; membership add remove; log \
+     list prepare end sign confirm; upgrade; command show sign submit; genesis create show; \
+     append; propose; outcome; import otlp ocsf; console; session list show seal; entry; lineage; \
+     blast-radius; review action authority access coverage unasked collector; evidence export \
+     controls; prove; verify; checkpoint; status; tail; archive; backup; archive-check; replay; \
+     completions";
 
 #[test]
 fn the_help_lists_few_commands() {
     let program = program();
-    let listed = program.get_subcommands().filter(|it| !it.is_hide_set()).count();
+    let listed = program
+        .get_subcommands()
+        .filter(|it| !it.is_hide_set())
+        .count();
     assert!(listed <= 21, "{listed} commands");
-    assert_eq!(listed, Arguments::command().get_subcommands().count(), "an old name is listed");
+    assert_eq!(
+        listed,
+        Arguments::command().get_subcommands().count(),
+        "an old name is listed"
+    );
 }
 
 #[test]
@@ -139,9 +195,15 @@ fn every_released_command_has_its_help_under_its_released_name() {
     for group in RELEASED.split(';') {
         let mut names = group.split_whitespace();
         let first = names.next().unwrap();
-        for path in names.map(|name| format!("{first} {name}")).chain([first.to_owned()]) {
+        for path in names
+            .map(|name| format!("{first} {name}"))
+            .chain([first.to_owned()])
+        {
             let help = parse(&format!("proofline {path} --help")).unwrap_err();
-            assert!(help.contains(&format!("Usage: proofline {path} ")), "{path}: {help}");
+            assert!(
+                help.contains(&format!("Usage: proofline {path} ")),
+                "{path}: {help}"
+            );
         }
     }
 }
@@ -149,18 +211,33 @@ fn every_released_command_has_its_help_under_its_released_name() {
 #[test]
 fn every_old_name_means_the_same_as_its_current_one() {
     let meaning = |words: &[String]| {
-        Arguments::from_line(Arguments::command(), words).map(|parsed| format!("{parsed:?}")).map_err(|error| error.kind())
+        Arguments::from_line(Arguments::command(), words)
+            .map(|parsed| format!("{parsed:?}"))
+            .map_err(|error| error.kind())
     };
     let examples = all_examples(&Arguments::command());
     for (old, current) in legacy::RENAMED {
         let prefix = words(&format!("proofline {current}"));
         let mut parsed = 0;
-        for example in examples.iter().filter(|example| example.starts_with(&prefix)) {
+        for example in examples
+            .iter()
+            .filter(|example| example.starts_with(&prefix))
+        {
             // Examples shorten keys and digests.
-            let whole = |word: &String| if word.contains("...") { "1".repeat(64) } else { word.clone() };
+            let whole = |word: &String| {
+                if word.contains("...") {
+                    "1".repeat(64)
+                } else {
+                    word.clone()
+                }
+            };
             let rest: Vec<_> = example[prefix.len()..].iter().map(whole).collect();
             let expected = meaning(&[&prefix[..], &rest].concat());
-            assert_eq!(meaning(&[words(&format!("proofline {old}")), rest].concat()), expected, "{old}");
+            assert_eq!(
+                meaning(&[words(&format!("proofline {old}")), rest].concat()),
+                expected,
+                "{old}"
+            );
             parsed += usize::from(expected.is_ok());
         }
         assert!(parsed > 0, "no example of `{current}` parses");
@@ -169,8 +246,16 @@ fn every_old_name_means_the_same_as_its_current_one() {
 
 #[test]
 fn global_options_may_stand_anywhere_around_an_old_name() {
-    assert!(GlobalOptions::augment_args(clap::Command::new("")).get_arguments().all(|it| it.get_action().takes_values()));
-    let expected = format!("{:?}", parse("proofline cluster trust-policy --out policy --node node --profile policy -o json").unwrap());
+    assert!(
+        GlobalOptions::augment_args(clap::Command::new(""))
+            .get_arguments()
+            .all(|it| it.get_action().takes_values())
+    );
+    let expected = format!(
+        "{:?}",
+        parse("proofline cluster trust-policy --out policy --node node --profile policy -o json")
+            .unwrap()
+    );
     for line in [
         "proofline --node node --profile policy -o json node policy --out policy",
         "proofline --node=node node --profile policy -ojson policy --out policy",
@@ -182,13 +267,34 @@ fn global_options_may_stand_anywhere_around_an_old_name() {
 
 #[test]
 fn a_query_of_the_log_is_a_lineage_of_depth_zero() {
-    let options = "--agent a --resource r --tenant t --from 3 --to 9 --purpose p --verdict deny --format csv";
-    let Command::Log(LogCommand::Query(query)) = parse(&format!("proofline log query {options}")).unwrap().command else { panic!() };
-    let Command::Lineage(lineage) = parse(&format!("proofline lineage --depth 0 {options}")).unwrap().command else { panic!() };
-    assert_eq!(format!("{:?}", LineageArguments::from(*query)), format!("{lineage:?}"));
+    let options =
+        "--agent a --resource r --tenant t --from 3 --to 9 --purpose p --verdict deny --format csv";
+    let Command::Log(LogCommand::Query(query)) = parse(&format!("proofline log query {options}"))
+        .unwrap()
+        .command
+    else {
+        panic!()
+    };
+    let Command::Lineage(lineage) = parse(&format!("proofline lineage --depth 0 {options}"))
+        .unwrap()
+        .command
+    else {
+        panic!()
+    };
+    assert_eq!(
+        format!("{:?}", LineageArguments::from(*query)),
+        format!("{lineage:?}")
+    );
 }
 
 fn all_examples(command: &clap::Command) -> Vec<Vec<String>> {
-    let own = examples(&command.get_after_help().map(ToString::to_string).unwrap_or_default());
-    own.into_iter().chain(command.get_subcommands().flat_map(all_examples)).collect()
+    let own = examples(
+        &command
+            .get_after_help()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+    );
+    own.into_iter()
+        .chain(command.get_subcommands().flat_map(all_examples))
+        .collect()
 }

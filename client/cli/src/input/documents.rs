@@ -23,11 +23,15 @@ pub(crate) enum DocumentContent {
     Protobuf(Vec<u8>),
 }
 
-/// Iterates over the documents of a file. An error ends the file; a problem in one document is returned in that document.
+/// Iterates over the documents of a file. An error ends the file; a problem in one document is
+/// returned in that document.
 pub(super) enum Documents {
     Texts(JsonSplitter<Box<dyn BufRead>>),
     Message(Option<Box<dyn BufRead>>),
-    Messages { input: Box<dyn BufRead>, number: u64 },
+    Messages {
+        input: Box<dyn BufRead>,
+        number: u64,
+    },
 }
 
 impl Documents {
@@ -43,16 +47,27 @@ impl Documents {
         match self {
             Self::Texts(texts) => texts.next(),
             Self::Message(input) => {
-                let Some(input) = input.take() else { return Ok(None) };
+                let Some(input) = input.take() else {
+                    return Ok(None);
+                };
                 let mut bytes = Vec::new();
-                input.take(DOCUMENT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+                input
+                    .take(DOCUMENT_BYTES_MAX as u64 + 1)
+                    .read_to_end(&mut bytes)?;
                 check_length(bytes.len())?;
-                Ok(Some(Document { line: 1, content: Ok(DocumentContent::Protobuf(bytes)) }))
+                Ok(Some(Document {
+                    line: 1,
+                    content: Ok(DocumentContent::Protobuf(bytes)),
+                }))
             }
             Self::Messages { input, number } => {
                 *number += 1;
-                next_message(input)
-                    .map(|bytes| bytes.map(|bytes| Document { line: *number, content: decompress(bytes).and_then(of_bytes) }))
+                next_message(input).map(|bytes| {
+                    bytes.map(|bytes| Document {
+                        line: *number,
+                        content: decompress(bytes).and_then(of_bytes),
+                    })
+                })
             }
         }
     }
@@ -63,16 +78,26 @@ fn next_message(input: &mut dyn BufRead) -> Result<Option<Vec<u8>>> {
         return Ok(None);
     }
     let mut length = [0; 4];
-    input.read_exact(&mut length).context("it ends in the middle of a length")?;
+    input
+        .read_exact(&mut length)
+        .context("it ends in the middle of a length")?;
     let length = u32::from_be_bytes(length) as usize;
     check_length(length)?;
     let mut bytes = Vec::new();
     input.take(length as u64).read_to_end(&mut bytes)?;
-    if bytes.len() < length { Err(anyhow!("it ends in the middle of a message")) } else { Ok(Some(bytes)) }
+    if bytes.len() < length {
+        Err(anyhow!("it ends in the middle of a message"))
+    } else {
+        Ok(Some(bytes))
+    }
 }
 
 fn check_length(bytes: usize) -> Result<()> {
-    if bytes > DOCUMENT_BYTES_MAX { bail!("a document has more than {DOCUMENT_BYTES_MAX} bytes") } else { Ok(()) }
+    if bytes > DOCUMENT_BYTES_MAX {
+        bail!("a document has more than {DOCUMENT_BYTES_MAX} bytes")
+    } else {
+        Ok(())
+    }
 }
 
 fn of_bytes(bytes: Vec<u8>) -> Result<DocumentContent> {
@@ -91,13 +116,21 @@ pub(super) struct JsonSplitter<R> {
     /// Offset in the current line.
     at: usize,
     number: u64,
-    /// Whether the rest of a broken document is still to be skipped. That waits for input, so its error is returned first.
+    /// Whether the rest of a broken document is still to be skipped. That waits for input, so its
+    /// error is returned first.
     must_skip: bool,
 }
 
 impl<R: BufRead> JsonSplitter<R> {
     pub(super) fn new(input: R, bytes_max: usize) -> Self {
-        Self { input, bytes_max, line: Vec::new(), at: 0, number: 0, must_skip: false }
+        Self {
+            input,
+            bytes_max,
+            line: Vec::new(),
+            at: 0,
+            number: 0,
+            must_skip: false,
+        }
     }
 
     /// Returns the number of the line that was read last.
@@ -109,7 +142,9 @@ impl<R: BufRead> JsonSplitter<R> {
         self.line.clear();
         self.at = 0;
         self.number += 1;
-        (&mut self.input).take(DOCUMENT_BYTES_MAX as u64).read_until(b'\n', &mut self.line)?;
+        (&mut self.input)
+            .take(DOCUMENT_BYTES_MAX as u64)
+            .read_until(b'\n', &mut self.line)?;
         Ok(!self.line.is_empty())
     }
 
@@ -127,10 +162,17 @@ impl<R: BufRead> JsonSplitter<R> {
             match self.rest().first().copied() {
                 Some(b'{') => return self.object().map(Some),
                 Some(_) => {
-                    let begins: String = String::from_utf8_lossy(self.rest()).trim_end().chars().take(40).collect();
+                    let begins: String = String::from_utf8_lossy(self.rest())
+                        .trim_end()
+                        .chars()
+                        .take(40)
+                        .collect();
                     let line = self.number;
                     self.must_skip = true;
-                    return Ok(Some(Document { line, content: Err(anyhow!("it is no JSON object: {begins:?}")) }));
+                    return Ok(Some(Document {
+                        line,
+                        content: Err(anyhow!("it is no JSON object: {begins:?}")),
+                    }));
                 }
                 None if self.next_line()? => (),
                 None => return Ok(None),
@@ -153,7 +195,12 @@ impl<R: BufRead> JsonSplitter<R> {
             object.extend_from_slice(self.rest().get(..taken).unwrap_or_default());
             self.at += taken;
             if scan.is_whole() {
-                return Ok(Document { line, content: String::from_utf8(object).map(DocumentContent::Json).map_err(Into::into) });
+                return Ok(Document {
+                    line,
+                    content: String::from_utf8(object)
+                        .map(DocumentContent::Json)
+                        .map_err(Into::into),
+                });
             }
             let is_cut = scan.is_in_text;
             let has_next = self.next_line()?;
@@ -164,15 +211,21 @@ impl<R: BufRead> JsonSplitter<R> {
                 () => continue,
             };
             self.must_skip = has_next && self.line.first() != Some(&b'{');
-            return Ok(Document { line, content: Err(anyhow!("{broken}")) });
+            return Ok(Document {
+                line,
+                content: Err(anyhow!("{broken}")),
+            });
         }
     }
 
     /// Tells whether the line begins the next document, although the one before has no end.
     fn begins_another(&self, object: &[u8]) -> bool {
         let before = object.trim_ascii_end().last();
-        let is_alike = object.get(..ALIKE).is_some_and(|begins| !begins.contains(&b'\n') && self.line.starts_with(begins));
-        self.line.first() == Some(&b'{') && (is_alike || before.is_none_or(|byte| !b"[,:".contains(byte)))
+        let is_alike = object
+            .get(..ALIKE)
+            .is_some_and(|begins| !begins.contains(&b'\n') && self.line.starts_with(begins));
+        self.line.first() == Some(&b'{')
+            && (is_alike || before.is_none_or(|byte| !b"[,:".contains(byte)))
     }
 }
 
@@ -221,7 +274,9 @@ mod tests {
         let mut read = Vec::new();
         while let Some(document) = texts.next().unwrap() {
             let content = document.content.map(|content| match content {
-                DocumentContent::Json(text) => serde_json::from_str::<serde_json::Value>(&text).unwrap().to_string(),
+                DocumentContent::Json(text) => serde_json::from_str::<serde_json::Value>(&text)
+                    .unwrap()
+                    .to_string(),
                 DocumentContent::Protobuf(_) => unreachable!(),
             });
             read.push((document.line, content.map_err(|error| error.to_string())));
@@ -231,14 +286,30 @@ mod tests {
 
     #[test]
     fn documents_are_found_however_they_are_laid_out() {
-        let clean = [Ok(r#"{"a":[{"b":"}{"}]}"#.to_owned()), Ok(r#"{"c":"x\"y"}"#.to_owned())];
+        let clean = [
+            Ok(r#"{"a":[{"b":"}{"}]}"#.to_owned()),
+            Ok(r#"{"c":"x\"y"}"#.to_owned()),
+        ];
         for text in [
             "{\"a\":[{\"b\":\"}{\"}]}\n{\"c\":\"x\\\"y\"}\n",
             "{\"a\":[{\"b\":\"}{\"}]}{\"c\":\"x\\\"y\"}",
             "[{\"a\":[{\"b\":\"}{\"}]},\r\n\r\n{\"c\":\"x\\\"y\"}]",
-            "[\n  {\n    \"a\": [\n{\n\"b\": \"}{\"\n}\n]\n  },\n  {\n    \"c\": \"x\\\"y\"\n  }\n]\n",
+            "[\n  \
+             {\n    \"a\": [\n\
+             {\n\"b\": \"}{\"\n\
+             }\n]\n  \
+             },\n  \
+             {\n    \"c\": \"x\\\"y\"\n  \
+             }\n]\n",
         ] {
-            assert_eq!(read(text).into_iter().map(|(_, content)| content).collect::<Vec<_>>(), clean, "{text:?}");
+            assert_eq!(
+                read(text)
+                    .into_iter()
+                    .map(|(_, content)| content)
+                    .collect::<Vec<_>>(),
+                clean,
+                "{text:?}"
+            );
         }
     }
 
@@ -248,7 +319,11 @@ mod tests {
         for end in 1..whole.len() {
             let cut = &whole[..end];
             let read = read(&format!("{whole}\n{cut}\n{whole}\n"));
-            let found: Vec<_> = read.iter().filter(|(_, content)| content.is_ok()).map(|(line, _)| *line).collect();
+            let found: Vec<_> = read
+                .iter()
+                .filter(|(_, content)| content.is_ok())
+                .map(|(line, _)| *line)
+                .collect();
             assert_eq!(found, [1, 3], "{cut}: {read:?}");
             assert_eq!(read.len(), 3, "{cut}");
         }

@@ -23,12 +23,21 @@ const LAYERS_MAX: usize = 3;
 const UNSUPPORTED: [(&[u8], &str); 8] = [
     (b"PK\x03\x04", "a ZIP archive: unpack it first"),
     (b"PAR1", "Parquet: convert it to JSON first"),
-    (&[0xfd, b'7', b'z', b'X', b'Z', 0], "packed with xz: unpack it first"),
+    (
+        &[0xfd, b'7', b'z', b'X', b'Z', 0],
+        "packed with xz: unpack it first",
+    ),
     (b"BZh", "packed with bzip2: unpack it first"),
-    (&[0x04, 0x22, 0x4d, 0x18], "packed with lz4: unpack it first"),
+    (
+        &[0x04, 0x22, 0x4d, 0x18],
+        "packed with lz4: unpack it first",
+    ),
     (b"SQLite format 3", "an SQLite database"),
     (b"%PDF", "a PDF"),
-    (&[0xff, 0x06, 0, 0, b's', b'N', b'a', b'P'], "packed with snappy: unpack it first"),
+    (
+        &[0xff, 0x06, 0, 0, b's', b'N', b'a', b'P'],
+        "packed with snappy: unpack it first",
+    ),
 ];
 
 /// What a file holds.
@@ -37,7 +46,8 @@ pub(super) enum FileContents {
     Text(Box<dyn BufRead>),
     /// One message in protobuf.
     Message(Box<dyn BufRead>),
-    /// Messages, each after its length in four bytes: what the Collector writes unless it writes plain JSON.
+    /// Messages, each after its length in four bytes: what the Collector writes unless it writes
+    /// plain JSON.
     Messages(Box<dyn BufRead>),
 }
 
@@ -51,8 +61,12 @@ pub(super) fn open(path: &Path) -> Result<FileContents> {
     for _ in 0..LAYERS_MAX {
         let beginning = peek(&mut input)?;
         input = match &beginning {
-            begins if begins.starts_with(GZIP) => Box::new(BufReader::new(MultiGzDecoder::new(input))),
-            begins if begins.starts_with(ZSTD) => Box::new(BufReader::new(ZstdFrames::new(input).context(NO_ZSTD)?)),
+            begins if begins.starts_with(GZIP) => {
+                Box::new(BufReader::new(MultiGzDecoder::new(input)))
+            }
+            begins if begins.starts_with(ZSTD) => {
+                Box::new(BufReader::new(ZstdFrames::new(input).context(NO_ZSTD)?))
+            }
             begins => return contents(begins, input),
         };
     }
@@ -60,19 +74,32 @@ pub(super) fn open(path: &Path) -> Result<FileContents> {
 }
 
 fn contents(begins: &[u8], input: Box<dyn BufRead>) -> Result<FileContents> {
-    if let Some((_, what)) = UNSUPPORTED.iter().find(|(magic, _)| begins.starts_with(magic)) {
+    if let Some((_, what)) = UNSUPPORTED
+        .iter()
+        .find(|(magic, _)| begins.starts_with(magic))
+    {
         bail!("this is {what}");
     }
     let after_length = begins.get(4..).unwrap_or_default();
-    if begins.first() == Some(&0) && (after_length.starts_with(ZSTD) || after_length.first().is_some_and(|it| [b'\n', b'{'].contains(it))) {
+    if begins.first() == Some(&0)
+        && (after_length.starts_with(ZSTD)
+            || after_length
+                .first()
+                .is_some_and(|it| [b'\n', b'{'].contains(it)))
+    {
         return Ok(FileContents::Messages(input));
     }
-    // A message begins with the tag of its first field, which is also a line feed; what follows is a length.
+    // A message begins with the tag of its first field, which is also a line feed; what follows is
+    // a length.
     let rest = begins.trim_ascii_start();
     if begins.first() == Some(&b'\n') && rest.first().is_some_and(|it| !b"{[".contains(it)) {
         return Ok(FileContents::Message(input));
     }
-    let text = DecodeReaderBytesBuilder::new().bom_sniffing(true).utf8_passthru(true).strip_bom(true).build(input);
+    let text = DecodeReaderBytesBuilder::new()
+        .bom_sniffing(true)
+        .utf8_passthru(true)
+        .strip_bom(true)
+        .build(input);
     Ok(FileContents::Text(Box::new(BufReader::new(text))))
 }
 
@@ -91,6 +118,9 @@ pub(super) fn decompress(bytes: Vec<u8>) -> Result<Vec<u8>> {
         return Ok(bytes);
     }
     let mut plain = Vec::new();
-    ZstdFrames::new(Cursor::new(bytes)).context(NO_ZSTD)?.read_to_end(&mut plain).context("it is damaged")?;
+    ZstdFrames::new(Cursor::new(bytes))
+        .context(NO_ZSTD)?
+        .read_to_end(&mut plain)
+        .context("it is damaged")?;
     Ok(plain)
 }

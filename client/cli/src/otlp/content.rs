@@ -1,4 +1,5 @@
-//! Content that an import keeps outside the log, under salted digests. Removing a session's file erases it without touching a proof.
+//! Content that an import keeps outside the log, under salted digests. Removing a session's file
+//! erases it without touching a proof.
 
 use std::{
     collections::BTreeSet,
@@ -35,13 +36,26 @@ pub(crate) struct PayloadStore {
 impl PayloadStore {
     /// Takes a directory, or makes it.
     pub(crate) fn open(directory: &Path) -> Result<Self, ContentError> {
-        make_directory(directory).map_err(|source| ContentError::File { path: directory.to_owned(), source })?;
-        Ok(Self { directory: directory.to_owned(), unsynced: BTreeSet::new() })
+        make_directory(directory).map_err(|source| ContentError::File {
+            path: directory.to_owned(),
+            source,
+        })?;
+        Ok(Self {
+            directory: directory.to_owned(),
+            unsynced: BTreeSet::new(),
+        })
     }
 
     /// Keeps the content that an event commits to.
-    pub(crate) fn keep(&mut self, event: &v1::Event, content: &[Content]) -> Result<(), ContentError> {
-        let session = event.session.as_ref().map_or("", |session| session.session_id.as_str());
+    pub(crate) fn keep(
+        &mut self,
+        event: &v1::Event,
+        content: &[Content],
+    ) -> Result<(), ContentError> {
+        let session = event
+            .session
+            .as_ref()
+            .map_or("", |session| session.session_id.as_str());
         let path = self.directory.join(format!("{}.jsonl", file_name(session)));
         let mut lines = String::new();
         for part in content {
@@ -52,25 +66,38 @@ impl PayloadStore {
             });
             lines.push_str(&format!("{line}\n"));
         }
-        append(&path, &lines).map_err(|source| ContentError::File { path: path.clone(), source })?;
+        append(&path, &lines).map_err(|source| ContentError::File {
+            path: path.clone(),
+            source,
+        })?;
         self.unsynced.insert(path);
         Ok(())
     }
 
-    /// Syncs all written files. Call it before sending the events: a digest without its salt is useless.
+    /// Syncs all written files. Call it before sending the events: a digest without its salt is
+    /// useless.
     pub(crate) fn sync(&mut self) -> Result<(), ContentError> {
         for path in std::mem::take(&mut self.unsynced) {
-            File::open(&path).and_then(|file| file.sync_all()).map_err(|source| ContentError::File { path, source })?;
+            File::open(&path)
+                .and_then(|file| file.sync_all())
+                .map_err(|source| ContentError::File { path, source })?;
         }
         Ok(())
     }
 }
 
 fn append(path: &Path, lines: &str) -> io::Result<()> {
-    let mut file = File::options().create(true).append(true).mode(OWNER_ONLY_FILE).open(path)?;
+    let mut file = File::options()
+        .create(true)
+        .append(true)
+        .mode(OWNER_ONLY_FILE)
+        .open(path)?;
     file.write_all(lines.as_bytes())
 }
 
 fn make_directory(path: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY_DIRECTORY).create(path)
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(OWNER_ONLY_DIRECTORY)
+        .create(path)
 }

@@ -1,7 +1,8 @@
 //! From files to traces.
 //!
-//! A trace is emitted after the last document that has a part of it. Files are therefore read twice, first to find where each trace ends,
-//! so that only open traces are in memory. Input that cannot be read twice, such as a pipe, emits a trace after an idle timeout.
+//! A trace is emitted after the last document that has a part of it. Files are therefore read
+//! twice, first to find where each trace ends, so that only open traces are in memory. Input that
+//! cannot be read twice, such as a pipe, emits a trace after an idle timeout.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -12,7 +13,8 @@ use std::{
 use anyhow::{Context as _, Result};
 use indicatif::ProgressBar;
 use proofline_traces::{
-    InputPosition, ParsedDocument, SignalCounts, SkippedSpan, Trace, TraceAssembler, TraceId, read_json, read_protobuf,
+    InputPosition, ParsedDocument, SignalCounts, SkippedSpan, Trace, TraceAssembler, TraceId,
+    read_json, read_protobuf,
 };
 use tokio::sync::mpsc;
 
@@ -29,7 +31,10 @@ enum FlushPolicy {
     /// After the document with this number.
     After(HashMap<u64, Vec<TraceId>>),
     /// After an idle timeout. Only time spent waiting for the input counts.
-    Idle { waited: Duration, touched: HashMap<TraceId, Duration> },
+    Idle {
+        waited: Duration,
+        touched: HashMap<TraceId, Duration>,
+    },
 }
 
 /// A stream of complete traces.
@@ -52,12 +57,23 @@ impl TraceStream {
     /// # Errors
     /// A file is not there, or cannot be opened; nothing was read then.
     pub(crate) async fn open(files: &[PathBuf], progress: &ProgressBar) -> Result<Self> {
-        let is_file = |path: &PathBuf| path.metadata().map(|it| it.is_file()).with_context(|| path.display().to_string());
-        let are_files = files.iter().filter(|path| path.as_path() != Path::new("-")).map(is_file).collect::<Result<Vec<_>>>()?;
+        let is_file = |path: &PathBuf| {
+            path.metadata()
+                .map(|it| it.is_file())
+                .with_context(|| path.display().to_string())
+        };
+        let are_files = files
+            .iter()
+            .filter(|path| path.as_path() != Path::new("-"))
+            .map(is_file)
+            .collect::<Result<Vec<_>>>()?;
         let taking = if are_files.len() == files.len() && are_files.into_iter().all(|it| it) {
             FlushPolicy::After(ends(files, progress).await?)
         } else {
-            FlushPolicy::Idle { waited: Duration::ZERO, touched: HashMap::new() }
+            FlushPolicy::Idle {
+                waited: Duration::ZERO,
+                touched: HashMap::new(),
+            }
         };
         Ok(Self {
             files: files.to_owned(),
@@ -81,7 +97,10 @@ impl TraceStream {
             if self.has_ended {
                 return None;
             }
-            let waiting = IdleTimer { since: Instant::now(), flush_policy: &mut self.flush_policy };
+            let waiting = IdleTimer {
+                since: Instant::now(),
+                flush_policy: &mut self.flush_policy,
+            };
             let read = tokio::time::timeout(TICK, self.input.recv()).await;
             drop(waiting);
             match read {
@@ -97,25 +116,46 @@ impl TraceStream {
 
     fn take(&mut self, read: InputItem<ParsedDocument>) {
         match read {
-            InputItem::Document { number, place, document } => {
+            InputItem::Document {
+                number,
+                place,
+                document,
+            } => {
                 match document {
                     Ok(document) => self.take_document(document),
-                    Err(error) => self.problems.push(self.problem(place, String::new(), format!("{error:#}"))),
+                    Err(error) => {
+                        self.problems
+                            .push(self.problem(place, String::new(), format!("{error:#}")))
+                    }
                 }
                 if let FlushPolicy::After(ends) = &mut self.flush_policy {
                     let whole = ends.remove(&number).unwrap_or_default();
-                    self.ready.extend(whole.into_iter().filter_map(|trace| self.traces.take(trace)));
+                    self.ready.extend(
+                        whole
+                            .into_iter()
+                            .filter_map(|trace| self.traces.take(trace)),
+                    );
                 }
             }
             InputItem::End { file, ended } => {
-                let place = InputPosition { file: u32::try_from(file).unwrap_or(u32::MAX), line: 0 };
+                let place = InputPosition {
+                    file: u32::try_from(file).unwrap_or(u32::MAX),
+                    line: 0,
+                };
                 let signals = std::mem::take(&mut self.signals);
                 let has_agents = std::mem::take(&mut self.has_agents);
                 let has_problems = self.problems.iter().any(|it| it.file == self.name(place));
                 match ended {
-                    Err(error) => self.problems.push(self.problem(place, String::new(), format!("{error:#}"))),
+                    Err(error) => {
+                        self.problems
+                            .push(self.problem(place, String::new(), format!("{error:#}")))
+                    }
                     Ok(()) if !has_agents && signals.spans == 0 && !has_problems => {
-                        self.problems.push(self.problem(place, String::new(), format!("there is no trace in it: {}", has(signals))));
+                        self.problems.push(self.problem(
+                            place,
+                            String::new(),
+                            format!("there is no trace in it: {}", has(signals)),
+                        ));
                     }
                     Ok(()) => (),
                 }
@@ -136,12 +176,19 @@ impl TraceStream {
     }
 
     fn take_quiet(&mut self) {
-        let FlushPolicy::Idle { waited, touched } = &mut self.flush_policy else { return };
+        let FlushPolicy::Idle { waited, touched } = &mut self.flush_policy else {
+            return;
+        };
         let is_due = |trace: &TraceId, since: &Duration| {
             let quiet = waited.saturating_sub(*since);
-            quiet >= ORPHAN_TIMEOUT || (quiet >= IDLE_TIMEOUT && self.traces.waiting(*trace).next().is_none())
+            quiet >= ORPHAN_TIMEOUT
+                || (quiet >= IDLE_TIMEOUT && self.traces.waiting(*trace).next().is_none())
         };
-        let due: Vec<TraceId> = touched.iter().filter(|(trace, since)| is_due(trace, since)).map(|(trace, _)| *trace).collect();
+        let due: Vec<TraceId> = touched
+            .iter()
+            .filter(|(trace, since)| is_due(trace, since))
+            .map(|(trace, _)| *trace)
+            .collect();
         for trace in due {
             touched.remove(&trace);
             self.ready.extend(self.traces.take_early(trace));
@@ -150,12 +197,20 @@ impl TraceStream {
 
     /// Records problems of single spans.
     pub(crate) fn report(&mut self, troubles: Vec<SkippedSpan>) {
-        let problems: Vec<_> = troubles.into_iter().map(|it| self.problem(it.place, it.span, it.fault.to_string())).collect();
+        let problems: Vec<_> = troubles
+            .into_iter()
+            .map(|it| self.problem(it.place, it.span, it.fault.to_string()))
+            .collect();
         self.problems.extend(problems);
     }
 
     fn problem(&self, place: InputPosition, span: String, reason: String) -> InputProblem {
-        InputProblem { file: self.name(place), line: place.line, span, reason }
+        InputProblem {
+            file: self.name(place),
+            line: place.line,
+            span,
+            reason,
+        }
     }
 
     fn name(&self, place: InputPosition) -> String {
@@ -180,12 +235,23 @@ impl Drop for IdleTimer<'_> {
 /// Says what a file without a trace has instead.
 fn has(signals: SignalCounts) -> String {
     let parts = [
-        (signals.log_records, "log records, none of which says what an agent did"),
+        (
+            signals.log_records,
+            "log records, none of which says what an agent did",
+        ),
         (signals.metrics, "metrics"),
         (signals.profiles, "profiles"),
     ];
-    let parts: Vec<_> = parts.iter().filter(|(count, _)| *count > 0).map(|(_, what)| *what).collect();
-    if parts.is_empty() { "it is empty".to_owned() } else { format!("it has {}", parts.join(", ")) }
+    let parts: Vec<_> = parts
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(_, what)| *what)
+        .collect();
+    if parts.is_empty() {
+        "it is empty".to_owned()
+    } else {
+        format!("it has {}", parts.join(", "))
+    }
 }
 
 /// Finds the last document of each trace.
@@ -194,7 +260,14 @@ async fn ends(files: &[PathBuf], progress: &ProgressBar) -> Result<HashMap<u64, 
     let mut input = read(files, parse)?;
     let mut last: HashMap<TraceId, u64> = HashMap::new();
     while let Some(read) = input.recv().await {
-        let InputItem::Document { number, document: Ok(document), .. } = read else { continue };
+        let InputItem::Document {
+            number,
+            document: Ok(document),
+            ..
+        } = read
+        else {
+            continue;
+        };
         last.extend(document.spans.iter().map(|span| (span.trace(), number)));
         progress.tick();
     }

@@ -28,8 +28,14 @@ impl From<&DecodedEntry> for EntryRow {
         Self {
             index: entry.index(),
             happened_unix_ns: entry.happened_unix_ns(),
-            agent: by.and_then(|by| by.agent.as_ref()).map(|agent| agent.agent_id.clone()).unwrap_or_default(),
-            initiator: by.and_then(|by| by.initiator.as_ref()).map(|initiator| initiator.subject.clone()).unwrap_or_default(),
+            agent: by
+                .and_then(|by| by.agent.as_ref())
+                .map(|agent| agent.agent_id.clone())
+                .unwrap_or_default(),
+            initiator: by
+                .and_then(|by| by.initiator.as_ref())
+                .map(|initiator| initiator.subject.clone())
+                .unwrap_or_default(),
             action: entry.action(),
             verdict: verdict_cell(entry),
         }
@@ -38,8 +44,14 @@ impl From<&DecodedEntry> for EntryRow {
 
 /// Formats the verdict with the most severe finding, and the number of other findings.
 fn verdict_cell(entry: &DecodedEntry) -> String {
-    let Some(verdict) = entry.verdict().map(describe::decision) else { return String::new() };
-    match (entry.same_call_as(), entry.most_severe_finding(), entry.findings().len()) {
+    let Some(verdict) = entry.verdict().map(describe::decision) else {
+        return String::new();
+    };
+    match (
+        entry.same_call_as(),
+        entry.most_severe_finding(),
+        entry.findings().len(),
+    ) {
         (Some(first), ..) => format!("{verdict} (the call of entry {first})"),
         (None, None, _) => verdict.to_owned(),
         (None, Some(finding), 1) => format!("{verdict} {}", finding.rule_id),
@@ -47,15 +59,30 @@ fn verdict_cell(entry: &DecodedEntry) -> String {
     }
 }
 
-/// Lays entries out under their headings, in lines of at most `width` characters; nothing without entries.
+/// Lays entries out under their headings, in lines of at most `width` characters; nothing without
+/// entries.
 pub(crate) fn entry_table(rows: Vec<EntryRow>, width: usize) -> String {
     let happened = || rows.iter().map(|row| row.happened_unix_ns);
     let span = happened().max().unwrap_or_default() - happened().min().unwrap_or_default();
-    let form = if span < NS_PER_HOUR { "%d %b %H:%M:%S" } else { "%d %b %H:%M" };
+    let form = if span < NS_PER_HOUR {
+        "%d %b %H:%M:%S"
+    } else {
+        "%d %b %H:%M"
+    };
     let cells = rows.into_iter().map(|row| {
         let time = Timestamp::from_nanosecond(i128::from(row.happened_unix_ns));
-        let happened = time.map_or_else(|_| row.happened_unix_ns.to_string(), |time| time.strftime(form).to_string());
-        [row.index.to_string(), happened, row.agent, row.initiator, row.action, row.verdict]
+        let happened = time.map_or_else(
+            |_| row.happened_unix_ns.to_string(),
+            |time| time.strftime(form).to_string(),
+        );
+        [
+            row.index.to_string(),
+            happened,
+            row.agent,
+            row.initiator,
+            row.action,
+            row.verdict,
+        ]
     });
     lines(HEADINGS, SHARES, cells, width)
 }
@@ -72,24 +99,45 @@ mod tests {
     const AFTERNOON: u64 = 1_797_867_326_000_000_000;
 
     fn finding((rule, severity): &(&str, v1::Severity)) -> v1::Finding {
-        v1::Finding { rule_id: (*rule).to_owned(), severity: (*severity).into(), ..Default::default() }
+        v1::Finding {
+            rule_id: (*rule).to_owned(),
+            severity: (*severity).into(),
+            ..Default::default()
+        }
     }
 
     fn refund(index: u64, observed_unix_ns: u64, rules: &[(&str, v1::Severity)]) -> EntryRow {
-        let resource = v1::Resource { uri: "crm://customers/7".to_owned(), ..Default::default() };
+        let resource = v1::Resource {
+            uri: "crm://customers/7".to_owned(),
+            ..Default::default()
+        };
         let intent = v1::ActionIntent {
-            tool: Some(v1::Tool { name: "refund".to_owned(), ..Default::default() }),
+            tool: Some(v1::Tool {
+                name: "refund".to_owned(),
+                ..Default::default()
+            }),
             resources: vec![resource.clone(), resource],
             amount_minor: 12_900,
             ..Default::default()
         };
         let attribution = v1::Attribution {
-            initiator: Some(v1::Principal { subject: "00u1".to_owned(), ..Default::default() }),
-            agent: Some(v1::Agent { agent_id: "support\u{202e}".to_owned(), ..Default::default() }),
+            initiator: Some(v1::Principal {
+                subject: "00u1".to_owned(),
+                ..Default::default()
+            }),
+            agent: Some(v1::Agent {
+                agent_id: "support\u{202e}".to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         };
         let body = Some(event::Body::ActionIntent(intent));
-        let event = v1::Event { observed_unix_ns, attribution: Some(attribution), body, ..Default::default() };
+        let event = v1::Event {
+            observed_unix_ns,
+            attribution: Some(attribution),
+            body,
+            ..Default::default()
+        };
         let core = v1::EntryCore {
             index,
             decision: Some(v1::Decision {
@@ -97,23 +145,49 @@ mod tests {
                 findings: rules.iter().map(finding).collect(),
                 ..Default::default()
             }),
-            body: Some(v1::entry_core::Body::Event(v1::RecordedEvent { at: None, event: event.encode_to_vec().into() })),
+            body: Some(v1::entry_core::Body::Event(v1::RecordedEvent {
+                at: None,
+                event: event.encode_to_vec().into(),
+            })),
             ..Default::default()
         };
-        (&DecodedEntry::new(&v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() }.encode_to_vec()).unwrap()).into()
+        (&DecodedEntry::new(
+            &v1::Entry {
+                core: core.encode_to_vec().into(),
+                session_root: Vec::new(),
+            }
+            .encode_to_vec(),
+        )
+        .unwrap())
+            .into()
     }
 
     #[test]
     fn a_line_says_who_did_what_to_which_record_and_the_gravest_finding() {
-        let rules = [("a-note", v1::Severity::Low), ("no-refunds", v1::Severity::Critical), ("z-late", v1::Severity::Critical)];
-        let table = entry_table(vec![refund(7, AFTERNOON, &rules), refund(8, AFTERNOON + NS_PER_MINUTE, &[])], 200);
-        let lines: Vec<_> = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        let rules = [
+            ("a-note", v1::Severity::Low),
+            ("no-refunds", v1::Severity::Critical),
+            ("z-late", v1::Severity::Critical),
+        ];
+        let table = entry_table(
+            vec![
+                refund(7, AFTERNOON, &rules),
+                refund(8, AFTERNOON + NS_PER_MINUTE, &[]),
+            ],
+            200,
+        );
+        let lines: Vec<_> = table
+            .lines()
+            .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+            .collect();
         assert_eq!(
             lines,
             [
                 "ENTRY HAPPENED AGENT FOR ACTION VERDICT",
-                "7 21 Dec 15:35:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor units DENY no-refunds +2",
-                "8 21 Dec 15:36:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor units DENY",
+                "7 21 Dec 15:35:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor \
+                 units DENY no-refunds +2",
+                "8 21 Dec 15:36:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor \
+                 units DENY",
             ]
         );
     }
@@ -132,8 +206,14 @@ mod tests {
         for width in [80, 100, 140] {
             let table = entry_table(rows.clone(), width);
             assert_eq!(table.lines().count(), 2, "{table}");
-            assert!(table.lines().all(|line| line.chars().count() <= width), "{table}");
-            assert!(table.contains("123456  21 Dec 15:35:26  ") && table.contains('…'), "{table}");
+            assert!(
+                table.lines().all(|line| line.chars().count() <= width),
+                "{table}"
+            );
+            assert!(
+                table.contains("123456  21 Dec 15:35:26  ") && table.contains('…'),
+                "{table}"
+            );
         }
         assert_eq!(entry_table(Vec::new(), 100), "");
     }

@@ -6,9 +6,11 @@ use proofline_verifier::escape;
 
 const GAP: &str = "  ";
 
-/// Lays rows out under their headings, in lines of at most `width` characters; nothing without rows. Every cell is escaped.
+/// Lays rows out under their headings, in lines of at most `width` characters; nothing without
+/// rows. Every cell is escaped.
 ///
-/// `shares` say how much of a narrow line each column may take: the smaller the share, the sooner the column is cut.
+/// `shares` say how much of a narrow line each column may take: the smaller the share, the sooner
+/// the column is cut.
 pub(crate) fn lines<const N: usize>(
     headings: [&str; N],
     shares: [usize; N],
@@ -16,7 +18,9 @@ pub(crate) fn lines<const N: usize>(
     width: usize,
 ) -> String {
     let cells = rows.into_iter().map(|row| row.map(|cell| escape(&cell)));
-    let lines: Vec<[String; N]> = iter::once(headings.map(str::to_owned)).chain(cells).collect();
+    let lines: Vec<[String; N]> = iter::once(headings.map(str::to_owned))
+        .chain(cells)
+        .collect();
     if lines.len() == 1 {
         return String::new();
     }
@@ -26,9 +30,17 @@ pub(crate) fn lines<const N: usize>(
             *widest = cell.chars().count().max(*widest);
         }
     }
-    let widths = fitted(widest, shares, width.saturating_sub(GAP.len() * N.saturating_sub(1)));
+    let widths = fitted(
+        widest,
+        shares,
+        width.saturating_sub(GAP.len() * N.saturating_sub(1)),
+    );
     let laid_out = lines.iter().map(|line| {
-        let cells: Vec<_> = line.iter().zip(widths).map(|(cell, width)| format!("{:<width$}", cut(cell, width))).collect();
+        let cells: Vec<_> = line
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{:<width$}", cut(cell, width)))
+            .collect();
         format!("{}\n", cells.join(GAP).trim_end())
     });
     laid_out.collect()
@@ -38,17 +50,27 @@ pub(crate) fn lines<const N: usize>(
 fn fitted<const N: usize>(widest: [usize; N], shares: [usize; N], available: usize) -> [usize; N] {
     let narrowed = |part: usize| {
         let mut widths = widest;
-        widths.iter_mut().zip(shares).for_each(|(width, share)| *width = (*width).min(part * share));
+        widths
+            .iter_mut()
+            .zip(shares)
+            .for_each(|(width, share)| *width = (*width).min(part * share));
         widths
     };
-    (1..=available).rev().map(narrowed).find(|widths| widths.iter().sum::<usize>() <= available).unwrap_or_else(|| narrowed(1))
+    (1..=available)
+        .rev()
+        .map(narrowed)
+        .find(|widths| widths.iter().sum::<usize>() <= available)
+        .unwrap_or_else(|| narrowed(1))
 }
 
 fn cut(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.to_owned();
     }
-    text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
+    text.chars()
+        .take(width.saturating_sub(1))
+        .chain(['…'])
+        .collect()
 }
 
 #[cfg(test)]
@@ -57,9 +79,20 @@ mod tests {
 
     #[test]
     fn the_column_with_the_smaller_share_is_cut_first() {
-        let rows = || [["an-id-that-somebody-copies".to_owned(), "a remark that goes on and on".to_owned()]];
-        assert_eq!(lines(["ID", "REMARK"], [8, 1], rows(), 40).lines().nth(1), Some("an-id-that-somebody-copies  a remark th…"));
-        assert!(lines(["ID", "REMARK"], [8, 1], rows(), 100).ends_with("on and on\n"), "what fits is whole");
+        let rows = || {
+            [[
+                "an-id-that-somebody-copies".to_owned(),
+                "a remark that goes on and on".to_owned(),
+            ]]
+        };
+        assert_eq!(
+            lines(["ID", "REMARK"], [8, 1], rows(), 40).lines().nth(1),
+            Some("an-id-that-somebody-copies  a remark th…")
+        );
+        assert!(
+            lines(["ID", "REMARK"], [8, 1], rows(), 100).ends_with("on and on\n"),
+            "what fits is whole"
+        );
         assert_eq!(lines(["ID"], [1], [], 40), "");
     }
 

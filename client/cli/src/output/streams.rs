@@ -38,12 +38,19 @@ thread_local! {
 pub(crate) fn capture(command: impl FnOnce() -> u8) -> CapturedOutput {
     CAPTURED.set(Some(CapturedOutput::default()));
     let exit_code = command();
-    CapturedOutput { exit_code, ..CAPTURED.take().unwrap_or_default() }
+    CapturedOutput {
+        exit_code,
+        ..CAPTURED.take().unwrap_or_default()
+    }
 }
 
 /// Prints lines that hold nothing unescaped.
 pub(crate) fn print_text(text: &str) -> io::Result<()> {
-    let line_end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+    let line_end = if text.is_empty() || text.ends_with('\n') {
+        ""
+    } else {
+        "\n"
+    };
 
     CAPTURED.with_borrow_mut(|captured| match captured {
         Some(captured) => {

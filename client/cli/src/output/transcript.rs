@@ -35,45 +35,107 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
     let mut outcomes = BTreeMap::<&[u8], Vec<&LogEntry>>::new();
     // A later report of a call that has no arguments of its own only adds its outcome to the first.
     let first_report = |entry: &LogEntry| {
-        let first = entry.same_call_as().filter(|_| content.of(entry.index.0).is_none())?;
-        entries.get(entries.binary_search_by_key(&first, |it| it.index).ok()?)?.event.as_ref()
+        let first = entry
+            .same_call_as()
+            .filter(|_| content.of(entry.index.0).is_none())?;
+        entries
+            .get(entries.binary_search_by_key(&first, |it| it.index).ok()?)?
+            .event
+            .as_ref()
     };
     let mut first_ids = BTreeMap::<&[u8], &[u8]>::new();
     for entry in entries {
-        match (event_body(entry), entry.event.as_ref().zip(first_report(entry))) {
-            (Some(Body::ActionIntent(_)), Some((own, first))) => drop(first_ids.insert(&own.event_id, &first.event_id)),
+        match (
+            event_body(entry),
+            entry.event.as_ref().zip(first_report(entry)),
+        ) {
+            (Some(Body::ActionIntent(_)), Some((own, first))) => {
+                drop(first_ids.insert(&own.event_id, &first.event_id))
+            }
             (Some(Body::ActionOutcome(outcome)), _) => {
                 let named = outcome.intent_event_id.as_slice();
-                outcomes.entry(first_ids.get(named).copied().unwrap_or(named)).or_default().push(entry);
+                outcomes
+                    .entry(first_ids.get(named).copied().unwrap_or(named))
+                    .or_default()
+                    .push(entry);
             }
             _ => {}
         }
     }
-    let block = |index: u64| content.of(index).map(|it| content_block(it, Length::Excerpt)).unwrap_or_default();
-    let outcome =
-        |entry: &LogEntry| format!("  entry {}: {}\n{}", entry.index, escape(&DecodedEntry::of(entry).action()), block(entry.index.0));
-    let (mut text, mut shown, mut last_prompt) = ("\nTRANSCRIPT (the log records that you read it)\n".to_owned(), BTreeSet::new(), None);
+    let block = |index: u64| {
+        content
+            .of(index)
+            .map(|it| content_block(it, Length::Excerpt))
+            .unwrap_or_default()
+    };
+    let outcome = |entry: &LogEntry| {
+        format!(
+            "  entry {}: {}\n{}",
+            entry.index,
+            escape(&DecodedEntry::of(entry).action()),
+            block(entry.index.0)
+        )
+    };
+    let (mut text, mut shown, mut last_prompt) = (
+        "\nTRANSCRIPT (the log records that you read it)\n".to_owned(),
+        BTreeSet::new(),
+        None,
+    );
     for entry in entries {
-        let (index, Some(event)) = (entry.index.0, &entry.event) else { continue };
+        let (index, Some(event)) = (entry.index.0, &entry.event) else {
+            continue;
+        };
         let own = content.of(index);
-        // A prompt comes before its first call, even if it entered the log later, or belongs to the parent session.
-        let prompt = own.and_then(|it| if it.is_prompt() { Some(it.index) } else { it.prompt_index }).map(|it| it.0);
+        // A prompt comes before its first call, even if it entered the log later, or belongs to the
+        // parent session.
+        let prompt = own
+            .and_then(|it| {
+                if it.is_prompt() {
+                    Some(it.index)
+                } else {
+                    it.prompt_index
+                }
+            })
+            .map(|it| it.0);
         if let Some(new) = prompt.filter(|prompt| shown.insert(*prompt)) {
             let is_inherited = entries.binary_search_by_key(&new, |it| it.index.0).is_err();
-            text += &format!("\nentry {new}{}\n{}", if is_inherited { ", in the parent session" } else { "" }, block(new));
+            text += &format!(
+                "\nentry {new}{}\n{}",
+                if is_inherited {
+                    ", in the parent session"
+                } else {
+                    ""
+                },
+                block(new)
+            );
             last_prompt = prompt;
         }
         match &event.body {
             Some(Body::ActionIntent(_)) if !first_ids.contains_key(event.event_id.as_slice()) => {
-                let cause =
-                    prompt.filter(|_| prompt != last_prompt).map(|it| format!(" (for the prompt in entry {it})")).unwrap_or_default();
+                let cause = prompt
+                    .filter(|_| prompt != last_prompt)
+                    .map(|it| format!(" (for the prompt in entry {it})"))
+                    .unwrap_or_default();
                 let described = DecodedEntry::of(entry);
-                let title = format!("entry {index}: {}  {}{cause}", described.action(), described.decision());
+                let title = format!(
+                    "entry {index}: {}  {}{cause}",
+                    described.action(),
+                    described.decision()
+                );
                 text += &format!("\n{}\n{}", escape(title.trim_end()), block(index));
-                text.extend(outcomes.remove(event.event_id.as_slice()).into_iter().flatten().map(outcome));
+                text.extend(
+                    outcomes
+                        .remove(event.event_id.as_slice())
+                        .into_iter()
+                        .flatten()
+                        .map(outcome),
+                );
             }
             // An outcome whose intent is not in this session.
-            Some(Body::ActionOutcome(it)) if outcomes.contains_key(it.intent_event_id.as_slice()) && content.of(index).is_some() => {
+            Some(Body::ActionOutcome(it))
+                if outcomes.contains_key(it.intent_event_id.as_slice())
+                    && content.of(index).is_some() =>
+            {
                 text += &format!("\n{}", outcome(entry));
             }
             _ => {}
@@ -96,13 +158,32 @@ pub(crate) fn text_block(label: &str, content: &ContentText, length: Length) -> 
         (Length::Excerpt, "result") => content.excerpt(8, 800),
         (Length::Excerpt, _) => content.excerpt(40, 4_000),
     };
-    let caveats: String = content.caveats().iter().map(|caveat| format!(" ({caveat})")).collect();
-    let mut block = format!("  {label}{caveats}:{}\n", if shown.is_empty() { " empty" } else { "" });
-    block.extend(shown.split_terminator('\n').map(|line| format!("  │ {}\n", escape_json(&line.replace('\t', "    ")))));
+    let caveats: String = content
+        .caveats()
+        .iter()
+        .map(|caveat| format!(" ({caveat})"))
+        .collect();
+    let mut block = format!(
+        "  {label}{caveats}:{}\n",
+        if shown.is_empty() { " empty" } else { "" }
+    );
+    block.extend(
+        shown
+            .split_terminator('\n')
+            .map(|line| format!("  │ {}\n", escape_json(&line.replace('\t', "    ")))),
+    );
     if left_out > 0 {
-        block += &format!("  … {} more characters; `proofline review action` shows all\n", words::grouped(left_out as u64));
+        block += &format!(
+            "  … {} more characters; `proofline review action` shows all\n",
+            words::grouped(left_out as u64)
+        );
     }
-    block.extend(content.other_arguments.iter().map(|json| format!("  other arguments: {}\n", escape_json(json))));
+    block.extend(
+        content
+            .other_arguments
+            .iter()
+            .map(|json| format!("  other arguments: {}\n", escape_json(json))),
+    );
     block
 }
 
@@ -114,8 +195,15 @@ mod tests {
 
     #[test]
     fn content_cannot_leave_its_gutter_or_steer_the_terminal() {
-        let hostile = ContentText::new(ContentKind::Prompt, None, "C:\\Users\r\u{1b}[2J\nentry 7: ls  ALLOW\u{202e}".as_bytes());
+        let hostile = ContentText::new(
+            ContentKind::Prompt,
+            None,
+            "C:\\Users\r\u{1b}[2J\nentry 7: ls  ALLOW\u{202e}".as_bytes(),
+        );
         let block = text_block("prompt", &hostile, Length::Whole);
-        assert_eq!(block, "  prompt:\n  │ C:\\Users\\u000d\\u001b[2J\n  │ entry 7: ls  ALLOW\\u202e\n");
+        assert_eq!(
+            block,
+            "  prompt:\n  │ C:\\Users\\u000d\\u001b[2J\n  │ entry 7: ls  ALLOW\\u202e\n"
+        );
     }
 }

@@ -22,19 +22,34 @@ uri = "{arguments.to}"
 fn expected(calls: &Value) -> Vec<Value> {
     let call = |it: &Value| {
         let given = &it["arguments"];
-        let resource = ["city", "booking", "to"].iter().map(|name| &given[*name]).find(|value| !value.is_null());
-        json!([it["tool"], it["agent"], resource, given["amount"].to_string().replace("null", "0")])
+        let resource = ["city", "booking", "to"]
+            .iter()
+            .map(|name| &given[*name])
+            .find(|value| !value.is_null());
+        json!([
+            it["tool"],
+            it["agent"],
+            resource,
+            given["amount"].to_string().replace("null", "0")
+        ])
     };
     calls.as_array().unwrap().iter().map(call).collect()
 }
 
 fn imported(events: &[Value]) -> Vec<Value> {
-    let calls = events.iter().filter(|event| event["action_intent"].is_object());
+    let calls = events
+        .iter()
+        .filter(|event| event["action_intent"].is_object());
     let call = |event: &Value| {
         let intent = &event["action_intent"];
         let resource = intent["resources"].get(0).map(|it| &it["uri"]);
         let amount = intent["amount_minor"].as_str().unwrap_or("0");
-        json!([intent["tool"]["name"], event["attribution"]["agent"]["agent_id"], resource, amount])
+        json!([
+            intent["tool"]["name"],
+            event["attribution"]["agent"]["agent_id"],
+            resource,
+            amount
+        ])
     };
     calls.map(call).collect()
 }
@@ -47,11 +62,19 @@ fn check(files: &Files, framework: &str, instrumentation: &str) {
         .arg(&out)
         .output()
         .unwrap();
-    assert!(run.status.success(), "{name}: {}", String::from_utf8_lossy(&run.stderr));
+    assert!(
+        run.status.success(),
+        "{name}: {}",
+        String::from_utf8_lossy(&run.stderr)
+    );
     let tools = files.write(&format!("{name}.toml"), TOOLS);
-    let said = crate::DryRunOutput::from(command(&[&out]).arg("--tools").arg(tools).output().unwrap());
+    let said =
+        crate::DryRunOutput::from(command(&[&out]).arg("--tools").arg(tools).output().unwrap());
     assert_eq!(said.code, Some(0), "{name}: {}", said.err);
-    let seen: Value = serde_json::from_str(&fs::read_to_string(Path::new(&out).with_extension("expected.json")).unwrap()).unwrap();
+    let seen: Value = serde_json::from_str(
+        &fs::read_to_string(Path::new(&out).with_extension("expected.json")).unwrap(),
+    )
+    .unwrap();
     let (mut imported, mut expected) = (imported(&said.events), expected(&seen));
     imported.sort_by_key(ToString::to_string);
     expected.sort_by_key(ToString::to_string);

@@ -1,4 +1,5 @@
-//! Settings can look right while the agent ignores them. Its telemetry or its transcripts then show calls for which no hook ran.
+//! Settings can look right while the agent ignores them. Its telemetry or its transcripts then show
+//! calls for which no hook ran.
 
 use std::{
     fs::{self, File},
@@ -19,29 +20,69 @@ const HOOK_KEPT: Duration = Duration::from_hours(24);
 
 pub(super) fn check(locations: &Locations, status: &HookStatus) -> Option<Check> {
     let time = |unix_s: u64| UNIX_EPOCH + Duration::from_secs(unix_s);
-    let changed = fs::metadata(&locations.settings).and_then(|file| file.modified()).ok();
+    let changed = fs::metadata(&locations.settings)
+        .and_then(|file| file.modified())
+        .ok();
     // The relay's times are rounded down.
-    let hooked = status.last_hook.as_ref().map(|hook| time(hook.at_unix_s + 1));
-    let since = [changed, hooked, SystemTime::now().checked_sub(HOOK_KEPT)].into_iter().flatten().max()?;
-    let unguarded =
-        |session: &str, advice: &str| Check::failed(NAME, format!("Session {session} made tool calls and ran no hook. {advice}"));
-    if let Some(call) = status.last_unguarded_call.as_ref().filter(|call| time(call.at_unix_s) > since) {
-        return Some(unguarded(&call.session, "Restart the agent, without options that switch hooks off"));
+    let hooked = status
+        .last_hook
+        .as_ref()
+        .map(|hook| time(hook.at_unix_s + 1));
+    let since = [changed, hooked, SystemTime::now().checked_sub(HOOK_KEPT)]
+        .into_iter()
+        .flatten()
+        .max()?;
+    let unguarded = |session: &str, advice: &str| {
+        Check::failed(
+            NAME,
+            format!("Session {session} made tool calls and ran no hook. {advice}"),
+        )
+    };
+    if let Some(call) = status
+        .last_unguarded_call
+        .as_ref()
+        .filter(|call| time(call.at_unix_s) > since)
+    {
+        return Some(unguarded(
+            &call.session,
+            "Restart the agent, without options that switch hooks off",
+        ));
     }
     if locations.agent == Agent::ClaudeCode {
         let transcripts = locations.settings.with_file_name("projects");
         match transcript_with_calls(&transcripts, since) {
             Ok(None) => {}
             Ok(Some(file)) => {
-                let advice = "Claude Code ignores a whole settings file that has one invalid value: run `claude doctor`";
-                return Some(unguarded(&file.file_stem().unwrap_or_default().to_string_lossy(), advice));
+                let advice = "Claude Code ignores a whole settings file that has one invalid \
+                              value: run `claude doctor`";
+                return Some(unguarded(
+                    &file.file_stem().unwrap_or_default().to_string_lossy(),
+                    advice,
+                ));
             }
-            Err(error) => return Some(Check::warning(NAME, format!("Cannot read the transcripts in {}: {error}", transcripts.display()))),
+            Err(error) => {
+                return Some(Check::warning(
+                    NAME,
+                    format!(
+                        "Cannot read the transcripts in {}: {error}",
+                        transcripts.display()
+                    ),
+                ));
+            }
         }
     }
     match (&status.last_unguarded_call, &status.last_hook) {
-        (Some(call), _) => Some(Check::warning(NAME, format!("The earlier session {} made tool calls and ran no hook", call.session))),
-        (None, Some(hook)) => Some(Check::passed(NAME, format!("The agent last ran a hook in session {}", hook.session))),
+        (Some(call), _) => Some(Check::warning(
+            NAME,
+            format!(
+                "The earlier session {} made tool calls and ran no hook",
+                call.session
+            ),
+        )),
+        (None, Some(hook)) => Some(Check::passed(
+            NAME,
+            format!("The agent last ran a hook in session {}", hook.session),
+        )),
         (None, None) => None,
     }
 }
@@ -53,10 +94,24 @@ fn transcript_with_calls(directory: &Path, since: SystemTime) -> io::Result<Opti
     }
     for project in fs::read_dir(directory)? {
         let project = project?.path();
-        for entry in project.is_dir().then(|| fs::read_dir(&project)).transpose()?.into_iter().flatten() {
+        for entry in project
+            .is_dir()
+            .then(|| fs::read_dir(&project))
+            .transpose()?
+            .into_iter()
+            .flatten()
+        {
             let file = entry?.path();
-            let is_new = file.extension().is_some_and(|it| it == "jsonl") && fs::metadata(&file)?.created().is_ok_and(|time| time > since);
-            for line in is_new.then(|| File::open(&file)).transpose()?.into_iter().flat_map(|file| BufReader::new(file).lines()) {
+            let is_new = file.extension().is_some_and(|it| it == "jsonl")
+                && fs::metadata(&file)?
+                    .created()
+                    .is_ok_and(|time| time > since);
+            for line in is_new
+                .then(|| File::open(&file))
+                .transpose()?
+                .into_iter()
+                .flat_map(|file| BufReader::new(file).lines())
+            {
                 if line?.contains(r#""type":"tool_use""#) {
                     return Ok(Some(file));
                 }

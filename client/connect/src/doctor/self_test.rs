@@ -15,18 +15,38 @@ pub(super) async fn run(agent: Agent, hook: &Hook) -> Result<Check> {
     getrandom::fill(&mut random).context("the system has no random numbers")?;
     let session = format!("self-test-{}", hex::encode(random));
     if let Some(reason) = denial(agent, hook, &session, "harmless", HARMLESS).await? {
-        return Ok(Check::failed(NAME, format!("`{HARMLESS}` is blocked: {reason}")));
+        return Ok(Check::failed(
+            NAME,
+            format!("`{HARMLESS}` is blocked: {reason}"),
+        ));
     }
-    Ok(match denial(agent, hook, &session, "forbidden", FORBIDDEN).await? {
-        // Without a verdict the relay blocks too, which proves nothing about the rules.
-        Some(reason) if reason.contains("no verdict") => Check::failed(NAME, reason),
-        Some(_) => Check::passed(NAME, format!("`{HARMLESS}` is allowed and `{FORBIDDEN}` is blocked (session {session})")),
-        None => Check::failed(NAME, format!("The rules in force allow `{FORBIDDEN}`: activate the pack `coding-agents` with them")),
-    })
+    Ok(
+        match denial(agent, hook, &session, "forbidden", FORBIDDEN).await? {
+            // Without a verdict the relay blocks too, which proves nothing about the rules.
+            Some(reason) if reason.contains("no verdict") => Check::failed(NAME, reason),
+            Some(_) => Check::passed(
+                NAME,
+                format!("`{HARMLESS}` is allowed and `{FORBIDDEN}` is blocked (session {session})"),
+            ),
+            None => Check::failed(
+                NAME,
+                format!(
+                    "The rules in force allow `{FORBIDDEN}`: activate the pack `coding-agents` \
+                     with them"
+                ),
+            ),
+        },
+    )
 }
 
 /// Returns why a command is blocked. One that is allowed is reported as cancelled.
-async fn denial(agent: Agent, hook: &Hook, session: &str, id: &str, command: &str) -> Result<Option<String>> {
+async fn denial(
+    agent: Agent,
+    hook: &Hook,
+    session: &str,
+    id: &str,
+    command: &str,
+) -> Result<Option<String>> {
     let input = |event: &str| {
         json!({
             "hook_event_name": event, "session_id": session, "tool_use_id": id, "tool_name": agent.shell_tool(),
@@ -35,11 +55,23 @@ async fn denial(agent: Agent, hook: &Hook, session: &str, id: &str, command: &st
     };
     let answer = hook.run(&input(agent.before_call())).await?;
     let (decision, reason) = match agent {
-        Agent::ClaudeCode | Agent::Codex => ("/hookSpecificOutput/permissionDecision", "/hookSpecificOutput/permissionDecisionReason"),
+        Agent::ClaudeCode | Agent::Codex => (
+            "/hookSpecificOutput/permissionDecision",
+            "/hookSpecificOutput/permissionDecisionReason",
+        ),
         Agent::GeminiCli => ("/decision", "/reason"),
     };
-    if answer.pointer(decision).is_some_and(|decision| decision == "deny") {
-        return Ok(Some(answer.pointer(reason).and_then(Value::as_str).unwrap_or("no reason is given").to_owned()));
+    if answer
+        .pointer(decision)
+        .is_some_and(|decision| decision == "deny")
+    {
+        return Ok(Some(
+            answer
+                .pointer(reason)
+                .and_then(Value::as_str)
+                .unwrap_or("no reason is given")
+                .to_owned(),
+        ));
     }
     hook.run(&input(agent.after_call())).await?;
     Ok(None)

@@ -8,11 +8,12 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use openidconnect::{
-    AdditionalClaims, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest,
-    HttpResponse, IdToken, IssuerUrl, Nonce, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
+    AdditionalClaims, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet,
+    EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IdToken, IssuerUrl, Nonce,
+    PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
     core::{
-        CoreAuthenticationFlow, CoreClient, CoreGenderClaim, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm,
-        CoreProviderMetadata,
+        CoreAuthenticationFlow, CoreClient, CoreGenderClaim, CoreJweContentEncryptionAlgorithm,
+        CoreJwsSigningAlgorithm, CoreProviderMetadata,
     },
 };
 use proofline_http::{Destination, Roots};
@@ -28,8 +29,20 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Anybody can begin a sign-in, and that must not load the provider.
 const METADATA_TTL: Duration = Duration::from_mins(5);
 
-type Client = CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
-type Token = IdToken<OtherClaims, CoreGenderClaim, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm>;
+type Client = CoreClient<
+    EndpointSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointMaybeSet,
+    EndpointMaybeSet,
+>;
+type Token = IdToken<
+    OtherClaims,
+    CoreGenderClaim,
+    CoreJweContentEncryptionAlgorithm,
+    CoreJwsSigningAlgorithm,
+>;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct OtherClaims(Map<String, Value>);
@@ -60,17 +73,39 @@ pub(super) struct Provider {
 
 impl Provider {
     pub(super) fn new(settings: SignIn, redirect: String) -> Result<Self> {
-        let read = |path: &std::path::Path| fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
-        let secret = read(&settings.client_secret_file)?.trim_start_matches('\u{feff}').trim().to_owned();
-        ensure!(!secret.is_empty(), "{} is empty", settings.client_secret_file.display());
-        let http =
-            proofline_http::client_builder(Destination::External, Roots::of_file(settings.ca_file.as_deref()))?.timeout(TIMEOUT).build()?;
+        let read = |path: &std::path::Path| {
+            fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+        };
+        let secret = read(&settings.client_secret_file)?
+            .trim_start_matches('\u{feff}')
+            .trim()
+            .to_owned();
+        ensure!(
+            !secret.is_empty(),
+            "{} is empty",
+            settings.client_secret_file.display()
+        );
+        let http = proofline_http::client_builder(
+            Destination::External,
+            Roots::of_file(settings.ca_file.as_deref()),
+        )?
+        .timeout(TIMEOUT)
+        .build()?;
         let (secret, redirect) = (ClientSecret::new(secret), RedirectUrl::new(redirect)?);
-        Ok(Self { settings, secret, redirect, http, metadata: Mutex::default() })
+        Ok(Self {
+            settings,
+            secret,
+            redirect,
+            http,
+            metadata: Mutex::default(),
+        })
     }
 
     /// Returns a function that makes the library's requests.
-    fn transport(&self) -> impl Fn(HttpRequest) -> futures::future::BoxFuture<'static, std::io::Result<HttpResponse>> + use<> {
+    fn transport(
+        &self,
+    ) -> impl Fn(HttpRequest) -> futures::future::BoxFuture<'static, std::io::Result<HttpResponse>> + use<>
+    {
         let http = self.http.clone();
         move |request| {
             let http = http.clone();
@@ -78,7 +113,8 @@ impl Provider {
                 config::check_secure(&request.uri().to_string().parse()?)?;
                 let answer = http.execute(request.try_into()?).await?;
                 let mut response = HttpResponse::default();
-                (*response.status_mut(), *response.headers_mut()) = (answer.status(), answer.headers().clone());
+                (*response.status_mut(), *response.headers_mut()) =
+                    (answer.status(), answer.headers().clone());
                 *response.body_mut() = answer.bytes().await?.into();
                 anyhow::Ok(response)
             };
@@ -88,40 +124,89 @@ impl Provider {
 
     /// Fetches the provider's endpoints and keys, unless it did so within `max_age`.
     async fn client(&self, max_age: Duration) -> Result<Client> {
-        let known = locked(&self.metadata).clone().filter(|(at, _)| at.elapsed() < max_age);
+        let known = locked(&self.metadata)
+            .clone()
+            .filter(|(at, _)| at.elapsed() < max_age);
         let metadata = match known {
             Some((_, metadata)) => metadata,
             None => {
                 let issuer = &self.settings.issuer;
-                let found = CoreProviderMetadata::discover_async(IssuerUrl::new(issuer.clone())?, &self.transport()).await;
-                let found = found.with_context(|| format!("cannot read the configuration of the identity provider {issuer}"))?;
-                locked(&self.metadata).insert((Instant::now(), found)).1.clone()
+                let found = CoreProviderMetadata::discover_async(
+                    IssuerUrl::new(issuer.clone())?,
+                    &self.transport(),
+                )
+                .await;
+                let found = found.with_context(|| {
+                    format!("cannot read the configuration of the identity provider {issuer}")
+                })?;
+                locked(&self.metadata)
+                    .insert((Instant::now(), found))
+                    .1
+                    .clone()
             }
         };
         let id = ClientId::new(self.settings.client_id.clone());
-        Ok(CoreClient::from_provider_metadata(metadata, id, Some(self.secret.clone())).set_redirect_uri(self.redirect.clone()))
+        Ok(
+            CoreClient::from_provider_metadata(metadata, id, Some(self.secret.clone()))
+                .set_redirect_uri(self.redirect.clone()),
+        )
     }
 
     /// Returns the address at the provider to which the browser goes.
     pub(super) async fn begin(&self) -> Result<(String, Attempt)> {
-        let (client, (challenge, verifier)) = (self.client(METADATA_TTL).await?, PkceCodeChallenge::new_random_sha256());
-        let request = client.authorize_url(CoreAuthenticationFlow::AuthorizationCode, CsrfToken::new_random, Nonce::new_random);
-        let scopes = self.settings.scopes.iter().filter(|it| *it != "openid").cloned().map(Scope::new);
-        let (address, state, nonce) = request.add_scopes(scopes).set_pkce_challenge(challenge).url();
-        Ok((address.into(), Attempt { state: state.into_secret(), nonce: nonce.secret().clone(), verifier: verifier.into_secret() }))
+        let (client, (challenge, verifier)) = (
+            self.client(METADATA_TTL).await?,
+            PkceCodeChallenge::new_random_sha256(),
+        );
+        let request = client.authorize_url(
+            CoreAuthenticationFlow::AuthorizationCode,
+            CsrfToken::new_random,
+            Nonce::new_random,
+        );
+        let scopes = self
+            .settings
+            .scopes
+            .iter()
+            .filter(|it| *it != "openid")
+            .cloned()
+            .map(Scope::new);
+        let (address, state, nonce) = request
+            .add_scopes(scopes)
+            .set_pkce_challenge(challenge)
+            .url();
+        Ok((
+            address.into(),
+            Attempt {
+                state: state.into_secret(),
+                nonce: nonce.secret().clone(),
+                verifier: verifier.into_secret(),
+            },
+        ))
     }
 
     /// Redeems the code, and verifies the ID token: signature, issuer, audience, expiry and nonce.
     pub(super) async fn finish(&self, code: &str, attempt: Attempt) -> Result<Identity> {
         let (client, transport) = (self.client(METADATA_TTL).await?, self.transport());
         let request = client.exchange_code(AuthorizationCode::new(code.to_owned()))?;
-        let answer = request.set_pkce_verifier(PkceCodeVerifier::new(attempt.verifier)).request_async(&transport).await;
+        let answer = request
+            .set_pkce_verifier(PkceCodeVerifier::new(attempt.verifier))
+            .request_async(&transport)
+            .await;
         let answer = answer.context("the identity provider did not accept the code")?;
-        let token: Token = answer.id_token().context("the identity provider sent no ID token")?.to_string().parse()?;
+        let token: Token = answer
+            .id_token()
+            .context("the identity provider sent no ID token")?
+            .to_string()
+            .parse()?;
         // The provider may have changed its keys.
         let client = self.client(Duration::ZERO).await?;
-        let claims = token.claims(&client.id_token_verifier(), &Nonce::new(attempt.nonce)).context("the ID token is not valid")?;
-        let name = claims.name().and_then(|it| it.get(None)).map(|it| it.to_string());
+        let claims = token
+            .claims(&client.id_token_verifier(), &Nonce::new(attempt.nonce))
+            .context("the ID token is not valid")?;
+        let name = claims
+            .name()
+            .and_then(|it| it.get(None))
+            .map(|it| it.to_string());
         let name = name.or_else(|| claims.preferred_username().map(|it| it.to_string()));
         Ok(Identity {
             subject: claims.subject().to_string(),
@@ -134,7 +219,11 @@ impl Provider {
 fn groups(claims: &Map<String, Value>, name: &str) -> Result<Vec<String>> {
     match claims.get(name) {
         Some(Value::String(one)) => Ok(vec![one.clone()]),
-        Some(many) => serde_json::from_value(many.clone()).with_context(|| format!("the claim {name:?} is not a list of names")),
-        None => bail!("the ID token has no claim {name:?}: you are in no group, or the identity provider does not send the groups"),
+        Some(many) => serde_json::from_value(many.clone())
+            .with_context(|| format!("the claim {name:?} is not a list of names")),
+        None => bail!(
+            "the ID token has no claim {name:?}: you are in no group, or the identity provider \
+             does not send the groups"
+        ),
     }
 }

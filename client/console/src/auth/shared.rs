@@ -1,4 +1,5 @@
-//! The shared console admits the people whom an identity provider vouches for, and whose groups have a tenant.
+//! The shared console admits the people whom an identity provider vouches for, and whose groups
+//! have a tenant.
 
 use std::{sync::Arc, time::Duration};
 
@@ -43,27 +44,52 @@ pub(crate) struct SignInGate {
 }
 
 impl SignInGate {
-    /// Fails if the certificate has other roles than CONSOLE, or the identity provider cannot be used.
+    /// Fails if the certificate has other roles than CONSOLE, or the identity provider cannot be
+    /// used.
     pub(crate) async fn new(config: &SharedConfig, connection: Connection) -> Result<Self> {
-        let provider = Provider::new(config.sign_in.clone(), format!("{}{CALLBACK}", config.origin()))?;
+        let provider = Provider::new(
+            config.sign_in.clone(),
+            format!("{}{CALLBACK}", config.origin()),
+        )?;
         check_roles(&connection).await?;
         provider.begin().await?;
-        let (issuer, lifetime) = (config.sign_in.issuer.clone(), Duration::from_secs(config.sign_in.session_s));
-        Ok(Self { provider, issuer, groups: config.groups.clone(), lifetime, connection })
+        let (issuer, lifetime) = (
+            config.sign_in.issuer.clone(),
+            Duration::from_secs(config.sign_in.session_s),
+        );
+        Ok(Self {
+            provider,
+            issuer,
+            groups: config.groups.clone(),
+            lifetime,
+            connection,
+        })
     }
 
     /// Returns the request's session, or the response that it gets instead of a page.
-    pub(super) async fn admit(&self, request: &mut Request, sessions: &Sessions) -> Result<Arc<Session>, Response> {
-        let (session, query) = (sessions.find(&sent(request, SESSION)), QueryParams::parse(request.uri().query().unwrap_or("").as_bytes()));
+    pub(super) async fn admit(
+        &self,
+        request: &mut Request,
+        sessions: &Sessions,
+    ) -> Result<Arc<Session>, Response> {
+        let (session, query) = (
+            sessions.find(&sent(request, SESSION)),
+            QueryParams::parse(request.uri().query().unwrap_or("").as_bytes()),
+        );
         let response = match (request.uri().path(), session) {
             ("/sign-in", _) => self.begin(local(query.text("next"))).await,
             (CALLBACK, _) => {
                 let attempt = sent(request, &attempt_cookie(query.text("state")));
-                self.finish(&query, &QueryParams::parse(attempt.as_bytes()), sessions).await
+                self.finish(&query, &QueryParams::parse(attempt.as_bytes()), sessions)
+                    .await
             }
             ("/sign-out", session) if request.method() == Method::POST => {
                 session.inspect(|it| it.end());
-                let page = layout::sign_in("Signed out", "You are still signed in at your identity provider.", "/sign-in");
+                let page = layout::sign_in(
+                    "Signed out",
+                    "You are still signed in at your identity provider.",
+                    "/sign-in",
+                );
                 Ok(([(SET_COOKIE, cookie(SESSION, "", 0))], Html(page.0)).into_response())
             }
             (_, Some(session)) => return Ok(session),
@@ -72,37 +98,98 @@ impl SignInGate {
         Err(response.unwrap_or_else(|error| {
             let problem = in_one_line(&error);
             anstream::eprintln!("a sign-in failed: {}", escape(&problem));
-            (StatusCode::FORBIDDEN, Html(layout::sign_in("Sign-in failed", &sentence(&problem), "/sign-in").0)).into_response()
+            (
+                StatusCode::FORBIDDEN,
+                Html(layout::sign_in("Sign-in failed", &sentence(&problem), "/sign-in").0),
+            )
+                .into_response()
         }))
     }
 
     /// The attempt is kept in the browser, so that strangers cannot fill the console's memory.
     async fn begin(&self, next: &str) -> Result<Response> {
-        let (address, Attempt { state, nonce, verifier }) = self.provider.begin().await?;
-        let kept = QueryParams::of("state", &state).and("nonce", nonce).and("verifier", verifier).and("next", next);
-        Ok(([(SET_COOKIE, cookie(&attempt_cookie(&state), &kept.to_string(), ATTEMPT_TTL_S))], Redirect::to(&address)).into_response())
+        let (
+            address,
+            Attempt {
+                state,
+                nonce,
+                verifier,
+            },
+        ) = self.provider.begin().await?;
+        let kept = QueryParams::of("state", &state)
+            .and("nonce", nonce)
+            .and("verifier", verifier)
+            .and("next", next);
+        Ok((
+            [(
+                SET_COOKIE,
+                cookie(&attempt_cookie(&state), &kept.to_string(), ATTEMPT_TTL_S),
+            )],
+            Redirect::to(&address),
+        )
+            .into_response())
     }
 
-    async fn finish(&self, answer: &QueryParams, kept: &QueryParams, sessions: &Sessions) -> Result<Response> {
+    async fn finish(
+        &self,
+        answer: &QueryParams,
+        kept: &QueryParams,
+        sessions: &Sessions,
+    ) -> Result<Response> {
         let state = kept.get("state").filter(|it| *it == answer.text("state"));
-        let state = state.context("this sign-in began in another browser, or more than ten minutes ago")?.to_owned();
+        let state = state
+            .context("this sign-in began in another browser, or more than ten minutes ago")?
+            .to_owned();
         if let Some(error) = answer.get("error") {
-            bail!("the identity provider refused: {}", answer.get("error_description").unwrap_or(error));
+            bail!(
+                "the identity provider refused: {}",
+                answer.get("error_description").unwrap_or(error)
+            );
         }
         let cleared = cookie(&attempt_cookie(&state), "", 0);
-        let attempt = Attempt { state, nonce: kept.needed("nonce")?.to_owned(), verifier: kept.needed("verifier")?.to_owned() };
-        let identity = self.provider.finish(answer.needed("code")?, attempt).await?;
+        let attempt = Attempt {
+            state,
+            nonce: kept.needed("nonce")?.to_owned(),
+            verifier: kept.needed("verifier")?.to_owned(),
+        };
+        let identity = self
+            .provider
+            .finish(answer.needed("code")?, attempt)
+            .await?;
         let tenants = |is_wanted: fn(&Group) -> bool| -> Vec<String> {
-            let own = self.groups.iter().filter(|it| identity.groups.contains(&it.name) && is_wanted(it));
-            own.flat_map(|it| it.tenants.clone()).collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+            let own = self
+                .groups
+                .iter()
+                .filter(|it| identity.groups.contains(&it.name) && is_wanted(it));
+            own.flat_map(|it| it.tenants.clone())
+                .collect::<std::collections::BTreeSet<_>>()
+                .into_iter()
+                .collect()
         };
         let (tenant_ids, content_tenant_ids) = (tenants(|_| true), tenants(|it| it.content));
-        ensure!(!tenant_ids.is_empty(), "none of your groups may read a tenant: ask the console's administrator");
+        ensure!(
+            !tenant_ids.is_empty(),
+            "none of your groups may read a tenant: ask the console's administrator"
+        );
         check_roles(&self.connection).await?;
         let name = identity.name.unwrap_or_else(|| identity.subject.clone());
-        let access = v1::NamedReader { issuer: self.issuer.clone(), subject: identity.subject, tenant_ids, content_tenant_ids };
-        let session = sessions.open(Reader::new(&self.connection, Some(Person { access, name })), self.lifetime)?;
-        let cookies = AppendHeaders([(SET_COOKIE, cleared), (SET_COOKIE, cookie(SESSION, &session, self.lifetime.as_secs()))]);
+        let access = v1::NamedReader {
+            issuer: self.issuer.clone(),
+            subject: identity.subject,
+            tenant_ids,
+            content_tenant_ids,
+        };
+        let session = sessions.open(
+            Reader::new(&self.connection, Some(Person { access, name })),
+            self.lifetime,
+        )?;
+        let cookies = AppendHeaders([
+            (SET_COOKIE, cleared),
+            (
+                SET_COOKIE,
+                cookie(SESSION, &session, self.lifetime.as_secs()),
+            ),
+        ]);
         Ok((cookies, Redirect::to(local(kept.text("next")))).into_response())
     }
 }
@@ -119,25 +206,42 @@ fn unauthorized(request: &Request) -> Response {
     } else {
         header(request, "referer").and_then(|it| it.parse().ok())
     };
-    let next = page.as_ref().and_then(Uri::path_and_query).map_or("/", |it| local(it.as_str()));
+    let next = page
+        .as_ref()
+        .and_then(Uri::path_and_query)
+        .map_or("/", |it| local(it.as_str()));
     let address = format!("/sign-in?{}", QueryParams::of("next", next));
     // The content policy would block a redirect to the provider that follows a form.
     let onward = is_page(request).then(|| [(REFRESH, format!("0; url={address}"))]);
-    let lead =
-        if request.method().is_safe() { "Continue at your identity provider." } else { "Your sign-in has expired, and nothing was done." };
-    (StatusCode::UNAUTHORIZED, onward, Html(layout::sign_in("Sign in", lead, &address).0)).into_response()
+    let lead = if request.method().is_safe() {
+        "Continue at your identity provider."
+    } else {
+        "Your sign-in has expired, and nothing was done."
+    };
+    (
+        StatusCode::UNAUTHORIZED,
+        onward,
+        Html(layout::sign_in("Sign in", lead, &address).0),
+    )
+        .into_response()
 }
 
-/// Whoever breaks into the console gets its certificate, which therefore must not submit other commands or change the members.
+/// Whoever breaks into the console gets its certificate, which therefore must not submit other
+/// commands or change the members.
 async fn check_roles(connection: &Connection) -> Result<()> {
     let own = registry::own_grants(connection).await?;
     if let Some(other) = own.grants.iter().find(|it| it.role() != v1::Role::Console) {
         bail!(
-            "{} has the role {}, and a shared console may have only CONSOLE: request a certificate with `proofline access join console`",
+            "{} has the role {}, and a shared console may have only CONSOLE: request a \
+             certificate with `proofline access join console`",
             own.caller,
             other.role().label()
         );
     }
-    ensure!(!own.grants.is_empty(), "{} lacks the role CONSOLE: a registrar grants it with `proofline access role grant`", own.caller);
+    ensure!(
+        !own.grants.is_empty(),
+        "{} lacks the role CONSOLE: a registrar grants it with `proofline access role grant`",
+        own.caller
+    );
     Ok(())
 }

@@ -35,7 +35,8 @@ use crate::{
 
 /// The list has counts for this many of the busiest agents.
 const COUNTED_MAX: usize = 100_000;
-/// Unless the address gives a time, the review of an agent with more entries covers the longest of these periods that has few enough actions.
+/// Unless the address gives a time, the review of an agent with more entries covers the longest of
+/// these periods that has few enough actions.
 const REVIEWED_ENTRIES_MAX: u64 = 20_000;
 const REVIEWED_ACTIONS_MAX: u64 = 8_000;
 /// The hours of a bucket, and the number of buckets.
@@ -59,10 +60,20 @@ async fn default_review_start(at: &RequestContext, id: &str) -> Option<u64> {
     let id = id.to_owned();
     let start = at.read_index(move |reader| {
         let mut start = None;
-        if reader.name(Dimension::Agent, &id)?.is_some_and(|it| it.entries > REVIEWED_ENTRIES_MAX) {
-            for period in REVIEW_PERIODS.map(|(hours, buckets)| Period::until(now_ns(), hours, buckets)) {
+        if reader
+            .name(Dimension::Agent, &id)?
+            .is_some_and(|it| it.entries > REVIEWED_ENTRIES_MAX)
+        {
+            for period in
+                REVIEW_PERIODS.map(|(hours, buckets)| Period::until(now_ns(), hours, buckets))
+            {
                 start = Some(period.from_unix_ns());
-                if reader.activity(Some((Dimension::Agent, &id)), period)?.total.actions <= REVIEWED_ACTIONS_MAX {
+                if reader
+                    .activity(Some((Dimension::Agent, &id)), period)?
+                    .total
+                    .actions
+                    <= REVIEWED_ACTIONS_MAX
+                {
                     break;
                 }
             }
@@ -77,24 +88,56 @@ impl Screen for AgentScreen {
         chart::period(&view.query)?;
         tokio::join!(
             Self::tick(view),
-            view.fill(|it| &mut it.agents, view.fetch(views::agent::list(&view.tenant, None, view.connection())))
+            view.fill(
+                |it| &mut it.agents,
+                view.fetch(views::agent::list(&view.tenant, None, view.connection()))
+            )
         );
-        let Some(id) = view.query.get("id") else { return Ok(()) };
-        view.fill(|it| &mut it.containment, view.containment_index(&[view.target(TargetKind::Agent, id)], Listing::Active)).await;
-        view.fill(|it| &mut it.purposes, view.fetch(views::registry::purposes(&view.tenant, view.connection()))).await;
-        let from = if let Some(from) = view.query.time("from")? { Some(from) } else { default_review_start(view, id).await };
+        let Some(id) = view.query.get("id") else {
+            return Ok(());
+        };
+        view.fill(
+            |it| &mut it.containment,
+            view.containment_index(&[view.target(TargetKind::Agent, id)], Listing::Active),
+        )
+        .await;
+        view.fill(
+            |it| &mut it.purposes,
+            view.fetch(views::registry::purposes(&view.tenant, view.connection())),
+        )
+        .await;
+        let from = if let Some(from) = view.query.time("from")? {
+            Some(from)
+        } else {
+            default_review_start(view, id).await
+        };
         view.update(|it| it.from_unix_ns = from);
-        let query = QueryParams::of("agent", id).and("direction", "none").and("depth", 0).and("from", view.read(Self::review_start));
+        let query = QueryParams::of("agent", id)
+            .and("direction", "none")
+            .and("depth", 0)
+            .and("from", view.read(Self::review_start));
         view.trace(|it| &mut it.lineage, &query).await
     }
 
     async fn tick(view: &View<Self>) {
-        let Ok(period) = chart::period(&view.query) else { return };
+        let Ok(period) = chart::period(&view.query) else {
+            return;
+        };
         if let Some(id) = view.query.get("id").map(str::to_owned) {
-            view.fill(|it| &mut it.activity, view.read_index(move |reader| reader.activity(Some((Dimension::Agent, &id)), period))).await;
+            view.fill(
+                |it| &mut it.activity,
+                view.read_index(move |reader| {
+                    reader.activity(Some((Dimension::Agent, &id)), period)
+                }),
+            )
+            .await;
         } else if view.read(|it| it.counts.is_behind()) {
             let counts = view.read_index(move |reader| {
-                Ok(reader.busiest(Dimension::Agent, period, COUNTED_MAX)?.into_iter().map(|it| (it.name, it.counts)).collect())
+                Ok(reader
+                    .busiest(Dimension::Agent, period, COUNTED_MAX)?
+                    .into_iter()
+                    .map(|it| (it.name, it.counts))
+                    .collect())
             });
             view.fill(|it| &mut it.counts, counts).await;
         }
@@ -102,7 +145,8 @@ impl Screen for AgentScreen {
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| it.lineage.add(view, entries));
-        view.update_containment(|it| (&mut it.containment, None), entries).await;
+        view.update_containment(|it| (&mut it.containment, None), entries)
+            .await;
         Ok(())
     }
 
@@ -113,7 +157,11 @@ impl Screen for AgentScreen {
                 (self.counts.notice()) @if self.counts.get().is_none() { (self.counts.show(|_| html! {})) }
                 (self.agents.panel("Registered and observed agents", |all| list(at, &all.agents, self.counts.get())))
             };
-            return PageContent { title: "Agents".to_owned(), body, lines: vec![at.line("agent list")] };
+            return PageContent {
+                title: "Agents".to_owned(),
+                body,
+                lines: vec![at.line("agent list")],
+            };
         };
         let review = html! {
             form.fields action="/agent" {
@@ -136,30 +184,68 @@ impl Screen for AgentScreen {
             }
             (panel("Access review", self.lineage.basis(), review))
         };
-        let lines = vec![at.line("agent list"), at.line("review access").operand(id).option("from", self.review_start())];
-        PageContent { title: format!("Agent {id}"), body, lines }
+        let lines = vec![
+            at.line("agent list"),
+            at.line("review access")
+                .operand(id)
+                .option("from", self.review_start()),
+        ];
+        PageContent {
+            title: format!("Agent {id}"),
+            body,
+            lines,
+        }
     }
 }
 
 fn stage(agent: &Agent) -> Markup {
     badge(
-        if matches!(agent.state(), v1::AgentState::Unregistered | v1::AgentState::Suspended) { Tone::Open } else { Tone::Plain },
+        if matches!(
+            agent.state(),
+            v1::AgentState::Unregistered | v1::AgentState::Suspended
+        ) {
+            Tone::Open
+        } else {
+            Tone::Plain
+        },
         words(agent.state()),
     )
 }
 
 fn first_seen(at: &RequestContext, agent: &Agent) -> Markup {
-    agent.first_event().map_or_else(|| text_or("", "never"), |first| html! { (time(first.unix_ns)) ", entry " (at.entry(first.index)) })
+    agent.first_event().map_or_else(
+        || text_or("", "never"),
+        |first| html! { (time(first.unix_ns)) ", entry " (at.entry(first.index)) },
+    )
 }
 
 /// Lists the busiest first.
-fn list(at: &RequestContext, agents: &[Agent], counts: Option<&BTreeMap<String, Counts>>) -> Markup {
+fn list(
+    at: &RequestContext,
+    agents: &[Agent],
+    counts: Option<&BTreeMap<String, Counts>>,
+) -> Markup {
     if agents.is_empty() {
-        return html::blank(Icon::Agent, "No agents", "An agent appears here when it is registered, or with its first event.");
+        return html::blank(
+            Icon::Agent,
+            "No agents",
+            "An agent appears here when it is registered, or with its first event.",
+        );
     }
-    let mut agents: Vec<_> = agents.iter().map(|it| (it, counts.map(|all| all.get(&it.agent_id).copied().unwrap_or_default()))).collect();
+    let mut agents: Vec<_> = agents
+        .iter()
+        .map(|it| {
+            (
+                it,
+                counts.map(|all| all.get(&it.agent_id).copied().unwrap_or_default()),
+            )
+        })
+        .collect();
     agents.sort_by_key(|(_, counts)| Reverse(counts.map(|it| it.actions)));
-    let top = agents.first().and_then(|(_, counts)| *counts).map_or(0, |it| it.actions);
+    let top = agents
+        .first()
+        .and_then(|(_, counts)| *counts)
+        .map_or(0, |it| it.actions);
     let (shown, links) = at.pages("page", agents.len());
     let rows = html! {
         @for (it, counts) in agents.get(shown).unwrap_or_default() {
@@ -179,7 +265,9 @@ fn list(at: &RequestContext, agents: &[Agent], counts: Option<&BTreeMap<String, 
 }
 
 fn registration(at: &RequestContext, agent: Option<&Agent>) -> Markup {
-    let Some(it) = agent else { return html::empty("Agent not found. Check the spelling and the tenant.") };
+    let Some(it) = agent else {
+        return html::empty("Agent not found. Check the spelling and the tenant.");
+    };
     html! {
         dl {
             dt { "Stage" } dd { (stage(it)) }
@@ -194,28 +282,58 @@ fn registration(at: &RequestContext, agent: Option<&Agent>) -> Markup {
 
 impl AgentScreen {
     fn review_start(&self) -> String {
-        self.from_unix_ns.map(rfc3339_of_nanoseconds).unwrap_or_default()
+        self.from_unix_ns
+            .map(rfc3339_of_nanoseconds)
+            .unwrap_or_default()
     }
 
     fn review(&self, at: &RequestContext, review: &AccessReview) -> Markup {
         let mut all = Vec::new();
         let kinds = [
-            ("tool", &review.tools, &review.tools_not_granted, &review.tools_not_used),
-            ("resource", &review.resources, &review.resources_not_granted, &review.resources_not_used),
+            (
+                "tool",
+                &review.tools,
+                &review.tools_not_granted,
+                &review.tools_not_used,
+            ),
+            (
+                "resource",
+                &review.resources,
+                &review.resources_not_granted,
+                &review.resources_not_used,
+            ),
         ];
         for (kind, used, not_granted, not_used) in kinds {
             let beyond: BTreeSet<_> = not_granted.iter().collect();
-            all.extend(beyond.iter().map(|name| (kind, *name, used.get(*name), Tone::Bad, "used, not granted")));
-            all.extend(not_used.iter().map(|name| (kind, name, None, Tone::Open, self.lineage.none("granted, not used"))));
+            all.extend(
+                beyond
+                    .iter()
+                    .map(|name| (kind, *name, used.get(*name), Tone::Bad, "used, not granted")),
+            );
+            all.extend(not_used.iter().map(|name| {
+                (
+                    kind,
+                    name,
+                    None,
+                    Tone::Open,
+                    self.lineage.none("granted, not used"),
+                )
+            }));
             all.extend(
                 used.iter()
                     .filter(|(name, _)| !beyond.contains(name))
                     .map(|(name, it)| (kind, name, Some(it), Tone::Plain, "used and granted")),
             );
         }
-        all.extend(
-            review.credentials_not_used.iter().map(|id| ("credential", id, None, Tone::Open, self.lineage.none("issued, not used"))),
-        );
+        all.extend(review.credentials_not_used.iter().map(|id| {
+            (
+                "credential",
+                id,
+                None,
+                Tone::Open,
+                self.lineage.none("issued, not used"),
+            )
+        }));
         let (shown, links) = at.pages("page", all.len());
         let rows = html! {
             @for (kind, name, used, tone, finding) in all.get(shown).unwrap_or_default() {
@@ -226,7 +344,14 @@ impl AgentScreen {
             }
         };
         let purpose = |(id, it): (&String, &proofline_client::PurposeDeclared)| {
-            format!("{id}{}", if *it == proofline_client::PurposeDeclared::No { " (undeclared)" } else { "" })
+            format!(
+                "{id}{}",
+                if *it == proofline_client::PurposeDeclared::No {
+                    " (undeclared)"
+                } else {
+                    ""
+                }
+            )
         };
         html! {
             p {

@@ -1,4 +1,5 @@
-//! Approvals: the pending requests, their history, and one request with the form that approves or denies it.
+//! Approvals: the pending requests, their history, and one request with the form that approves or
+//! denies it.
 
 mod history;
 
@@ -35,11 +36,22 @@ use crate::{
 const EARLIER_SHOWN: usize = 10;
 const INDEX_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// Fetches the pending requests. The index only says which are too old to ask for, so without it this takes longer and gives the same.
+/// Fetches the pending requests. The index only says which are too old to ask for, so without it
+/// this takes longer and gives the same.
 pub(super) async fn pending(at: &RequestContext) -> Loadable<PendingApprovals> {
-    let expired = at.read_index(|reader| reader.last_request_before(now_ns().saturating_sub(APPROVAL_WAITS_NS)));
-    let expired = tokio::time::timeout(INDEX_TIMEOUT, expired).await.ok().and_then(|found| *found.get()?);
-    at.fetch(PendingApprovals::load(&at.tenant, expired.unwrap_or(0), at.connection())).await
+    let expired = at.read_index(|reader| {
+        reader.last_request_before(now_ns().saturating_sub(APPROVAL_WAITS_NS))
+    });
+    let expired = tokio::time::timeout(INDEX_TIMEOUT, expired)
+        .await
+        .ok()
+        .and_then(|found| *found.get()?);
+    at.fetch(PendingApprovals::load(
+        &at.tenant,
+        expired.unwrap_or(0),
+        at.connection(),
+    ))
+    .await
 }
 
 /// Refetches the requests that new entries open or may resolve.
@@ -48,18 +60,32 @@ pub(super) async fn follow<S: Screen>(
     part: fn(&mut S) -> &mut Loadable<PendingApprovals>,
     entries: &[LogEntry],
 ) -> Result<()> {
-    let affected = view.update(|screen| part(screen).get().map(|it| it.affected_by(entries))).unwrap_or_default();
+    let affected = view
+        .update(|screen| part(screen).get().map(|it| it.affected_by(entries)))
+        .unwrap_or_default();
     let mut refetched = Vec::new();
     for intent in affected {
-        refetched.extend(views::approval::find(intent, &view.tenant, Listing::All, view.connection()).await?.value);
+        refetched.extend(
+            views::approval::find(intent, &view.tenant, Listing::All, view.connection())
+                .await?
+                .value,
+        );
     }
-    view.update(|screen| part(screen).grow(entries.last().map_or(0, |it| it.index.0), |known| known.merge(refetched)));
+    view.update(|screen| {
+        part(screen).grow(entries.last().map_or(0, |it| it.index.0), |known| {
+            known.merge(refetched)
+        })
+    });
     Ok(())
 }
 
 fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
     if requests.0.is_empty() {
-        return html::blank(Icon::Approval, "No pending approvals", "A call that a rule holds for a person appears here at once.");
+        return html::blank(
+            Icon::Approval,
+            "No pending approvals",
+            "A call that a rule holds for a person appears here at once.",
+        );
     }
     let (shown, links) = at.pages("keys", requests.0.len());
     let rows = html! {
@@ -82,15 +108,23 @@ fn is_history(at: &RequestContext) -> bool {
 }
 
 async fn load_history(view: &View<ApprovalsScreen>) {
-    view.fill(|it| &mut it.history.answers, async { view.index_part(history::answers(view).await) }).await;
-    view.fill(|it| &mut it.history.reasons, history::reasons(view, view.read(|it| it.history.indexes()))).await;
+    view.fill(|it| &mut it.history.answers, async {
+        view.index_part(history::answers(view).await)
+    })
+    .await;
+    view.fill(
+        |it| &mut it.history.reasons,
+        history::reasons(view, view.read(|it| it.history.indexes())),
+    )
+    .await;
 }
 
 #[derive(Default)]
 pub(super) struct ApprovalsScreen {
     history: History,
     pending: Loadable<PendingApprovals>,
-    /// The request as it was when its call was checked against its digest. This is what the form signs.
+    /// The request as it was when its call was checked against its digest. This is what the form
+    /// signs.
     chosen: Option<Approval>,
     words: RuleDescriptions,
     containment: Loadable<ContainmentIndex>,
@@ -109,23 +143,45 @@ impl Screen for ApprovalsScreen {
             return Ok(());
         };
         let one = async {
-            let WithBasis { value, basis } = views::approval::find(intent, &view.tenant, Listing::All, view.connection()).await?;
-            let request = value.with_context(|| format!("entry {intent} of this tenant has no approval request"))?;
-            Ok(WithBasis { value: PendingApprovals([(intent, request)].into()), basis })
+            let WithBasis { value, basis } =
+                views::approval::find(intent, &view.tenant, Listing::All, view.connection())
+                    .await?;
+            let request = value.with_context(|| {
+                format!("entry {intent} of this tenant has no approval request")
+            })?;
+            Ok(WithBasis {
+                value: PendingApprovals([(intent, request)].into()),
+                basis,
+            })
         };
         view.fill(|it| &mut it.pending, view.fetch(one)).await;
-        let Some(mut request) = view.read(|it| it.pending.get()?.0.get(&intent).cloned()) else { return Ok(()) };
+        let Some(mut request) = view.read(|it| it.pending.get()?.0.get(&intent).cloned()) else {
+            return Ok(());
+        };
         request.read_arguments(view.connection()).await?;
         request.read_targets(view.connection()).await;
         request.read_scope(view.connection()).await?;
         let words = RuleDescriptions::in_force(view.connection()).await;
         let session = request.session_id.clone();
         view.update(|it| (it.chosen, it.words) = (Some(request), words));
-        view.fill(|it| &mut it.containment, view.containment_index(&[view.target(TargetKind::Session, &session)], Listing::Active)).await;
+        view.fill(
+            |it| &mut it.containment,
+            view.containment_index(
+                &[view.target(TargetKind::Session, &session)],
+                Listing::Active,
+            ),
+        )
+        .await;
         if session.is_empty() {
             return Ok(());
         }
-        view.trace(|it| &mut it.lineage, &QueryParams::of("session", session).and("direction", "none").and("depth", 0)).await
+        view.trace(
+            |it| &mut it.lineage,
+            &QueryParams::of("session", session)
+                .and("direction", "none")
+                .and("depth", 0),
+        )
+        .await
     }
 
     async fn tick(view: &View<Self>) {
@@ -135,18 +191,26 @@ impl Screen for ApprovalsScreen {
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        let is_answer =
-            |entry: &LogEntry| matches!(views::entry::command_of(entry), Some(Action::ResolveApproval(_) | Action::WithdrawApproval(_)));
+        let is_answer = |entry: &LogEntry| {
+            matches!(
+                views::entry::command_of(entry),
+                Some(Action::ResolveApproval(_) | Action::WithdrawApproval(_))
+            )
+        };
         if is_history(view) && entries.iter().any(is_answer) {
             load_history(view).await;
         }
         view.update(|it| it.lineage.add(view, entries));
-        view.update_containment(|it| (&mut it.containment, None), entries).await;
+        view.update_containment(|it| (&mut it.containment, None), entries)
+            .await;
         follow(view, |it| &mut it.pending, entries).await
     }
 
     fn content_request(&self, _: &RequestContext) -> Option<ContentRequest> {
-        Some(ContentRequest { session: self.lineage.entries.values().cloned().collect(), wanted: self.with_content().cloned().collect() })
+        Some(ContentRequest {
+            session: self.lineage.entries.values().cloned().collect(),
+            wanted: self.with_content().cloned().collect(),
+        })
     }
 
     fn set_content(&mut self, content: ContentState) {
@@ -159,37 +223,75 @@ impl Screen for ApprovalsScreen {
                 @if at.query.get("entry").is_none() { div.toolbar { (at.tabs("Approvals", "answered", &[("", "Pending"), ("1", "History")])) } }
                 @if is_history(at) { (self.history.show(at)) } @else { (self.pending.panel("Pending approvals", |it| list(at, it))) }
             };
-            let line = at.line(if is_history(at) { "approval list --answered" } else { "approval list" });
-            return PageContent { title: "Approvals".to_owned(), body, lines: vec![line] };
+            let line = at.line(if is_history(at) {
+                "approval list --answered"
+            } else {
+                "approval list"
+            });
+            return PageContent {
+                title: "Approvals".to_owned(),
+                body,
+                lines: vec![line],
+            };
         };
         let call = &request.call;
-        let now = self.pending.get().and_then(|it| it.0.get(&request.intent_index)).unwrap_or(request);
+        let now = self
+            .pending
+            .get()
+            .and_then(|it| it.0.get(&request.intent_index))
+            .unwrap_or(request);
         let answer = if now.is_pending() {
             form(at, request, call)
         } else {
             let answers = html! { @for answer in now.answers() { br; (text(&answer)) } };
-            note(Tone::Plain, html! { "This request is no longer pending: " (now.state().to_string()) "." (answers) })
+            note(
+                Tone::Plain,
+                html! { "This request is no longer pending: " (now.state().to_string()) "." (answers) },
+            )
         };
         let body = html! {
             p.lead { (at.name(Dimension::Agent, &request.agent_id)) " requests approval to call " strong { (text(&call.tool)) } " for " (at.person(request.requester.as_ref())) "." }
             div.columns.signing { (self.pending.panel("Call details", |_| self.call(at, request, call))) (panel("Your decision", html! {}, answer)) }
             @if !request.session_id.is_empty() { (self.session(at, &request.session_id)) }
         };
-        let decision = |command| at.signed_line(command).operand(request.intent_index).option("reason", "REASON");
-        let lines = vec![at.line("approval show").operand(request.intent_index), decision("approval grant"), decision("approval deny")];
-        PageContent { title: format!("Approval of entry {}", request.intent_index), body, lines }
+        let decision = |command| {
+            at.signed_line(command)
+                .operand(request.intent_index)
+                .option("reason", "REASON")
+        };
+        let lines = vec![
+            at.line("approval show").operand(request.intent_index),
+            decision("approval grant"),
+            decision("approval deny"),
+        ];
+        PageContent {
+            title: format!("Approval of entry {}", request.intent_index),
+            body,
+            lines,
+        }
     }
 }
 
 impl ApprovalsScreen {
     /// Returns the entries of the call, and of the actions that the page lists.
     fn with_content(&self) -> impl Iterator<Item = &LogEntry> {
-        let call = self.chosen.as_ref().and_then(|request| self.lineage.entries.get(&request.intent_index));
-        self.lineage.actions().rev().take(EARLIER_SHOWN).map(|action| action.value.entry).chain(call)
+        let call = self
+            .chosen
+            .as_ref()
+            .and_then(|request| self.lineage.entries.get(&request.intent_index));
+        self.lineage
+            .actions()
+            .rev()
+            .take(EARLIER_SHOWN)
+            .map(|action| action.value.entry)
+            .chain(call)
     }
 
     fn prompt(&self, at: &RequestContext, intent_index: u64) -> Markup {
-        let prompt = self.content.of(intent_index).map(|call| self.content.of(call.prompt_index?.0));
+        let prompt = self
+            .content
+            .of(intent_index)
+            .map(|call| self.content.of(call.prompt_index?.0));
         html! {
             (self.content.button(at, "Show prompt and earlier commands", self.with_content()))
             @match prompt { Some(Some(it)) => (content::whole(at, it)), Some(None) => (html::empty("No prompt is recorded for this call.")), None => {} }
@@ -259,14 +361,32 @@ impl ApprovalsScreen {
 
 /// Pretty-prints JSON, unless parsing would change it (a duplicate key, or a rounded number).
 fn laid_out(exact: &str) -> String {
-    let json = serde_json::from_str::<serde_json::Value>(exact).ok().filter(|json| format!("{json}") == exact);
+    let json = serde_json::from_str::<serde_json::Value>(exact)
+        .ok()
+        .filter(|json| format!("{json}") == exact);
     json.map_or_else(|| exact.to_owned(), |json| format!("{json:#}"))
 }
 
 fn form(at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
-    let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = v1::Approval::clone(request);
-    let approve = if request.scope.is_some() { "Approve this call, and later ones as listed" } else { "Approve this call, once" };
-    let action = Action::ResolveApproval(v1::ResolveApproval { tenant_id, session_id, intent_index, action_digest, ..Default::default() });
+    let v1::Approval {
+        tenant_id,
+        session_id,
+        intent_index,
+        action_digest,
+        ..
+    } = v1::Approval::clone(request);
+    let approve = if request.scope.is_some() {
+        "Approve this call, and later ones as listed"
+    } else {
+        "Approve this call, once"
+    };
+    let action = Action::ResolveApproval(v1::ResolveApproval {
+        tenant_id,
+        session_id,
+        intent_index,
+        action_digest,
+        ..Default::default()
+    });
     let extra = html! {
         @if let Some(scope) = &request.scope {
             (note(Tone::Open, html! { (text(&scope.to_string())) @for uri in &scope.resources { br; code { (text(uri)) } } }))

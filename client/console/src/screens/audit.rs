@@ -31,8 +31,10 @@ impl Screen for AuditScreen {
         let current = quarters.first().map_or("", String::as_str);
         let form = html! {
             p {
-                "A report with a summary and a section for each control, a CSV file for each table, and the evidence behind them. "
-                "It holds no entry of another tenant. A period that has not ended is covered so far."
+                "A report with a summary and a section for each control, a CSV file for each \
+                 table, and the evidence behind them. "
+                "It holds no entry of another tenant. A period that has not ended is covered so \
+                 far."
             }
             form method="post" action="/export" {
                 (html::hidden(&QueryParams::of("audit", "pack").and("tenant", &at.tenant).and("back", at.refresh_address())))
@@ -52,14 +54,19 @@ impl Screen for AuditScreen {
                 button.primary { "Download audit pack" }
             }
             p.muted {
-                "A period is a quarter, month, half or year, such as 2026-Q4, 2026-10, 2026-H2 or 2026. The auditor checks the pack offline with "
+                "A period is a quarter, month, half or year, such as 2026-Q4, 2026-10, 2026-H2 or \
+                 2026. The auditor checks the pack offline with "
                 code { "proofline-verify" } ". To tie a sample to a checkpoint that the auditor holds, use the command with " code { "--consistent-with" } "."
             }
         };
         PageContent {
             title: "Audit".to_owned(),
             body: panel("Audit pack", html! {}, form),
-            lines: vec![at.line("audit").option("period", current).option("out", format!("{current}.audit.zip"))],
+            lines: vec![
+                at.line("audit")
+                    .option("period", current)
+                    .option("out", format!("{current}.audit.zip")),
+            ],
         }
     }
 }

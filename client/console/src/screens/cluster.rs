@@ -1,4 +1,5 @@
-//! Cluster: nodes, checkpoints, witnesses, outlets and quotas. A role for one tenant sees everything except node status.
+//! Cluster: nodes, checkpoints, witnesses, outlets and quotas. A role for one tenant sees
+//! everything except node status.
 
 use std::collections::BTreeMap;
 
@@ -39,9 +40,18 @@ impl Screen for ClusterScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
-        let (connection, policy) = (&view.connection().with_short_timeout(), &view.connection().policy()?);
+        let (connection, policy) = (
+            &view.connection().with_short_timeout(),
+            &view.connection().policy()?,
+        );
         view.update(|it| {
-            (it.loaded_unix_s, it.cosigners) = (now_ns() / SECOND_NS, policy.witnesses().map(|(name, _)| name.to_owned()).collect())
+            (it.loaded_unix_s, it.cosigners) = (
+                now_ns() / SECOND_NS,
+                policy
+                    .witnesses()
+                    .map(|(name, _)| name.to_owned())
+                    .collect(),
+            )
         });
         let nodes: Vec<_> = connection.client.each_node().collect();
         let checkpoints = nodes.into_iter().map(|node| async move {
@@ -51,14 +61,26 @@ impl Screen for ClusterScreen {
                 anyhow::Ok(node.trusted(policy, &note).await?)
             };
             let checked = checked.await.map_err(|error| view.error(&error));
-            view.update(|it| it.checkpoints.insert(node.link().endpoint().to_owned(), checked));
+            view.update(|it| {
+                it.checkpoints
+                    .insert(node.link().endpoint().to_owned(), checked)
+            });
         });
 
         tokio::join!(
             futures::future::join_all(checkpoints),
-            view.fill(|it| &mut it.status, view.fetch(views::cluster::status(connection))),
-            view.fill(|it| &mut it.outlets, view.fetch(views::outlet::list(&view.tenant, connection))),
-            view.fill(|it| &mut it.collectors, view.fetch(CollectorActivity::load(&view.tenant, view.connection()))),
+            view.fill(
+                |it| &mut it.status,
+                view.fetch(views::cluster::status(connection))
+            ),
+            view.fill(
+                |it| &mut it.outlets,
+                view.fetch(views::outlet::list(&view.tenant, connection))
+            ),
+            view.fill(
+                |it| &mut it.collectors,
+                view.fetch(CollectorActivity::load(&view.tenant, view.connection()))
+            ),
         );
         Ok(())
     }
@@ -77,7 +99,11 @@ impl Screen for ClusterScreen {
             at.line("cluster outlet list"),
             at.line("access collector list"),
         ];
-        PageContent { title: "Cluster".to_owned(), body, lines }
+        PageContent {
+            title: "Cluster".to_owned(),
+            body,
+            lines,
+        }
     }
 }
 
@@ -105,7 +131,11 @@ impl ClusterScreen {
     }
 
     fn witnesses(&self) -> Markup {
-        let newest = self.checkpoints.values().flatten().max_by_key(|it| (it.size, it.cosigners.len()));
+        let newest = self
+            .checkpoints
+            .values()
+            .flatten()
+            .max_by_key(|it| (it.size, it.cosigners.len()));
         let rows = html! {
             @for name in &self.cosigners {
                 tr {
@@ -120,7 +150,11 @@ impl ClusterScreen {
                 }
             }
         };
-        table(&["Cosigner", "Newest checkpoint"], "Your trust policy names no cosigners.", rows)
+        table(
+            &["Cosigner", "Newest checkpoint"],
+            "Your trust policy names no cosigners.",
+            rows,
+        )
     }
 }
 
@@ -147,7 +181,18 @@ fn outlets(all: &OutletList) -> Markup {
             }
         }
     };
-    table(&["Outlet", "Kind", "Endpoint", "Queued", "Last delivery", "State"], "No outlets.", rows)
+    table(
+        &[
+            "Outlet",
+            "Kind",
+            "Endpoint",
+            "Queued",
+            "Last delivery",
+            "State",
+        ],
+        "No outlets.",
+        rows,
+    )
 }
 
 fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
@@ -161,9 +206,22 @@ fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
             }
         }
     };
-    table(&["Collector", "Last entry", "Entries this hour", "Quota (events per hour)"], "No collectors.", rows)
+    table(
+        &[
+            "Collector",
+            "Last entry",
+            "Entries this hour",
+            "Quota (events per hour)",
+        ],
+        "No collectors.",
+        rows,
+    )
 }
 
 fn last_entry(collector: &CollectorActivity) -> Markup {
-    if collector.count.last_unix_ns == 0 { text_or("", "none") } else { time(collector.count.last_unix_ns) }
+    if collector.count.last_unix_ns == 0 {
+        text_or("", "none")
+    } else {
+        time(collector.count.last_unix_ns)
+    }
 }

@@ -5,8 +5,8 @@ use maud::{Markup, html};
 use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
 use proofline_verifier::{LogEntry, dimension_name, escape};
 use proofline_views::{
-    self as views, Listing, containment::ContainmentIndex, describe, incident::STAGES, lineage::target_key, outlet::OutletList,
-    session::seal_warning,
+    self as views, Listing, containment::ContainmentIndex, describe, incident::STAGES,
+    lineage::target_key, outlet::OutletList, session::seal_warning,
 };
 
 use crate::{
@@ -51,7 +51,11 @@ impl PreviewScreen for DecideScreen {
 
 fn action(at: &RequestContext) -> Result<Action> {
     use v1::ContainmentAction as Do;
-    let (id, incident_id, tenant_id) = (at.query.needed("id")?, at.query.text("incident").to_owned(), at.tenant.clone());
+    let (id, incident_id, tenant_id) = (
+        at.query.needed("id")?,
+        at.query.text("incident").to_owned(),
+        at.tenant.clone(),
+    );
     let contain = |kind, action: Do| {
         Action::Contain(v1::Contain {
             target: Some(at.target(kind, id)),
@@ -66,10 +70,21 @@ fn action(at: &RequestContext) -> Result<Action> {
         "suspend" => contain(TargetKind::Session, Do::SuspendSession),
         "agent" => contain(TargetKind::Agent, Do::QuarantineAgent),
         "credential" => contain(TargetKind::Credential, Do::RevokeCredential),
-        "release" => Action::Release(v1::Release { containment_id: number()?, incident_id, ..Default::default() }),
-        "seal" => Action::SealSession(v1::SealSession { tenant_id, session_id: id.to_owned(), ..Default::default() }),
+        "release" => Action::Release(v1::Release {
+            containment_id: number()?,
+            incident_id,
+            ..Default::default()
+        }),
+        "seal" => Action::SealSession(v1::SealSession {
+            tenant_id,
+            session_id: id.to_owned(),
+            ..Default::default()
+        }),
         "incident" => {
-            let (incident_id, severity) = (format!("containment-{}", number()?), v1::Severity::High.into());
+            let (incident_id, severity) = (
+                format!("containment-{}", number()?),
+                v1::Severity::High.into(),
+            );
             Action::OpenIncident(v1::OpenIncident {
                 tenant_id,
                 incident_id,
@@ -79,8 +94,17 @@ fn action(at: &RequestContext) -> Result<Action> {
             })
         }
         "advance" => {
-            let stage = at.query.choice("stage", &STAGES)?.context("the address names no stage")?.into();
-            Action::AdvanceIncident(v1::AdvanceIncident { tenant_id, incident_id: id.to_owned(), stage, ..Default::default() })
+            let stage = at
+                .query
+                .choice("stage", &STAGES)?
+                .context("the address names no stage")?
+                .into();
+            Action::AdvanceIncident(v1::AdvanceIncident {
+                tenant_id,
+                incident_id: id.to_owned(),
+                stage,
+                ..Default::default()
+            })
         }
         _ => bail!("the console makes no such command"),
     })
@@ -95,33 +119,67 @@ impl Screen for DecideScreen {
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| it.preview.lineage.add(view, entries));
-        view.update_containment(CommandPreview::parts, entries).await;
+        view.update_containment(CommandPreview::parts, entries)
+            .await;
         Ok(())
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let Some(action) = &self.action else { return PageContent { title: "Sign a command".to_owned(), ..PageContent::default() } };
+        let Some(action) = &self.action else {
+            return PageContent {
+                title: "Sign a command".to_owned(),
+                ..PageContent::default()
+            };
+        };
         let (operation, id) = (at.query.text("do"), at.query.text("id"));
-        let line = |command| at.signed_line(command).operand(id).options(&["incident"], &at.query).option("reason", "REASON");
+        let line = |command| {
+            at.signed_line(command)
+                .operand(id)
+                .options(&["incident"], &at.query)
+                .option("reason", "REASON")
+        };
         let (title, button, line) = match (operation, action) {
             (_, Action::OpenIncident(it)) => {
-                let line = at.signed_line("incident open --title TITLE --severity high").operand(&it.incident_id).option("containment", id);
+                let line = at
+                    .signed_line("incident open --title TITLE --severity high")
+                    .operand(&it.incident_id)
+                    .option("containment", id);
                 ("Open an incident for containment", "Sign and open", line)
             }
             (_, Action::AdvanceIncident(it)) => {
-                let line = at.signed_line("incident advance").operand(id).operand(at.query.text("stage")).option("note", "NOTE");
+                let line = at
+                    .signed_line("incident advance")
+                    .operand(id)
+                    .operand(at.query.text("stage"))
+                    .option("note", "NOTE");
                 match it.stage() {
                     v1::IncidentStage::Closed => ("Close incident", "Sign and close", line),
-                    v1::IncidentStage::Classified => ("Advance incident", "Sign and advance", line.option("cause", "CAUSE")),
+                    v1::IncidentStage::Classified => (
+                        "Advance incident",
+                        "Sign and advance",
+                        line.option("cause", "CAUSE"),
+                    ),
                     _ => ("Advance incident", "Sign and advance", line),
                 }
             }
             ("revoke", _) => ("Revoke session", "Sign and contain", line("contain revoke")),
-            ("suspend", _) => ("Suspend session", "Sign and contain", line("contain suspend")),
+            ("suspend", _) => (
+                "Suspend session",
+                "Sign and contain",
+                line("contain suspend"),
+            ),
             ("agent", _) => ("Contain agent", "Sign and contain", line("contain agent")),
-            ("credential", _) => ("Contain credential", "Sign and contain", line("contain credential")),
+            ("credential", _) => (
+                "Contain credential",
+                "Sign and contain",
+                line("contain credential"),
+            ),
             ("seal", _) => ("Seal session", "Sign and seal", line("session seal")),
-            _ => ("Release containment", "Sign and create file", line("contain release").option("sign-to", "release.command")),
+            _ => (
+                "Release containment",
+                "Sign and create file",
+                line("contain release").option("sign-to", "release.command"),
+            ),
         };
         let instead = |operation, label| html! { " " a href=(at.address("/decide", &at.query.without(&["do", "flash", "view"]).and("do", operation))) { (label) } };
         let extra = html! {
@@ -135,9 +193,16 @@ impl Screen for DecideScreen {
                 @if operation == "revoke" { (instead("suspend", "Suspend it instead")) } @else if operation == "suspend" { (instead("revoke", "Revoke it instead")) }
             }
         };
-        let form = self.preview.blocks(action).unwrap_or_else(|| sign::form(at, Some(action), extra, button));
+        let form = self
+            .preview
+            .blocks(action)
+            .unwrap_or_else(|| sign::form(at, Some(action), extra, button));
         let body = html! { div.columns.signing { div { (self.preview.show(at, action)) } (panel("Your signature", html! {}, form)) } };
-        PageContent { title: format!("{title} {id}"), body, lines: vec![line] }
+        PageContent {
+            title: format!("{title} {id}"),
+            body,
+            lines: vec![line],
+        }
     }
 }
 
@@ -147,10 +212,18 @@ impl CommandPreview {
             Action::Contain(it) => Vec::from_iter(it.target.clone()),
             Action::Release(_) => Vec::new(),
             Action::AdvanceIncident(_) => {
-                view.fill(|it| &mut it.preview().containment, view.containment_index(&[], Listing::All)).await;
+                view.fill(
+                    |it| &mut it.preview().containment,
+                    view.containment_index(&[], Listing::All),
+                )
+                .await;
                 view.fill(
                     |it| &mut it.preview().incidents,
-                    view.fetch(views::incident::list(&view.tenant, Listing::All, view.connection())),
+                    view.fetch(views::incident::list(
+                        &view.tenant,
+                        Listing::All,
+                        view.connection(),
+                    )),
                 )
                 .await;
                 return Ok(());
@@ -158,30 +231,54 @@ impl CommandPreview {
             Action::SealSession(it) => {
                 view.fill(
                     |it| &mut it.preview().warning,
-                    seal_warning(&view.session(&it.session_id), &view.connection().with_short_timeout()),
+                    seal_warning(
+                        &view.session(&it.session_id),
+                        &view.connection().with_short_timeout(),
+                    ),
                 )
                 .await;
                 return Ok(());
             }
             _ => return Ok(()),
         };
-        view.fill(|it| &mut it.preview().containment, view.containment_index(&subjects, Listing::All)).await;
-        let target = view.update(|it| it.preview().change(view, action)?.targets.into_iter().next());
+        view.fill(
+            |it| &mut it.preview().containment,
+            view.containment_index(&subjects, Listing::All),
+        )
+        .await;
+        let target = view.update(|it| {
+            it.preview()
+                .change(view, action)?
+                .targets
+                .into_iter()
+                .next()
+        });
         let traced = async {
-            let Some((dimension, value)) = target.as_ref().and_then(traced_key) else { return Ok(()) };
+            let Some((dimension, value)) = target.as_ref().and_then(traced_key) else {
+                return Ok(());
+            };
             view.trace(
                 |it| &mut it.preview().lineage,
-                &trace::below(QueryParams::of(dimension_name(dimension), value)).and("kind", "session"),
+                &trace::below(QueryParams::of(dimension_name(dimension), value))
+                    .and("kind", "session"),
             )
             .await
         };
-        tokio::join!(traced, view.fill(|it| &mut it.preview().outlets, view.fetch(views::outlet::list(&view.tenant, view.connection()))))
-            .0?;
+        tokio::join!(
+            traced,
+            view.fill(
+                |it| &mut it.preview().outlets,
+                view.fetch(views::outlet::list(&view.tenant, view.connection()))
+            )
+        )
+        .0?;
         view.update_containment(Self::parts, &[]).await;
         Ok(())
     }
 
-    fn parts<S: PreviewScreen>(screen: &mut S) -> (&mut Loadable<ContainmentIndex>, Option<&LineageTrace>) {
+    fn parts<S: PreviewScreen>(
+        screen: &mut S,
+    ) -> (&mut Loadable<ContainmentIndex>, Option<&LineageTrace>) {
         let preview = screen.preview();
         (&mut preview.containment, Some(&preview.lineage))
     }
@@ -191,47 +288,98 @@ impl CommandPreview {
         let (change, action, targets) = match action {
             Action::Contain(it) => {
                 let main = it.target.clone()?;
-                let along =
-                    self.lineage.sessions.get(&main.id).filter(|_| takes_identities(at, it)).into_iter().flat_map(|run| &run.credentials);
+                let along = self
+                    .lineage
+                    .sessions
+                    .get(&main.id)
+                    .filter(|_| takes_identities(at, it))
+                    .into_iter()
+                    .flat_map(|run| &run.credentials);
                 (
                     v1::ContainmentChange::Began,
                     it.action,
-                    [main].into_iter().chain(along.map(|id| at.target(TargetKind::Credential, id))).collect(),
+                    [main]
+                        .into_iter()
+                        .chain(along.map(|id| at.target(TargetKind::Credential, id)))
+                        .collect(),
                 )
             }
-            Action::Release(it) => self
-                .containment
-                .get()?
-                .get(it.containment_id)
-                .map(|containment| (v1::ContainmentChange::Released, containment.action, containment.targets.clone()))?,
+            Action::Release(it) => {
+                self.containment
+                    .get()?
+                    .get(it.containment_id)
+                    .map(|containment| {
+                        (
+                            v1::ContainmentChange::Released,
+                            containment.action,
+                            containment.targets.clone(),
+                        )
+                    })?
+            }
             _ => return None,
         };
-        Some(v1::Containment { change: change.into(), action, targets, ..Default::default() })
+        Some(v1::Containment {
+            change: change.into(),
+            action,
+            targets,
+            ..Default::default()
+        })
     }
 
-    /// Returns the reason why the form cannot be shown, yet or at all. Loading a long list of sessions never delays a containment.
+    /// Returns the reason why the form cannot be shown, yet or at all. Loading a long list of
+    /// sessions never delays a containment.
     pub(super) fn blocks(&self, action: &Action) -> Option<Markup> {
         match action {
-            Action::Contain(_) | Action::Release(_) if matches!(self.outlets, Loadable::Loading) => Some(html::empty("Loading preview…")),
-            Action::Release(it) => match self.containment.get().and_then(|known| known.get(it.containment_id)) {
-                Some(containment) => (!containment.is_in_force()).then(|| note(Tone::Open, "This containment is already released.")),
-                None => Some(
-                    self.containment
-                        .show(|_| note(Tone::Open, "Containment not found in this tenant, so its release cannot be previewed.")),
-                ),
+            Action::Contain(_) | Action::Release(_)
+                if matches!(self.outlets, Loadable::Loading) =>
+            {
+                Some(html::empty("Loading preview…"))
+            }
+            Action::Release(it) => match self
+                .containment
+                .get()
+                .and_then(|known| known.get(it.containment_id))
+            {
+                Some(containment) => (!containment.is_in_force())
+                    .then(|| note(Tone::Open, "This containment is already released.")),
+                None => Some(self.containment.show(|_| {
+                    note(
+                        Tone::Open,
+                        "Containment not found in this tenant, so its release cannot be previewed.",
+                    )
+                })),
             },
             Action::AdvanceIncident(it) => {
-                let Some(incidents) = self.incidents.get() else { return Some(self.incidents.show(|_| html! {})) };
-                let why = match incidents.opened().find(|known| known.incident_id == it.incident_id) {
+                let Some(incidents) = self.incidents.get() else {
+                    return Some(self.incidents.show(|_| html! {}));
+                };
+                let why = match incidents
+                    .opened()
+                    .find(|known| known.incident_id == it.incident_id)
+                {
                     None => "This tenant has no such incident.".to_owned(),
                     Some(known) if known.has_reached(it.stage()) => {
-                        format!("This incident has already reached the stage {}.", words(it.stage()))
+                        format!(
+                            "This incident has already reached the stage {}.",
+                            words(it.stage())
+                        )
                     }
                     Some(known) if known.next() != it.stage() => {
-                        format!("Stages are reached in order. The next is {}.", words(known.next()))
+                        format!(
+                            "Stages are reached in order. The next is {}.",
+                            words(known.next())
+                        )
                     }
-                    Some(_) if self.lacks_containment(it) && self.containment.get().is_some_and(|all| all.containments.is_empty()) => {
-                        "Nothing is contained yet. Contain a session, an agent or a credential first.".to_owned()
+                    Some(_)
+                        if self.lacks_containment(it)
+                            && self
+                                .containment
+                                .get()
+                                .is_some_and(|all| all.containments.is_empty()) =>
+                    {
+                        "Nothing is contained yet. Contain a session, an agent or a credential \
+                         first."
+                            .to_owned()
                     }
                     Some(_) => return None,
                 };
@@ -243,8 +391,12 @@ impl CommandPreview {
 
     /// An incident cannot be marked as contained without a containment.
     fn lacks_containment(&self, command: &v1::AdvanceIncident) -> bool {
-        let incident = self.incidents.get().and_then(|all| all.get(&command.incident_id));
-        command.stage() == v1::IncidentStage::Contained && incident.is_some_and(|it| it.containments.is_empty())
+        let incident = self
+            .incidents
+            .get()
+            .and_then(|all| all.get(&command.incident_id));
+        command.stage() == v1::IncidentStage::Contained
+            && incident.is_some_and(|it| it.containments.is_empty())
     }
 
     /// The fields that some stages need besides the note.
@@ -274,7 +426,9 @@ impl CommandPreview {
 
     pub(super) fn show(&self, at: &RequestContext, action: &Action) -> Markup {
         let change = self.change(at, action).unwrap_or_default();
-        let Some(target) = change.targets.first() else { return self.in_words(action) };
+        let Some(target) = change.targets.first() else {
+            return self.in_words(action);
+        };
         let tree = self.lineage.tree(|id, run| match target.kind() {
             TargetKind::Session => id == target.id,
             TargetKind::Agent => run.agent == target.id,
@@ -298,7 +452,12 @@ impl CommandPreview {
         }
     }
 
-    fn containing(&self, at: &RequestContext, command: &v1::Contain, target: &v1::Target) -> Markup {
+    fn containing(
+        &self,
+        at: &RequestContext,
+        command: &v1::Contain,
+        target: &v1::Target,
+    ) -> Markup {
         html! {
             p { "The ledger will deny every event of " (at.named_target(target)) ", and of all its sub-agent sessions. " strong { "This includes future sub-agent sessions." } }
             @if target.kind() == TargetKind::Credential && at.roles.apply_version < 3 {
@@ -315,24 +474,34 @@ impl CommandPreview {
     }
 
     fn in_words(&self, action: &Action) -> Markup {
-        let incident =
-            if let Action::AdvanceIncident(it) = action { self.incidents.get().and_then(|all| all.get(&it.incident_id)) } else { None };
+        let incident = if let Action::AdvanceIncident(it) = action {
+            self.incidents
+                .get()
+                .and_then(|all| all.get(&it.incident_id))
+        } else {
+            None
+        };
         let does = match action {
             Action::SealSession(_) => {
-                "The ledger rejects every later event of the session, so its evidence is final. A seal cannot be undone, and stops no agent."
+                "The ledger rejects every later event of the session, so its evidence is final. A \
+                 seal cannot be undone, and stops no agent."
             }
             Action::OpenIncident(_) => {
-                "The incident gets the severity high. Its clock starts: 24 hours to contain and preserve, 72 to scope, classify and revoke."
+                "The incident gets the severity high. Its clock starts: 24 hours to contain and \
+                 preserve, 72 to scope, classify and revoke."
             }
             Action::AdvanceIncident(it) if it.stage() == v1::IncidentStage::Closed => {
-                "The incident is closed, and cannot be reopened. Its containments and holds stay in force until they are released."
+                "The incident is closed, and cannot be reopened. Its containments and holds stay \
+                 in force until they are released."
             }
             Action::AdvanceIncident(it) if it.stage() == v1::IncidentStage::CredentialsRevoked => {
-                "The log records that the incident has reached the stage \"credentials revoked\", with your note. That cannot be undone. \
-                 Signing revokes nothing: first contain the credentials that the incident's page lists, and revoke them at their issuer."
+                "The log records that the incident has reached the stage \"credentials revoked\", \
+                 with your note. That cannot be undone. Signing revokes nothing: first contain the \
+                 credentials that the incident's page lists, and revoke them at their issuer."
             }
             Action::AdvanceIncident(it) => &format!(
-                "The log records that the incident has reached the stage \"{}\", with your note. That cannot be undone.",
+                "The log records that the incident has reached the stage \"{}\", with your note. \
+                 That cannot be undone.",
                 words(it.stage())
             ),
             _ => return html! {},
@@ -347,9 +516,18 @@ impl CommandPreview {
 
 /// The lineage key that leads to exactly the sessions of a target.
 fn traced_key(target: &v1::Target) -> Option<(Dimension, &str)> {
-    target_key(target).filter(|_| matches!(target.kind(), TargetKind::Session | TargetKind::Agent | TargetKind::Credential))
+    target_key(target).filter(|_| {
+        matches!(
+            target.kind(),
+            TargetKind::Session | TargetKind::Agent | TargetKind::Credential
+        )
+    })
 }
 
 fn takes_identities(at: &RequestContext, command: &v1::Contain) -> bool {
-    command.target.as_ref().is_some_and(|it| it.kind() == TargetKind::Session) && (command.with_identities || at.roles.apply_version < 2)
+    command
+        .target
+        .as_ref()
+        .is_some_and(|it| it.kind() == TargetKind::Session)
+        && (command.with_identities || at.roles.apply_version < 2)
 }

@@ -42,30 +42,72 @@ impl Screen for EntryScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
-        let index = view.query.number("index")?.context("the address names no entry")?;
-        let (proven, words) =
-            (views::entry::verified(index, view.connection()).await?, RuleDescriptions::in_force(view.connection()).await);
-        let (mut fields, json) = (Vec::new(), serde_json::to_value(DecodedEntry::new(&proven.exact)?)?);
+        let index = view
+            .query
+            .number("index")?
+            .context("the address names no entry")?;
+        let (proven, words) = (
+            views::entry::verified(index, view.connection()).await?,
+            RuleDescriptions::in_force(view.connection()).await,
+        );
+        let (mut fields, json) = (
+            Vec::new(),
+            serde_json::to_value(DecodedEntry::new(&proven.exact)?)?,
+        );
         flatten("", &json, &mut fields);
         let is_action = explain(std::slice::from_ref(&proven.entry), EntryIndex(index)).is_ok();
-        let session = proven.entry.session.clone().filter(|it| is_action && it.tenant_id == view.tenant);
+        let session = proven
+            .entry
+            .session
+            .clone()
+            .filter(|it| is_action && it.tenant_id == view.tenant);
         let with_content = vec![proven.entry.clone()];
-        view.update(|it| *it = Self { proven: Some(proven), with_content, fields, words, is_action: session.is_some(), ..Self::default() });
-        let Some(session) = session else { return Ok(()) };
-        view.trace(|it| &mut it.lineage, &QueryParams::of("session", &session.session_id).and("direction", "none").and("depth", 0)).await?;
         view.update(|it| {
-            let own: Vec<_> = it.lineage.entries.values().filter(|entry| session_of(entry) == session.session_id).cloned().collect();
+            *it = Self {
+                proven: Some(proven),
+                with_content,
+                fields,
+                words,
+                is_action: session.is_some(),
+                ..Self::default()
+            }
+        });
+        let Some(session) = session else {
+            return Ok(());
+        };
+        view.trace(
+            |it| &mut it.lineage,
+            &QueryParams::of("session", &session.session_id)
+                .and("direction", "none")
+                .and("depth", 0),
+        )
+        .await?;
+        view.update(|it| {
+            let own: Vec<_> = it
+                .lineage
+                .entries
+                .values()
+                .filter(|entry| session_of(entry) == session.session_id)
+                .cloned()
+                .collect();
             it.chain = explain(&own, EntryIndex(index)).ok();
             if let Some(chain) = &it.chain {
                 it.with_content = chain_entries(chain, &own);
-                it.approvals = it.with_content.iter().flat_map(|intent| ApprovalAnswer::all(intent, it.lineage.entries.values())).collect();
+                it.approvals = it
+                    .with_content
+                    .iter()
+                    .flat_map(|intent| ApprovalAnswer::all(intent, it.lineage.entries.values()))
+                    .collect();
             }
         });
         Ok(())
     }
 
     fn content_request(&self, _: &RequestContext) -> Option<ContentRequest> {
-        Some(ContentRequest { session: self.lineage.entries.values().cloned().collect(), wanted: self.with_content.clone() })
+        Some(ContentRequest {
+            session: self.lineage.entries.values().cloned().collect(),
+            wanted: self.with_content.clone(),
+        })
     }
 
     fn set_content(&mut self, content: ContentState) {
@@ -74,15 +116,34 @@ impl Screen for EntryScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let index = at.query.text("index");
-        let (title, mut lines) = (format!("Entry {index}"), vec![CommandLine::new("log show").operand(index)]);
-        lines.extend(self.is_action.then(|| CommandLine::new("review action").operand(index)));
-        let Some(proven) = &self.proven else { return PageContent { title, body: html::empty("Loading…"), lines } };
+        let (title, mut lines) = (
+            format!("Entry {index}"),
+            vec![CommandLine::new("log show").operand(index)],
+        );
+        lines.extend(
+            self.is_action
+                .then(|| CommandLine::new("review action").operand(index)),
+        );
+        let Some(proven) = &self.proven else {
+            return PageContent {
+                title,
+                body: html::empty("Loading…"),
+                lines,
+            };
+        };
         let entry = &proven.entry;
         let basis = html::basis(&proven.basis);
-        let other = entry.event.as_ref().map(|it| &it.tenant_id).filter(|it| **it != at.tenant);
-        let label = if self.is_action { "Show prompt, arguments and result" } else { "Show content" };
-        let content =
-            html! { (self.content.button(at, label, &self.with_content)) @for it in self.content.all() { (content::whole(at, it)) } };
+        let other = entry
+            .event
+            .as_ref()
+            .map(|it| &it.tenant_id)
+            .filter(|it| **it != at.tenant);
+        let label = if self.is_action {
+            "Show prompt, arguments and result"
+        } else {
+            "Show content"
+        };
+        let content = html! { (self.content.button(at, label, &self.with_content)) @for it in self.content.all() { (content::whole(at, it)) } };
         let body = html! {
             p.lead { (html::what(entry)) " at " (time(happened(entry))) " " (at.verdict(entry)) }
             @for it in entry.decision.iter().flat_map(|it| &it.findings) {
@@ -142,11 +203,24 @@ fn proof(proven: &ProvenEntry) -> Markup {
 fn flatten(path: &str, json: &serde_json::Value, fields: &mut Vec<(String, String)>) {
     use serde_json::Value;
     match json {
-        Value::Object(members) => members.iter().for_each(|(name, it)| flatten(&format!("{path}.{name}"), it, fields)),
-        Value::Array(items) => items.iter().enumerate().for_each(|(position, it)| flatten(&format!("{path}[{position}]"), it, fields)),
+        Value::Object(members) => members
+            .iter()
+            .for_each(|(name, it)| flatten(&format!("{path}.{name}"), it, fields)),
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .for_each(|(position, it)| flatten(&format!("{path}[{position}]"), it, fields)),
         value => {
-            let name = path.trim_start_matches(".core").trim_start_matches(".event.event").trim_start_matches('.');
-            fields.push((name.to_owned(), value.as_str().map_or_else(|| value.to_string(), str::to_owned)));
+            let name = path
+                .trim_start_matches(".core")
+                .trim_start_matches(".event.event")
+                .trim_start_matches('.');
+            fields.push((
+                name.to_owned(),
+                value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned),
+            ));
         }
     }
 }

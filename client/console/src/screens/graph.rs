@@ -66,27 +66,53 @@ fn class(reach: Option<Reach>) -> &'static str {
 }
 
 fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
-    let Shape { column, usage, x, y, width, .. } = shape;
+    let Shape {
+        column,
+        usage,
+        x,
+        y,
+        width,
+        ..
+    } = shape;
     let only_session = usage.sessions.first().filter(|_| usage.sessions.len() == 1);
     let (address, name) = match (shape.ids.as_slice(), column) {
-        ([""], Column::Agent | Column::SubAgent | Column::DeeperAgent) if only_session.is_none() => (all.to_owned(), "unnamed".to_owned()),
+        ([""], Column::Agent | Column::SubAgent | Column::DeeperAgent)
+            if only_session.is_none() =>
+        {
+            (all.to_owned(), "unnamed".to_owned())
+        }
         ([id], Column::Person) => {
-            let (issuer, subject) = usage.person.map_or(("", *id), |it| (&it.issuer, &it.subject));
-            (at.link("/sessions", "person", id), at.display_name(issuer, subject).unwrap_or_else(|| subject.to_owned()))
+            let (issuer, subject) = usage
+                .person
+                .map_or(("", *id), |it| (&it.issuer, &it.subject));
+            (
+                at.link("/sessions", "person", id),
+                at.display_name(issuer, subject)
+                    .unwrap_or_else(|| subject.to_owned()),
+            )
         }
         ([id], Column::Tool) => (at.address_of(Dimension::Tool, id), (*id).to_owned()),
         ([id], Column::Data) => (at.address_of(Dimension::Resource, id), (*id).to_owned()),
         ([id], _) => {
-            let address = only_session.map_or_else(|| at.link("/agent", "id", id), |session| at.link("/session", "id", session));
-            (address, if id.is_empty() { "unnamed" } else { id }.to_owned())
+            let address = only_session.map_or_else(
+                || at.link("/agent", "id", id),
+                |session| at.link("/session", "id", session),
+            );
+            (
+                address,
+                if id.is_empty() { "unnamed" } else { id }.to_owned(),
+            )
         }
         (many, _) => (all.to_owned(), format!("{} more", number(many.len()))),
     };
     let (name, detail) = (escape(&name), escape(&detail(*column, usage)));
-    let [name_max, detail_max] = CHARACTER_WIDTHS.map(|tenths| width.saturating_sub(2 * PADDING) * 10 / tenths);
+    let [name_max, detail_max] =
+        CHARACTER_WIDTHS.map(|tenths| width.saturating_sub(2 * PADDING) * 10 / tenths);
     // The name of a tool says more than that of its server.
-    let label =
-        name.split_once('/').filter(|_| *column == Column::Tool && name.chars().count() > name_max).map_or(name.as_str(), |(_, tool)| tool);
+    let label = name
+        .split_once('/')
+        .filter(|_| *column == Column::Tool && name.chars().count() > name_max)
+        .map_or(name.as_str(), |(_, tool)| tool);
     let kind = match column {
         Column::Person => "person",
         Column::Agent | Column::SubAgent | Column::DeeperAgent => "agent",
@@ -105,13 +131,23 @@ fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
 fn detail(column: Column, usage: &Usage<'_>) -> String {
     if !matches!(column, Column::Tool | Column::Data) {
         return match usage.sessions.first() {
-            Some(only) if usage.sessions.len() == 1 && column != Column::Person => (*only).to_owned(),
+            Some(only) if usage.sessions.len() == 1 && column != Column::Person => {
+                (*only).to_owned()
+            }
             _ => html::count(usage.sessions.len(), "session"),
         };
     }
-    let counts = [(usage.ran_despite_block, "ran anyway"), (usage.blocked, "blocked"), (usage.reached, "reached")];
-    let counts = counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{} {what}", number(count)));
-    let sensitive = (usage.classification >= Classification::Confidential).then(|| words(usage.classification));
+    let counts = [
+        (usage.ran_despite_block, "ran anyway"),
+        (usage.blocked, "blocked"),
+        (usage.reached, "reached"),
+    ];
+    let counts = counts
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, what)| format!("{} {what}", number(count)));
+    let sensitive =
+        (usage.classification >= Classification::Confidential).then(|| words(usage.classification));
     counts.chain(sensitive).collect::<Vec<_>>().join(" · ")
 }
 
@@ -121,5 +157,9 @@ fn shortened(text: &str, characters_max: usize, head: usize) -> String {
     if length <= characters_max {
         return text.to_owned();
     }
-    text.chars().take(head.min(kept)).chain(['…']).chain(text.chars().skip(length - kept.saturating_sub(head))).collect()
+    text.chars()
+        .take(head.min(kept))
+        .chain(['…'])
+        .chain(text.chars().skip(length - kept.saturating_sub(head)))
+        .collect()
 }

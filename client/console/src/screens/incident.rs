@@ -1,4 +1,5 @@
-//! Incident: the triggering event, containment state, blast radius, and the buttons that contain it.
+//! Incident: the triggering event, containment state, blast radius, and the buttons that contain
+//! it.
 
 mod effect;
 mod reach;
@@ -60,32 +61,64 @@ impl Screen for IncidentScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let connection = view.connection();
         tokio::join!(
-            view.fill(|it| &mut it.incidents, view.fetch(views::incident::list(&view.tenant, Listing::All, connection))),
+            view.fill(
+                |it| &mut it.incidents,
+                view.fetch(views::incident::list(
+                    &view.tenant,
+                    Listing::All,
+                    connection
+                ))
+            ),
             view.fill(|it| &mut it.words, RuleDescriptions::in_force(connection)),
         );
         let found = async {
-            let known = ContainmentIndex::load(&view.tenant, &[], Listing::All, connection).await?.value;
+            let known = ContainmentIndex::load(&view.tenant, &[], Listing::All, connection)
+                .await?
+                .value;
             let (subjects, cause) = subjects(view, &known).await?;
             view.update(|it| (it.subjects, it.cause) = (subjects.clone(), cause));
             known.track(&subjects, connection).await
         };
         view.fill(|it| &mut it.containment, view.fetch(found)).await;
         let traced = async {
-            let Some(lineage_query) = view.read(Self::lineage_query) else { return Ok(()) };
+            let Some(lineage_query) = view.read(Self::lineage_query) else {
+                return Ok(());
+            };
             view.trace(|it| &mut it.lineage, &lineage_query).await
         };
-        tokio::join!(traced, effects(view), view.fill(|it| &mut it.outlets, view.fetch(views::outlet::list(&view.tenant, connection)))).0?;
-        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[]).await;
+        tokio::join!(
+            traced,
+            effects(view),
+            view.fill(
+                |it| &mut it.outlets,
+                view.fetch(views::outlet::list(&view.tenant, connection))
+            )
+        )
+        .0?;
+        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[])
+            .await;
         Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| it.lineage.add(view, entries));
-        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), entries).await;
+        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), entries)
+            .await;
         if entries.iter().any(views::incident::is_changed_by) {
-            view.fill(|it| &mut it.incidents, view.fetch(views::incident::list(&view.tenant, Listing::All, view.connection()))).await;
+            view.fill(
+                |it| &mut it.incidents,
+                view.fetch(views::incident::list(
+                    &view.tenant,
+                    Listing::All,
+                    view.connection(),
+                )),
+            )
+            .await;
         }
-        if entries.iter().any(|it| it.event.is_none() || is_blocked(it)) {
+        if entries
+            .iter()
+            .any(|it| it.event.is_none() || is_blocked(it))
+        {
             effects(view).await;
         }
         Ok(())
@@ -95,7 +128,15 @@ impl Screen for IncidentScreen {
         let (incident, lineage_query) = (self.incident(at), self.lineage_query());
         let title = match (incident, self.subjects.first()) {
             (Some(it), _) => format!("Incident: {}", it.title),
-            (None, Some(it)) => format!("Incident: {} {}", words(it.kind()), if it.id.is_empty() { &it.tenant_id } else { &it.id }),
+            (None, Some(it)) => format!(
+                "Incident: {} {}",
+                words(it.kind()),
+                if it.id.is_empty() {
+                    &it.tenant_id
+                } else {
+                    &it.id
+                }
+            ),
             (None, None) => "Incident".to_owned(),
         };
         let body = self.containment.show(|_| {
@@ -124,40 +165,69 @@ impl Screen for IncidentScreen {
         });
         let mut lines = vec![at.line("contain list")];
         lines.extend(incident.map(|_| at.line("incident list --closed")));
-        lines.extend(self.effects.keys().map(|id| at.line("contain effect").operand(id)));
-        lines.extend(lineage_query.iter().flat_map(|it| [trace::line(at.line("lineage"), it), export::line(at, it)]));
+        lines.extend(
+            self.effects
+                .keys()
+                .map(|id| at.line("contain effect").operand(id)),
+        );
+        lines.extend(
+            lineage_query
+                .iter()
+                .flat_map(|it| [trace::line(at.line("lineage"), it), export::line(at, it)]),
+        );
         PageContent { title, body, lines }
     }
 }
 
 /// Resolves the page's URL to its subjects and causing entry.
-async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Result<(Vec<v1::Target>, Option<LogEntry>)> {
+async fn subjects(
+    view: &View<IncidentScreen>,
+    known: &ContainmentIndex,
+) -> Result<(Vec<v1::Target>, Option<LogEntry>)> {
     let containments: Vec<&Containment> = if let Some(index) = view.query.number("entry")? {
         let entry = match views::entry::verified(index, view.connection()).await {
             Ok(proven) => proven.value.entry,
-            // A role for one tenant cannot read the entry of a kill switch for all tenants. That entry directly follows its command.
+            // A role for one tenant cannot read the entry of a kill switch for all tenants. That
+            // entry directly follows its command.
             Err(error) => {
-                let mut of_all = known.containments.iter().filter(|it| it.targets.iter().any(|target| target.tenant_id == "*"));
+                let mut of_all = known
+                    .containments
+                    .iter()
+                    .filter(|it| it.targets.iter().any(|target| target.tenant_id == "*"));
                 return Ok((
-                    of_all.find(|it| [it.cause_index + 1, it.released_by_index + 1].contains(&index)).ok_or(error)?.targets.clone(),
+                    of_all
+                        .find(|it| [it.cause_index + 1, it.released_by_index + 1].contains(&index))
+                        .ok_or(error)?
+                        .targets
+                        .clone(),
                     None,
                 ));
             }
         };
         match (&entry.body, command_of(&entry)) {
             (v1::entry_core::Body::Containment(change), _) => {
-                vec![known.get(change.containment_id).context("this containment was not found in this tenant")?]
+                vec![
+                    known
+                        .get(change.containment_id)
+                        .context("this containment was not found in this tenant")?,
+                ]
             }
             (_, Some(Action::Contain(it))) => return Ok((Vec::from_iter(it.target), Some(entry))),
             _ => return Ok((vec![actor(view, &entry)?], Some(entry))),
         }
     } else if let Some(id) = view.query.number("containment")? {
-        vec![known.get(id).with_context(|| format!("containment {id} was not found in this tenant"))?]
+        vec![
+            known
+                .get(id)
+                .with_context(|| format!("containment {id} was not found in this tenant"))?,
+        ]
     } else if let Some(session) = view.query.get("session") {
         return Ok((vec![view.target(TargetKind::Session, session)], None));
     } else {
         let id = view.query.needed("id")?;
-        let incidents = view.read(|it| it.incident(view).and(it.incidents.get()).cloned()).context("this tenant has no such incident")?;
+        let incidents = view
+            .read(|it| it.incident(view).and(it.incidents.get()).cloned())
+            .context("this tenant has no such incident")?;
         incidents.containments_of(id, &known.containments).collect()
     };
     let mut subjects = Vec::new();
@@ -168,7 +238,10 @@ async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Resu
     }
     // The cause is optional: it may be in a log that no node serves.
     let cause = if let Some(first) = containments.first() {
-        views::entry::verified(first.cause_index, view.connection()).await.ok().map(|it| it.value.entry)
+        views::entry::verified(first.cause_index, view.connection())
+            .await
+            .ok()
+            .map(|it| it.value.entry)
     } else {
         None
     };
@@ -176,9 +249,17 @@ async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Resu
 }
 
 fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
-    let event =
-        entry.event.as_ref().filter(|it| it.tenant_id == at.tenant).context("the entry is not an event or a containment of this tenant")?;
-    let agent = || Some(at.target(TargetKind::Agent, &event.attribution.as_ref()?.agent.as_ref()?.agent_id));
+    let event = entry
+        .event
+        .as_ref()
+        .filter(|it| it.tenant_id == at.tenant)
+        .context("the entry is not an event or a containment of this tenant")?;
+    let agent = || {
+        Some(at.target(
+            TargetKind::Agent,
+            &event.attribution.as_ref()?.agent.as_ref()?.agent_id,
+        ))
+    };
     entry
         .session
         .as_ref()
@@ -189,11 +270,21 @@ fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
 
 /// Fetches the new entries that followed each containment.
 async fn effects(view: &View<IncidentScreen>) {
-    let ids: Vec<u64> =
-        view.read(|it| it.containments().iter().rev().take(EFFECTS_MAX).map(|containment| containment.containment_id).collect());
+    let ids: Vec<u64> = view.read(|it| {
+        it.containments()
+            .iter()
+            .rev()
+            .take(EFFECTS_MAX)
+            .map(|containment| containment.containment_id)
+            .collect()
+    });
     for id in ids {
-        let known = view.update(|it| it.effects.entry(id).or_default().get().cloned()).unwrap_or_default();
-        let effect = view.fetch(known.update(id, &view.tenant, view.connection(), drop)).await;
+        let known = view
+            .update(|it| it.effects.entry(id).or_default().get().cloned())
+            .unwrap_or_default();
+        let effect = view
+            .fetch(known.update(id, &view.tenant, view.connection(), drop))
+            .await;
         view.update(|it| it.effects.insert(id, effect));
     }
 }
@@ -201,31 +292,64 @@ async fn effects(view: &View<IncidentScreen>) {
 impl IncidentScreen {
     fn lineage_query(&self) -> Option<QueryParams> {
         let keys: BTreeSet<_> = self.subjects.iter().filter_map(target_key).collect();
-        let params = keys.iter().fold(QueryParams::default(), |params, (dimension, value)| params.and(dimension_name(*dimension), value));
+        let params = keys
+            .iter()
+            .fold(QueryParams::default(), |params, (dimension, value)| {
+                params.and(dimension_name(*dimension), value)
+            });
         // A server has no descendants: the sessions that used it are found upwards.
-        (!keys.is_empty()).then(|| if params.get("server").is_some() { params } else { trace::below(params) })
+        (!keys.is_empty()).then(|| {
+            if params.get("server").is_some() {
+                params
+            } else {
+                trace::below(params)
+            }
+        })
     }
 
     fn containments(&self) -> Vec<&Containment> {
-        self.containment.get().map_or_else(Vec::new, |known| known.concerning(&self.subjects))
+        self.containment
+            .get()
+            .map_or_else(Vec::new, |known| known.concerning(&self.subjects))
     }
 
     fn incident(&self, at: &RequestContext) -> Option<&Incident> {
         let containments = self.containments();
-        self.incidents.get()?.opened().find(|it| match at.query.get("id") {
-            Some(id) => it.incident_id == id,
-            None => containments.iter().any(|containment| it.containments.contains(&containment.containment_id)),
-        })
+        self.incidents
+            .get()?
+            .opened()
+            .find(|it| match at.query.get("id") {
+                Some(id) => it.incident_id == id,
+                None => containments
+                    .iter()
+                    .any(|containment| it.containments.contains(&containment.containment_id)),
+            })
     }
 
-    /// The triggering event: the cause, or else the first event with the most severe finding in the day before the cause or the last event.
+    /// The triggering event: the cause, or else the first event with the most severe finding in the
+    /// day before the cause or the last event.
     fn alarm(&self) -> Option<&LogEntry> {
-        let proven = self.lineage.entries.values().filter(|it| it.event.is_some() && self.lineage.basis_of(it.index.0).is_verified());
-        let end = self.cause.as_ref().or_else(|| proven.clone().next_back())?.committed_unix_ns;
-        let recent = proven.filter(|it| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&it.committed_unix_ns));
+        let proven = self
+            .lineage
+            .entries
+            .values()
+            .filter(|it| it.event.is_some() && self.lineage.basis_of(it.index.0).is_verified());
+        let end = self
+            .cause
+            .as_ref()
+            .or_else(|| proven.clone().next_back())?
+            .committed_unix_ns;
+        let recent = proven
+            .filter(|it| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&it.committed_unix_ns));
         // Any event of a session identifies its actor. An agent or a credential serves many.
-        let is_of_sessions = self.subjects.iter().all(|it| it.kind() == TargetKind::Session);
-        let relevant = recent.filter(|it| is_of_sessions || finding(it).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn));
+        let is_of_sessions = self
+            .subjects
+            .iter()
+            .all(|it| it.kind() == TargetKind::Session);
+        let relevant = recent.filter(|it| {
+            is_of_sessions
+                || finding(it).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn)
+        });
         self.cause
             .as_ref()
             .filter(|it| it.event.is_some())
@@ -239,7 +363,11 @@ impl IncidentScreen {
                 None => html! { "No containment is linked to this incident yet." },
             };
         };
-        let by = alarm.event.as_ref().and_then(|it| it.attribution.clone()).unwrap_or_default();
+        let by = alarm
+            .event
+            .as_ref()
+            .and_then(|it| it.attribution.clone())
+            .unwrap_or_default();
         html! {
             @if let Some(found) = finding(alarm) { (html::severity(found.severity())) " " }
             (at.name(Dimension::Agent, &by.agent.unwrap_or_default().agent_id)) ", acting for " (at.person(by.initiator.as_ref()))
@@ -254,13 +382,17 @@ impl IncidentScreen {
     /// Says so if the page shows only some of its incident's containments.
     fn scope(&self, at: &RequestContext) -> Markup {
         let is_left_out = |id: &u64| {
-            let subject = self.containment.get().and_then(|known| known.get(*id)?.subject());
+            let subject = self
+                .containment
+                .get()
+                .and_then(|known| known.get(*id)?.subject());
             subject.is_some_and(|subject| !self.subjects.contains(subject))
         };
         html! {
             @if let Some(incident) = self.incident(at).filter(|it| it.containments.iter().any(is_left_out)) {
                 p data-key="scope" {
-                    "The blast radius, the graph and the export below cover only a part of the incident. "
+                    "The blast radius, the graph and the export below cover only a part of the \
+                     incident. "
                     a href=(at.link("/incident", "id", &incident.incident_id)) { "Show the whole incident" }
                 }
             }
@@ -270,10 +402,18 @@ impl IncidentScreen {
     fn clock(&self, at: &RequestContext) -> Markup {
         let incident = self.incident(at);
         let opened = incident.and_then(Incident::opened).map(|it| it.at_unix_ns);
-        let Some(start) = opened.or_else(|| Some(self.alarm().or(self.cause.as_ref())?.committed_unix_ns)) else { return html! {} };
+        let Some(start) =
+            opened.or_else(|| Some(self.alarm().or(self.cause.as_ref())?.committed_unix_ns))
+        else {
+            return html! {};
+        };
         let stages = [
             (24, "contain and preserve", v1::IncidentStage::Preserved),
-            (72, "scope, classify and revoke", v1::IncidentStage::CredentialsRevoked),
+            (
+                72,
+                "scope, classify and revoke",
+                v1::IncidentStage::CredentialsRevoked,
+            ),
         ];
         html! {
             p.clock data-key="clock" {
@@ -286,9 +426,14 @@ impl IncidentScreen {
         }
     }
 
-    /// Lists the credentials and instances that a contained session used and that still work in other sessions.
+    /// Lists the credentials and instances that a contained session used and that still work in
+    /// other sessions.
     fn left_out(&self, at: &RequestContext) -> Markup {
-        let is_free = |target: &v1::Target| self.containment.get().is_some_and(|known| known.state_of(target).is_contained() != Some(true));
+        let is_free = |target: &v1::Target| {
+            self.containment
+                .get()
+                .is_some_and(|known| known.state_of(target).is_contained() != Some(true))
+        };
         let mut named = BTreeSet::new();
         html! {
             @for containment in self.containments().into_iter().filter(|it| it.is_in_force()) {
@@ -305,22 +450,55 @@ impl IncidentScreen {
         }
     }
 
-    /// Offers to contain the session, the agent and the credential of the event, unless they are contained.
+    /// Offers to contain the session, the agent and the credential of the event, unless they are
+    /// contained.
     fn buttons(&self, at: &RequestContext) -> Markup {
-        let by = self.alarm().and_then(|it| it.event.as_ref()?.attribution.clone()).unwrap_or_default();
+        let by = self
+            .alarm()
+            .and_then(|it| it.event.as_ref()?.attribution.clone())
+            .unwrap_or_default();
         let named = |kind, otherwise: String| {
-            self.subjects.iter().find(|it| it.kind() == kind).cloned().unwrap_or_else(|| at.target(kind, &otherwise))
+            self.subjects
+                .iter()
+                .find(|it| it.kind() == kind)
+                .cloned()
+                .unwrap_or_else(|| at.target(kind, &otherwise))
         };
-        let session = named(TargetKind::Session, self.alarm().map(session_of).unwrap_or_default().to_owned());
-        let credential =
-            by.credential.map(|it| it.credential_id).or_else(|| self.lineage.sessions.get(&session.id)?.credentials.first().cloned());
+        let session = named(
+            TargetKind::Session,
+            self.alarm().map(session_of).unwrap_or_default().to_owned(),
+        );
+        let credential = by.credential.map(|it| it.credential_id).or_else(|| {
+            self.lineage
+                .sessions
+                .get(&session.id)?
+                .credentials
+                .first()
+                .cloned()
+        });
         let offers = [
             ("revoke", session, "Contain session and sub-agents"),
-            ("agent", named(TargetKind::Agent, by.agent.unwrap_or_default().agent_id), "Contain agent"),
-            ("credential", named(TargetKind::Credential, credential.unwrap_or_default()), "Contain credential"),
+            (
+                "agent",
+                named(TargetKind::Agent, by.agent.unwrap_or_default().agent_id),
+                "Contain agent",
+            ),
+            (
+                "credential",
+                named(TargetKind::Credential, credential.unwrap_or_default()),
+                "Contain credential",
+            ),
         ];
-        let in_force: Vec<_> = self.containments().into_iter().filter(|it| it.is_in_force()).collect();
-        let is_held = |target| self.containment.get().is_some_and(|known| known.in_force().any(|it| it.targets.contains(target)));
+        let in_force: Vec<_> = self
+            .containments()
+            .into_iter()
+            .filter(|it| it.is_in_force())
+            .collect();
+        let is_held = |target| {
+            self.containment
+                .get()
+                .is_some_and(|known| known.in_force().any(|it| it.targets.contains(target)))
+        };
         html! {
             @for (operation, target, label) in &offers {
                 @if target.id.is_empty() || is_held(target) {
@@ -336,8 +514,10 @@ impl IncidentScreen {
 
     fn below(&self, at: &RequestContext) -> Markup {
         let lineage = &self.lineage;
-        let tree =
-            lineage.tree(|id, run| self.subjects.iter().any(|it| it.id == id) || !run.above().any(|it| lineage.sessions.contains_key(it)));
+        let tree = lineage.tree(|id, run| {
+            self.subjects.iter().any(|it| it.id == id)
+                || !run.above().any(|it| lineage.sessions.contains_key(it))
+        });
         let rows = html! { @for action in lineage.actions().rev().take(ACTIONS_SHOWN) { (lineage.row(at, &action, true)) } };
         html! {
             div.columns.uneven data-key="below" {
@@ -353,6 +533,11 @@ impl IncidentScreen {
 
 /// The most severe finding, ignoring those that only report a containment in force.
 fn finding(entry: &LogEntry) -> Option<&v1::Finding> {
-    let own = entry.decision.as_ref()?.findings.iter().filter(|it| it.kind() != v1::FindingKind::BuiltIn || it.containment_id == 0);
+    let own = entry
+        .decision
+        .as_ref()?
+        .findings
+        .iter()
+        .filter(|it| it.kind() != v1::FindingKind::BuiltIn || it.containment_id == 0);
     own.min_by_key(|it| Reverse(it.severity))
 }

@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 use anyhow::Result;
 use maud::{Markup, html};
 use proofline_verifier::LogEntry;
-use proofline_views::{self as views, Listing, containment::ContainmentIndex, incident::IncidentList};
+use proofline_views::{
+    self as views, Listing, containment::ContainmentIndex, incident::IncidentList,
+};
 
 use crate::{
     context::RequestContext,
@@ -27,12 +29,26 @@ fn listing(at: &RequestContext) -> Listing {
 }
 
 async fn incidents(view: &View<IncidentsScreen>) {
-    view.fill(|it| &mut it.incidents, view.fetch(views::incident::list(&view.tenant, listing(view), view.connection()))).await;
+    view.fill(
+        |it| &mut it.incidents,
+        view.fetch(views::incident::list(
+            &view.tenant,
+            listing(view),
+            view.connection(),
+        )),
+    )
+    .await;
 }
 
 impl Screen for IncidentsScreen {
     async fn load(view: &View<Self>) -> Result<()> {
-        tokio::join!(incidents(view), view.fill(|it| &mut it.containment, view.containment_index(&[], listing(view))));
+        tokio::join!(
+            incidents(view),
+            view.fill(
+                |it| &mut it.containment,
+                view.containment_index(&[], listing(view))
+            )
+        );
         Ok(())
     }
 
@@ -46,15 +62,25 @@ impl Screen for IncidentsScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let (titles, commands) = match listing(at) {
-            Listing::Active => (["Open incidents", "Containments in force"], ["incident list", "contain list"]),
-            Listing::All => (["All incidents", "All containments"], ["incident list --closed", "contain list --released"]),
+            Listing::Active => (
+                ["Open incidents", "Containments in force"],
+                ["incident list", "contain list"],
+            ),
+            Listing::All => (
+                ["All incidents", "All containments"],
+                ["incident list --closed", "contain list --released"],
+            ),
         };
         let body = html! {
             div.toolbar { (at.tabs("Incidents", "closed", &[("", "Open"), ("1", "Including closed")])) }
             (self.incidents.panel(titles[0], |it| list(at, it)))
             (self.containment.panel(titles[1], |it| containments(at, it)))
         };
-        PageContent { title: "Incidents".to_owned(), body, lines: commands.map(|it| at.line(it)).into() }
+        PageContent {
+            title: "Incidents".to_owned(),
+            body,
+            lines: commands.map(|it| at.line(it)).into(),
+        }
     }
 }
 
@@ -62,8 +88,16 @@ fn list(at: &RequestContext, incidents: &IncidentList) -> Markup {
     let mut newest_first: Vec<_> = incidents.opened().collect();
     newest_first.sort_by_key(|it| Reverse(it.opened().map(|step| step.index)));
     if newest_first.is_empty() {
-        let none = if listing(at) == Listing::All { "No incidents" } else { "No open incidents" };
-        return html::blank(Icon::Incident, none, "To open one, choose a containment and then \"Open an incident\".");
+        let none = if listing(at) == Listing::All {
+            "No incidents"
+        } else {
+            "No open incidents"
+        };
+        return html::blank(
+            Icon::Incident,
+            none,
+            "To open one, choose a containment and then \"Open an incident\".",
+        );
     }
     let (shown, links) = at.pages("keys", newest_first.len());
     let rows = html! {
@@ -93,6 +127,10 @@ fn containments(at: &RequestContext, index: &ContainmentIndex) -> Markup {
             }
         }
     };
-    let none = if listing(at) == Listing::All { "No containments." } else { "No containment is in force." };
+    let none = if listing(at) == Listing::All {
+        "No containments."
+    } else {
+        "No containment is in force."
+    };
     html! { (table(&["Containment", "Target", "Reason", "State", "Since"], none, rows)) (links) }
 }

@@ -16,8 +16,12 @@ use crate::{
     view::{Screen, View},
 };
 
-const DIRECTIONS: [(&str, &str); 4] =
-    [("both", "both directions"), ("up", "up: on whose authority"), ("down", "down: what it touched"), ("none", "only its own entries")];
+const DIRECTIONS: [(&str, &str); 4] = [
+    ("both", "both directions"),
+    ("up", "up: on whose authority"),
+    ("down", "down: what it touched"),
+    ("none", "only its own entries"),
+];
 
 #[derive(Default)]
 pub(super) struct LineageScreen {
@@ -26,13 +30,20 @@ pub(super) struct LineageScreen {
 
 /// The form sends a new key as the fields `of` and `id`.
 fn lineage_query(at: &RequestContext) -> Option<QueryParams> {
-    let params = at.query.without(&["of", "id", "view", "page", "keys", "flash", "tenant"]).and(at.query.text("of"), at.query.text("id"));
-    KEYS.iter().any(|name| params.get(name).is_some()).then_some(params)
+    let params = at
+        .query
+        .without(&["of", "id", "view", "page", "keys", "flash", "tenant"])
+        .and(at.query.text("of"), at.query.text("id"));
+    KEYS.iter()
+        .any(|name| params.get(name).is_some())
+        .then_some(params)
 }
 
 impl Screen for LineageScreen {
     async fn load(view: &View<Self>) -> Result<()> {
-        let Some(params) = lineage_query(view) else { return Ok(()) };
+        let Some(params) = lineage_query(view) else {
+            return Ok(());
+        };
         view.trace(|it| &mut it.lineage, &params).await
     }
 
@@ -43,7 +54,12 @@ impl Screen for LineageScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let (params, lineage) = (lineage_query(at), &self.lineage);
-        let starts: Vec<_> = params.iter().flat_map(|it| &it.0).filter(|(name, _)| KEYS.contains(&name.as_str())).cloned().collect();
+        let starts: Vec<_> = params
+            .iter()
+            .flat_map(|it| &it.0)
+            .filter(|(name, _)| KEYS.contains(&name.as_str()))
+            .cloned()
+            .collect();
         let title = match starts.as_slice() {
             [] => "Lineage".to_owned(),
             [(kind, id)] => format!("Lineage of {kind} {id}"),
@@ -71,8 +87,10 @@ impl Screen for LineageScreen {
                 (html::blank(Icon::Lineage, "Choose where to start", "See on whose authority something happened, and what it touched. The result comes with a proof of completeness."))
             }
         };
-        let lines = params
-            .map_or_else(|| vec![at.line("lineage --session ID")], |it| vec![trace::line(at.line("lineage"), &it), export::line(at, &it)]);
+        let lines = params.map_or_else(
+            || vec![at.line("lineage --session ID")],
+            |it| vec![trace::line(at.line("lineage"), &it), export::line(at, &it)],
+        );
         PageContent { title, body, lines }
     }
 }
@@ -93,7 +111,9 @@ impl LineageScreen {
     fn entries(&self, at: &RequestContext) -> Markup {
         let (shown, links) = at.pages("page", self.lineage.entries.len());
         let rows = html! { @for entry in self.lineage.entries.values().skip(shown.start).take(shown.len()) { (self.lineage.row(at, &self.lineage.action(entry), true)) } };
-        let none = self.lineage.none("No entries with exactly this id in this period. Check the spelling and the tenant.");
+        let none = self.lineage.none(
+            "No entries with exactly this id in this period. Check the spelling and the tenant.",
+        );
         html! { (links) (table(&["Entry", "Time", "Session", "Event", "Verdict", "Outcome"], none, rows)) (links) }
     }
 }

@@ -62,31 +62,63 @@ impl Screen for OverviewScreen {
         let short = &view.connection().with_short_timeout();
         tokio::join!(
             incidents(view),
-            view.fill(|it| &mut it.attention.containment, view.containment_index(&[], Listing::Active)),
+            view.fill(
+                |it| &mut it.attention.containment,
+                view.containment_index(&[], Listing::Active)
+            ),
             view.fill(|it| &mut it.attention.pending, approvals::pending(view)),
             Self::tick(view),
-            view.fill(|it| &mut it.attention.collectors, view.fetch(CollectorActivity::load(&view.tenant, short))),
-            view.fill(|it| &mut it.unasked, view.fetch(Box::pin(RecentUnasked::load(view)))),
+            view.fill(
+                |it| &mut it.attention.collectors,
+                view.fetch(CollectorActivity::load(&view.tenant, short))
+            ),
+            view.fill(
+                |it| &mut it.unasked,
+                view.fetch(Box::pin(RecentUnasked::load(view)))
+            ),
         );
         Ok(())
     }
 
     async fn tick(view: &View<Self>) {
-        let Ok(period) = chart::period(&view.query) else { return };
+        let Ok(period) = chart::period(&view.query) else {
+            return;
+        };
         let totals = view.read_index(move |reader| {
-            let mut severe = reader.busiest(Dimension::Rule, Period::until(now_ns(), 1, 25), NAMES_MAX)?;
+            let mut severe =
+                reader.busiest(Dimension::Rule, Period::until(now_ns(), 1, 25), NAMES_MAX)?;
             severe.retain(|it| it.counts.severity >= Severity::High && it.name != CONTAINED);
-            let (mut agents, rules) =
-                (reader.busiest(Dimension::Agent, period, NAMES_MAX)?, reader.busiest(Dimension::Rule, period, NAMES_MAX)?);
+            let (mut agents, rules) = (
+                reader.busiest(Dimension::Agent, period, NAMES_MAX)?,
+                reader.busiest(Dimension::Rule, period, NAMES_MAX)?,
+            );
             agents.retain(|it| it.counts.actions > 0);
             let active_agents = agents.len();
             agents.truncate(RANKED_MAX);
-            let rules = rules.into_iter().filter(|it| !it.name.starts_with(views::rules::BUILT_IN)).take(RANKED_MAX).collect();
-            Ok(Totals { activity: reader.activity(None, period)?, agents, active_agents, rules, severe })
+            let rules = rules
+                .into_iter()
+                .filter(|it| !it.name.starts_with(views::rules::BUILT_IN))
+                .take(RANKED_MAX)
+                .collect();
+            Ok(Totals {
+                activity: reader.activity(None, period)?,
+                agents,
+                active_agents,
+                rules,
+                severe,
+            })
         });
         let before = now_ns().saturating_sub(UNRESOLVED_AFTER_S * SECOND_NS);
-        let unresolved = view.fetch(views::action::unresolved(&view.tenant, Some(before), Some(UNRESOLVED_MAX), view.connection()));
-        tokio::join!(view.fill(|it| &mut it.totals, totals), view.fill(|it| &mut it.unresolved, unresolved));
+        let unresolved = view.fetch(views::action::unresolved(
+            &view.tenant,
+            Some(before),
+            Some(UNRESOLVED_MAX),
+            view.connection(),
+        ));
+        tokio::join!(
+            view.fill(|it| &mut it.totals, totals),
+            view.fill(|it| &mut it.unresolved, unresolved)
+        );
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
@@ -95,8 +127,14 @@ impl Screen for OverviewScreen {
         }
         view.update(|it| {
             it.attention.containment.add(entries);
-            entries.iter().for_each(|entry| it.unasked.grow(entry.index.0, |recent| recent.add(entry)));
-            entries.iter().for_each(|entry| it.attention.collectors.grow(entry.index.0, |all| CollectorActivity::apply(all, entry)));
+            entries
+                .iter()
+                .for_each(|entry| it.unasked.grow(entry.index.0, |recent| recent.add(entry)));
+            entries.iter().for_each(|entry| {
+                it.attention
+                    .collectors
+                    .grow(entry.index.0, |all| CollectorActivity::apply(all, entry))
+            });
         });
         approvals::follow(view, |it| &mut it.attention.pending, entries).await
     }
@@ -120,28 +158,74 @@ impl Screen for OverviewScreen {
                 (self.unasked.panel("Accesses without authorization", |it| it.show(at)))
             }
         };
-        let mut lines =
-            Vec::from(["incident list", "approval list", "contain list", "access collector list"].map(|command| at.line(command)));
-        lines.push(at.line("review unresolved").option("older-than", UNRESOLVED_AFTER_S));
+        let mut lines = Vec::from(
+            [
+                "incident list",
+                "approval list",
+                "contain list",
+                "access collector list",
+            ]
+            .map(|command| at.line(command)),
+        );
+        lines.push(
+            at.line("review unresolved")
+                .option("older-than", UNRESOLVED_AFTER_S),
+        );
         lines.extend(totals.get().filter(|it| !it.rules.is_empty()).map(|it| {
-            let line = at.line("log query").option("from", describe::time(it.activity.period.from_unix_ns()));
-            it.rules.iter().fold(line, |line, rule| line.option("rule", &rule.name))
+            let line = at
+                .line("log query")
+                .option("from", describe::time(it.activity.period.from_unix_ns()));
+            it.rules
+                .iter()
+                .fold(line, |line, rule| line.option("rule", &rule.name))
         }));
         lines.extend(self.unasked.get().and_then(|it| it.line(at)));
-        PageContent { title: "Overview".to_owned(), body, lines }
+        PageContent {
+            title: "Overview".to_owned(),
+            body,
+            lines,
+        }
     }
 }
 
 async fn incidents(view: &View<OverviewScreen>) {
-    view.fill(|it| &mut it.attention.incidents, view.fetch(views::incident::list(&view.tenant, Listing::Active, view.connection()))).await;
+    view.fill(
+        |it| &mut it.attention.incidents,
+        view.fetch(views::incident::list(
+            &view.tenant,
+            Listing::Active,
+            view.connection(),
+        )),
+    )
+    .await;
 }
 
 impl OverviewScreen {
-    fn tiles(&self, at: &RequestContext, Totals { activity, active_agents, .. }: &Totals) -> Markup {
+    fn tiles(
+        &self,
+        at: &RequestContext,
+        Totals {
+            activity,
+            active_agents,
+            ..
+        }: &Totals,
+    ) -> Markup {
         let (total, since) = (activity.total, since(activity));
-        let now = |count: Option<usize>, state| count.map_or_else(String::new, |count| format!("{} {state} now", number(count)));
-        let pending = self.attention.pending.get().map(|all| all.0.values().filter(|it| it.is_pending()).count());
-        let open = self.attention.incidents.get().map(|all| all.opened().count());
+        let now = |count: Option<usize>, state| {
+            count.map_or_else(String::new, |count| {
+                format!("{} {state} now", number(count))
+            })
+        };
+        let pending = self
+            .attention
+            .pending
+            .get()
+            .map(|all| all.0.values().filter(|it| it.is_pending()).count());
+        let open = self
+            .attention
+            .incidents
+            .get()
+            .map(|all| all.opened().count());
         html! {
             (chart::tile(activity, chart::ACTIONS, &at.address("/sessions", &since), &format!("by {}", html::count(*active_agents, "agent"))))
             (chart::tile(activity, chart::DENIED, &at.address("/sessions", &since.and("verdict", "deny")), &chart::share(total.denied, total.actions)))

@@ -20,23 +20,46 @@ use crate::{
 };
 
 /// Counts the findings of new entries, after reloading the rules if they have changed.
-async fn follow<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Loadable<ActiveRules>, entries: &[LogEntry]) {
-    if view.update(|screen| part(screen).get().is_some_and(|rules| entries.iter().any(|entry| rules.is_outdated_by(entry)))) {
-        view.fill(part, view.fetch(ActiveRules::load(&view.tenant, view.connection()))).await;
+async fn follow<S: Screen>(
+    view: &View<S>,
+    part: fn(&mut S) -> &mut Loadable<ActiveRules>,
+    entries: &[LogEntry],
+) {
+    if view.update(|screen| {
+        part(screen)
+            .get()
+            .is_some_and(|rules| entries.iter().any(|entry| rules.is_outdated_by(entry)))
+    }) {
+        view.fill(
+            part,
+            view.fetch(ActiveRules::load(&view.tenant, view.connection())),
+        )
+        .await;
     }
     let decided = entries.iter().filter(|entry| entry.decision.is_some());
-    view.update(|screen| decided.for_each(|entry| part(screen).grow(entry.index.0, |rules| rules.apply(entry))));
+    view.update(|screen| {
+        decided.for_each(|entry| part(screen).grow(entry.index.0, |rules| rules.apply(entry)))
+    });
 }
 
 fn since(active: &ActiveRules) -> String {
-    jiff::Timestamp::from_nanosecond(active.since_unix_ns.into()).unwrap_or_default().strftime("Since %d %b %H:%M").to_string()
+    jiff::Timestamp::from_nanosecond(active.since_unix_ns.into())
+        .unwrap_or_default()
+        .strftime("Since %d %b %H:%M")
+        .to_string()
 }
 
 /// The command that lists the recent findings.
 fn line(at: &RequestContext, active: &ActiveRules) -> Option<CommandLine> {
-    let line = at.line("log query").option("from", describe::time(active.since_unix_ns));
+    let line = at
+        .line("log query")
+        .option("from", describe::time(active.since_unix_ns));
     let rules = active.recent();
-    active.recent().next().is_some().then(|| rules.fold(line, |line, (rule, _)| line.option("rule", &rule.id)))
+    active
+        .recent()
+        .next()
+        .is_some()
+        .then(|| rules.fold(line, |line, (rule, _)| line.option("rule", &rule.id)))
 }
 
 fn counted(at: &RequestContext, count: &v1::KeyCount) -> Markup {
@@ -54,9 +77,14 @@ pub(super) struct RulesScreen {
 
 impl Screen for RulesScreen {
     async fn load(view: &View<Self>) -> Result<()> {
-        view.fill(|it| &mut it.in_force, view.fetch(ActiveRules::load(&view.tenant, view.connection()))).await;
+        view.fill(
+            |it| &mut it.in_force,
+            view.fetch(ActiveRules::load(&view.tenant, view.connection())),
+        )
+        .await;
         if let Some(file) = &view.flash.file {
-            view.fill(|it| &mut it.simulation, view.fetch(simulation(view, file))).await;
+            view.fill(|it| &mut it.simulation, view.fetch(simulation(view, file)))
+                .await;
         }
         Ok(())
     }
@@ -67,20 +95,32 @@ impl Screen for RulesScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let form = at.upload("A simulation report, or a Cedar file to simulate (needs a role for all tenants)", "Show result");
+        let form = at.upload(
+            "A simulation report, or a Cedar file to simulate (needs a role for all tenants)",
+            "Show result",
+        );
         let body = html! {
             @if let Some(file) = &at.flash.file { (self.result(at, file)) }
             (self.in_force.panel("Active rules", |it| in_force(at, it)))
             (panel("Simulation", html! {}, form))
         };
-        let mut lines = vec![CommandLine::new("rules show"), CommandLine::new("rules simulate rules.cedar --out simulation.json")];
+        let mut lines = vec![
+            CommandLine::new("rules show"),
+            CommandLine::new("rules simulate rules.cedar --out simulation.json"),
+        ];
         lines.extend(self.in_force.get().and_then(|it| line(at, it)));
-        PageContent { title: "Rules".to_owned(), body, lines }
+        PageContent {
+            title: "Rules".to_owned(),
+            body,
+            lines,
+        }
     }
 }
 
 fn as_text(file: &[u8]) -> Result<&str> {
-    Ok(std::str::from_utf8(file).context("the file is not UTF-8 text")?.trim_start_matches('\u{feff}'))
+    Ok(std::str::from_utf8(file)
+        .context("the file is not UTF-8 text")?
+        .trim_start_matches('\u{feff}'))
 }
 
 fn is_report(file: &[u8]) -> bool {
@@ -89,12 +129,22 @@ fn is_report(file: &[u8]) -> bool {
 
 async fn simulation(at: &RequestContext, file: &[u8]) -> Result<WithBasis<SimulationReport>> {
     if is_report(file) {
-        let report: SimulationReport = serde_json::from_str(as_text(file)?).context("the file is not a simulation report")?;
-        ensure!(report.origin == at.connection().profile.origin, "the report is about another ledger, {}", report.origin);
+        let report: SimulationReport =
+            serde_json::from_str(as_text(file)?).context("the file is not a simulation report")?;
+        ensure!(
+            report.origin == at.connection().profile.origin,
+            "the report is about another ledger, {}",
+            report.origin
+        );
         return Ok(at.connection().reported(report));
     }
-    let set = RuleSet::parse(as_text(file)?).map_err(|problems| anyhow!(format_problems("the file", &problems)))?;
-    Ok(views::rules::simulation::simulate_recent(&set, at.connection(), |_, _| ()).await?.map(|result| result.report))
+    let set = RuleSet::parse(as_text(file)?)
+        .map_err(|problems| anyhow!(format_problems("the file", &problems)))?;
+    Ok(
+        views::rules::simulation::simulate_recent(&set, at.connection(), |_, _| ())
+            .await?
+            .map(|result| result.report),
+    )
 }
 
 fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
@@ -129,8 +179,11 @@ fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
 
 impl RulesScreen {
     fn result(&self, at: &RequestContext, file: &[u8]) -> Markup {
-        let is_signed_for =
-            self.in_force.get().and_then(|it| it.set.as_ref()).is_some_and(|it| it.simulation_digest == blake3::hash(file).as_bytes());
+        let is_signed_for = self
+            .in_force
+            .get()
+            .and_then(|it| it.set.as_ref())
+            .is_some_and(|it| it.simulation_digest == blake3::hash(file).as_bytes());
         let body = self.simulation.show(|found| {
             let rows = html! {
                 @for (rule, it) in &found.rules {

@@ -1,4 +1,5 @@
-//! Search: finds the ids in the index that contain a text, people by their display names, and incidents by their titles.
+//! Search: finds the ids in the index that contain a text, people by their display names, and
+//! incidents by their titles.
 
 mod commands;
 
@@ -57,34 +58,60 @@ struct Found {
     /// The people among them, by their keys.
     people: BTreeMap<String, v1::Principal>,
     has_pseudonym_key: bool,
-    /// Whether the text is an e-mail address or part of a display name, which must not enter the log with a query.
+    /// Whether the text is an e-mail address or part of a display name, which must not enter the
+    /// log with a query.
     is_personal: bool,
 }
 
 async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
-    let (exact, typed) = (at.query.text("q").to_owned(), at.query.text("q").trim().to_owned());
+    let (exact, typed) = (
+        at.query.text("q").to_owned(),
+        at.query.text("q").trim().to_owned(),
+    );
     let person = TypedPerson::new(at, &typed, |name, typed| name.contains(typed))?;
     let mut wanted = Vec::new();
     for (.., kind) in KINDS {
         let hidden = views::names::candidates(&at.tenant, kind, &typed, at.connection())?;
-        wanted.push((kind, hidden.into_iter().flatten().chain([exact.clone()]).collect::<Vec<_>>()));
+        wanted.push((
+            kind,
+            hidden
+                .into_iter()
+                .flatten()
+                .chain([exact.clone()])
+                .collect::<Vec<_>>(),
+        ));
     }
     let index = at.index().await?;
     let found = index.read(move |reader| {
         let (mut matches, mut people) = (Vec::new(), BTreeMap::new());
         for (kind, spellings) in wanted {
             let mut found = reader.search(kind, &typed, ROWS_OF_ONE)?;
-            let mut first = if kind == Dimension::Principal { person.find(reader)? } else { Vec::new() };
+            let mut first = if kind == Dimension::Principal {
+                person.find(reader)?
+            } else {
+                Vec::new()
+            };
             for spelling in spellings {
-                first.extend(reader.name(kind, &spelling)?.filter(|it| !first.contains(it)));
+                first.extend(
+                    reader
+                        .name(kind, &spelling)?
+                        .filter(|it| !first.contains(it)),
+                );
             }
             found.has_more |= first.len() > ROWS_OF_ONE;
             first.truncate(ROWS_OF_ONE);
             found.names.retain(|it| !first.contains(it));
-            for it in first.iter().chain(&found.names).filter(|_| kind == Dimension::Principal) {
+            for it in first
+                .iter()
+                .chain(&found.names)
+                .filter(|_| kind == Dimension::Principal)
+            {
                 people.insert(it.value.clone(), reader.principal(&it.value)?);
             }
-            matches.push(Matches { names: [first, found.names].concat(), ..found });
+            matches.push(Matches {
+                names: [first, found.names].concat(),
+                ..found
+            });
         }
         Ok(Found {
             matches,
@@ -97,22 +124,43 @@ async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
 }
 
 async fn records(at: &RequestContext) -> Result<WithBasis<Vec<(&'static str, String, String)>>> {
-    let (typed, connection, mut found) = (at.query.text("q").trim().to_lowercase(), at.connection(), Vec::new());
+    let (typed, connection, mut found) = (
+        at.query.text("q").trim().to_lowercase(),
+        at.connection(),
+        Vec::new(),
+    );
     if let Ok(number) = typed.parse::<u64>() {
-        found.extend(
-            (number < connection.published_size().await?).then(|| ("entry", at.link("/entry", "index", number), format!("Entry {number}"))),
-        );
-        if views::containment::find(number, &at.tenant, &connection.client).await?.is_some() {
-            found.push(("containment", at.link("/incident", "containment", number), format!("Containment {number}")));
+        found.extend((number < connection.published_size().await?).then(|| {
+            (
+                "entry",
+                at.link("/entry", "index", number),
+                format!("Entry {number}"),
+            )
+        }));
+        if views::containment::find(number, &at.tenant, &connection.client)
+            .await?
+            .is_some()
+        {
+            found.push((
+                "containment",
+                at.link("/incident", "containment", number),
+                format!("Containment {number}"),
+            ));
         }
     }
     let incidents = views::incident::list(&at.tenant, Listing::All, connection).await?;
-    let named = incidents.opened().filter(|it| [&it.incident_id, &it.title].iter().any(|text| text.to_lowercase().contains(&typed)));
-    found.extend(
-        named
-            .take(ROWS_OF_ONE)
-            .map(|it| ("incident", at.link("/incident", "id", &it.incident_id), format!("{}: {}", it.incident_id, it.title))),
-    );
+    let named = incidents.opened().filter(|it| {
+        [&it.incident_id, &it.title]
+            .iter()
+            .any(|text| text.to_lowercase().contains(&typed))
+    });
+    found.extend(named.take(ROWS_OF_ONE).map(|it| {
+        (
+            "incident",
+            at.link("/incident", "id", &it.incident_id),
+            format!("{}: {}", it.incident_id, it.title),
+        )
+    }));
     Ok(connection.reported(found))
 }
 
@@ -120,21 +168,32 @@ impl Screen for SearchScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
-        ensure!((1..=4_096).contains(&view.query.text("q").trim().len()), "cannot search for that: type 1 to 4,096 bytes");
-        view.query.choice("kind", &KINDS.map(|(name, ..)| (name, ())))?;
-        tokio::join!(Self::tick(view), view.fill(|it| &mut it.records, view.fetch(records(view))));
+        ensure!(
+            (1..=4_096).contains(&view.query.text("q").trim().len()),
+            "cannot search for that: type 1 to 4,096 bytes"
+        );
+        view.query
+            .choice("kind", &KINDS.map(|(name, ..)| (name, ())))?;
+        tokio::join!(
+            Self::tick(view),
+            view.fill(|it| &mut it.records, view.fetch(records(view)))
+        );
         Ok(())
     }
 
     async fn tick(view: &View<Self>) {
         if view.read(|it| it.found.is_behind()) {
-            view.fill(|it| &mut it.found, async { view.index_part(find(view).await) }).await;
+            view.fill(|it| &mut it.found, async {
+                view.index_part(find(view).await)
+            })
+            .await;
         }
     }
 
     async fn read_content(view: &View<Self>) {
         view.update(|it| it.commands = CommandSearch::RUNNING);
-        view.fill(|it| &mut it.commands, CommandSearch::run(view)).await;
+        view.fill(|it| &mut it.commands, CommandSearch::run(view))
+            .await;
     }
 
     fn set_content(&mut self, _: ContentState) {
@@ -142,12 +201,20 @@ impl Screen for SearchScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let lines = self.found.get().and_then(|it| it.lineage_query(at)).map(|query| trace::line(at.line("lineage"), &query));
+        let lines = self
+            .found
+            .get()
+            .and_then(|it| it.lineage_query(at))
+            .map(|query| trace::line(at.line("lineage"), &query));
         let body = html! {
             (self.results(at))
             (self.commands.show(at))
         };
-        PageContent { title: format!("Search: {}", at.query.text("q")), body, lines: Vec::from_iter(lines) }
+        PageContent {
+            title: format!("Search: {}", at.query.text("q")),
+            body,
+            lines: Vec::from_iter(lines),
+        }
     }
 }
 
@@ -168,7 +235,8 @@ impl SearchScreen {
         html! {
             (html::blank(Icon::Sessions, self.found.none("No matching id or name"), "This result is unverified."))
             p.muted {
-                "Search covers the ids of people, agents, sessions, tools, resources, rules, servers, systems, credentials and collectors, and display names. "
+                "Search covers the ids of people, agents, sessions, tools, resources, rules, \
+                 servers, systems, credentials and collectors, and display names. "
                 @if at.query.text("q").trim().chars().count() < SEARCH_CHARACTERS_MIN { "One or two characters match only the beginning of an id. " }
                 @if !found.has_pseudonym_key {
                     "E-mail addresses and imported users are stored as pseudonyms, and this console has no key for them: copy the tenant's " code { "pseudonym.key" }
@@ -186,26 +254,56 @@ fn own_entries() -> QueryParams {
 
 impl Found {
     fn hits(&self) -> impl Iterator<Item = ((&'static str, &'static str, Dimension), &Matches)> {
-        KINDS.into_iter().zip(&self.matches).filter(|(_, matches)| !matches.names.is_empty())
+        KINDS
+            .into_iter()
+            .zip(&self.matches)
+            .filter(|(_, matches)| !matches.names.is_empty())
     }
 
     /// The query for the first match of each kind. Without one, for the text as every kind of id.
     fn lineage_query(&self, at: &RequestContext) -> Option<QueryParams> {
-        let mut keys: Vec<_> = self.hits().filter_map(|((.., kind), it)| Some((kind, it.names.first()?.value.as_str()))).collect();
+        let mut keys: Vec<_> = self
+            .hits()
+            .filter_map(|((.., kind), it)| Some((kind, it.names.first()?.value.as_str())))
+            .collect();
         if keys.is_empty() && !self.is_personal {
             keys.extend(
-                KINDS.map(|(.., kind)| (kind, at.query.text("q").trim())).into_iter().filter(|(kind, _)| *kind != Dimension::Collector),
+                KINDS
+                    .map(|(.., kind)| (kind, at.query.text("q").trim()))
+                    .into_iter()
+                    .filter(|(kind, _)| *kind != Dimension::Collector),
             );
         }
-        (!keys.is_empty()).then(|| keys.into_iter().fold(own_entries(), |query, (kind, value)| query.and(dimension_name(kind), value)))
+        (!keys.is_empty()).then(|| {
+            keys.into_iter()
+                .fold(own_entries(), |query, (kind, value)| {
+                    query.and(dimension_name(kind), value)
+                })
+        })
     }
 
     fn show(&self, at: &RequestContext) -> Markup {
         let (typed, chosen) = (at.query.text("q"), at.query.get("kind"));
-        let count = |it: &Matches| format!("{}{}", number(it.names.len()), if it.has_more { "+" } else { "" });
-        let tabs: Vec<_> = self.hits().map(|((name, label, _), it)| (name, format!("{label} ({})", count(it)))).collect();
-        let tabs: Vec<_> = [("", "All")].into_iter().chain(tabs.iter().map(|(name, label)| (*name, label.as_str()))).collect();
-        let limit = if chosen.is_some() { usize::MAX } else { ROWS_OF_ALL };
+        let count = |it: &Matches| {
+            format!(
+                "{}{}",
+                number(it.names.len()),
+                if it.has_more { "+" } else { "" }
+            )
+        };
+        let tabs: Vec<_> = self
+            .hits()
+            .map(|((name, label, _), it)| (name, format!("{label} ({})", count(it))))
+            .collect();
+        let tabs: Vec<_> = [("", "All")]
+            .into_iter()
+            .chain(tabs.iter().map(|(name, label)| (*name, label.as_str())))
+            .collect();
+        let limit = if chosen.is_some() {
+            usize::MAX
+        } else {
+            ROWS_OF_ALL
+        };
         let rows = html! {
             @for ((name, label, kind), matches) in self.hits().filter(|((name, ..), _)| chosen.is_none_or(|it| it.eq_ignore_ascii_case(name))) {
                 @for it in matches.names.iter().take(limit) {

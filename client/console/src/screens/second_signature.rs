@@ -35,11 +35,24 @@ impl Screen for CommandFileScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
-        let Some(bytes) = &view.flash.file else { return Ok(()) };
-        let file = CommandFile::parse(bytes).and_then(|file| file.check_ledger(&view.connection().profile.origin).map(|()| file));
-        let action = file.as_ref().ok().map(|it| it.action().clone()).filter(|it| is_of_tenant(view, it));
+        let Some(bytes) = &view.flash.file else {
+            return Ok(());
+        };
+        let file = CommandFile::parse(bytes).and_then(|file| {
+            file.check_ledger(&view.connection().profile.origin)
+                .map(|()| file)
+        });
+        let action = file
+            .as_ref()
+            .ok()
+            .map(|it| it.action().clone())
+            .filter(|it| is_of_tenant(view, it));
         view.update(|it| it.file = Some(file.map_err(|error| view.error(&error))));
-        if let Some(action) = action { CommandPreview::load(view, &action).await } else { Ok(()) }
+        if let Some(action) = action {
+            CommandPreview::load(view, &action).await
+        } else {
+            Ok(())
+        }
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
@@ -58,10 +71,18 @@ impl Screen for CommandFileScreen {
                 (panel("Open a file", html! {}, choose))
             }
         };
-        let lines = ["access command show FILE", "access command sign FILE --signer OPERATOR=KEYFILE", "access command submit FILE"]
-            .map(CommandLine::new)
-            .into();
-        PageContent { title: "Sign a command file".to_owned(), body, lines }
+        let lines = [
+            "access command show FILE",
+            "access command sign FILE --signer OPERATOR=KEYFILE",
+            "access command submit FILE",
+        ]
+        .map(CommandLine::new)
+        .into();
+        PageContent {
+            title: "Sign a command file".to_owned(),
+            body,
+            lines,
+        }
     }
 }
 
@@ -82,13 +103,21 @@ fn content(file: &CommandFile) -> Markup {
         }
         pre { (escape_json(&format!("{:#}", serde_json::json!(file.document().command)))) }
     };
-    panel("Signed command", html! { span.basis { "Decoded by this console" } }, body)
+    panel(
+        "Signed command",
+        html! { span.basis { "Decoded by this console" } },
+        body,
+    )
 }
 
 impl CommandFileScreen {
     fn next_step(&self, at: &RequestContext, file: &CommandFile) -> Markup {
         let flash = QueryParams::of("flash", at.query.text("flash"));
-        let name = if let Action::Release(it) = file.action() { format!("release-{}", it.containment_id) } else { "signed".to_owned() };
+        let name = if let Action::Release(it) = file.action() {
+            format!("release-{}", it.containment_id)
+        } else {
+            "signed".to_owned()
+        };
         html! {
             @if file.expires_unix_ns() < now_ns() { (note(Tone::Bad, "This command has expired. The first person must sign it again.")) }
             @else if file.is_signed_by_enough() {

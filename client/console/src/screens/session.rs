@@ -46,27 +46,50 @@ fn lineage_query(at: &RequestContext) -> QueryParams {
 impl Screen for SessionScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let id = view.query.needed("id")?;
-        view.fill(|it| &mut it.containment, view.containment_index(&[view.target(TargetKind::Session, id)], Listing::Active)).await;
-        if let Some(last) = view.read(|it| it.containment.get()?.session(id).filter(|found| found.sealed).map(|found| found.last_index)) {
+        view.fill(
+            |it| &mut it.containment,
+            view.containment_index(&[view.target(TargetKind::Session, id)], Listing::Active),
+        )
+        .await;
+        if let Some(last) = view.read(|it| {
+            it.containment
+                .get()?
+                .session(id)
+                .filter(|found| found.sealed)
+                .map(|found| found.last_index)
+        }) {
             let rejected = Rejections::load(&view.session(id), last, view.connection()).await?;
             view.update(|it| it.rejected = Some(rejected));
         }
-        view.trace(|it| &mut it.lineage, &lineage_query(view)).await?;
-        view.fill(|it| &mut it.rules, RuleDescriptions::in_force(view.connection())).await;
-        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[]).await;
+        view.trace(|it| &mut it.lineage, &lineage_query(view))
+            .await?;
+        view.fill(
+            |it| &mut it.rules,
+            RuleDescriptions::in_force(view.connection()),
+        )
+        .await;
+        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[])
+            .await;
         Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| it.lineage.add(view, entries));
-        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), entries).await;
+        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), entries)
+            .await;
         Ok(())
     }
 
     fn content_request(&self, at: &RequestContext) -> Option<ContentRequest> {
-        let mut session: Vec<_> = Timeline::new(&self.lineage, &at.tenant, at.query.text("id")).entries().cloned().collect();
+        let mut session: Vec<_> = Timeline::new(&self.lineage, &at.tenant, at.query.text("id"))
+            .entries()
+            .cloned()
+            .collect();
         session.sort_by_key(|entry| entry.index);
-        Some(ContentRequest { wanted: session.clone(), session })
+        Some(ContentRequest {
+            wanted: session.clone(),
+            session,
+        })
     }
 
     fn set_content(&mut self, content: ContentState) {
@@ -98,13 +121,24 @@ impl Screen for SessionScreen {
             trace::line(at.line("lineage"), &lineage_query(at)),
             export::line(at, &lineage_query(at)),
         ];
-        PageContent { title: format!("Session {id}"), body, lines }
+        PageContent {
+            title: format!("Session {id}"),
+            body,
+            lines,
+        }
     }
 }
 
 impl SessionScreen {
-    fn summary(&self, at: &RequestContext, session: Option<&v1::SessionSummary>, timeline: &Timeline<'_>) -> Markup {
-        let Some(it) = session else { return html::empty("Session not found. Check the spelling and the tenant.") };
+    fn summary(
+        &self,
+        at: &RequestContext,
+        session: Option<&v1::SessionSummary>,
+        timeline: &Timeline<'_>,
+    ) -> Markup {
+        let Some(it) = session else {
+            return html::empty("Session not found. Check the spelling and the tenant.");
+        };
         html! {
             dl.facts {
                 div { dt { "Agent" } dd { (at.name(Dimension::Agent, &it.agent_id)) } }

@@ -34,7 +34,11 @@ const FIELDS: [(&str, Dimension); 5] = [
 const VERDICTS: [(&str, &str, v1::Verdict); 5] = [
     ("", "Any", v1::Verdict::Unspecified),
     ("deny", "Denied", v1::Verdict::Deny),
-    ("require-approval", "Approval required", v1::Verdict::RequireApproval),
+    (
+        "require-approval",
+        "Approval required",
+        v1::Verdict::RequireApproval,
+    ),
     ("step-up", "Sign-in required", v1::Verdict::StepUp),
     ("allow", "Allowed", v1::Verdict::Allow),
 ];
@@ -58,28 +62,55 @@ async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
     let params = &at.query;
     let mut filter = SessionFilter {
         keys: Vec::new(),
-        verdict: params.choice("verdict", &VERDICTS.map(|(name, _, verdict)| (name, verdict)))?,
+        verdict: params.choice(
+            "verdict",
+            &VERDICTS.map(|(name, _, verdict)| (name, verdict)),
+        )?,
         from_unix_ns: params.time("from")?,
         to_unix_ns: params.time("to")?,
         before: params.number("before")?,
     };
-    for (name, kind) in FIELDS.into_iter().filter(|(_, kind)| *kind != Dimension::Principal) {
+    for (name, kind) in FIELDS
+        .into_iter()
+        .filter(|(_, kind)| *kind != Dimension::Principal)
+    {
         if let Some(typed) = params.get(name) {
-            filter.keys.push((kind, names::spellings(&at.tenant, kind, typed, at.connection()).await?));
+            filter.keys.push((
+                kind,
+                names::spellings(&at.tenant, kind, typed, at.connection()).await?,
+            ));
         }
     }
     let typed = params.get("person").map(str::trim);
-    let person = typed.map(|typed| TypedPerson::new(at, typed, |name, typed| name == typed)).transpose()?;
+    let person = typed
+        .map(|typed| TypedPerson::new(at, typed, |name, typed| name == typed))
+        .transpose()?;
     let lacks_key = person.as_ref().is_some_and(|it| it.keys.is_empty());
     let index = at.index().await?;
     let found = index.read(move |reader| {
-        let people = person.map(|it| it.find(reader)).transpose()?.map(|all| all.into_iter().map(|it| it.value).collect::<Vec<_>>());
-        let subjects = people.iter().flatten().map(|key| Ok(reader.principal(key)?.subject)).collect::<Result<_, IndexError>>()?;
-        filter.keys.extend(people.map(|keys| (Dimension::Principal, keys)));
-        Ok(Found { page: reader.sessions(&filter, ROWS)?, choices: Choices::read(reader, &FIELDS)?, subjects })
+        let people = person
+            .map(|it| it.find(reader))
+            .transpose()?
+            .map(|all| all.into_iter().map(|it| it.value).collect::<Vec<_>>());
+        let subjects = people
+            .iter()
+            .flatten()
+            .map(|key| Ok(reader.principal(key)?.subject))
+            .collect::<Result<_, IndexError>>()?;
+        filter
+            .keys
+            .extend(people.map(|keys| (Dimension::Principal, keys)));
+        Ok(Found {
+            page: reader.sessions(&filter, ROWS)?,
+            choices: Choices::read(reader, &FIELDS)?,
+            subjects,
+        })
     });
     let found = found.await?;
-    if lacks_key && found.value.subjects.is_empty() && typed.is_some_and(proofline_client::has_address) {
+    if lacks_key
+        && found.value.subjects.is_empty()
+        && typed.is_some_and(proofline_client::has_address)
+    {
         return Err(names::no_key(&at.tenant, at.connection())?.into());
     }
     Ok(found)
@@ -88,9 +119,22 @@ async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
 impl Screen for SessionsScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let found = view.index_part(find(view).await);
-        let ids: Vec<_> = found.get().iter().flat_map(|it| &it.page.rows).map(|it| it.id.clone()).collect();
+        let ids: Vec<_> = found
+            .get()
+            .iter()
+            .flat_map(|it| &it.page.rows)
+            .map(|it| it.id.clone())
+            .collect();
         view.update(|it| (it.found, it.news) = (found, None));
-        view.fill(|it| &mut it.containment, view.fetch(ContainmentIndex::of_sessions(&view.tenant, ids, view.connection()))).await;
+        view.fill(
+            |it| &mut it.containment,
+            view.fetch(ContainmentIndex::of_sessions(
+                &view.tenant,
+                ids,
+                view.connection(),
+            )),
+        )
+        .await;
         Ok(())
     }
 
@@ -104,12 +148,20 @@ impl Screen for SessionsScreen {
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| {
             let from = it.found.coverage().map_or(0, |coverage| coverage.size);
-            let events = || entries.iter().filter(|entry| entry.index.0 >= from && entry.event.is_some() && entry.session.is_some());
+            let events = || {
+                entries.iter().filter(|entry| {
+                    entry.index.0 >= from && entry.event.is_some() && entry.session.is_some()
+                })
+            };
             if let Some(newest) = events().next_back() {
-                it.news = Some((it.news.as_ref().map_or(0, |(count, _)| *count) + events().count() as u64, newest.clone()));
+                it.news = Some((
+                    it.news.as_ref().map_or(0, |(count, _)| *count) + events().count() as u64,
+                    newest.clone(),
+                ));
             }
         });
-        view.update_containment(|it| (&mut it.containment, None), entries).await;
+        view.update_containment(|it| (&mut it.containment, None), entries)
+            .await;
         Ok(())
     }
 
@@ -126,22 +178,46 @@ impl Screen for SessionsScreen {
             (self.found.notice())
             (self.found.panel("Newest first", |found| self.list(at, &found.page)))
         };
-        let line = at.line("session list --newest").options(&["agent", "tool", "resource", "verdict"], &at.query);
-        let subjects: Vec<_> = self.found.get().iter().flat_map(|it| &it.subjects).collect();
-        let line = if subjects.is_empty() { line.options(&["person"], &at.query) } else { line };
-        let line = subjects.iter().fold(line, |line, subject| line.option("person", subject));
-        let line =
-            line.option("happened-from", trace::time_option(&at.query, "from")).option("happened-to", trace::time_option(&at.query, "to"));
+        let line = at
+            .line("session list --newest")
+            .options(&["agent", "tool", "resource", "verdict"], &at.query);
+        let subjects: Vec<_> = self
+            .found
+            .get()
+            .iter()
+            .flat_map(|it| &it.subjects)
+            .collect();
+        let line = if subjects.is_empty() {
+            line.options(&["person"], &at.query)
+        } else {
+            line
+        };
+        let line = subjects
+            .iter()
+            .fold(line, |line, subject| line.option("person", subject));
+        let line = line
+            .option("happened-from", trace::time_option(&at.query, "from"))
+            .option("happened-to", trace::time_option(&at.query, "to"));
         // The list of sessions has no option for a rule.
-        let line = if at.query.get("rule").is_some() { at.line("log query").options(&["rule"], &at.query) } else { line };
-        PageContent { title: "Sessions".to_owned(), body, lines: vec![line] }
+        let line = if at.query.get("rule").is_some() {
+            at.line("log query").options(&["rule"], &at.query)
+        } else {
+            line
+        };
+        PageContent {
+            title: "Sessions".to_owned(),
+            body,
+            lines: vec![line],
+        }
     }
 }
 
 impl SessionsScreen {
     fn list(&self, at: &RequestContext, page: &Page<SessionRow>) -> Markup {
-        let exported =
-            page.rows.iter().fold(QueryParams::of("direction", "none").and("depth", 0), |params, it| params.and("session", &it.id));
+        let exported = page.rows.iter().fold(
+            QueryParams::of("direction", "none").and("depth", 0),
+            |params, it| params.and("session", &it.id),
+        );
         let rows = html! { @for it in &page.rows { (self.row(at, it)) } };
         html! {
             p.ticker {
@@ -163,8 +239,16 @@ impl SessionsScreen {
     }
 
     fn row(&self, at: &RequestContext, it: &SessionRow) -> Markup {
-        let is_contained = self.containment.get().and_then(|known| known.state_of(&at.target(TargetKind::Session, &it.id)).is_contained());
-        let sources: Vec<_> = it.vantages.iter().map(|from| words(from).replace(" observed", "")).collect();
+        let is_contained = self.containment.get().and_then(|known| {
+            known
+                .state_of(&at.target(TargetKind::Session, &it.id))
+                .is_contained()
+        });
+        let sources: Vec<_> = it
+            .vantages
+            .iter()
+            .map(|from| words(from).replace(" observed", ""))
+            .collect();
         html! {
             tr.refused[it.denied > 0] data-key=(it.first_index) {
                 td {

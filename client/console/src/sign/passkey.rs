@@ -1,4 +1,5 @@
-//! Signing in a shared console. It holds no key: the person signs on the signing page, which sends them back with the signed command.
+//! Signing in a shared console. It holds no key: the person signs on the signing page, which sends
+//! them back with the signed command.
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_proto::v1::{self, command::Action};
@@ -10,26 +11,53 @@ use proofline_views::{
 use crate::{context::RequestContext, options::PasskeySigning, params::QueryParams};
 
 /// Returns how this console signs a command, or why it cannot.
-pub(super) fn signing<'a>(at: &'a RequestContext, action: Option<&Action>) -> Result<&'a PasskeySigning> {
+pub(super) fn signing<'a>(
+    at: &'a RequestContext,
+    action: Option<&Action>,
+) -> Result<&'a PasskeySigning> {
     ensure!(
         action.is_some_and(passkey::may_sign),
-        "a passkey only answers approvals, contains and handles incidents: use a signing key, with the command line or a personal console"
+        "a passkey only answers approvals, contains and handles incidents: use a signing key, \
+         with the command line or a personal console"
     );
-    at.console.passkeys.as_ref().context("its configuration names no signing_page")
+    at.console
+        .passkeys
+        .as_ref()
+        .context("its configuration names no signing_page")
 }
 
 /// Returns the link to the signing page.
 pub(super) async fn link(at: &RequestContext, action: &Action) -> Result<String> {
-    let PasskeySigning { page_url, console_origin } = signing(at, Some(action))?;
+    let PasskeySigning {
+        page_url,
+        console_origin,
+    } = signing(at, Some(action))?;
     let mut request = None;
     if let Action::ResolveApproval(answer) = action {
-        let found = approval::find(answer.intent_index, &answer.tenant_id, Listing::All, at.connection()).await?.value;
+        let found = approval::find(
+            answer.intent_index,
+            &answer.tenant_id,
+            Listing::All,
+            at.connection(),
+        )
+        .await?
+        .value;
         let found = request.insert(found.context("there is no such request")?);
         found.read_arguments(at.connection()).await?;
     }
     let back = QueryParams::of("tenant", &at.tenant).and("back", at.query.text("back"));
-    let (logs, return_to) = (at.connection().client.learn_logs().await?, format!("{console_origin}/signed?{back}"));
-    SigningRequest { page_url, origin: logs.newest_origin(), action, approval: request.as_ref(), return_to: &return_to }.link()
+    let (logs, return_to) = (
+        at.connection().client.learn_logs().await?,
+        format!("{console_origin}/signed?{back}"),
+    );
+    SigningRequest {
+        page_url,
+        origin: logs.newest_origin(),
+        action,
+        approval: request.as_ref(),
+        return_to: &return_to,
+    }
+    .link()
 }
 
 /// Returns the command that the signing page has sent back.

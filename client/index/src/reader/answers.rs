@@ -37,8 +37,14 @@ pub struct AnswerRow {
 }
 
 impl TenantReader {
-    pub fn answers(&self, filter: &AnswerFilter, limit: usize) -> Result<Page<AnswerRow>, IndexError> {
-        let mut conditions = filter.answer.map_or_else(String::new, |answer| format!(" AND answer = {}", answer as u8));
+    pub fn answers(
+        &self,
+        filter: &AnswerFilter,
+        limit: usize,
+    ) -> Result<Page<AnswerRow>, IndexError> {
+        let mut conditions = filter.answer.map_or_else(String::new, |answer| {
+            format!(" AND answer = {}", answer as u8)
+        });
         for (column, kind, value) in [
             ("agent", NameKind::Key(Dimension::Agent), &filter.agent),
             ("tool", NameKind::Key(Dimension::Tool), &filter.tool),
@@ -48,13 +54,17 @@ impl TenantReader {
                 conditions += &format!(" AND {column} IN {}", self.ids(kind, value.as_slice())?);
             }
         }
-        let names = ["operator", "session", "agent", "person", "tool"].map(value_of).join(", ");
-        let query = format!(
-            "SELECT entry_index, answers.committed_ns, answer, intent_index, requests.committed_ns, {names}
+        let names = ["operator", "session", "agent", "person", "tool"]
+            .map(value_of)
+            .join(", ");
+        let query = format!("SELECT entry_index, answers.committed_ns, answer, intent_index, requests.committed_ns, {names}
              FROM answers LEFT JOIN requests USING (tenant, intent_index)
-             WHERE tenant = ? AND entry_index < ?{conditions} ORDER BY entry_index DESC LIMIT ?"
-        );
-        let mut rows = self.rows(&query, params![self.tenant_id()?, bound(filter.before), limit + 1], answer)?;
+             WHERE tenant = ? AND entry_index < ?{conditions} ORDER BY entry_index DESC LIMIT ?");
+        let mut rows = self.rows(
+            &query,
+            params![self.tenant_id()?, bound(filter.before), limit + 1],
+            answer,
+        )?;
         for row in &mut rows {
             row.person = self.principal(&row.person.subject)?;
         }
@@ -63,14 +73,23 @@ impl TenantReader {
 
     /// Returns the entry of the last approval request that was committed before a time.
     pub fn last_request_before(&self, unix_ns: u64) -> Result<Option<u64>, IndexError> {
-        let query = "SELECT intent_index FROM requests WHERE tenant = ? AND committed_ns < ? ORDER BY intent_index DESC LIMIT 1";
-        Ok(self.rows(query, params![self.tenant_id()?, bound(Some(unix_ns))], |row| row.get(0))?.pop())
+        let query = "SELECT intent_index FROM requests WHERE tenant = ? AND committed_ns < ? \
+                     ORDER BY intent_index DESC LIMIT 1";
+        Ok(self
+            .rows(
+                query,
+                params![self.tenant_id()?, bound(Some(unix_ns))],
+                |row| row.get(0),
+            )?
+            .pop())
     }
 }
 
 fn answer(row: &Row<'_>) -> rusqlite::Result<AnswerRow> {
     let code: i64 = row.get(2)?;
-    let answer = [Answer::Approved, Answer::Denied, Answer::Withdrawn].into_iter().find(|it| *it as i64 == code);
+    let answer = [Answer::Approved, Answer::Denied, Answer::Withdrawn]
+        .into_iter()
+        .find(|it| *it as i64 == code);
     Ok(AnswerRow {
         entry_index: row.get(0)?,
         unix_ns: row.get(1)?,
@@ -80,7 +99,10 @@ fn answer(row: &Row<'_>) -> rusqlite::Result<AnswerRow> {
         operator: row.get(5)?,
         session: row.get(6)?,
         agent: row.get(7)?,
-        person: Principal { subject: row.get(8)?, ..Principal::default() },
+        person: Principal {
+            subject: row.get(8)?,
+            ..Principal::default()
+        },
         tool: row.get(9)?,
     })
 }

@@ -9,8 +9,8 @@ use crate::{error::IndexError, model::NameKind};
 /// A session matches if it meets every condition that is set.
 #[derive(Clone, Debug, Default)]
 pub struct SessionFilter {
-    /// Each is a kind with its alternatives. An agent or a principal is the session's own; a tool, a resource or a rule is that of any of
-    /// its entries. Other kinds match nothing.
+    /// Each is a kind with its alternatives. An agent or a principal is the session's own; a tool,
+    /// a resource or a rule is that of any of its entries. Other kinds match nothing.
     pub keys: Vec<(Dimension, Vec<String>)>,
     /// One of its events got this verdict.
     pub verdict: Option<Verdict>,
@@ -47,39 +47,68 @@ pub struct SessionRow {
 }
 
 impl TenantReader {
-    pub fn sessions(&self, filter: &SessionFilter, limit: usize) -> Result<Page<SessionRow>, IndexError> {
+    pub fn sessions(
+        &self,
+        filter: &SessionFilter,
+        limit: usize,
+    ) -> Result<Page<SessionRow>, IndexError> {
         let (mut conditions, mut listed) = (String::new(), Vec::new());
         for (kind, values) in &filter.keys {
             let ids = self.ids(NameKind::Key(*kind), values)?;
             match kind {
                 Dimension::Agent => conditions += &format!(" AND agent IN {ids}"),
                 Dimension::Principal => conditions += &format!(" AND person IN {ids}"),
-                _ => {
-                    listed.push((self.rows(&format!("SELECT entries FROM names WHERE id IN {ids}"), [], |row| row.get::<_, u64>(0))?, ids))
-                }
+                _ => listed.push((
+                    self.rows(
+                        &format!("SELECT entries FROM names WHERE id IN {ids}"),
+                        [],
+                        |row| row.get::<_, u64>(0),
+                    )?,
+                    ids,
+                )),
             }
         }
         // The shortest list drives the query, and the others are probed.
         listed.sort_by_key(|(entries, _)| entries.iter().sum::<u64>());
         let mut lists = listed.into_iter().map(|(_, ids)| ids);
         let (from, order) = match lists.next() {
-            Some(ids) => (format!("session_keys k CROSS JOIN sessions s ON k.name IN {ids} AND s.first_index = k.session"), "k.session"),
+            Some(ids) => (
+                format!(
+                    "session_keys k CROSS JOIN sessions s ON k.name IN {ids} AND s.first_index = \
+                     k.session"
+                ),
+                "k.session",
+            ),
             None => ("sessions s".to_owned(), "s.first_index"),
         };
-        conditions
-            .extend(lists.map(|ids| format!(" AND EXISTS (SELECT 1 FROM session_keys WHERE name IN {ids} AND session = s.first_index)")));
-        let names = ["s.name", "agent", "person", "parent", "purpose"].map(value_of).join(", ");
-        let query = format!(
-            "SELECT {names}, first_index, first_ns, last_ns, entries, actions, denied, held,
+        conditions.extend(lists.map(|ids| {
+            format!(
+                " AND EXISTS (SELECT 1 FROM session_keys WHERE name IN {ids} AND session = \
+                 s.first_index)"
+            )
+        }));
+        let names = ["s.name", "agent", "person", "parent", "purpose"]
+            .map(value_of)
+            .join(", ");
+        let query = format!("SELECT {names}, first_index, first_ns, last_ns, entries, actions, denied, held,
                (SELECT count(*) FROM open_intents WHERE session = first_index), coalesce(outcome, 0), is_sealed, vantages
              FROM sessions s WHERE tenant = ?1 AND first_index IN (
                SELECT DISTINCT {order} FROM {from}
                WHERE tenant = ?1 AND {order} < ?2 AND last_ns >= ?3 AND first_ns < ?4 AND verdicts & ?5 = ?5{conditions}
                ORDER BY {order} DESC LIMIT ?6
-             ) ORDER BY first_index DESC"
+             ) ORDER BY first_index DESC");
+        let (verdict, from_ns) = (
+            filter.verdict.map_or(0, |it| 1 << i32::from(it)),
+            bound(filter.from_unix_ns.or(Some(0))),
         );
-        let (verdict, from_ns) = (filter.verdict.map_or(0, |it| 1 << i32::from(it)), bound(filter.from_unix_ns.or(Some(0))));
-        let values = params![self.tenant_id()?, bound(filter.before), from_ns, bound(filter.to_unix_ns), verdict, limit + 1];
+        let values = params![
+            self.tenant_id()?,
+            bound(filter.before),
+            from_ns,
+            bound(filter.to_unix_ns),
+            verdict,
+            limit + 1
+        ];
         let mut rows = self.rows(&query, values, session)?;
         for row in &mut rows {
             row.person = self.principal(&row.person.subject)?;
@@ -93,7 +122,10 @@ fn session(row: &Row<'_>) -> rusqlite::Result<SessionRow> {
     Ok(SessionRow {
         id: row.get(0)?,
         agent: row.get(1)?,
-        person: Principal { subject: row.get(2)?, ..Principal::default() },
+        person: Principal {
+            subject: row.get(2)?,
+            ..Principal::default()
+        },
         parent: row.get(3)?,
         purpose: row.get(4)?,
         first_index: row.get(5)?,
@@ -106,6 +138,9 @@ fn session(row: &Row<'_>) -> rusqlite::Result<SessionRow> {
         unresolved: row.get(12)?,
         outcome: OutcomeStatus::try_from(row.get::<_, i32>(13)?).unwrap_or(OutcomeStatus::Unknown),
         is_sealed: row.get(14)?,
-        vantages: (0..32).filter(|bit| vantages >> bit & 1 == 1).filter_map(|bit| Vantage::try_from(bit).ok()).collect(),
+        vantages: (0..32)
+            .filter(|bit| vantages >> bit & 1 == 1)
+            .filter_map(|bit| Vantage::try_from(bit).ok())
+            .collect(),
     })
 }

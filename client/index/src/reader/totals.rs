@@ -10,9 +10,11 @@ use crate::{
     model::{Counts, DAY, HOUR, NameKind},
 };
 
-const SUMS: &str = "sum(actions), sum(denied), sum(held), sum(findings), sum(incidents), max(severity), max(last_index), max(last_ns)";
+const SUMS: &str = "sum(actions), sum(denied), sum(held), sum(findings), sum(incidents), \
+                    max(severity), max(last_index), max(last_ns)";
 
-/// Consecutive buckets of equal length. They begin at multiples of that length since the Unix epoch, so a day is a day in UTC.
+/// Consecutive buckets of equal length. They begin at multiples of that length since the Unix
+/// epoch, so a day is a day in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Period {
     start_hour: u64,
@@ -40,7 +42,12 @@ impl Period {
     /// Returns the period whose last bucket has a time.
     pub fn until(unix_ns: u64, bucket_hours: u64, buckets: u64) -> Self {
         assert!(bucket_hours > 0);
-        Self { start_hour: (unix_ns / HOUR_NS / bucket_hours + 1).saturating_sub(buckets) * bucket_hours, bucket_hours, buckets }
+        Self {
+            start_hour: (unix_ns / HOUR_NS / bucket_hours + 1).saturating_sub(buckets)
+                * bucket_hours,
+            bucket_hours,
+            buckets,
+        }
     }
 
     pub fn from_unix_ns(self) -> u64 {
@@ -53,41 +60,97 @@ impl Period {
 
     /// Returns the length of the totals to read, and the first and last hour.
     fn bounds(self) -> (u64, u64, u64) {
-        let hours = if self.bucket_hours.is_multiple_of(DAY) { DAY } else { HOUR };
-        (hours, self.start_hour, (self.start_hour + self.buckets * self.bucket_hours).saturating_sub(1))
+        let hours = if self.bucket_hours.is_multiple_of(DAY) {
+            DAY
+        } else {
+            HOUR
+        };
+        (
+            hours,
+            self.start_hour,
+            (self.start_hour + self.buckets * self.bucket_hours).saturating_sub(1),
+        )
     }
 }
 
 impl TenantReader {
     /// Returns the activity of the tenant, or of one of its agents or rules.
-    pub fn activity(&self, of: Option<(Dimension, &str)>, period: Period) -> Result<Activity, IndexError> {
-        let (kind, value) = of.map_or((NameKind::Tenant, ""), |(kind, value)| (NameKind::Key(kind), value));
+    pub fn activity(
+        &self,
+        of: Option<(Dimension, &str)>,
+        period: Period,
+    ) -> Result<Activity, IndexError> {
+        let (kind, value) = of.map_or((NameKind::Tenant, ""), |(kind, value)| {
+            (NameKind::Key(kind), value)
+        });
         let (ids, (hours, first, last)) = (self.ids(kind, &[value.to_owned()])?, period.bounds());
-        let query = format!(
-            "SELECT {SUMS}, (start - ?3) / ?5 AS bucket FROM totals
-             WHERE scope = ?1 AND hours = ?2 AND start BETWEEN ?3 AND ?4 AND name IN {ids} GROUP BY bucket"
-        );
-        let values = params![self.scope(kind)?.id, hours, first, last, period.bucket_hours];
-        let mut buckets: Vec<_> =
-            (0..period.buckets).map(|it| (period.from_unix_ns() + it * period.bucket_ns(), Counts::default())).collect();
+        let query = format!("SELECT {SUMS}, (start - ?3) / ?5 AS bucket FROM totals
+             WHERE scope = ?1 AND hours = ?2 AND start BETWEEN ?3 AND ?4 AND name IN {ids} GROUP BY bucket");
+        let values = params![
+            self.scope(kind)?.id,
+            hours,
+            first,
+            last,
+            period.bucket_hours
+        ];
+        let mut buckets: Vec<_> = (0..period.buckets)
+            .map(|it| {
+                (
+                    period.from_unix_ns() + it * period.bucket_ns(),
+                    Counts::default(),
+                )
+            })
+            .collect();
         let mut total = Counts::default();
-        for (found, position) in self.rows(&query, values, |row| Ok((counts(row)?, row.get::<_, usize>(8)?)))? {
-            buckets.get_mut(position).into_iter().for_each(|(_, bucket)| *bucket = found);
+        for (found, position) in self.rows(&query, values, |row| {
+            Ok((counts(row)?, row.get::<_, usize>(8)?))
+        })? {
+            buckets
+                .get_mut(position)
+                .into_iter()
+                .for_each(|(_, bucket)| *bucket = found);
             total += found;
         }
-        Ok(Activity { period, buckets, total })
+        Ok(Activity {
+            period,
+            buckets,
+            total,
+        })
     }
 
     /// Returns the agents with the most actions, or the rules with the most findings.
-    pub fn busiest(&self, kind: Dimension, period: Period, limit: usize) -> Result<Vec<Ranked>, IndexError> {
-        let (measure, (hours, first, last)) = (if kind == Dimension::Rule { "findings" } else { "actions" }, period.bounds());
+    pub fn busiest(
+        &self,
+        kind: Dimension,
+        period: Period,
+        limit: usize,
+    ) -> Result<Vec<Ranked>, IndexError> {
+        let (measure, (hours, first, last)) = (
+            if kind == Dimension::Rule {
+                "findings"
+            } else {
+                "actions"
+            },
+            period.bounds(),
+        );
         let query = format!(
             "SELECT {SUMS}, {} FROM totals WHERE scope = ? AND hours = ? AND start BETWEEN ? AND ?
              GROUP BY name ORDER BY sum({measure}) DESC, name LIMIT ?",
             value_of("name")
         );
-        let values = params![self.scope(NameKind::Key(kind))?.id, hours, first, last, limit];
-        self.rows(&query, values, |row| Ok(Ranked { counts: counts(row)?, name: row.get(8)? }))
+        let values = params![
+            self.scope(NameKind::Key(kind))?.id,
+            hours,
+            first,
+            last,
+            limit
+        ];
+        self.rows(&query, values, |row| {
+            Ok(Ranked {
+                counts: counts(row)?,
+                name: row.get(8)?,
+            })
+        })
     }
 }
 

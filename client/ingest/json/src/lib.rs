@@ -1,8 +1,8 @@
 //! Converts the protobuf messages to and from JSON, using their descriptors.
 //!
-//! Fields keep their protobuf names. Bytes are lower-case hex, enums are lower case without their prefix, and 64-bit numbers are strings.
-//! Bytes that embed a message (the event in an entry, the command in a signed command) are shown as that message. Parsing rejects unknown
-//! fields.
+//! Fields keep their protobuf names. Bytes are lower-case hex, enums are lower case without their
+//! prefix, and 64-bit numbers are strings. Bytes that embed a message (the event in an entry, the
+//! command in a signed command) are shown as that message. Parsing rejects unknown fields.
 //!
 //! ```
 //! use proofline_proto::v1;
@@ -12,7 +12,10 @@
 //! # Ok::<(), proofline_forms::FormError>(())
 //! ```
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+#![cfg_attr(
+    test,
+    allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
+)]
 
 mod phrase;
 mod schema;
@@ -20,7 +23,10 @@ mod schema;
 use std::sync::LazyLock;
 
 use prost::Message;
-use prost_reflect::{Cardinality, DescriptorPool, DynamicMessage, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, Value};
+use prost_reflect::{
+    Cardinality, DescriptorPool, DynamicMessage, EnumDescriptor, FieldDescriptor, Kind,
+    MessageDescriptor, Value,
+};
 use serde_json::{Map, Value as Json};
 use thiserror::Error;
 
@@ -35,7 +41,8 @@ const EMBEDDED: [(&str, &str); 3] = [
     ("proofline.v1.Entry.core", "EntryCore"),
 ];
 
-static CONTRACT: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| DescriptorPool::decode(proofline_proto::DESCRIPTORS).ok());
+static CONTRACT: LazyLock<Option<DescriptorPool>> =
+    LazyLock::new(|| DescriptorPool::decode(proofline_proto::DESCRIPTORS).ok());
 
 /// An error converting a message to or from JSON.
 #[derive(Debug, Error)]
@@ -87,7 +94,10 @@ pub fn to_json(name: &str, message: &impl Message) -> Result<Json, FormError> {
 }
 
 fn bytes_to_json(name: &str, bytes: &[u8]) -> Result<Json, FormError> {
-    Ok(message_to_json(&DynamicMessage::decode(descriptor(name)?, bytes)?))
+    Ok(message_to_json(&DynamicMessage::decode(
+        descriptor(name)?,
+        bytes,
+    )?))
 }
 
 /// Parses a protobuf message from JSON.
@@ -100,19 +110,33 @@ pub fn from_json<M: Message + Default>(name: &str, json: &Json) -> Result<M, For
 }
 
 fn descriptor(name: &str) -> Result<MessageDescriptor, FormError> {
-    let found = CONTRACT.as_ref().and_then(|contract| contract.get_message_by_name(&format!("{PACKAGE}.{name}")));
+    let found = CONTRACT
+        .as_ref()
+        .and_then(|contract| contract.get_message_by_name(&format!("{PACKAGE}.{name}")));
     found.ok_or_else(|| FormError::NoMessage(name.to_owned()))
 }
 
 fn message_to_json(message: &DynamicMessage) -> Json {
-    let members = message.fields().map(|(field, value)| (field.name().to_owned(), field_to_json(&field, value)));
+    let members = message
+        .fields()
+        .map(|(field, value)| (field.name().to_owned(), field_to_json(&field, value)));
     Json::Object(members.collect())
 }
 
 fn field_to_json(field: &FieldDescriptor, value: &Value) -> Json {
-    match (value, EMBEDDED.iter().find(|(name, _)| *name == field.full_name())) {
-        (Value::List(values), _) => Json::Array(values.iter().map(|value| value_to_json(&field.kind(), value)).collect()),
-        (Value::Bytes(bytes), Some((_, embedded))) => bytes_to_json(embedded, bytes).unwrap_or_else(|_| Json::String(hex::encode(bytes))),
+    match (
+        value,
+        EMBEDDED.iter().find(|(name, _)| *name == field.full_name()),
+    ) {
+        (Value::List(values), _) => Json::Array(
+            values
+                .iter()
+                .map(|value| value_to_json(&field.kind(), value))
+                .collect(),
+        ),
+        (Value::Bytes(bytes), Some((_, embedded))) => {
+            bytes_to_json(embedded, bytes).unwrap_or_else(|_| Json::String(hex::encode(bytes)))
+        }
         (value, _) => value_to_json(&field.kind(), value),
     }
 }
@@ -135,7 +159,9 @@ fn value_to_json(kind: &Kind, value: &Value) -> Json {
 }
 
 fn enum_name(schema: &EnumDescriptor, number: i32) -> String {
-    let known = schema.get_value(number).map(|value| short_name(schema, value.name()));
+    let known = schema
+        .get_value(number)
+        .map(|value| short_name(schema, value.name()));
     known.unwrap_or_else(|| number.to_string())
 }
 
@@ -148,14 +174,24 @@ fn short_name(schema: &EnumDescriptor, name: &str) -> String {
         }
         prefix.push(character.to_ascii_uppercase());
     }
-    name.strip_prefix(&format!("{prefix}_")).unwrap_or(name).to_ascii_lowercase()
+    name.strip_prefix(&format!("{prefix}_"))
+        .unwrap_or(name)
+        .to_ascii_lowercase()
 }
 
-fn message_from_json(schema: &MessageDescriptor, json: &Json, at: &str) -> Result<DynamicMessage, FormError> {
-    let members = json.as_object().ok_or_else(|| expected(at, "an object", json))?;
+fn message_from_json(
+    schema: &MessageDescriptor,
+    json: &Json,
+    at: &str,
+) -> Result<DynamicMessage, FormError> {
+    let members = json
+        .as_object()
+        .ok_or_else(|| expected(at, "an object", json))?;
     let mut message = DynamicMessage::new(schema.clone());
     for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
-        let field = schema.get_field_by_name(name).ok_or_else(|| unknown_field(schema, name, at))?;
+        let field = schema
+            .get_field_by_name(name)
+            .ok_or_else(|| unknown_field(schema, name, at))?;
         check_alone(&field, members, at)?;
         let value = field_from_json(&field, value, &format!("{at}.{name}"))?;
         message.set_field(&field, value);
@@ -163,11 +199,23 @@ fn message_from_json(schema: &MessageDescriptor, json: &Json, at: &str) -> Resul
     Ok(message)
 }
 
-fn check_alone(field: &FieldDescriptor, members: &Map<String, Json>, at: &str) -> Result<(), FormError> {
-    let Some(choice) = field.containing_oneof() else { return Ok(()) };
-    let mut others = choice.fields().filter(|it| it.number() != field.number() && members.contains_key(it.name()));
+fn check_alone(
+    field: &FieldDescriptor,
+    members: &Map<String, Json>,
+    at: &str,
+) -> Result<(), FormError> {
+    let Some(choice) = field.containing_oneof() else {
+        return Ok(());
+    };
+    let mut others = choice
+        .fields()
+        .filter(|it| it.number() != field.number() && members.contains_key(it.name()));
     match others.next() {
-        Some(other) => Err(FormError::Twice { at: at.to_owned(), first: field.name().to_owned(), second: other.name().to_owned() }),
+        Some(other) => Err(FormError::Twice {
+            at: at.to_owned(),
+            first: field.name().to_owned(),
+            second: other.name().to_owned(),
+        }),
         None => Ok(()),
     }
 }
@@ -176,29 +224,56 @@ fn field_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
     if field.cardinality() != Cardinality::Repeated {
         return value_from_json(field, json, at);
     }
-    let members = json.as_array().ok_or_else(|| expected(at, "a list", json))?;
-    let values = members.iter().enumerate().map(|(index, json)| value_from_json(field, json, &format!("{at}[{index}]")));
+    let members = json
+        .as_array()
+        .ok_or_else(|| expected(at, "a list", json))?;
+    let values = members
+        .iter()
+        .enumerate()
+        .map(|(index, json)| value_from_json(field, json, &format!("{at}[{index}]")));
     values.collect::<Result<_, _>>().map(Value::List)
 }
 
 fn value_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Value, FormError> {
     let is_time = field.name().ends_with("_unix_ns");
     match field.kind() {
-        Kind::Bool => json.as_bool().map(Value::Bool).ok_or_else(|| expected(at, "true or false", json)),
-        Kind::String => json.as_str().map(|it| Value::String(it.to_owned())).ok_or_else(|| expected(at, "a text", json)),
-        Kind::Bytes => hex_bytes(json).map(|it| Value::Bytes(it.into())).ok_or_else(|| expected(at, "hex digits", json)),
+        Kind::Bool => json
+            .as_bool()
+            .map(Value::Bool)
+            .ok_or_else(|| expected(at, "true or false", json)),
+        Kind::String => json
+            .as_str()
+            .map(|it| Value::String(it.to_owned()))
+            .ok_or_else(|| expected(at, "a text", json)),
+        Kind::Bytes => hex_bytes(json)
+            .map(|it| Value::Bytes(it.into()))
+            .ok_or_else(|| expected(at, "hex digits", json)),
         Kind::Message(schema) => message_from_json(&schema, json, at).map(Value::Message),
-        Kind::Enum(schema) => enum_number(&schema, json).map(Value::EnumNumber).ok_or_else(|| expected(at, &names(&schema), json)),
-        Kind::Fixed64 if is_time => time_ns(json).map(Value::U64).ok_or_else(|| expected(at, "nanoseconds or an RFC 3339 time", json)),
-        Kind::Uint64 | Kind::Fixed64 => number(json).map(Value::U64).ok_or_else(|| expected(at, "a number", json)),
-        Kind::Uint32 | Kind::Fixed32 => {
-            number(json).and_then(|it| u32::try_from(it).ok()).map(Value::U32).ok_or_else(|| expected(at, "a number below 2^32", json))
+        Kind::Enum(schema) => enum_number(&schema, json)
+            .map(Value::EnumNumber)
+            .ok_or_else(|| expected(at, &names(&schema), json)),
+        Kind::Fixed64 if is_time => time_ns(json)
+            .map(Value::U64)
+            .ok_or_else(|| expected(at, "nanoseconds or an RFC 3339 time", json)),
+        Kind::Uint64 | Kind::Fixed64 => number(json)
+            .map(Value::U64)
+            .ok_or_else(|| expected(at, "a number", json)),
+        Kind::Uint32 | Kind::Fixed32 => number(json)
+            .and_then(|it| u32::try_from(it).ok())
+            .map(Value::U32)
+            .ok_or_else(|| expected(at, "a number below 2^32", json)),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => json
+            .as_i64()
+            .and_then(|it| i32::try_from(it).ok())
+            .map(Value::I32)
+            .ok_or_else(|| expected(at, "a number", json)),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => json
+            .as_i64()
+            .map(Value::I64)
+            .ok_or_else(|| expected(at, "a number", json)),
+        Kind::Float | Kind::Double => {
+            Err(expected(at, "nothing: the contract has no fractions", json))
         }
-        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
-            json.as_i64().and_then(|it| i32::try_from(it).ok()).map(Value::I32).ok_or_else(|| expected(at, "a number", json))
-        }
-        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => json.as_i64().map(Value::I64).ok_or_else(|| expected(at, "a number", json)),
-        Kind::Float | Kind::Double => Err(expected(at, "nothing: the contract has no fractions", json)),
     }
 }
 
@@ -220,22 +295,40 @@ fn hex_bytes(json: &Json) -> Option<Vec<u8>> {
 
 fn enum_number(schema: &EnumDescriptor, json: &Json) -> Option<i32> {
     let name = json.as_str()?;
-    schema.values().find(|value| value.name() == name || short_name(schema, value.name()) == name).map(|value| value.number())
+    schema
+        .values()
+        .find(|value| value.name() == name || short_name(schema, value.name()) == name)
+        .map(|value| value.number())
 }
 
 fn names(schema: &EnumDescriptor) -> String {
-    let names: Vec<_> = schema.values().filter(|value| value.number() != 0).map(|value| short_name(schema, value.name())).collect();
+    let names: Vec<_> = schema
+        .values()
+        .filter(|value| value.number() != 0)
+        .map(|value| short_name(schema, value.name()))
+        .collect();
     format!("one of {}", names.join(", "))
 }
 
 fn expected(at: &str, expected: &str, found: &Json) -> FormError {
     let found: String = found.to_string().chars().take(60).collect();
-    FormError::Expected { at: at.to_owned(), expected: expected.to_owned(), found }
+    FormError::Expected {
+        at: at.to_owned(),
+        expected: expected.to_owned(),
+        found,
+    }
 }
 
 fn unknown_field(schema: &MessageDescriptor, name: &str, at: &str) -> FormError {
-    let known: Vec<_> = schema.fields().map(|field| field.name().to_owned()).collect();
-    FormError::UnknownField { at: at.to_owned(), name: name.to_owned(), known: known.join(", ") }
+    let known: Vec<_> = schema
+        .fields()
+        .map(|field| field.name().to_owned())
+        .collect();
+    FormError::UnknownField {
+        at: at.to_owned(),
+        name: name.to_owned(),
+        known: known.join(", "),
+    }
 }
 
 #[cfg(test)]
@@ -258,7 +351,10 @@ mod tests {
         assert_eq!(event.observed_unix_ns, 1_715_803_200_000_000_000);
         let again = to_json("Event", &event).unwrap();
         assert_eq!(again["vantage"], "gateway_observed");
-        assert_eq!(again["action_intent"]["requested_records"], "18446744073709551615");
+        assert_eq!(
+            again["action_intent"]["requested_records"],
+            "18446744073709551615"
+        );
         assert_eq!(from_json::<v1::Event>("Event", &again).unwrap(), event);
     }
 
@@ -273,15 +369,34 @@ mod tests {
             json!({ "observed_unix_ns": "yesterday" }),
             json!([]),
         ];
-        let messages: Vec<_> = mistakes.iter().map(|json| from_json::<v1::Event>("Event", json).unwrap_err().to_string()).collect();
+        let messages: Vec<_> = mistakes
+            .iter()
+            .map(|json| {
+                from_json::<v1::Event>("Event", json)
+                    .unwrap_err()
+                    .to_string()
+            })
+            .collect();
         insta::assert_snapshot!(messages.join("\n"));
     }
 
     #[test]
     fn the_event_in_an_entry_is_shown_as_an_event() {
-        let event = v1::Event { tenant_id: "acme".to_owned(), ..Default::default() };
-        let recorded = v1::RecordedEvent { at: None, event: event.encode_to_vec().into() };
-        let core = v1::EntryCore { body: Some(v1::entry_core::Body::Event(recorded)), ..Default::default() };
-        assert_eq!(to_json("EntryCore", &core).unwrap()["event"]["event"]["tenant_id"], "acme");
+        let event = v1::Event {
+            tenant_id: "acme".to_owned(),
+            ..Default::default()
+        };
+        let recorded = v1::RecordedEvent {
+            at: None,
+            event: event.encode_to_vec().into(),
+        };
+        let core = v1::EntryCore {
+            body: Some(v1::entry_core::Body::Event(recorded)),
+            ..Default::default()
+        };
+        assert_eq!(
+            to_json("EntryCore", &core).unwrap()["event"]["event"]["tenant_id"],
+            "acme"
+        );
     }
 }

@@ -24,42 +24,71 @@ pub fn json_schema(name: &str) -> Result<MessageSchema, FormError> {
     Ok(MessageSchema { root, definitions })
 }
 
-fn message_schema(message: &MessageDescriptor, definitions: &mut Map<String, Json>) -> Result<Map<String, Json>, FormError> {
+fn message_schema(
+    message: &MessageDescriptor,
+    definitions: &mut Map<String, Json>,
+) -> Result<Map<String, Json>, FormError> {
     let mut properties = Map::new();
     for field in message.fields() {
         let value = value_schema(&field, definitions)?;
-        properties.insert(field.name().to_owned(), if field.is_list() { json!({ "type": "array", "items": value }) } else { value });
+        properties.insert(
+            field.name().to_owned(),
+            if field.is_list() {
+                json!({ "type": "array", "items": value })
+            } else {
+                value
+            },
+        );
     }
-    Ok(Map::from_iter([("type".to_owned(), "object".into()), ("properties".to_owned(), properties.into())]))
+    Ok(Map::from_iter([
+        ("type".to_owned(), "object".into()),
+        ("properties".to_owned(), properties.into()),
+    ]))
 }
 
-fn value_schema(field: &FieldDescriptor, definitions: &mut Map<String, Json>) -> Result<Json, FormError> {
+fn value_schema(
+    field: &FieldDescriptor,
+    definitions: &mut Map<String, Json>,
+) -> Result<Json, FormError> {
     let text = |pattern: &str| json!({ "type": "string", "pattern": pattern });
     let hex = || text("^([0-9a-f]{2})*$");
     Ok(match field.kind() {
         Kind::Bool => json!({ "type": "boolean" }),
         Kind::String => json!({ "type": "string" }),
-        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 | Kind::Uint32 | Kind::Fixed32 => json!({ "type": "integer" }),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 | Kind::Uint32 | Kind::Fixed32 => {
+            json!({ "type": "integer" })
+        }
         Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => text("^-?[0-9]+$"),
         Kind::Uint64 | Kind::Fixed64 => text("^[0-9]+$"),
         Kind::Float | Kind::Double => json!({ "type": "null" }),
         Kind::Bytes => match EMBEDDED.iter().find(|(name, _)| *name == field.full_name()) {
             // Bytes that cannot be decoded stay hex.
-            Some((_, embedded)) => json!({ "anyOf": [message_reference(&descriptor(embedded)?, definitions)?, hex()] }),
+            Some((_, embedded)) => {
+                json!({ "anyOf": [message_reference(&descriptor(embedded)?, definitions)?, hex()] })
+            }
             None => hex(),
         },
         Kind::Message(message) => message_reference(&message, definitions)?,
         Kind::Enum(enumeration) => {
             let (name, reference) = reference(enumeration.full_name());
-            let known: Vec<_> = enumeration.values().map(|value| short_name(&enumeration, value.name())).collect();
+            let known: Vec<_> = enumeration
+                .values()
+                .map(|value| short_name(&enumeration, value.name()))
+                .collect();
             // A value of a later release appears as its number.
-            definitions.insert(name, json!({ "anyOf": [{ "enum": known }, text("^-?[0-9]+$")] }));
+            definitions.insert(
+                name,
+                json!({ "anyOf": [{ "enum": known }, text("^-?[0-9]+$")] }),
+            );
             reference
         }
     })
 }
 
-fn message_reference(message: &MessageDescriptor, definitions: &mut Map<String, Json>) -> Result<Json, FormError> {
+fn message_reference(
+    message: &MessageDescriptor,
+    definitions: &mut Map<String, Json>,
+) -> Result<Json, FormError> {
     let (name, reference) = reference(message.full_name());
     if !definitions.contains_key(&name) {
         // The placeholder ends the recursion for a message that contains itself.
@@ -72,5 +101,8 @@ fn message_reference(message: &MessageDescriptor, definitions: &mut Map<String, 
 
 fn reference(full_name: &str) -> (String, Json) {
     let name = full_name.trim_start_matches("proofline.");
-    (name.to_owned(), json!({ "$ref": format!("#/$defs/{name}") }))
+    (
+        name.to_owned(),
+        json!({ "$ref": format!("#/$defs/{name}") }),
+    )
 }

@@ -11,10 +11,23 @@ use thiserror::Error;
 
 use super::schema::{API_ACTIVITY, MILLISECOND_NS, PRODUCT, prune};
 
-const AGENT: [&str; 4] = ["ai_agent.uid", "ai_agent.name", "actor.app_uid", "actor.app_name"];
+const AGENT: [&str; 4] = [
+    "ai_agent.uid",
+    "ai_agent.name",
+    "actor.app_uid",
+    "actor.app_name",
+];
 const USER: [&str; 3] = ["actor.user.uid", "actor.user.email_addr", "actor.user.name"];
-const CREDENTIAL: [&str; 3] = ["api.token.uid", "actor.session.credential_uid", "actor.user.credential_uid"];
-const SYSTEM: [&str; 3] = ["api.service.name", "api.service.uid", "metadata.product.name"];
+const CREDENTIAL: [&str; 3] = [
+    "api.token.uid",
+    "actor.session.credential_uid",
+    "actor.user.credential_uid",
+];
+const SYSTEM: [&str; 3] = [
+    "api.service.name",
+    "api.service.uid",
+    "metadata.product.name",
+];
 /// From 1973 to 2286. Seconds and microseconds fall outside.
 const TIMES_MS: std::ops::Range<u64> = 100_000_000_000..10_000_000_000_000;
 const DAY_MS: u64 = 86_400_000;
@@ -32,7 +45,10 @@ pub enum RecordError {
     NoResource,
     #[error("its event would have more than {EVENT_BYTES_MAX} bytes")]
     TooLong,
-    #[error("the ledger would reject its event ({0}); an id has 1 to 256 bytes and no control characters")]
+    #[error(
+        "the ledger would reject its event ({0}); an id has 1 to 256 bytes and no control \
+         characters"
+    )]
     Misformed(&'static str),
 }
 
@@ -54,7 +70,10 @@ struct OcsfRecord(Value);
 impl OcsfRecord {
     /// Finds an attribute by its dotted name, also in a record that a SIEM has flattened.
     fn get(&self, name: &str) -> Option<&Value> {
-        self.0.get(name).or_else(|| name.split('.').try_fold(&self.0, |value, part| value.get(part)))
+        self.0.get(name).or_else(|| {
+            name.split('.')
+                .try_fold(&self.0, |value, part| value.get(part))
+        })
     }
 
     /// Returns the first of these attributes that has a value.
@@ -66,18 +85,30 @@ impl OcsfRecord {
         self.text(&[name])?.split('.').next()?.parse().ok()
     }
 
-    /// Returns the first of these members that each object of a list has. A SIEM flattens a list to `list.0.uid`, `list[0].uid`,
-    /// or a column `list.uid` or `list{}.uid`.
+    /// Returns the first of these members that each object of a list has. A SIEM flattens a list to
+    /// `list.0.uid`, `list[0].uid`, or a column `list.uid` or `list{}.uid`.
     fn each(&self, list: &str, members: &[&str]) -> Vec<String> {
         if let Some(objects) = self.get(list) {
-            return one_or_many(objects).iter().filter_map(|it| members.iter().find_map(|member| text(it.get(member)?))).collect();
+            return one_or_many(objects)
+                .iter()
+                .filter_map(|it| members.iter().find_map(|member| text(it.get(member)?)))
+                .collect();
         }
         let mut found = BTreeMap::new();
         for member in members {
             for (name, values) in self.0.as_object().into_iter().flatten() {
-                let place = name.strip_prefix(list).and_then(|it| it.strip_suffix(member)?.strip_suffix('.'));
-                if let Some(place) = place.filter(|it| it.chars().all(|sign| sign.is_ascii_digit() || ".[]{}".contains(sign))) {
-                    for (row, value) in one_or_many(values).iter().enumerate().filter_map(|(row, it)| Some((row, text(it)?))) {
+                let place = name
+                    .strip_prefix(list)
+                    .and_then(|it| it.strip_suffix(member)?.strip_suffix('.'));
+                if let Some(place) = place.filter(|it| {
+                    it.chars()
+                        .all(|sign| sign.is_ascii_digit() || ".[]{}".contains(sign))
+                }) {
+                    for (row, value) in one_or_many(values)
+                        .iter()
+                        .enumerate()
+                        .filter_map(|(row, it)| Some((row, text(it)?)))
+                    {
                         found.entry((place, row)).or_insert(value);
                     }
                 }
@@ -87,18 +118,39 @@ impl OcsfRecord {
     }
 
     fn is_own(&self) -> bool {
-        let names_us = |name| self.text(&[name]).is_some_and(|it| it.eq_ignore_ascii_case(PRODUCT));
-        names_us("metadata.product.name") || self.text(&["schema"]).is_some_and(|it| it.starts_with("proofline."))
+        let names_us = |name| {
+            self.text(&[name])
+                .is_some_and(|it| it.eq_ignore_ascii_case(PRODUCT))
+        };
+        names_us("metadata.product.name")
+            || self
+                .text(&["schema"])
+                .is_some_and(|it| it.starts_with("proofline."))
     }
 
     fn unix_ms(&self) -> Option<u64> {
-        let written = |name| u64::try_from(self.text(&[name])?.parse::<jiff::Timestamp>().ok()?.as_millisecond()).ok();
-        [self.number("time"), written("time"), written("time_dt")].into_iter().flatten().find(|it| TIMES_MS.contains(it))
+        let written = |name| {
+            u64::try_from(
+                self.text(&[name])?
+                    .parse::<jiff::Timestamp>()
+                    .ok()?
+                    .as_millisecond(),
+            )
+            .ok()
+        };
+        [self.number("time"), written("time"), written("time_dt")]
+            .into_iter()
+            .flatten()
+            .find(|it| TIMES_MS.contains(it))
     }
 
     fn credential(&self) -> Option<String> {
         // A longer list says what the user has, not what was used.
-        let only = || Some(self.each("actor.user.programmatic_credentials", &["uid"])).filter(|it| it.len() == 1)?.pop();
+        let only = || {
+            Some(self.each("actor.user.programmatic_credentials", &["uid"]))
+                .filter(|it| it.len() == 1)?
+                .pop()
+        };
         self.text(&CREDENTIAL).or_else(only)
     }
 
@@ -106,14 +158,24 @@ impl OcsfRecord {
         let named = BTreeSet::from_iter(self.each("resources", &["uid", "name"]));
         if named.is_empty() {
             // A query string may hold secrets, and the log is permanent.
-            let url = self.text(&["http_request.url.url_string"]).and_then(|url| url.split(['?', '#']).next().map(without_user));
-            let call = || Some(format!("api://{}/{}", self.text(&SYSTEM).unwrap_or_default(), self.text(&["api.operation"])?));
+            let url = self
+                .text(&["http_request.url.url_string"])
+                .and_then(|url| url.split(['?', '#']).next().map(without_user));
+            let call = || {
+                Some(format!(
+                    "api://{}/{}",
+                    self.text(&SYSTEM).unwrap_or_default(),
+                    self.text(&["api.operation"])?
+                ))
+            };
             return url.or_else(call).into_iter().collect();
         }
         // Stores list the bucket with the object.
         let is_around = |outer: &String| {
             let stem = outer.strip_suffix('/').unwrap_or(outer);
-            named.range(format!("{stem}/")..format!("{stem}0")).any(|it| it != outer)
+            named
+                .range(format!("{stem}/")..format!("{stem}0"))
+                .any(|it| it != outer)
         };
         named.iter().filter(|it| !is_around(it)).cloned().collect()
     }
@@ -135,41 +197,90 @@ impl OcsfRecord {
             uri,
             system: self.text(&SYSTEM).unwrap_or_default(),
             region: self.text(&["cloud.region"]).unwrap_or_default(),
-            tags: self.text(&["api.operation"]).map(|it| format!("operation:{it}")).into_iter().collect(),
+            tags: self
+                .text(&["api.operation"])
+                .map(|it| format!("operation:{it}"))
+                .into_iter()
+                .collect(),
             ..Default::default()
         };
-        v1::DataAccess { resource: Some(resource), verb: verb.into(), status: status.into(), ..Default::default() }
+        v1::DataAccess {
+            resource: Some(resource),
+            verb: verb.into(),
+            status: status.into(),
+            ..Default::default()
+        }
     }
 
-    /// Names one access, whatever a pipeline added to the record. No option may count, or a second import would repeat it.
+    /// Names one access, whatever a pipeline added to the record. No option may count, or a second
+    /// import would repeat it.
     fn event_id(&self, unix_ms: u64, resource: &str) -> Vec<u8> {
-        let [own, request] = [&["metadata.original_event_uid", "metadata.uid"][..], &["api.request.uid"]].map(|names| self.text(names));
-        // The log shows this hash, so it covers a user's name only where no id tells two records apart.
-        let user = self.text(&USER).filter(|_| own.is_none() && request.is_none());
-        let who = [self.text(&AGENT), self.credential(), self.text(&["actor.session.uid"]), user];
-        let what = ["metadata.product.name", "metadata.sequence", "api.operation", "activity_id", "action_id", "status_id"]
-            .map(|name| self.text(&[name]));
+        let [own, request] = [
+            &["metadata.original_event_uid", "metadata.uid"][..],
+            &["api.request.uid"],
+        ]
+        .map(|names| self.text(names));
+        // The log shows this hash, so it covers a user's name only where no id tells two records
+        // apart.
+        let user = self
+            .text(&USER)
+            .filter(|_| own.is_none() && request.is_none());
+        let who = [
+            self.text(&AGENT),
+            self.credential(),
+            self.text(&["actor.session.uid"]),
+            user,
+        ];
+        let what = [
+            "metadata.product.name",
+            "metadata.sequence",
+            "api.operation",
+            "activity_id",
+            "action_id",
+            "status_id",
+        ]
+        .map(|name| self.text(&[name]));
         let mut bits = [0; 10];
-        blake3::Hasher::new().update(json!([own, request, who, what, resource]).to_string().as_bytes()).finalize_xof().fill(&mut bits);
-        uuid::Builder::from_unix_timestamp_millis(unix_ms, &bits).into_uuid().as_bytes().to_vec()
+        blake3::Hasher::new()
+            .update(
+                json!([own, request, who, what, resource])
+                    .to_string()
+                    .as_bytes(),
+            )
+            .finalize_xof()
+            .fill(&mut bits);
+        uuid::Builder::from_unix_timestamp_millis(unix_ms, &bits)
+            .into_uuid()
+            .as_bytes()
+            .to_vec()
     }
 }
 
 fn one_or_many(value: &Value) -> &[Value] {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn text(value: &Value) -> Option<String> {
     match value {
-        Value::String(text) => Some(text.trim().to_owned()).filter(|it| !it.is_empty() && it != "-"),
+        Value::String(text) => {
+            Some(text.trim().to_owned()).filter(|it| !it.is_empty() && it != "-")
+        }
         Value::Number(number) => Some(number.to_string()),
         _ => None,
     }
 }
 
 fn without_user(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
-    let user_end = rest.split('/').next().and_then(|authority| authority.rfind('@')).map_or(0, |at| at + 1);
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return url.to_owned();
+    };
+    let user_end = rest
+        .split('/')
+        .next()
+        .and_then(|authority| authority.rfind('@'))
+        .map_or(0, |at| at + 1);
     format!("{scheme}://{}", rest.get(user_end..).unwrap_or_default())
 }
 
@@ -185,7 +296,9 @@ impl OcsfMapping {
             return Ok(Vec::new());
         }
         let unix_ms = record.unix_ms().ok_or(RecordError::NoTime)?;
-        let resources = Some(record.resources()).filter(|it| !it.is_empty()).ok_or(RecordError::NoResource)?;
+        let resources = Some(record.resources())
+            .filter(|it| !it.is_empty())
+            .ok_or(RecordError::NoResource)?;
         let attribution = self.attribution(&record);
         let common = v1::Event {
             tenant_id: self.tenant_id.clone(),
@@ -196,16 +309,27 @@ impl OcsfMapping {
             correlation: Some(v1::Correlation {
                 protocol: "ocsf".to_owned(),
                 protocol_version: record.text(&["metadata.version"]).unwrap_or_default(),
-                request_id: record.text(&["api.request.uid", "metadata.uid"]).unwrap_or_default(),
+                request_id: record
+                    .text(&["api.request.uid", "metadata.uid"])
+                    .unwrap_or_default(),
                 ..Default::default()
             }),
             ..Default::default()
         };
         let event = |resource: String| {
             let event_id = record.event_id(unix_ms, &resource);
-            let renamed = self.renamed.iter().find_map(|(old, new)| Some(format!("{new}{}", resource.strip_prefix(old)?)));
-            let body = Some(v1::event::Body::DataAccess(record.access(renamed.unwrap_or(resource))));
-            let event = v1::Event { event_id, body, ..common.clone() };
+            let renamed = self
+                .renamed
+                .iter()
+                .find_map(|(old, new)| Some(format!("{new}{}", resource.strip_prefix(old)?)));
+            let body = Some(v1::event::Body::DataAccess(
+                record.access(renamed.unwrap_or(resource)),
+            ));
+            let event = v1::Event {
+                event_id,
+                body,
+                ..common.clone()
+            };
             match misformed(&event) {
                 Some(part) => Err(RecordError::Misformed(part)),
                 None if event.encoded_len() > EVENT_BYTES_MAX => Err(RecordError::TooLong),
@@ -216,7 +340,11 @@ impl OcsfMapping {
     }
 
     fn attribution(&self, record: &OcsfRecord) -> v1::Attribution {
-        let agent = if self.agent_from.is_empty() { record.text(&AGENT) } else { record.text(&self.agent_from) };
+        let agent = if self.agent_from.is_empty() {
+            record.text(&AGENT)
+        } else {
+            record.text(&self.agent_from)
+        };
         let kind = match record.number("actor.user.type_id") {
             Some(3) => PrincipalKind::System,
             Some(4) => PrincipalKind::Service,
@@ -225,28 +353,53 @@ impl OcsfMapping {
         let initiator = record.text(&USER).map(|user| v1::Principal {
             kind: kind.into(),
             issuer: self.issuer.clone(),
-            subject: if (self.keeps)(&user) { user } else { self.pseudonyms.subject(&self.issuer, &user) },
+            subject: if (self.keeps)(&user) {
+                user
+            } else {
+                self.pseudonyms.subject(&self.issuer, &user)
+            },
             ..Default::default()
         });
         let is_whole = agent.is_some() && initiator.is_some();
         v1::Attribution {
             initiator,
-            agent: agent.map(|agent_id| v1::Agent { agent_id, ..Default::default() }),
-            credential: record.credential().map(|credential_id| v1::Credential { credential_id, ..Default::default() }),
-            unattributed: if is_whole { v1::UnattributedReason::Unspecified } else { v1::UnattributedReason::NoIdentityInSource }.into(),
+            agent: agent.map(|agent_id| v1::Agent {
+                agent_id,
+                ..Default::default()
+            }),
+            credential: record.credential().map(|credential_id| v1::Credential {
+                credential_id,
+                ..Default::default()
+            }),
+            unattributed: if is_whole {
+                v1::UnattributedReason::Unspecified
+            } else {
+                v1::UnattributedReason::NoIdentityInSource
+            }
+            .into(),
             ..Default::default()
         }
     }
 }
 
-/// Makes a session for one actor on one day. The target's own session is only an alias: several agents may share it, and the ledger
-/// would reject all but the first, or credit the first with what has no agent.
+/// Makes a session for one actor on one day. The target's own session is only an alias: several
+/// agents may share it, and the ledger would reject all but the first, or credit the first with
+/// what has no agent.
 fn session(record: &OcsfRecord, by: &v1::Attribution, unix_ms: u64) -> v1::SessionRef {
     let named = record.text(&["actor.session.uid"]);
-    let hash = blake3::Hasher::new().update(json!([named, unix_ms / DAY_MS]).to_string().as_bytes()).update(&by.encode_to_vec()).finalize();
+    let hash = blake3::Hasher::new()
+        .update(json!([named, unix_ms / DAY_MS]).to_string().as_bytes())
+        .update(&by.encode_to_vec())
+        .finalize();
     v1::SessionRef {
         session_id: format!("ocsf-{:.24}", hash.to_hex().as_str()),
-        aliases: named.map(|value| v1::Alias { kind: v1::AliasKind::IdpSid.into(), value }).into_iter().collect(),
+        aliases: named
+            .map(|value| v1::Alias {
+                kind: v1::AliasKind::IdpSid.into(),
+                value,
+            })
+            .into_iter()
+            .collect(),
         ..Default::default()
     }
 }
@@ -278,6 +431,9 @@ mod tests {
         let (plain, named) = (event("dana", &[]), event("dana", &["src_endpoint.name"]));
         assert_eq!(plain.event_id, named.event_id);
         assert_ne!(plain.event_id, event("omar", &[]).event_id);
-        assert_eq!(named.attribution.unwrap().agent.unwrap().agent_id, "support");
+        assert_eq!(
+            named.attribution.unwrap().agent.unwrap().agent_id,
+            "support"
+        );
     }
 }

@@ -17,7 +17,11 @@ const VERSION: &str = "1.8.0";
 /// Number, name and profiles.
 type Class = (u64, &'static str, &'static [&'static str]);
 
-const API: Class = (API_ACTIVITY, "API Activity", &["ai_operation", "security_control"]);
+const API: Class = (
+    API_ACTIVITY,
+    "API Activity",
+    &["ai_operation", "security_control"],
+);
 const FINDING: Class = (2004, "Detection Finding", &["host", "security_control"]);
 const REMEDIATION: Class = (7001, "Remediation Activity", &[]);
 const OTHER: u64 = 99;
@@ -33,10 +37,20 @@ pub struct OcsfEntry<'a> {
 }
 
 impl OcsfEntry<'_> {
-    /// Returns what names and dates one of the entry's lines. The JSON form of `log tail --out` has the same members.
+    /// Returns what names and dates one of the entry's lines. The JSON form of `log tail --out` has
+    /// the same members.
     pub fn stamp(&self, line: usize) -> Value {
-        let LogEntry { index, committed_unix_ns, event, .. } = self.entry;
-        let happened = event.as_ref().map(|it| it.observed_unix_ns).filter(|it| *it > 0).unwrap_or(*committed_unix_ns);
+        let LogEntry {
+            index,
+            committed_unix_ns,
+            event,
+            ..
+        } = self.entry;
+        let happened = event
+            .as_ref()
+            .map(|it| it.observed_unix_ns)
+            .filter(|it| *it > 0)
+            .unwrap_or(*committed_unix_ns);
         let sequence = logs::within(index.0);
         json!({
             "time": happened / MILLISECOND_NS,
@@ -50,7 +64,8 @@ impl OcsfEntry<'_> {
         })
     }
 
-    /// Returns the events. Their number and order must stay as they are: `log tail --out` resumes by counting them.
+    /// Returns the events. Their number and order must stay as they are: `log tail --out` resumes
+    /// by counting them.
     pub fn events(&self) -> Vec<Value> {
         let described = DecodedEntry::of(self.entry);
         let mut events = match (&self.entry.event, &self.entry.body) {
@@ -67,8 +82,15 @@ impl OcsfEntry<'_> {
 
     fn of_event(&self, event: &v1::Event, described: &DecodedEntry) -> Vec<Value> {
         let decision = self.entry.decision.clone().unwrap_or_default();
-        let collector = if let Body::Event(it) = &self.entry.body { collector(it.at.as_ref()) } else { "" };
-        let (common, source) = (common(event, &decision), json!({ "name": agent(event).agent_id, "svc_name": collector }));
+        let collector = if let Body::Event(it) = &self.entry.body {
+            collector(it.at.as_ref())
+        } else {
+            ""
+        };
+        let (common, source) = (
+            common(event, &decision),
+            json!({ "name": agent(event).agent_id, "svc_name": collector }),
+        );
         let activity = with([
             class(API, activity(event, described)),
             common.clone(),
@@ -99,7 +121,9 @@ impl OcsfEntry<'_> {
             });
             with([class(FINDING, (1, "Create")), common.clone(), own])
         };
-        std::iter::once(activity).chain(decision.findings.iter().map(finding)).collect()
+        std::iter::once(activity)
+            .chain(decision.findings.iter().map(finding))
+            .collect()
     }
 }
 
@@ -112,9 +136,9 @@ fn with<const N: usize>(parts: [Value; N]) -> Value {
 
 fn add(whole: &mut Value, part: Value) {
     match (whole, part) {
-        (Value::Object(whole), Value::Object(part)) => {
-            part.into_iter().for_each(|(name, it)| add(whole.entry(name).or_insert(Value::Null), it))
-        }
+        (Value::Object(whole), Value::Object(part)) => part
+            .into_iter()
+            .for_each(|(name, it)| add(whole.entry(name).or_insert(Value::Null), it)),
         (whole, part) => *whole = part,
     }
 }
@@ -129,7 +153,9 @@ fn class((uid, name, profiles): Class, (activity_id, activity_name): (u64, &str)
 }
 
 fn message(entry: &DecodedEntry) -> String {
-    format!("{}: {}", entry.kind(), entry.what()).trim_end_matches([':', ' ']).to_owned()
+    format!("{}: {}", entry.kind(), entry.what())
+        .trim_end_matches([':', ' '])
+        .to_owned()
 }
 
 fn collector(at: Option<&v1::BatchPosition>) -> &str {
@@ -137,7 +163,11 @@ fn collector(at: Option<&v1::BatchPosition>) -> &str {
 }
 
 fn agent(event: &v1::Event) -> v1::Agent {
-    event.attribution.as_ref().and_then(|by| by.agent.clone()).unwrap_or_default()
+    event
+        .attribution
+        .as_ref()
+        .and_then(|by| by.agent.clone())
+        .unwrap_or_default()
 }
 
 fn action(decided: Verdict) -> Value {
@@ -152,7 +182,11 @@ fn action(decided: Verdict) -> Value {
 
 /// The attributes that an event shares with its findings.
 fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
-    let (by, session, agent) = (event.attribution.clone().unwrap_or_default(), event.session.clone().unwrap_or_default(), agent(event));
+    let (by, session, agent) = (
+        event.attribution.clone().unwrap_or_default(),
+        event.session.clone().unwrap_or_default(),
+        agent(event),
+    );
     let initiator = by.initiator.unwrap_or_default();
     let mut actor = json!({
         "app_uid": agent.agent_id,
@@ -185,13 +219,18 @@ fn status(event: &v1::Event, verdict: Verdict) -> Value {
         Some(event::Body::RunEnded(it)) => (it.status(), it.error_type.as_str()),
         Some(event::Body::ModelCall(it)) => (it.status(), it.error_type.as_str()),
         Some(event::Body::DataAccess(it)) => (it.status(), ""),
-        Some(event::Body::ActionIntent(_)) if verdict == Verdict::Deny => (OutcomeStatus::Denied, ""),
+        Some(event::Body::ActionIntent(_)) if verdict == Verdict::Deny => {
+            (OutcomeStatus::Denied, "")
+        }
         _ => (OutcomeStatus::Unspecified, ""),
     };
     let id = match status {
         OutcomeStatus::Unspecified | OutcomeStatus::Unknown => return json!({ "status_id": 0 }),
         OutcomeStatus::Succeeded => SUCCESS,
-        OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::Cancelled | OutcomeStatus::TimedOut => FAILURE,
+        OutcomeStatus::Failed
+        | OutcomeStatus::Denied
+        | OutcomeStatus::Cancelled
+        | OutcomeStatus::TimedOut => FAILURE,
     };
     json!({ "status_id": id, "status_code": status.label(), "status_detail": detail })
 }
@@ -199,7 +238,11 @@ fn status(event: &v1::Event, verdict: Verdict) -> Value {
 fn resources(event: &v1::Event) -> Vec<&v1::Resource> {
     match &event.body {
         Some(event::Body::ActionIntent(it)) => it.resources.iter().collect(),
-        Some(event::Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|access| access.resource.as_ref()).collect(),
+        Some(event::Body::ActionOutcome(it)) => it
+            .accesses
+            .iter()
+            .filter_map(|access| access.resource.as_ref())
+            .collect(),
         Some(event::Body::DataAccess(it)) => it.resource.iter().collect(),
         Some(event::Body::CredentialUsed(it)) => it.target.iter().collect(),
         _ => Vec::new(),
@@ -237,7 +280,17 @@ fn containment(change: &v1::Containment) -> Value {
             "incident_id": change.incident_id,
         },
     });
-    with([class(REMEDIATION, if is_release { (3, "Restore") } else { (1, "Isolate") }), own])
+    with([
+        class(
+            REMEDIATION,
+            if is_release {
+                (3, "Restore")
+            } else {
+                (1, "Isolate")
+            },
+        ),
+        own,
+    ])
 }
 
 /// Everything else is an activity at the ledger's own API.
@@ -246,22 +299,32 @@ fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
     let from = |collector: &str| json!({ "src_endpoint": { "svc_name": collector } });
     let own = match body {
         Body::Command(signed) => command(signed),
-        Body::ErasureDeferred(it) => {
-            with([command(&it.command.clone().unwrap_or_default()), failed(v1::Severity::Low, "ERASURE_DEFERRED")])
-        }
+        Body::ErasureDeferred(it) => with([
+            command(&it.command.clone().unwrap_or_default()),
+            failed(v1::Severity::Low, "ERASURE_DEFERRED"),
+        ]),
         Body::Rejection(it) => with([
             failed(v1::Severity::Low, it.reason().label()),
             from(collector(it.at.as_ref())),
             json!({ "status_detail": it.field, "actor": { "session": { "uid": it.session_id } }, "metadata": { "tenant_uid": it.tenant_id } }),
         ]),
-        Body::Equivocation(it) => {
-            with([failed(v1::Severity::High, "EQUIVOCATION"), from(it.second.as_ref().map_or(PRODUCT, |it| &it.collector_id))])
+        Body::Equivocation(it) => with([
+            failed(v1::Severity::High, "EQUIVOCATION"),
+            from(it.second.as_ref().map_or(PRODUCT, |it| &it.collector_id)),
+        ]),
+        Body::OutletDelivery(it) if it.result() != v1::DeliveryResult::Delivered => failed(
+            v1::Severity::Medium,
+            &describe::delivery_result(it.result()),
+        ),
+        Body::AccessRecorded(it) => {
+            json!({ "actor": { "user": { "uid": it.reader } }, "unmapped": { "purpose": it.purpose } })
         }
-        Body::OutletDelivery(it) if it.result() != v1::DeliveryResult::Delivered => {
-            failed(v1::Severity::Medium, &describe::delivery_result(it.result()))
-        }
-        Body::AccessRecorded(it) => json!({ "actor": { "user": { "uid": it.reader } }, "unmapped": { "purpose": it.purpose } }),
-        Body::Genesis(it) if it.predecessor.as_ref().is_some_and(|before| before.loss().is_some()) => {
+        Body::Genesis(it)
+            if it
+                .predecessor
+                .as_ref()
+                .is_some_and(|before| before.loss().is_some()) =>
+        {
             json!({ "severity_id": v1::Severity::High as i32, "status_detail": "the log before this one lost its majority, and may have lost entries" })
         }
         _ => json!({}),
@@ -272,17 +335,34 @@ fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
         "api": { "operation": described.kind(), "service": { "name": PRODUCT } },
         "actor": { "app_name": PRODUCT },
     });
-    with([class(API, (OTHER, described.kind())), action(Verdict::Unspecified), from(PRODUCT), common, own])
+    with([
+        class(API, (OTHER, described.kind())),
+        action(Verdict::Unspecified),
+        from(PRODUCT),
+        common,
+        own,
+    ])
 }
 
 fn command(signed: &v1::SignedCommand) -> Value {
-    let Ok(command) = v1::Command::decode(signed.command.as_slice()) else { return json!({ "unmapped": { "command": "unreadable" } }) };
-    let Some(given) = &command.action else { return json!({}) };
-    let name = form::to_json("Command", &command).ok().and_then(|it| it.as_object()?.keys().next().cloned());
+    let Ok(command) = v1::Command::decode(signed.command.as_slice()) else {
+        return json!({ "unmapped": { "command": "unreadable" } });
+    };
+    let Some(given) = &command.action else {
+        return json!({});
+    };
+    let name = form::to_json("Command", &command)
+        .ok()
+        .and_then(|it| it.as_object()?.keys().next().cloned());
     let signers: Vec<_> = signed.signatures.iter().map(|it| &it.operator_id).collect();
     let own = match given {
-        Action::ResolveApproval(it) => with([action(it.verdict()), json!({ "unmapped": { "intent_index": it.intent_index.to_string() } })]),
-        Action::WithdrawApproval(it) => json!({ "unmapped": { "intent_index": it.intent_index.to_string() } }),
+        Action::ResolveApproval(it) => with([
+            action(it.verdict()),
+            json!({ "unmapped": { "intent_index": it.intent_index.to_string() } }),
+        ]),
+        Action::WithdrawApproval(it) => {
+            json!({ "unmapped": { "intent_index": it.intent_index.to_string() } })
+        }
         _ => json!({}),
     };
     let common = json!({

@@ -1,4 +1,5 @@
-//! The Open Cybersecurity Schema Framework, written ([`OcsfEntry`]) and read ([`OcsfMapping`]), without I/O. docs/guides/feed-a-siem.md has both tables.
+//! The Open Cybersecurity Schema Framework, written ([`OcsfEntry`]) and read ([`OcsfMapping`]),
+//! without I/O. docs/guides/feed-a-siem.md has both tables.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

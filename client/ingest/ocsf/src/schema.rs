@@ -6,7 +6,8 @@ pub(super) const PRODUCT: &str = "Proofline";
 pub(super) const API_ACTIVITY: u64 = 6003;
 pub(super) const MILLISECOND_NS: u64 = 1_000_000;
 
-/// Removes nulls and empty texts, lists and objects, which OCSF leaves out. Tells whether anything remains.
+/// Removes nulls and empty texts, lists and objects, which OCSF leaves out. Tells whether anything
+/// remains.
 pub(super) fn prune(value: &mut Value) -> bool {
     match value {
         Value::Null => false,

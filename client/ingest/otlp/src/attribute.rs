@@ -27,7 +27,9 @@ impl<'a> AttributeValue<'a> {
                 ("stringValue" | "string_value", Borrowed::Str(text)) => Some(Cow::Borrowed(text)),
                 _ => scalar(&self.json()),
             },
-            Self::Message(AnyValue { value: Some(any_value::Value::StringValue(text)) }) => Some(Cow::Borrowed(text)),
+            Self::Message(AnyValue {
+                value: Some(any_value::Value::StringValue(text)),
+            }) => Some(Cow::Borrowed(text)),
             Self::Plain(_) | Self::Message(_) => scalar(&self.json()),
         }
     }
@@ -46,7 +48,9 @@ impl<'a> AttributeValue<'a> {
     pub(crate) fn members(self) -> Vec<(&'a str, Self)> {
         match self {
             Self::Otlp(value) => json_attributes(value.get("kvlistValue").get("values")),
-            Self::Message(AnyValue { value: Some(any_value::Value::KvlistValue(list)) }) => protobuf_attributes(&list.values),
+            Self::Message(AnyValue {
+                value: Some(any_value::Value::KvlistValue(list)),
+            }) => protobuf_attributes(&list.values),
             Self::Plain(_) | Self::Message(_) | Self::Text(_) => Vec::new(),
         }
     }
@@ -68,19 +72,31 @@ fn message(value: &AnyValue) -> Value {
         Some(It::IntValue(number)) => Value::from(*number),
         Some(It::DoubleValue(number)) => number_of(*number),
         Some(It::ArrayValue(list)) => list.values.iter().map(message).collect(),
-        Some(It::KvlistValue(list)) => {
-            list.values.iter().map(|it| (it.key.clone(), it.value.as_ref().map(message).unwrap_or_default())).collect()
-        }
+        Some(It::KvlistValue(list)) => list
+            .values
+            .iter()
+            .map(|it| {
+                (
+                    it.key.clone(),
+                    it.value.as_ref().map(message).unwrap_or_default(),
+                )
+            })
+            .collect(),
         Some(It::BytesValue(bytes)) => Value::from(BASE64_STANDARD.encode(bytes)),
         Some(It::StringValueStrindex(_)) | None => Value::Null,
     }
 }
 
-/// Writes a whole number without a fraction: JavaScript knows no others, and the digest of a call is to be the same.
+/// Writes a whole number without a fraction: JavaScript knows no others, and the digest of a call
+/// is to be the same.
 #[allow(clippy::cast_possible_truncation)]
 fn number_of(number: f64) -> Value {
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
-    if number.fract() == 0.0 && number.abs() < EXACT_MAX { Value::from(number as i64) } else { Value::from(number) }
+    if number.fract() == 0.0 && number.abs() < EXACT_MAX {
+        Value::from(number as i64)
+    } else {
+        Value::from(number)
+    }
 }
 
 /// The items of a list; null stands for an empty one.
@@ -89,38 +105,69 @@ pub(crate) fn list<'a>(value: &'a Borrowed<'a>) -> &'a [Borrowed<'a>] {
 }
 
 /// Attributes as OTLP writes them, or as a plain object.
-pub(crate) fn json_attributes<'a>(attributes: &'a Borrowed<'a>) -> Vec<(&'a str, AttributeValue<'a>)> {
+pub(crate) fn json_attributes<'a>(
+    attributes: &'a Borrowed<'a>,
+) -> Vec<(&'a str, AttributeValue<'a>)> {
     match attributes.iter_object() {
-        Some(members) => members.map(|(name, value)| (name, AttributeValue::Plain(value))).collect(),
-        None => list(attributes).iter().filter_map(|it| Some((it.get("key").as_str()?, AttributeValue::Otlp(it.get("value"))))).collect(),
+        Some(members) => members
+            .map(|(name, value)| (name, AttributeValue::Plain(value)))
+            .collect(),
+        None => list(attributes)
+            .iter()
+            .filter_map(|it| {
+                Some((
+                    it.get("key").as_str()?,
+                    AttributeValue::Otlp(it.get("value")),
+                ))
+            })
+            .collect(),
     }
 }
 
 /// Turns `{"kvlistValue": ...}` and its like into what they stand for.
 fn otlp(value: &Borrowed<'_>) -> Value {
-    let Some((kind, value)) = value.iter_object().and_then(|mut members| members.next()) else { return Value::Null };
+    let Some((kind, value)) = value.iter_object().and_then(|mut members| members.next()) else {
+        return Value::Null;
+    };
     match kind {
         "intValue" | "int_value" => match value.as_str().map(str::parse::<i64>) {
             Some(Ok(number)) => Value::from(number),
             _ => Value::from(value),
         },
-        "doubleValue" | "double_value" => match value.as_str().map(str::parse).and_then(Result::ok).or(value.as_f64()) {
+        "doubleValue" | "double_value" => match value
+            .as_str()
+            .map(str::parse)
+            .and_then(Result::ok)
+            .or(value.as_f64())
+        {
             Some(number) => number_of(number),
             None => Value::from(value),
         },
         "arrayValue" | "array_value" => list(value.get("values")).iter().map(otlp).collect(),
         "kvlistValue" | "kvlist_value" => {
-            let member = |it: &Borrowed<'_>| Some((it.get("key").as_str()?.to_owned(), otlp(it.get("value"))));
-            list(value.get("values")).iter().filter_map(member).collect()
+            let member = |it: &Borrowed<'_>| {
+                Some((it.get("key").as_str()?.to_owned(), otlp(it.get("value"))))
+            };
+            list(value.get("values"))
+                .iter()
+                .filter_map(member)
+                .collect()
         }
-        "bytesValue" | "bytes_value" => match value.as_str().map(|text| BASE64_STANDARD.decode(text)) {
-            Some(Ok(bytes)) => String::from_utf8(bytes).map_or_else(|_| Value::from(value), Value::from),
-            _ => Value::from(value),
-        },
+        "bytesValue" | "bytes_value" => {
+            match value.as_str().map(|text| BASE64_STANDARD.decode(text)) {
+                Some(Ok(bytes)) => {
+                    String::from_utf8(bytes).map_or_else(|_| Value::from(value), Value::from)
+                }
+                _ => Value::from(value),
+            }
+        }
         _ => Value::from(value),
     }
 }
 
 pub(crate) fn protobuf_attributes(attributes: &[KeyValue]) -> Vec<(&str, AttributeValue<'_>)> {
-    attributes.iter().filter_map(|it| Some((it.key.as_str(), AttributeValue::Message(it.value.as_ref()?)))).collect()
+    attributes
+        .iter()
+        .filter_map(|it| Some((it.key.as_str(), AttributeValue::Message(it.value.as_ref()?))))
+        .collect()
 }

@@ -1,7 +1,7 @@
 //! Attributes each span to an agent, a user and a session.
 //!
-//! An agent's run has its own session, a child of the one that called it. A span outside any run is unattributed unless the source names
-//! its agent: an append-only log must not guess.
+//! An agent's run has its own session, a child of the one that called it. A span outside any run is
+//! unattributed unless the source names its agent: an append-only log must not guess.
 
 mod live;
 
@@ -57,10 +57,17 @@ impl TraceAttribution {
 
     fn with_defaults(spans: &[Span], tree: &SpanTree, whole: &TraceDefaults) -> Self {
         let blank = vec![SpanAttribution::default(); spans.len()];
-        let mut seats = Self { around: blank.clone(), inside: blank, ..Self::default() };
+        let mut seats = Self {
+            around: blank.clone(),
+            inside: blank,
+            ..Self::default()
+        };
         for &at in &tree.order {
             let Some(span) = spans.get(at) else { continue };
-            let above = tree.parent(at).and_then(|parent| seats.inside.get(parent)).copied();
+            let above = tree
+                .parent(at)
+                .and_then(|parent| seats.inside.get(parent))
+                .copied();
             let around = seats.around(span, above, whole);
             let inside = seats.inside(span, at, around, tree, spans, whole);
             for (of, attribution) in [(&mut seats.around, around), (&mut seats.inside, inside)] {
@@ -84,25 +91,39 @@ impl TraceAttribution {
 
     /// Tells whether a span begins a session.
     pub(crate) fn opens(&self, at: usize) -> bool {
-        self.inside.get(at).zip(self.around.get(at)).is_some_and(|(inside, around)| inside.session != around.session)
+        self.inside
+            .get(at)
+            .zip(self.around.get(at))
+            .is_some_and(|(inside, around)| inside.session != around.session)
     }
 
     fn scope(&self, attribution: &SpanAttribution) -> Option<SessionScope<'_>> {
         Some(SessionScope {
             session: self.sessions.get(attribution.session)?,
             agent: attribution.agent.and_then(|agent| self.agents.get(agent)),
-            user: attribution.user.and_then(|user| self.users.get(user)).map(String::as_str),
+            user: attribution
+                .user
+                .and_then(|user| self.users.get(user))
+                .map(String::as_str),
         })
     }
 
-    fn around(&mut self, span: &Span, above: Option<SpanAttribution>, whole: &TraceDefaults) -> SpanAttribution {
+    fn around(
+        &mut self,
+        span: &Span,
+        above: Option<SpanAttribution>,
+        whole: &TraceDefaults,
+    ) -> SpanAttribution {
         let conversation = span.id(Field::Conversation);
         let mut attribution = above.unwrap_or_default();
         if above.is_none() || (conversation.is_some() && !attribution.is_in_run) {
-            attribution.session = self.outermost(span, conversation.or_else(|| whole.conversation.clone()));
+            attribution.session =
+                self.outermost(span, conversation.or_else(|| whole.conversation.clone()));
         }
         let user = span.id(Field::User);
-        if let Some(user) = user.or_else(|| whole.user.clone().filter(|_| attribution.user.is_none())) {
+        if let Some(user) =
+            user.or_else(|| whole.user.clone().filter(|_| attribution.user.is_none()))
+        {
             attribution.user = Some(self.users.len());
             self.users.push(user);
         }
@@ -116,9 +137,17 @@ impl TraceAttribution {
         if let Some(&known) = self.by_conversation.get(&id) {
             return known;
         }
-        let mut aliases: Vec<_> = span.is_traced.then(|| alias(v1::AliasKind::OtelTrace, trace)).into_iter().collect();
+        let mut aliases: Vec<_> = span
+            .is_traced
+            .then(|| alias(v1::AliasKind::OtelTrace, trace))
+            .into_iter()
+            .collect();
         aliases.extend(conversation.map(|id| alias(v1::AliasKind::GenaiConversation, id)));
-        let at = self.open(v1::SessionRef { session_id: id.clone(), aliases, ..Default::default() });
+        let at = self.open(v1::SessionRef {
+            session_id: id.clone(),
+            aliases,
+            ..Default::default()
+        });
         self.by_conversation.insert(id, at);
         at
     }
@@ -138,13 +167,20 @@ impl TraceAttribution {
         whole: &TraceDefaults,
     ) -> SpanAttribution {
         let mut attribution = around;
-        let current = around.agent.and_then(|agent| self.agents.get(agent)).map(|agent| agent.agent_id.clone());
+        let current = around
+            .agent
+            .and_then(|agent| self.agents.get(agent))
+            .map(|agent| agent.agent_id.clone());
         match span.act {
             Some(SpanRole::Workflow) => attribution.is_in_workflow = true,
             Some(SpanRole::Agent) if is_remote(span, at, tree) => (),
             Some(SpanRole::Agent) => {
-                if let Some(agent) = agent(span).filter(|agent| Some(&agent.agent_id) != current.as_ref()) {
-                    let is_alone = !around.is_in_run && !around.is_in_workflow && whole.agent.as_ref() == Some(&agent.agent_id);
+                if let Some(agent) =
+                    agent(span).filter(|agent| Some(&agent.agent_id) != current.as_ref())
+                {
+                    let is_alone = !around.is_in_run
+                        && !around.is_in_workflow
+                        && whole.agent.as_ref() == Some(&agent.agent_id);
                     if !is_alone {
                         attribution.session = self.below(around.session, span);
                     }
@@ -153,16 +189,26 @@ impl TraceAttribution {
                     attribution.is_in_run = true;
                 }
             }
-            _ => self.apply_named_agent(span, at, &mut attribution, current.as_deref(), tree, spans),
+            _ => {
+                self.apply_named_agent(span, at, &mut attribution, current.as_deref(), tree, spans)
+            }
         }
-        if let Some(main) = span.id(Field::MainAgent).filter(|_| attribution.agent.is_none()) {
+        if let Some(main) = span
+            .id(Field::MainAgent)
+            .filter(|_| attribution.agent.is_none())
+        {
             attribution.agent = Some(self.agents.len());
-            self.agents.push(v1::Agent { agent_id: main.clone(), name: main, ..Default::default() });
+            self.agents.push(v1::Agent {
+                agent_id: main.clone(),
+                name: main,
+                ..Default::default()
+            });
         }
         attribution
     }
 
-    /// Takes the agent that a span outside of runs names itself, and an actor wherever one is named.
+    /// Takes the agent that a span outside of runs names itself, and an actor wherever one is
+    /// named.
     fn apply_named_agent(
         &mut self,
         span: &Span,
@@ -173,16 +219,29 @@ impl TraceAttribution {
         spans: &[Span],
     ) {
         if let Some(actor) = span.id(Field::Actor) {
-            let kind = tree.ancestors(at).filter_map(|at| spans.get(at)).find_map(|it| it.id(Field::Target));
+            let kind = tree
+                .ancestors(at)
+                .filter_map(|at| spans.get(at))
+                .find_map(|it| it.id(Field::Target));
             let is_he = |agent: &v1::Agent| agent.instance_id == actor || agent.agent_id == actor;
-            let is_same = attribution.agent.and_then(|agent| self.agents.get(agent)).is_some_and(is_he);
+            let is_same = attribution
+                .agent
+                .and_then(|agent| self.agents.get(agent))
+                .is_some_and(is_he);
             if !is_same {
                 let name = kind.unwrap_or_else(|| actor.clone());
                 attribution.session = self.of_actor(attribution.session, &actor, span);
                 attribution.agent = Some(self.agents.len());
-                self.agents.push(v1::Agent { agent_id: name.clone(), instance_id: actor, name, ..Default::default() });
+                self.agents.push(v1::Agent {
+                    agent_id: name.clone(),
+                    instance_id: actor,
+                    name,
+                    ..Default::default()
+                });
             }
-        } else if let Some(agent) = agent(span).filter(|_| current.is_none() && span.act != Some(SpanRole::HandOver)) {
+        } else if let Some(agent) =
+            agent(span).filter(|_| current.is_none() && span.act != Some(SpanRole::HandOver))
+        {
             attribution.agent = Some(self.agents.len());
             self.agents.push(agent);
         }
@@ -190,9 +249,15 @@ impl TraceAttribution {
 
     /// Opens the session of a run below the one that it was called from.
     fn below(&mut self, parent: usize, span: &Span) -> usize {
-        let parent = self.sessions.get(parent).map(|session| session.session_id.clone()).unwrap_or_default();
+        let parent = self
+            .sessions
+            .get(parent)
+            .map(|session| session.session_id.clone())
+            .unwrap_or_default();
         // A conversation that is held above is not this run's own.
-        let conversation = span.id(Field::Conversation).filter(|id| *id != parent && !self.by_conversation.contains_key(id));
+        let conversation = span
+            .id(Field::Conversation)
+            .filter(|id| *id != parent && !self.by_conversation.contains_key(id));
         self.open(v1::SessionRef {
             session_id: conversation.unwrap_or_else(|| joined(&parent, &hex::encode(span.id.0))),
             parent_session_id: parent,
@@ -207,9 +272,18 @@ impl TraceAttribution {
         if let Some(&known) = self.by_actor.get(&(parent, actor.to_owned())) {
             return known;
         }
-        let above = self.sessions.get(parent).map(|session| session.session_id.clone()).unwrap_or_default();
+        let above = self
+            .sessions
+            .get(parent)
+            .map(|session| session.session_id.clone())
+            .unwrap_or_default();
         let aliases = vec![alias(v1::AliasKind::OtelTrace, hex::encode(span.trace.0))];
-        let session = v1::SessionRef { session_id: joined(&above, actor), parent_session_id: above, aliases, ..Default::default() };
+        let session = v1::SessionRef {
+            session_id: joined(&above, actor),
+            parent_session_id: above,
+            aliases,
+            ..Default::default()
+        };
         let at = self.open(session);
         self.by_actor.insert((parent, actor.to_owned()), at);
         at
@@ -230,8 +304,15 @@ impl TraceDefaults {
             let mut said = vec![false; spans.len()];
             let mut values = BTreeSet::new();
             for &at in &tree.order {
-                let is_said_above = tree.parent(at).and_then(|parent| said.get(parent)).copied().unwrap_or_default();
-                let value = spans.get(at).and_then(|span| span.id(field)).filter(|_| !is_said_above);
+                let is_said_above = tree
+                    .parent(at)
+                    .and_then(|parent| said.get(parent))
+                    .copied()
+                    .unwrap_or_default();
+                let value = spans
+                    .get(at)
+                    .and_then(|span| span.id(field))
+                    .filter(|_| !is_said_above);
                 if let Some(said) = said.get_mut(at) {
                     *said = is_said_above || value.is_some();
                 }
@@ -239,10 +320,20 @@ impl TraceDefaults {
             }
             the_only(values)
         };
-        let is_run = |at: usize| spans.get(at).is_some_and(|span| span.act == Some(SpanRole::Agent) && !is_remote(span, at, tree));
+        let is_run = |at: usize| {
+            spans
+                .get(at)
+                .is_some_and(|span| span.act == Some(SpanRole::Agent) && !is_remote(span, at, tree))
+        };
         let runs = (0..spans.len()).filter(|at| is_run(*at) && !tree.ancestors(*at).any(is_run));
-        let agents = runs.filter_map(|at| Some(agent(spans.get(at)?)?.agent_id)).collect();
-        Self { conversation: outermost(Field::Conversation), user: outermost(Field::User), agent: the_only(agents) }
+        let agents = runs
+            .filter_map(|at| Some(agent(spans.get(at)?)?.agent_id))
+            .collect();
+        Self {
+            conversation: outermost(Field::Conversation),
+            user: outermost(Field::User),
+            agent: the_only(agents),
+        }
     }
 }
 
@@ -252,12 +343,18 @@ fn the_only(mut values: BTreeSet<String>) -> Option<String> {
 
 /// Tells whether a span shows only that an agent was called, which reports its own spans elsewhere.
 pub(crate) fn is_remote(span: &Span, at: usize, tree: &SpanTree) -> bool {
-    span.act == Some(SpanRole::Agent) && span.side == SpanSide::Client && span.parent.is_some() && !tree.has_children(at)
+    span.act == Some(SpanRole::Agent)
+        && span.side == SpanSide::Client
+        && span.parent.is_some()
+        && !tree.has_children(at)
 }
 
 /// Returns the agent that a span names. Its id and its name come from this span and no other.
 pub(crate) fn agent(span: &Span) -> Option<v1::Agent> {
-    let name = span.id(Field::Actor).or_else(|| span.id(Field::AgentName)).or_else(|| name_in_the_spans_name(span));
+    let name = span
+        .id(Field::Actor)
+        .or_else(|| span.id(Field::AgentName))
+        .or_else(|| name_in_the_spans_name(span));
     let id = span.id(Field::AgentId);
     // Frameworks that know no ids make one up for each process or run.
     let (id, instance) = match (id, &name) {
@@ -271,7 +368,10 @@ pub(crate) fn agent(span: &Span) -> Option<v1::Agent> {
         instance_id: instance,
         name: name.unwrap_or_default(),
         version: span.text_or_empty(Field::AgentVersion),
-        model_provider: span.text(Field::Provider).filter(|_| is_of_a_model).unwrap_or_default(),
+        model_provider: span
+            .text(Field::Provider)
+            .filter(|_| is_of_a_model)
+            .unwrap_or_default(),
         model_name: span.text_or_empty(Field::RequestModel),
         ..Default::default()
     })
@@ -289,24 +389,37 @@ fn name_in_the_spans_name(span: &Span) -> Option<String> {
         _ => return None,
     };
     // One SDK puts the model there.
-    Some(name.to_owned()).filter(|name| !name.is_empty() && span.text(Field::RequestModel).as_ref() != Some(name))
+    Some(name.to_owned())
+        .filter(|name| !name.is_empty() && span.text(Field::RequestModel).as_ref() != Some(name))
 }
 
 /// Puts an id below another one; a long one above gives way to its digest.
 fn joined(above: &str, id: &str) -> String {
     let joined = format!("{above}/{id}");
-    if joined.len() <= ID_BYTES_MAX { joined } else { format!("{}/{id}", &blake3::hash(above.as_bytes()).to_hex()[..32]) }
+    if joined.len() <= ID_BYTES_MAX {
+        joined
+    } else {
+        format!("{}/{id}", &blake3::hash(above.as_bytes()).to_hex()[..32])
+    }
 }
 
 fn alias(kind: v1::AliasKind, value: String) -> v1::Alias {
-    v1::Alias { kind: kind.into(), value }
+    v1::Alias {
+        kind: kind.into(),
+        value,
+    }
 }
 
 impl TraceAttribution {
     /// Returns the session that an agent began at a time or later: where a hand-over led.
     pub(crate) fn begun_by(&self, agent: &str, since_unix_ns: u64, spans: &[Span]) -> Option<&str> {
-        let begun = spans.iter().enumerate().filter(|(at, span)| span.start_unix_ns >= since_unix_ns && self.opens(*at));
+        let begun = spans
+            .iter()
+            .enumerate()
+            .filter(|(at, span)| span.start_unix_ns >= since_unix_ns && self.opens(*at));
         let mut scopes = begun.filter_map(|(at, _)| self.inside_of(at));
-        scopes.find(|scope| scope.agent.is_some_and(|it| it.agent_id == agent)).map(|scope| scope.session.session_id.as_str())
+        scopes
+            .find(|scope| scope.agent.is_some_and(|it| it.agent_id == agent))
+            .map(|scope| scope.session.session_id.as_str())
     }
 }

@@ -1,4 +1,5 @@
-//! The vocabularies of instrumentation libraries: which attribute maps to which field, and which role a span or log record has.
+//! The vocabularies of instrumentation libraries: which attribute maps to which field, and which
+//! role a span or log record has.
 
 pub(crate) mod fields;
 pub(crate) mod roles;
@@ -32,7 +33,10 @@ pub enum Dialect {
 impl Dialect {
     /// Tells whether the program that writes it is itself the agent.
     pub(crate) fn is_of_a_coding_agent(self) -> bool {
-        matches!(self, Self::ClaudeCode | Self::Codex | Self::GeminiCli | Self::Copilot)
+        matches!(
+            self,
+            Self::ClaudeCode | Self::Codex | Self::GeminiCli | Self::Copilot
+        )
     }
 }
 

@@ -10,11 +10,24 @@ pub enum SpanError {
     #[error("it has no {0}")]
     Missing(&'static str),
     #[error("{field} is not {bytes} bytes of hex that are not all zero: {found:?}")]
-    Id { field: &'static str, bytes: usize, found: String },
+    Id {
+        field: &'static str,
+        bytes: usize,
+        found: String,
+    },
     #[error("{field} is not a {expected}: {found}")]
-    Value { field: &'static str, expected: &'static str, found: String },
+    Value {
+        field: &'static str,
+        expected: &'static str,
+        found: String,
+    },
     #[error("{what} has {bytes} bytes, and an id at most {max}: {begins:?}...")]
-    LongId { what: &'static str, bytes: usize, max: usize, begins: String },
+    LongId {
+        what: &'static str,
+        bytes: usize,
+        max: usize,
+        begins: String,
+    },
     #[error("{what} has control characters: {found:?}")]
     Control { what: &'static str, found: String },
     #[error("its event would have {bytes} bytes, and the limit is {max}")]

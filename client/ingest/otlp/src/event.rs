@@ -22,7 +22,8 @@ use crate::{
     tree::SpanTree,
 };
 
-/// The settings that apply to all traces of one input: tenant, issuer, vantage, pseudonyms and tool map.
+/// The settings that apply to all traces of one input: tenant, issuer, vantage, pseudonyms and tool
+/// map.
 #[derive(Debug)]
 pub struct TraceSource {
     pub tenant_id: String,
@@ -36,7 +37,8 @@ pub struct TraceSource {
     pub own: KnownIdentity,
 }
 
-/// The person and the agent of a source, where the configuration knows them better than the telemetry does.
+/// The person and the agent of a source, where the configuration knows them better than the
+/// telemetry does.
 #[derive(Clone, Debug, Default)]
 pub struct KnownIdentity {
     /// The person, whomever the source names.
@@ -118,7 +120,8 @@ impl TraceSource {
         self.map_keeping(trace, |_| false)
     }
 
-    /// Like [`Self::map`], but leaves the users for which `keeps` is true as they are, for a later filter that gives them their pseudonyms.
+    /// Like [`Self::map`], but leaves the users for which `keeps` is true as they are, for a later
+    /// filter that gives them their pseudonyms.
     #[must_use]
     pub fn map_keeping(&self, trace: Trace, keeps: fn(&str) -> bool) -> TraceEvents {
         let mut spans = trace.spans;
@@ -130,36 +133,91 @@ impl TraceSource {
         } else {
             TraceAttribution::new(&spans, &tree)
         };
-        let mut reading =
-            CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms).keeping(keeps).in_workspace(Workspace::assumed());
-        let mut mapping = TraceMapper { source: self, spans: &spans, attribution: &seats, tree: &tree, is_live: trace.is_live };
-        let is_orphan = |(at, span): &(usize, &Span)| span.signal == Signal::Span && span.parent.is_some() && tree.parent(*at).is_none();
+        let mut reading = CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms)
+            .keeping(keeps)
+            .in_workspace(Workspace::assumed());
+        let mut mapping = TraceMapper {
+            source: self,
+            spans: &spans,
+            attribution: &seats,
+            tree: &tree,
+            is_live: trace.is_live,
+        };
+        let is_orphan = |(at, span): &(usize, &Span)| {
+            span.signal == Signal::Span && span.parent.is_some() && tree.parent(*at).is_none()
+        };
         let orphans = spans.iter().enumerate().filter(is_orphan).count() as u64;
-        let summary = MappingSummary { traces: 1, folded, orphans, ..MappingSummary::default() };
-        let mut events = TraceEvents { summary, ..TraceEvents::default() };
+        let summary = MappingSummary {
+            traces: 1,
+            folded,
+            orphans,
+            ..MappingSummary::default()
+        };
+        let mut events = TraceEvents {
+            summary,
+            ..TraceEvents::default()
+        };
         // What a call means may depend on what an earlier one showed.
         for (at, span) in spans.iter().enumerate() {
-            let parts = if span.is_known { mapping.deferred_links(at, span) } else { mapping.parts(at, span, &mut reading) };
+            let parts = if span.is_known {
+                mapping.deferred_links(at, span)
+            } else {
+                mapping.parts(at, span, &mut reading)
+            };
             events.summary.spans += u64::from(!span.is_known);
             if parts.is_empty() && !span.is_known {
                 events.leave_out(span);
             }
-            let made: Vec<_> = parts.into_iter().map(|part| self.event(span, part, &of_first_release, keeps)).collect();
-            // The sender of live telemetry was acknowledged long ago and cannot send less: the relay truncates such an event.
-            let too_long = |event| if trace.is_live { None } else { checks::size_fault(event) };
-            match made.iter().find_map(|it| too_long(&it.event).or_else(|| checks::form_fault(&it.event))) {
-                Some(fault) => events.troubles.push(SkippedSpan { place: span.position, span: span.shown(), fault }),
+            let made: Vec<_> = parts
+                .into_iter()
+                .map(|part| self.event(span, part, &of_first_release, keeps))
+                .collect();
+            // The sender of live telemetry was acknowledged long ago and cannot send less: the
+            // relay truncates such an event.
+            let too_long = |event| {
+                if trace.is_live {
+                    None
+                } else {
+                    checks::size_fault(event)
+                }
+            };
+            match made
+                .iter()
+                .find_map(|it| too_long(&it.event).or_else(|| checks::form_fault(&it.event)))
+            {
+                Some(fault) => events.troubles.push(SkippedSpan {
+                    place: span.position,
+                    span: span.shown(),
+                    fault,
+                }),
                 None => events.events.extend(made),
             }
         }
         // At one time the outer span begins first and ends last.
-        let depth: HashMap<SpanId, usize> =
-            tree.order.iter().zip(1..).filter_map(|(at, place)| Some((spans.get(*at)?.id, place))).collect();
+        let depth: HashMap<SpanId, usize> = tree
+            .order
+            .iter()
+            .zip(1..)
+            .filter_map(|(at, place)| Some((spans.get(*at)?.id, place)))
+            .collect();
         events.events.sort_by_key(|it| {
-            let (place, is_end) = (depth.get(&it.span).copied().unwrap_or_default(), it.moment > SpanPhase::Intended);
-            (it.event.observed_unix_ns, is_end, if is_end { usize::MAX - place } else { place }, it.moment)
+            let (place, is_end) = (
+                depth.get(&it.span).copied().unwrap_or_default(),
+                it.moment > SpanPhase::Intended,
+            );
+            (
+                it.event.observed_unix_ns,
+                is_end,
+                if is_end { usize::MAX - place } else { place },
+                it.moment,
+            )
         });
-        let has_no_agent = |it: &&MappedEvent| it.event.attribution.as_ref().is_none_or(|by| by.agent.is_none());
+        let has_no_agent = |it: &&MappedEvent| {
+            it.event
+                .attribution
+                .as_ref()
+                .is_none_or(|by| by.agent.is_none())
+        };
         events.summary.without_agent = events.events.iter().filter(has_no_agent).count() as u64;
         events
     }
@@ -172,7 +230,11 @@ impl TraceSource {
         keeps: fn(&str) -> bool,
     ) -> MappedEvent {
         let attribution = self.attribution(part.scope, keeps);
-        let trace_id = if span.is_traced { span.trace.0.to_vec() } else { Vec::new() };
+        let trace_id = if span.is_traced {
+            span.trace.0.to_vec()
+        } else {
+            Vec::new()
+        };
         let event = v1::Event {
             event_id: event_id(span, part.moment),
             tenant_id: self.tenant_id.clone(),
@@ -183,9 +245,16 @@ impl TraceSource {
             history: false,
             provenance: None,
             correlation: Some(v1::Correlation {
-                span_id: if span.is_traced { span.id.0.to_vec() } else { Vec::new() },
+                span_id: if span.is_traced {
+                    span.id.0.to_vec()
+                } else {
+                    Vec::new()
+                },
                 trace_id,
-                parent_span_id: span.parent.map(|parent| parent.0.to_vec()).unwrap_or_default(),
+                parent_span_id: span
+                    .parent
+                    .map(|parent| parent.0.to_vec())
+                    .unwrap_or_default(),
                 semconv_version: span.conventions.clone(),
                 protocol: "otlp".to_owned(),
                 ..Default::default()
@@ -194,7 +263,9 @@ impl TraceSource {
             body: Some(part.body),
         };
         let is_of_first_release = of_first_release.contains(&(span.id, part.moment));
-        let EventDraft { moment, content, .. } = part;
+        let EventDraft {
+            moment, content, ..
+        } = part;
         MappedEvent {
             trace: span.trace,
             span: span.id,
@@ -208,29 +279,59 @@ impl TraceSource {
     }
 
     fn attribution(&self, scope: SessionScope<'_>, keeps: fn(&str) -> bool) -> v1::Attribution {
-        let named = || scope.user.map(|user| if keeps(user) { user.to_owned() } else { self.pseudonyms.subject(&self.issuer, user) });
-        let initiator = self.own.person.clone().or_else(named).map(|subject| v1::Principal {
-            kind: v1::PrincipalKind::Human.into(),
-            issuer: self.issuer.clone(),
-            subject,
-            display_ref: String::new(),
-        });
+        let named = || {
+            scope.user.map(|user| {
+                if keeps(user) {
+                    user.to_owned()
+                } else {
+                    self.pseudonyms.subject(&self.issuer, user)
+                }
+            })
+        };
+        let initiator = self
+            .own
+            .person
+            .clone()
+            .or_else(named)
+            .map(|subject| v1::Principal {
+                kind: v1::PrincipalKind::Human.into(),
+                issuer: self.issuer.clone(),
+                subject,
+                display_ref: String::new(),
+            });
         let agent = scope.agent.cloned();
         let is_whole = initiator.is_some() && agent.is_some();
-        let unattributed = if is_whole { v1::UnattributedReason::Unspecified } else { v1::UnattributedReason::NoIdentityInSource };
-        v1::Attribution { initiator, agent, unattributed: unattributed.into(), ..Default::default() }
+        let unattributed = if is_whole {
+            v1::UnattributedReason::Unspecified
+        } else {
+            v1::UnattributedReason::NoIdentityInSource
+        };
+        v1::Attribution {
+            initiator,
+            agent,
+            unattributed: unattributed.into(),
+            ..Default::default()
+        }
     }
 }
 
 fn spawned(child_session_id: String, child_agent_id: String) -> Body {
-    Body::SubAgentSpawned(v1::SubAgentSpawned { child_session_id, child_agent_id, ..Default::default() })
+    Body::SubAgentSpawned(v1::SubAgentSpawned {
+        child_session_id,
+        child_agent_id,
+        ..Default::default()
+    })
 }
 
 impl TraceEvents {
     fn leave_out(&mut self, span: &Span) {
         self.summary.left_out += 1;
         if let Some(claims) = &span.claims {
-            *self.summary.left_out_of_agents.entry(claims.clone()).or_default() += 1;
+            *self
+                .summary
+                .left_out_of_agents
+                .entry(claims.clone())
+                .or_default() += 1;
         }
     }
 }
@@ -254,7 +355,12 @@ struct EventDraft<'a> {
 
 impl<'a> EventDraft<'a> {
     fn new(scope: SessionScope<'a>, moment: SpanPhase, body: Body) -> Self {
-        Self { scope, moment, body, content: Vec::new() }
+        Self {
+            scope,
+            moment,
+            body,
+            content: Vec::new(),
+        }
     }
 
     fn with(mut self, span: &Span, fields: &[(Field, &'static str)]) -> Self {
@@ -262,29 +368,50 @@ impl<'a> EventDraft<'a> {
             serde_json::Value::String(text) => Some(text.clone()),
             value => Some(value.to_string()),
         };
-        self.content = fields.iter().filter_map(|(field, name)| Some(EventContent { name, text: text(*field)? })).collect();
+        self.content = fields
+            .iter()
+            .filter_map(|(field, name)| {
+                Some(EventContent {
+                    name,
+                    text: text(*field)?,
+                })
+            })
+            .collect();
         self
     }
 }
 
 impl<'a> TraceMapper<'a> {
-    fn parts(&mut self, at: usize, span: &Span, reading: &mut CallClassifier<'_>) -> Vec<EventDraft<'a>> {
-        let Some(scope) = self.attribution.inside_of(at) else { return Vec::new() };
+    fn parts(
+        &mut self,
+        at: usize,
+        span: &Span,
+        reading: &mut CallClassifier<'_>,
+    ) -> Vec<EventDraft<'a>> {
+        let Some(scope) = self.attribution.inside_of(at) else {
+            return Vec::new();
+        };
         let one = |body: Body| vec![EventDraft::new(scope, SpanPhase::Happened, body)];
         match span.act {
             Some(SpanRole::Agent | SpanRole::Workflow) => self.run(at, span, scope),
             Some(SpanRole::ModelCall) => vec![bodies::model_call(span, scope)],
             Some(SpanRole::ToolCall) => bodies::tool_call(span, scope, reading, self.is_live),
-            Some(SpanRole::Plan) if span.signal == Signal::Log => bodies::prompt(span, scope).into_iter().collect(),
+            Some(SpanRole::Plan) if span.signal == Signal::Log => {
+                bodies::prompt(span, scope).into_iter().collect()
+            }
             Some(SpanRole::Plan) => vec![bodies::plan(span, scope)],
-            Some(SpanRole::AgentMade) => one(Body::AgentSeen(v1::AgentSeen { description: span.text_or_empty(Field::AgentDescription) })),
+            Some(SpanRole::AgentMade) => one(Body::AgentSeen(v1::AgentSeen {
+                description: span.text_or_empty(Field::AgentDescription),
+            })),
             Some(SpanRole::Retrieval) => vec![bodies::retrieval(span, scope)],
             Some(SpanRole::ResourceRead) => one(bodies::resource_read(span)),
             Some(SpanRole::Memory(verb)) => one(bodies::memory(span, verb)),
             Some(SpanRole::Connection) => one(bodies::connection(span)),
-            Some(SpanRole::HandOver) => {
-                self.hand_over(span).into_iter().map(|body| EventDraft::new(scope, SpanPhase::Happened, body)).collect()
-            }
+            Some(SpanRole::HandOver) => self
+                .hand_over(span)
+                .into_iter()
+                .map(|body| EventDraft::new(scope, SpanPhase::Happened, body))
+                .collect(),
             Some(SpanRole::Decision | SpanRole::Detail | SpanRole::Step) | None => Vec::new(),
         }
     }
@@ -300,34 +427,61 @@ impl<'a> TraceMapper<'a> {
     /// Tells who started a run.
     fn call(&self, at: usize, span: &Span, scope: SessionScope<'a>) -> Option<EventDraft<'a>> {
         let opens = self.attribution.opens(at);
-        let around = self.attribution.around_of(at).filter(|_| opens || crate::attribution::is_remote(span, at, self.tree))?;
-        let called = crate::attribution::agent(span).map(|agent| agent.agent_id).unwrap_or_default();
-        let child_session_id = if opens { scope.session.session_id.clone() } else { String::new() };
-        Some(EventDraft::new(around, SpanPhase::Spawned, spawned(child_session_id, called)))
+        let around = self
+            .attribution
+            .around_of(at)
+            .filter(|_| opens || crate::attribution::is_remote(span, at, self.tree))?;
+        let called = crate::attribution::agent(span)
+            .map(|agent| agent.agent_id)
+            .unwrap_or_default();
+        let child_session_id = if opens {
+            scope.session.session_id.clone()
+        } else {
+            String::new()
+        };
+        Some(EventDraft::new(
+            around,
+            SpanPhase::Spawned,
+            spawned(child_session_id, called),
+        ))
     }
 
     /// Tells what was not known when the events of a span were made.
     fn deferred_links(&self, at: usize, span: &Span) -> Vec<EventDraft<'a>> {
-        let Some(scope) = self.attribution.inside_of(at) else { return Vec::new() };
+        let Some(scope) = self.attribution.inside_of(at) else {
+            return Vec::new();
+        };
         let told = match &span.deferred_link {
             DeferredLink::Nothing => None,
             DeferredLink::Caller => self.call(at, span, scope),
-            DeferredLink::Agent(session) => {
-                scope.agent.map(|_| EventDraft::new(scope, SpanPhase::Spawned, spawned(session.clone(), String::new())))
-            }
+            DeferredLink::Agent(session) => scope.agent.map(|_| {
+                EventDraft::new(
+                    scope,
+                    SpanPhase::Spawned,
+                    spawned(session.clone(), String::new()),
+                )
+            }),
         };
         told.into_iter().collect()
     }
 
     fn hand_over(&self, span: &Span) -> Option<Body> {
         let target = span.id(Field::Target)?;
-        let to_session_id = self.attribution.begun_by(&target, span.start_unix_ns, self.spans).unwrap_or_default().to_owned();
+        let to_session_id = self
+            .attribution
+            .begun_by(&target, span.start_unix_ns, self.spans)
+            .unwrap_or_default()
+            .to_owned();
         let to = v1::Principal {
             kind: v1::PrincipalKind::Agent.into(),
             issuer: self.source.issuer.clone(),
             subject: target,
             display_ref: String::new(),
         };
-        Some(Body::HandedOff(v1::HandedOff { to: Some(to), to_session_id, ..Default::default() }))
+        Some(Body::HandedOff(v1::HandedOff {
+            to: Some(to),
+            to_session_id,
+            ..Default::default()
+        }))
     }
 }

@@ -1,4 +1,5 @@
-//! Computes which events the first release made of a trace, so that a journal that holds their names still recognizes the trace.
+//! Computes which events the first release made of a trace, so that a journal that holds their
+//! names still recognizes the trace.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,17 +33,36 @@ pub(crate) fn events(spans: &[Span]) -> BTreeSet<(SpanId, SpanPhase)> {
 
 /// Returns the spans that began a session of another agent, with that agent.
 fn sessions(spans: &[Span]) -> BTreeMap<SpanId, String> {
-    let agent = |span: &Span| span.text(Field::AgentId).filter(|_| span.attribute(Field::AgentId) == Some("gen_ai.agent.id"));
-    let parents: BTreeMap<SpanId, Option<SpanId>> = spans.iter().map(|span| (span.id, span.parent)).collect();
-    let mut sorted: Vec<&Span> = spans.iter().filter(|span| span.signal == Signal::Span).collect();
+    let agent = |span: &Span| {
+        span.text(Field::AgentId)
+            .filter(|_| span.attribute(Field::AgentId) == Some("gen_ai.agent.id"))
+    };
+    let parents: BTreeMap<SpanId, Option<SpanId>> =
+        spans.iter().map(|span| (span.id, span.parent)).collect();
+    let mut sorted: Vec<&Span> = spans
+        .iter()
+        .filter(|span| span.signal == Signal::Span)
+        .collect();
     sorted.sort_by_key(|span| (span.parent.is_some(), span.start_unix_ns, span.id));
-    let root = sorted.iter().filter(|span| span.parent.is_none() || span.legacy_role == LegacyRole::Agent).find_map(|span| agent(span));
+    let root = sorted
+        .iter()
+        .filter(|span| span.parent.is_none() || span.legacy_role == LegacyRole::Agent)
+        .find_map(|span| agent(span));
     let mut opened: BTreeMap<SpanId, String> = BTreeMap::new();
-    for span in sorted.into_iter().filter(|span| span.legacy_role == LegacyRole::Agent) {
-        let above = std::iter::successors(span.parent, |id| parents.get(id).copied().flatten()).take(parents.len());
-        let caller = above.into_iter().find_map(|id| opened.get(&id)).or(root.as_ref());
+    for span in sorted
+        .into_iter()
+        .filter(|span| span.legacy_role == LegacyRole::Agent)
+    {
+        let above = std::iter::successors(span.parent, |id| parents.get(id).copied().flatten())
+            .take(parents.len());
+        let caller = above
+            .into_iter()
+            .find_map(|id| opened.get(&id))
+            .or(root.as_ref());
         let other = agent(span).filter(|agent| Some(agent) != caller);
-        if let Some(other) = other.filter(|_| span.parent.is_some() && span.side != SpanSide::Client) {
+        if let Some(other) =
+            other.filter(|_| span.parent.is_some() && span.side != SpanSide::Client)
+        {
             opened.insert(span.id, other);
         }
     }

@@ -1,4 +1,5 @@
-//! Deduplicates records of the same thing: a call seen by client and server, by a framework and a gateway, or by a span and a log event.
+//! Deduplicates records of the same thing: a call seen by client and server, by a framework and a
+//! gateway, or by a span and a log event.
 
 use std::collections::HashMap;
 
@@ -23,9 +24,18 @@ pub(crate) fn fold(spans: &mut [Span], tree: &SpanTree, is_live: bool) -> u64 {
     let mut folded = 0;
     if is_live {
         // Its log event, which has the usage too, is in no trace, so the two cannot be paired.
-        let is_repeated =
-            |span: &&mut Span| (span.dialect, span.act, span.signal) == (Some(Dialect::GeminiCli), Some(SpanRole::ModelCall), Signal::Span);
-        spans.iter_mut().filter(is_repeated).for_each(|span| span.act = Some(SpanRole::Step));
+        let is_repeated = |span: &&mut Span| {
+            (span.dialect, span.act, span.signal)
+                == (
+                    Some(Dialect::GeminiCli),
+                    Some(SpanRole::ModelCall),
+                    Signal::Span,
+                )
+        };
+        spans
+            .iter_mut()
+            .filter(is_repeated)
+            .for_each(|span| span.act = Some(SpanRole::Step));
     }
     find_runs(spans, tree, is_live);
     name_arguments(spans, tree);
@@ -34,34 +44,62 @@ pub(crate) fn fold(spans: &mut [Span], tree: &SpanTree, is_live: bool) -> u64 {
     }
     // Children first: what the innermost knows comes up through all that lie around it.
     for &at in tree.order.iter().rev() {
-        let Some(into) = host(spans, tree, at) else { continue };
+        let Some(into) = host(spans, tree, at) else {
+            continue;
+        };
         folded += u64::from(merge(spans, at, into));
     }
-    for at in beside_gateway(spans).into_iter().chain(repeated_by_logs(spans)).chain(model_calls_in_logs(spans)) {
+    for at in beside_gateway(spans)
+        .into_iter()
+        .chain(repeated_by_logs(spans))
+        .chain(model_calls_in_logs(spans))
+    {
         folded += u64::from(merge(spans, at.0, at.1));
     }
-    for span in spans.iter_mut().filter(|span| span.act == Some(SpanRole::Decision)) {
-        // A refusal without a result is the call's end; a consent says nothing that the result will not say.
-        span.act = if is_refused(span) { Some(SpanRole::ToolCall) } else { Some(SpanRole::Step) };
+    for span in spans
+        .iter_mut()
+        .filter(|span| span.act == Some(SpanRole::Decision))
+    {
+        // A refusal without a result is the call's end; a consent says nothing that the result will
+        // not say.
+        span.act = if is_refused(span) {
+            Some(SpanRole::ToolCall)
+        } else {
+            Some(SpanRole::Step)
+        };
     }
     folded
 }
 
-/// Where each step names its agent, the outermost step of an agent is its run. While the agent runs, every finished step looks like
-/// the outermost: then only the name tells a run from a step.
+/// Where each step names its agent, the outermost step of an agent is its run. While the agent
+/// runs, every finished step looks like the outermost: then only the name tells a run from a step.
 fn find_runs(spans: &mut [Span], tree: &SpanTree, is_live: bool) {
     for &at in &tree.order {
         let Some(actor) = spans
             .get(at)
             .filter(|span| !matches!(span.act, Some(SpanRole::ToolCall | SpanRole::ModelCall)))
-            .filter(|span| span.dialect != Some(Dialect::ClaudeCode) || !matches!(span.act, Some(SpanRole::Detail | SpanRole::Decision)))
+            .filter(|span| {
+                span.dialect != Some(Dialect::ClaudeCode)
+                    || !matches!(span.act, Some(SpanRole::Detail | SpanRole::Decision))
+            })
             .and_then(|it| it.id(Field::Actor))
         else {
             continue;
         };
-        let around = tree.ancestors(at).filter_map(|at| spans.get(at)).find_map(|span| span.id(Field::Actor));
-        let is_step = |span: &Span| is_live && span.parent.is_some() && tree.parent(at).is_none() && !is_named_after(span, &actor);
-        if let Some(span) = spans.get_mut(at).filter(|span| around.as_ref() != Some(&actor) && !is_step(span)) {
+        let around = tree
+            .ancestors(at)
+            .filter_map(|at| spans.get(at))
+            .find_map(|span| span.id(Field::Actor));
+        let is_step = |span: &Span| {
+            is_live
+                && span.parent.is_some()
+                && tree.parent(at).is_none()
+                && !is_named_after(span, &actor)
+        };
+        if let Some(span) = spans
+            .get_mut(at)
+            .filter(|span| around.as_ref() != Some(&actor) && !is_step(span))
+        {
             span.act = Some(SpanRole::Agent);
             span.claims = None;
         }
@@ -70,55 +108,97 @@ fn find_runs(spans: &mut [Span], tree: &SpanTree, is_live: bool) {
 
 /// Instrumentations write the name of a run alone, behind an operation, or before a kind.
 fn is_named_after(span: &Span, agent: &str) -> bool {
-    span.name == agent || span.name.ends_with(&format!(" {agent}")) || span.name.starts_with(&format!("{agent}."))
+    span.name == agent
+        || span.name.ends_with(&format!(" {agent}"))
+        || span.name.starts_with(&format!("{agent}."))
 }
 
-/// Finds runs without anything in them that lie beside the same agent's run with all of it: some instrumentation writes both.
+/// Finds runs without anything in them that lie beside the same agent's run with all of it: some
+/// instrumentation writes both.
 fn empty_runs(spans: &[Span], tree: &SpanTree) -> Vec<(usize, usize)> {
-    let runs = spans.iter().enumerate().filter(|(_, span)| span.act == Some(SpanRole::Agent) && span.signal == Signal::Span);
+    let runs = spans
+        .iter()
+        .enumerate()
+        .filter(|(_, span)| span.act == Some(SpanRole::Agent) && span.signal == Signal::Span);
     let mut full: HashMap<(Option<usize>, String), Vec<usize>> = HashMap::new();
     let mut empty = Vec::new();
     for (at, span) in runs {
         let Some(agent) = agent(span) else { continue };
         let place = (tree.parent(at), agent.agent_id);
-        if tree.has_children(at) { full.entry(place).or_default().push(at) } else { empty.push((at, place)) }
+        if tree.has_children(at) {
+            full.entry(place).or_default().push(at)
+        } else {
+            empty.push((at, place))
+        }
     }
     let beside = |at: usize, of: &Vec<usize>| {
-        of.iter().copied().find(|it| spans.get(at).zip(spans.get(*it)).is_some_and(|(one, other)| overlap(one, other)))
+        of.iter().copied().find(|it| {
+            spans
+                .get(at)
+                .zip(spans.get(*it))
+                .is_some_and(|(one, other)| overlap(one, other))
+        })
     };
-    empty.into_iter().filter_map(|(at, place)| Some((at, beside(at, full.get(&place)?)?))).collect()
+    empty
+        .into_iter()
+        .filter_map(|(at, place)| Some((at, beside(at, full.get(&place)?)?)))
+        .collect()
 }
 
 fn overlap(one: &Span, other: &Span) -> bool {
-    one.start_unix_ns <= other.end_unix_ns.unwrap_or(u64::MAX) && other.start_unix_ns <= one.end_unix_ns.unwrap_or(u64::MAX)
+    one.start_unix_ns <= other.end_unix_ns.unwrap_or(u64::MAX)
+        && other.start_unix_ns <= one.end_unix_ns.unwrap_or(u64::MAX)
 }
 
 /// LiteLLM reports a call in addition to its MCP library's span, which names no agent.
 fn beside_gateway(spans: &[Span]) -> Vec<(usize, usize)> {
-    let calls = |dialect| spans.iter().enumerate().filter(move |(_, it)| it.act == Some(SpanRole::ToolCall) && it.dialect == Some(dialect));
+    let calls = |dialect| {
+        spans.iter().enumerate().filter(move |(_, it)| {
+            it.act == Some(SpanRole::ToolCall) && it.dialect == Some(dialect)
+        })
+    };
     let gateway: Vec<_> = calls(Dialect::LiteLlm).collect();
     let told = |(at, call): (usize, &Span)| {
-        let is_this = |(_, of): &&(usize, &Span)| overlap(call, of) && (is_same_call(of, call) || is_same_call(call, of));
+        let is_this = |(_, of): &&(usize, &Span)| {
+            overlap(call, of) && (is_same_call(of, call) || is_same_call(call, of))
+        };
         Some((at, gateway.iter().find(is_this)?.0))
     };
     calls(Dialect::Mcp).filter_map(told).collect()
 }
 
-/// One tracer keeps only the value of a single argument; the step around the call has the names, too.
+/// One tracer keeps only the value of a single argument; the step around the call has the names,
+/// too.
 fn name_arguments(spans: &mut [Span], tree: &SpanTree) {
     for at in 0..spans.len() {
-        let Some(span) = spans.get(at).filter(|span| span.act == Some(SpanRole::ToolCall) && span.dialect == Some(Dialect::OpenInference))
+        let Some(span) = spans.get(at).filter(|span| {
+            span.act == Some(SpanRole::ToolCall) && span.dialect == Some(Dialect::OpenInference)
+        }) else {
+            continue;
+        };
+        let Some(calls) = tree
+            .parent(at)
+            .and_then(|parent| spans.get(parent)?.get(Field::Calls).cloned())
         else {
             continue;
         };
-        let Some(calls) = tree.parent(at).and_then(|parent| spans.get(parent)?.get(Field::Calls).cloned()) else { continue };
-        if span.get(Field::Arguments).cloned().map(value::read).is_none_or(|it| it.is_object()) {
+        if span
+            .get(Field::Arguments)
+            .cloned()
+            .map(value::read)
+            .is_none_or(|it| it.is_object())
+        {
             continue;
         }
         let (tool, id) = (span.tool(), span.id(Field::CallId));
-        let is_this = |call: &&Value| call["name"] == tool.as_str() && id.as_ref().is_none_or(|id| call["id"] == id.as_str());
+        let is_this = |call: &&Value| {
+            call["name"] == tool.as_str() && id.as_ref().is_none_or(|id| call["id"] == id.as_str())
+        };
         let read = value::read(calls);
-        let named = read.as_array().and_then(|calls| calls.iter().find(is_this)).map(|call| call["args"].clone());
+        let named = read
+            .as_array()
+            .and_then(|calls| calls.iter().find(is_this))
+            .map(|call| call["args"].clone());
         if let Some((span, named)) = spans.get_mut(at).zip(named.filter(Value::is_object)) {
             span.set(Field::Arguments, named);
         }
@@ -131,11 +211,16 @@ pub(crate) fn is_refused(span: &Span) -> bool {
 }
 
 fn merge(spans: &mut [Span], from: usize, into: usize) -> bool {
-    let Some(source) = spans.get(from).cloned() else { return false };
-    let Some(target) = spans.get_mut(into) else { return false };
+    let Some(source) = spans.get(from).cloned() else {
+        return false;
+    };
+    let Some(target) = spans.get_mut(into) else {
+        return false;
+    };
     target.merge_from(&source);
     // An event that was emitted is not emitted again for the enclosing record.
-    target.is_known |= source.is_emitted && (source.act == target.act || source.act == Some(SpanRole::Decision));
+    target.is_known |=
+        source.is_emitted && (source.act == target.act || source.act == Some(SpanRole::Decision));
     if let Some(source) = spans.get_mut(from) {
         source.act = None;
         source.claims = None;
@@ -149,16 +234,31 @@ fn host(spans: &mut [Span], tree: &SpanTree, at: usize) -> Option<usize> {
     match span.act? {
         SpanRole::Detail => tree.parent(at),
         SpanRole::ToolCall => {
-            let is_run = |at: &usize| spans.get(*at).is_some_and(|span| span.act == Some(SpanRole::Agent));
+            let is_run = |at: &usize| {
+                spans
+                    .get(*at)
+                    .is_some_and(|span| span.act == Some(SpanRole::Agent))
+            };
             let mut around = tree.ancestors(at).take_while(|at| !is_run(at));
-            around.find(|at| spans.get(*at).is_some_and(|outer| outer.act == Some(SpanRole::ToolCall) && is_same_call(span, outer)))
+            around.find(|at| {
+                spans.get(*at).is_some_and(|outer| {
+                    outer.act == Some(SpanRole::ToolCall) && is_same_call(span, outer)
+                })
+            })
         }
         SpanRole::ModelCall => {
             let holds_calls = |at: &usize| {
-                !matches!(spans.get(*at).and_then(|it| it.act), Some(SpanRole::Agent | SpanRole::Workflow | SpanRole::ToolCall))
+                !matches!(
+                    spans.get(*at).and_then(|it| it.act),
+                    Some(SpanRole::Agent | SpanRole::Workflow | SpanRole::ToolCall)
+                )
             };
             let around: Vec<usize> = tree.ancestors(at).take_while(holds_calls).collect();
-            let mut outer = around.into_iter().filter(|at| spans.get(*at).is_some_and(|it| it.act == Some(SpanRole::ModelCall)));
+            let mut outer = around.into_iter().filter(|at| {
+                spans
+                    .get(*at)
+                    .is_some_and(|it| it.act == Some(SpanRole::ModelCall))
+            });
             if span.signal == Signal::Log {
                 return outer.next();
             }
@@ -178,34 +278,55 @@ fn host(spans: &mut [Span], tree: &SpanTree, at: usize) -> Option<usize> {
 
 /// Tells whether a tool call inside another one is the same, seen from further in.
 fn is_same_call(inner: &Span, outer: &Span) -> bool {
-    let differ = |field: Field| inner.text(field).zip(outer.text(field)).is_some_and(|(one, other)| one != other);
+    let differ = |field: Field| {
+        inner
+            .text(field)
+            .zip(outer.text(field))
+            .is_some_and(|(one, other)| one != other)
+    };
     let names = (inner.tool(), outer.tool());
     // Frameworks put the server's name in front.
     let is_named_alike = names.1 == names.0 || (!names.0.is_empty() && names.1.ends_with(&names.0));
     let arguments = |span: &Span| span.get(Field::Arguments).cloned().map(value::arguments);
     let is_protocol = inner.dialect == Some(Dialect::Mcp) || outer.dialect == Some(Dialect::Mcp);
-    let has_other_arguments = || arguments(inner).zip(arguments(outer)).is_some_and(|(one, other)| one != other);
+    let has_other_arguments = || {
+        arguments(inner)
+            .zip(arguments(outer))
+            .is_some_and(|(one, other)| one != other)
+    };
     is_named_alike && !differ(Field::CallId) && (is_protocol || !has_other_arguments())
 }
 
-/// Finds the calls that log events tell of again: by the call's id; where there is none, by the tool's name and the time.
+/// Finds the calls that log events tell of again: by the call's id; where there is none, by the
+/// tool's name and the time.
 fn repeated_by_logs(spans: &[Span]) -> Vec<(usize, usize)> {
     let mut by_id: HashMap<String, usize> = HashMap::new();
     let mut by_tool: HashMap<String, Vec<usize>> = HashMap::new();
     let mut pairs = Vec::new();
-    let is_of_call = |span: &Span| matches!(span.act, Some(SpanRole::ToolCall | SpanRole::Decision));
-    let mut calls: Vec<_> = spans.iter().enumerate().filter(|(_, span)| is_of_call(span)).collect();
+    let is_of_call =
+        |span: &Span| matches!(span.act, Some(SpanRole::ToolCall | SpanRole::Decision));
+    let mut calls: Vec<_> = spans
+        .iter()
+        .enumerate()
+        .filter(|(_, span)| is_of_call(span))
+        .collect();
     // Spans first, then results, then decisions: each may be repeated by what follows.
     calls.sort_by_key(|(at, span)| (span.signal, span.act == Some(SpanRole::Decision), *at));
     for (at, span) in calls {
         let tool = span.tool();
         let known = match (span.id(Field::CallId), span.signal) {
-            (Some(id), _) => by_id.get(&id).copied().filter(|_| span.signal == Signal::Log).or_else(|| {
-                by_id.entry(id).or_insert(at);
-                None
-            }),
+            (Some(id), _) => by_id
+                .get(&id)
+                .copied()
+                .filter(|_| span.signal == Signal::Log)
+                .or_else(|| {
+                    by_id.entry(id).or_insert(at);
+                    None
+                }),
             (None, Signal::Span) => None,
-            (None, Signal::Log) => by_tool.get_mut(&tool).and_then(|near| take_nearest(spans, span, near)),
+            (None, Signal::Log) => by_tool
+                .get_mut(&tool)
+                .and_then(|near| take_nearest(spans, span, near)),
         };
         pairs.extend(known.map(|known| (at, known)));
         if span.signal == Signal::Span {
@@ -218,17 +339,33 @@ fn repeated_by_logs(spans: &[Span]) -> Vec<(usize, usize)> {
 /// Claude Code logs each model call beside its span, and not inside it.
 fn model_calls_in_logs(spans: &[Span]) -> Vec<(usize, usize)> {
     let calls = |signal: Signal| {
-        let is_call = move |it: &Span| (it.dialect, it.act, it.signal) == (Some(Dialect::ClaudeCode), Some(SpanRole::ModelCall), signal);
-        spans.iter().enumerate().filter(move |(_, span)| is_call(span))
+        let is_call = move |it: &Span| {
+            (it.dialect, it.act, it.signal)
+                == (Some(Dialect::ClaudeCode), Some(SpanRole::ModelCall), signal)
+        };
+        spans
+            .iter()
+            .enumerate()
+            .filter(move |(_, span)| is_call(span))
     };
     let mut unpaired: Vec<_> = calls(Signal::Span).map(|(at, _)| at).collect();
-    calls(Signal::Log).filter_map(|(at, log)| Some((at, take_nearest(spans, log, &mut unpaired)?))).collect()
+    calls(Signal::Log)
+        .filter_map(|(at, log)| Some((at, take_nearest(spans, log, &mut unpaired)?)))
+        .collect()
 }
 
 /// Takes the span out that ended nearest to a log event, if one did at all.
 fn take_nearest(spans: &[Span], log: &Span, among: &mut Vec<usize>) -> Option<usize> {
-    let apart = |at: usize| spans.get(at).and_then(|span| ends_apart(log, span)).filter(|apart| *apart <= APART_MAX_NS);
-    let near = among.iter().enumerate().filter_map(|(place, at)| Some((apart(*at)?, place)));
+    let apart = |at: usize| {
+        spans
+            .get(at)
+            .and_then(|span| ends_apart(log, span))
+            .filter(|apart| *apart <= APART_MAX_NS)
+    };
+    let near = among
+        .iter()
+        .enumerate()
+        .filter_map(|(place, at)| Some((apart(*at)?, place)));
     let (_, place) = near.min()?;
     Some(among.remove(place))
 }

@@ -14,10 +14,18 @@ use crate::{
 };
 
 /// What a resource says of its process.
-const PROCESS_ATTRIBUTES: [&str; 7] =
-    ["service.name", "service.instance.id", "process.pid", "host.name", "host.id", "container.id", "k8s.pod.uid"];
+const PROCESS_ATTRIBUTES: [&str; 7] = [
+    "service.name",
+    "service.instance.id",
+    "process.pid",
+    "host.name",
+    "host.id",
+    "container.id",
+    "k8s.pod.uid",
+];
 
-/// A hash of the resource attributes that identify an exporting process. Processes with equal attributes share an id.
+/// A hash of the resource attributes that identify an exporting process. Processes with equal
+/// attributes share an id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ExporterId(pub u64);
 
@@ -50,11 +58,18 @@ struct ResourceMetrics {
 /// # Errors
 /// It is no protobuf.
 pub fn read_senders(metrics: &[u8]) -> Result<BTreeSet<ExporterId>, DocumentError> {
-    let metrics = MetricsMessage::decode(metrics).map_err(|error| DocumentError::Protobuf(error.to_string()))?;
+    let metrics = MetricsMessage::decode(metrics)
+        .map_err(|error| DocumentError::Protobuf(error.to_string()))?;
     let sender = |of: &ResourceMetrics| {
         let mut instance = ExporterId::default();
-        let attributes = of.resource.as_ref().map(|it| protobuf_attributes(&it.attributes)).unwrap_or_default();
-        attributes.into_iter().for_each(|(name, value)| instance.learn(name, value));
+        let attributes = of
+            .resource
+            .as_ref()
+            .map(|it| protobuf_attributes(&it.attributes))
+            .unwrap_or_default();
+        attributes
+            .into_iter()
+            .for_each(|(name, value)| instance.learn(name, value));
         instance
     };
     Ok(metrics.resources.iter().map(sender).collect())
@@ -71,14 +86,29 @@ mod tests {
     fn a_process_is_the_same_in_spans_and_in_metrics() {
         let text = |key: &str, value: &str| KeyValue {
             key: key.to_owned(),
-            value: Some(AnyValue { value: Some(Value::StringValue(value.to_owned())) }),
+            value: Some(AnyValue {
+                value: Some(Value::StringValue(value.to_owned())),
+            }),
             ..Default::default()
         };
-        let pid =
-            KeyValue { key: "process.pid".to_owned(), value: Some(AnyValue { value: Some(Value::IntValue(7)) }), ..Default::default() };
-        let of = |attributes| ResourceMetrics { resource: Some(Resource { attributes, ..Default::default() }) };
+        let pid = KeyValue {
+            key: "process.pid".to_owned(),
+            value: Some(AnyValue {
+                value: Some(Value::IntValue(7)),
+            }),
+            ..Default::default()
+        };
+        let of = |attributes| ResourceMetrics {
+            resource: Some(Resource {
+                attributes,
+                ..Default::default()
+            }),
+        };
         let metrics = MetricsMessage {
-            resources: vec![of(vec![text("service.name", "shop"), pid]), of(vec![text("service.name", "shop"), text("host.name", "b")])],
+            resources: vec![
+                of(vec![text("service.name", "shop"), pid]),
+                of(vec![text("service.name", "shop"), text("host.name", "b")]),
+            ],
         };
         let senders = read_senders(&metrics.encode_to_vec()).unwrap();
         assert_eq!(senders.len(), 2);
@@ -87,7 +117,12 @@ mod tests {
             {"key": "telemetry.sdk.name", "value": {"stringValue": "any"}},
             {"key": "service.name", "value": {"stringValue": "shop"}}
         ]}, "scopeSpans": []}]}"#;
-        let heard = read_json(spans, InputPosition::default()).unwrap().instances;
-        assert!(heard.len() == 1 && heard.is_subset(&senders), "{heard:?} {senders:?}");
+        let heard = read_json(spans, InputPosition::default())
+            .unwrap()
+            .instances;
+        assert!(
+            heard.len() == 1 && heard.is_subset(&senders),
+            "{heard:?} {senders:?}"
+        );
     }
 }

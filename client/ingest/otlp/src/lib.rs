@@ -1,5 +1,5 @@
-//! Reads OpenTelemetry traces and log events of AI agents as Proofline events. It opens no file and no connection: documents go
-//! in, events and a summary come out.
+//! Reads OpenTelemetry traces and log events of AI agents as Proofline events. It opens no file and
+//! no connection: documents go in, events and a summary come out.
 //!
 //! ```
 //! use proofline_traces::{KnownIdentity, InputPosition, Pseudonyms, TraceSource, ToolMap, TraceAssembler, read_json};
@@ -28,7 +28,10 @@
 //! # Ok::<(), proofline_traces::Unreadable>(())
 //! ```
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+#![cfg_attr(
+    test,
+    allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
+)]
 
 mod attribute;
 mod attribution;
@@ -60,7 +63,9 @@ pub use dialects::{
     roles::{ACTS, RoleRule, SpanRole},
 };
 pub use error::{DocumentError, SkippedSpan, SpanError};
-pub use event::{EventContent, KnownIdentity, MappedEvent, MappingSummary, TraceEvents, TraceSource};
+pub use event::{
+    EventContent, KnownIdentity, MappedEvent, MappingSummary, TraceEvents, TraceSource,
+};
 pub use instance::{ExporterId, read_senders};
 pub use live::{EmitMarker, FlushOutput, SpanBuffer, SpanTimeouts};
 pub use phase::SpanPhase;

@@ -1,8 +1,8 @@
 //! Streaming mode: maps spans to events before their trace is complete.
 //!
-//! Exporters send children first, and a run may end hours after its calls. So a span waits briefly for duplicate records, and longer for
-//! the span that names its agent. Invariants: each span emits its events once, and never under an agent that a missing span between the two
-//! may contradict.
+//! Exporters send children first, and a run may end hours after its calls. So a span waits briefly
+//! for duplicate records, and longer for the span that names its agent. Invariants: each span emits
+//! its events once, and never under an agent that a missing span between the two may contradict.
 
 mod mark;
 
@@ -47,7 +47,8 @@ struct DocumentRefCounts {
     released: Vec<u64>,
 }
 
-/// The output of one flush. It must be persisted atomically: after a crash, the remaining documents and markers yield the rest.
+/// The output of one flush. It must be persisted atomically: after a crash, the remaining documents
+/// and markers yield the rest.
 #[derive(Debug, Default)]
 pub struct FlushOutput {
     pub events: Vec<MappedEvent>,
@@ -95,11 +96,18 @@ impl SpanBuffer {
             (open.touched_s, open.due_s) = (open.touched_s.max(now_s), 0);
             match open.spans.entry((span.id, span.signal)) {
                 Entry::Vacant(free) => {
-                    free.insert(BufferedSpan { span, document, since_s: now_s, is_done: false });
+                    free.insert(BufferedSpan {
+                        span,
+                        document,
+                        since_s: now_s,
+                        is_done: false,
+                    });
                     self.documents.hold(document);
                 }
                 // Exporters retry a span when they get no response.
-                Entry::Occupied(mut known) if !known.get().is_done && span.rank() > known.get().span.rank() => {
+                Entry::Occupied(mut known)
+                    if !known.get().is_done && span.rank() > known.get().span.rank() =>
+                {
                     let before = std::mem::replace(&mut known.get_mut().document, document);
                     known.get_mut().span = span;
                     self.documents.hold(document);
@@ -113,9 +121,13 @@ impl SpanBuffer {
 
     /// Restores what was emitted before a restart, once the documents are there.
     pub fn restore(&mut self, mark: EmitMarker) {
-        let held = self.traces.get_mut(&mark.trace).and_then(|open| open.spans.get_mut(&(mark.span, mark.signal)));
+        let held = self
+            .traces
+            .get_mut(&mark.trace)
+            .and_then(|open| open.spans.get_mut(&(mark.span, mark.signal)));
         if let Some(held) = held {
-            (held.is_done, held.span.is_emitted, held.span.deferred_link) = (true, true, mark.untold);
+            (held.is_done, held.span.is_emitted, held.span.deferred_link) =
+                (true, true, mark.untold);
         }
     }
 
@@ -125,8 +137,15 @@ impl SpanBuffer {
         self.waiting
     }
 
-    /// Flushes the spans that have waited long enough. With `is_tight`, when space is low, traces are evicted early.
-    pub fn take(&mut self, source: &TraceSource, now_s: u64, timeouts: SpanTimeouts, is_tight: bool) -> FlushOutput {
+    /// Flushes the spans that have waited long enough. With `is_tight`, when space is low, traces
+    /// are evicted early.
+    pub fn take(
+        &mut self,
+        source: &TraceSource,
+        now_s: u64,
+        timeouts: SpanTimeouts,
+        is_tight: bool,
+    ) -> FlushOutput {
         let mut taken = FlushOutput::default();
         for open in self.traces.values_mut().filter(|open| open.due_s <= now_s) {
             if taken.events.len() >= FLUSH_EVENTS_MAX {
@@ -140,7 +159,9 @@ impl SpanBuffer {
         let over: Vec<_> = self.traces.extract_if(|_, open| is_over(open)).collect();
         for (trace, open) in over {
             taken.traces.push(trace);
-            open.spans.into_values().for_each(|held| self.documents.release(held.document));
+            open.spans
+                .into_values()
+                .for_each(|held| self.documents.release(held.document));
         }
         taken.documents = std::mem::take(&mut self.documents.released);
         taken
@@ -153,7 +174,9 @@ impl DocumentRefCounts {
     }
 
     fn release(&mut self, document: u64) {
-        let Some(held) = self.held.get_mut(&document) else { return };
+        let Some(held) = self.held.get_mut(&document) else {
+            return;
+        };
         *held -= 1;
         if *held == 0 {
             self.held.remove(&document);
@@ -164,27 +187,53 @@ impl DocumentRefCounts {
 
 impl OpenTrace {
     /// Tells what is due.
-    fn flush(&mut self, source: &TraceSource, now_s: u64, timeouts: SpanTimeouts, taken: &mut FlushOutput) {
+    fn flush(
+        &mut self,
+        source: &TraceSource,
+        now_s: u64,
+        timeouts: SpanTimeouts,
+        taken: &mut FlushOutput,
+    ) {
         let waited = |held: &BufferedSpan| now_s.saturating_sub(held.since_s);
         let is_own = source.own.agent.is_some();
-        let is_known =
-            |held: &BufferedSpan| is_own || !held.span.is_relevant() || self.is_settled(&held.span) || waited(held) >= timeouts.agent_s;
-        let ready = self.spans.iter().filter(|(_, held)| !held.is_done && waited(held) >= timeouts.others_s);
+        let is_known = |held: &BufferedSpan| {
+            is_own
+                || !held.span.is_relevant()
+                || self.is_settled(&held.span)
+                || waited(held) >= timeouts.agent_s
+        };
+        let ready = self
+            .spans
+            .iter()
+            .filter(|(_, held)| !held.is_done && waited(held) >= timeouts.others_s);
         let (due, unknown): (Vec<_>, Vec<_>) = ready.partition(|(_, held)| is_known(held));
         let waiting = unknown.len();
         let due: BTreeSet<SpanKey> = due.into_iter().map(|(key, _)| *key).collect();
         let next = |(key, held): (&SpanKey, &BufferedSpan)| {
-            let wait_s = if waited(held) < timeouts.others_s { timeouts.others_s } else { timeouts.agent_s };
+            let wait_s = if waited(held) < timeouts.others_s {
+                timeouts.others_s
+            } else {
+                timeouts.agent_s
+            };
             (!held.is_done && !due.contains(key)).then(|| held.since_s.saturating_add(wait_s))
         };
-        (self.due_s, self.waiting) = (self.spans.iter().filter_map(next).min().unwrap_or(u64::MAX), waiting);
+        (self.due_s, self.waiting) = (
+            self.spans.iter().filter_map(next).min().unwrap_or(u64::MAX),
+            waiting,
+        );
         if due.is_empty() {
             return;
         }
-        let as_now = |(key, held): (&SpanKey, &BufferedSpan)| Span { is_known: !due.contains(key), ..self.without_guess(&held.span) };
+        let as_now = |(key, held): (&SpanKey, &BufferedSpan)| Span {
+            is_known: !due.contains(key),
+            ..self.without_guess(&held.span)
+        };
         let mut spans: Vec<_> = self.spans.iter().map(as_now).collect();
         spans.sort_by_key(|span| (span.start_unix_ns, span.id, span.signal));
-        let events = source.map(Trace { spans, is_live: true });
+        let events = source.map(Trace {
+            spans,
+            is_live: true,
+        });
         for key in &due {
             if let Some(held) = self.spans.get_mut(key) {
                 held.is_done = true;
@@ -193,54 +242,93 @@ impl OpenTrace {
         self.note(&events.events, taken);
         // From now on a record only says who acts, unless it may be part of one that still waits.
         let has_waiting = self.spans.values().any(|held| !held.is_done);
-        for held in self.spans.values_mut().filter(|held| held.is_done && !held.span.is_known) {
+        for held in self
+            .spans
+            .values_mut()
+            .filter(|held| held.is_done && !held.span.is_known)
+        {
             if held.span.is_emitted || !has_waiting || !held.span.is_relevant() {
-                held.span = Span { is_emitted: held.span.is_emitted, ..held.span.remembered(&REMEMBERED) };
+                held.span = Span {
+                    is_emitted: held.span.is_emitted,
+                    ..held.span.remembered(&REMEMBERED)
+                };
             }
         }
         taken.events.extend(events.events);
         taken.troubles.extend(events.troubles);
     }
 
-    /// Returns a span without the main agent of its process, as long as a missing span around it may name another agent.
+    /// Returns a span without the main agent of its process, as long as a missing span around it
+    /// may name another agent.
     fn without_guess(&self, span: &Span) -> Span {
         let mut certain = span.clone();
         if span.has_from_resource(Field::MainAgent) && !self.is_rooted(span) {
-            certain.fields.retain(|(field, ..)| *field != Field::MainAgent);
+            certain
+                .fields
+                .retain(|(field, ..)| *field != Field::MainAgent);
         }
         certain
     }
 
     /// Notes what was emitted for each span, and what is still pending.
     fn note(&mut self, events: &[MappedEvent], taken: &mut FlushOutput) {
-        let of = |moment: SpanPhase| events.iter().filter(move |it| it.moment == moment).map(|it| it.span).collect::<BTreeSet<_>>();
+        let of = |moment: SpanPhase| {
+            events
+                .iter()
+                .filter(move |it| it.moment == moment)
+                .map(|it| it.span)
+                .collect::<BTreeSet<_>>()
+        };
         let (linked, begun) = (of(SpanPhase::Spawned), of(SpanPhase::Started));
-        let alone = events.iter().filter(|it| it.event.attribution.as_ref().is_none_or(|by| by.agent.is_none()));
-        let alone: HashMap<_, _> = alone.filter_map(|it| Some((it.span, it.event.session.as_ref()?.session_id.clone()))).collect();
+        let alone = events.iter().filter(|it| {
+            it.event
+                .attribution
+                .as_ref()
+                .is_none_or(|by| by.agent.is_none())
+        });
+        let alone: HashMap<_, _> = alone
+            .filter_map(|it| Some((it.span, it.event.session.as_ref()?.session_id.clone())))
+            .collect();
         for id in events.iter().map(|it| it.span).collect::<BTreeSet<_>>() {
-            let key = [Signal::Span, Signal::Log].map(|signal| (id, signal)).into_iter().find(|key| self.spans.contains_key(key));
+            let key = [Signal::Span, Signal::Log]
+                .map(|signal| (id, signal))
+                .into_iter()
+                .find(|key| self.spans.contains_key(key));
             let Some(key) = key else { continue };
-            let is_open = self.spans.get(&key).is_some_and(|held| !self.is_rooted(&held.span));
+            let is_open = self
+                .spans
+                .get(&key)
+                .is_some_and(|held| !self.is_rooted(&held.span));
             let untold = match alone.get(&id) {
                 Some(session) if is_open => DeferredLink::Agent(session.clone()),
-                None if is_open && begun.contains(&id) && !linked.contains(&id) => DeferredLink::Caller,
+                None if is_open && begun.contains(&id) && !linked.contains(&id) => {
+                    DeferredLink::Caller
+                }
                 _ => DeferredLink::Nothing,
             };
             if let Some(held) = self.spans.get_mut(&key) {
                 (held.span.is_emitted, held.span.deferred_link) = (true, untold.clone());
-                taken.marks.push(EmitMarker { trace: held.span.trace, span: id, signal: key.1, untold });
+                taken.marks.push(EmitMarker {
+                    trace: held.span.trace,
+                    span: id,
+                    signal: key.1,
+                    untold,
+                });
             }
         }
     }
 
-    /// Tells whether it is settled who acts in a span: it or one around it names an agent, or all that lie around it have come.
+    /// Tells whether it is settled who acts in a span: it or one around it names an agent, or all
+    /// that lie around it have come.
     fn is_settled(&self, span: &Span) -> bool {
         self.around(span).any(names_agent) || self.is_rooted(span)
     }
 
     fn is_rooted(&self, span: &Span) -> bool {
         // A cycle has no last element.
-        self.around(span).last().is_none_or(|outermost| outermost.parent.is_none() || self.has(outermost.parent))
+        self.around(span)
+            .last()
+            .is_none_or(|outermost| outermost.parent.is_none() || self.has(outermost.parent))
     }
 
     fn has(&self, id: Option<SpanId>) -> bool {
@@ -249,14 +337,22 @@ impl OpenTrace {
 
     /// Goes from a span outwards, as far as spans have come.
     fn around<'a>(&'a self, span: &'a Span) -> impl Iterator<Item = &'a Span> {
-        let next = |span: &&'a Span| self.spans.get(&(span.parent?, Signal::Span)).map(|held| &held.span);
+        let next = |span: &&'a Span| {
+            self.spans
+                .get(&(span.parent?, Signal::Span))
+                .map(|held| &held.span)
+        };
         std::iter::successors(Some(span), next).take(self.spans.len() + 1)
     }
 
     fn is_over(&self, now_s: u64, timeouts: SpanTimeouts, is_tight: bool) -> bool {
         let quiet = now_s.saturating_sub(self.touched_s);
         // Where all spans around it have come, nothing more will be known.
-        let is_linked = || self.spans.values().all(|held| held.span.deferred_link == DeferredLink::Nothing || self.is_rooted(&held.span));
+        let is_linked = || {
+            self.spans.values().all(|held| {
+                held.span.deferred_link == DeferredLink::Nothing || self.is_rooted(&held.span)
+            })
+        };
         let enough = match is_tight {
             true => timeouts.others_s * 2,
             false if is_linked() => timeouts.agent_s,
@@ -267,23 +363,30 @@ impl OpenTrace {
 }
 
 fn names_agent(span: &Span) -> bool {
-    let names_main = span.id(Field::MainAgent).is_some() && !span.has_from_resource(Field::MainAgent);
+    let names_main =
+        span.id(Field::MainAgent).is_some() && !span.has_from_resource(Field::MainAgent);
     names_main || (span.act != Some(SpanRole::HandOver) && agent(span).is_some())
 }
 
 impl Span {
-    /// Forgets the agent that only the name of the service suggests: the caller knows its own better.
+    /// Forgets the agent that only the name of the service suggests: the caller knows its own
+    /// better.
     pub fn forget_service(&mut self) {
-        self.fields.retain(|(field, at, _)| *field != Field::MainAgent || *at != u16::MAX);
-        // Gemini CLI also writes that name as the agent's. Its sub-agents act as the caller's agent, as they do for its hooks.
+        self.fields
+            .retain(|(field, at, _)| *field != Field::MainAgent || *at != u16::MAX);
+        // Gemini CLI also writes that name as the agent's. Its sub-agents act as the caller's
+        // agent, as they do for its hooks.
         if self.dialect == Some(Dialect::GeminiCli) {
-            self.fields.retain(|(field, ..)| !matches!(field, Field::AgentId | Field::AgentName));
+            self.fields
+                .retain(|(field, ..)| !matches!(field, Field::AgentId | Field::AgentName));
         }
     }
 
     /// Returns the agent that a span names.
     #[must_use]
     pub fn agent(&self) -> Option<String> {
-        agent(self).map(|agent| agent.agent_id).or_else(|| self.id(Field::MainAgent))
+        agent(self)
+            .map(|agent| agent.agent_id)
+            .or_else(|| self.id(Field::MainAgent))
     }
 }

@@ -1,4 +1,5 @@
-//! Log events of coding agents and gateways. Each describes one finished operation, and many belong to no trace.
+//! Log events of coding agents and gateways. Each describes one finished operation, and many belong
+//! to no trace.
 
 use std::borrow::Cow;
 
@@ -26,28 +27,74 @@ const SESSIONS: [&str; 3] = ["session.id", "conversation.id", "gen_ai.conversati
 const CLAUDE_CODE: &str = "claude_code.";
 const NS_PER_MS: u64 = 1_000_000;
 
-/// Makes a record of a log event: from its end and how long it took, with an id that only its content decides.
+/// Makes a record of a log event: from its end and how long it took, with an id that only its
+/// content decides.
 pub(crate) fn raw(record: RawLogRecord<'_>) -> Result<RawSpan<'_>, SpanError> {
-    let get = |name: &str| record.attributes.iter().find(|(known, _)| *known == name).and_then(|(_, value)| value.scalar());
+    let get = |name: &str| {
+        record
+            .attributes
+            .iter()
+            .find(|(known, _)| *known == name)
+            .and_then(|(_, value)| value.scalar())
+    };
     // Some write a place in their code into the field that is meant for the name.
-    let name =
-        get("event.name").or_else(|| get("event_name")).or_else(|| Some(record.event_name).filter(|it| !it.is_empty()).map(Cow::Borrowed));
-    let name = name.or_else(|| record.body.scalar().filter(|text| !text.contains(' '))).unwrap_or_default();
-    let name = name.strip_prefix(CLAUDE_CODE).map(|name| Cow::Owned(name.to_owned())).unwrap_or(name);
-    let written = || get("event.timestamp")?.parse::<jiff::Timestamp>().ok()?.as_nanosecond().try_into().ok();
-    let end = record.times.first().copied().filter(|time| *time > 0).or_else(written).or(record.times.last().copied()).unwrap_or_default();
-    let took = get("duration_ms").and_then(|text| text.parse::<f64>().ok()).map_or(0, nanoseconds);
+    let name = get("event.name").or_else(|| get("event_name")).or_else(|| {
+        Some(record.event_name)
+            .filter(|it| !it.is_empty())
+            .map(Cow::Borrowed)
+    });
+    let name = name
+        .or_else(|| record.body.scalar().filter(|text| !text.contains(' ')))
+        .unwrap_or_default();
+    let name = name
+        .strip_prefix(CLAUDE_CODE)
+        .map(|name| Cow::Owned(name.to_owned()))
+        .unwrap_or(name);
+    let written = || {
+        get("event.timestamp")?
+            .parse::<jiff::Timestamp>()
+            .ok()?
+            .as_nanosecond()
+            .try_into()
+            .ok()
+    };
+    let end = record
+        .times
+        .first()
+        .copied()
+        .filter(|time| *time > 0)
+        .or_else(written)
+        .or(record.times.last().copied())
+        .unwrap_or_default();
+    let took = get("duration_ms")
+        .and_then(|text| text.parse::<f64>().ok())
+        .map_or(0, nanoseconds);
     let session = SESSIONS.iter().find_map(|name| get(name));
     let mut hasher = blake3::Hasher::new_derive_key("proofline/v1 id of a log event");
-    for (name, value) in [("name", AttributeValue::Text(&name))].iter().chain(&record.attributes) {
-        hasher.update(name.as_bytes()).update(&[0]).update(value.json().to_string().as_bytes()).update(&[0]);
+    for (name, value) in [("name", AttributeValue::Text(&name))]
+        .iter()
+        .chain(&record.attributes)
+    {
+        hasher
+            .update(name.as_bytes())
+            .update(&[0])
+            .update(value.json().to_string().as_bytes())
+            .update(&[0]);
     }
     let mut id = [0; 8];
-    hasher.update(&end.to_be_bytes()).finalize_xof().fill(&mut id);
+    hasher
+        .update(&end.to_be_bytes())
+        .finalize_xof()
+        .fill(&mut id);
     let of_session = || {
         let mut trace = [0; 16];
-        let of = session.as_deref().map_or_else(|| hex::encode(id), str::to_owned);
-        blake3::Hasher::new_derive_key("proofline/v1 trace of a session").update(of.as_bytes()).finalize_xof().fill(&mut trace);
+        let of = session
+            .as_deref()
+            .map_or_else(|| hex::encode(id), str::to_owned);
+        blake3::Hasher::new_derive_key("proofline/v1 trace of a session")
+            .update(of.as_bytes())
+            .finalize_xof()
+            .fill(&mut trace);
         TraceId(trace)
     };
     Ok(RawSpan {

@@ -69,6 +69,9 @@ impl RawSpan<'_> {
     /// Returns an attribute as text, empty when it is missing.
     pub(crate) fn text(&self, name: &str) -> String {
         let found = self.attributes.iter().find(|(known, _)| *known == name);
-        found.and_then(|(_, value)| value.scalar()).unwrap_or_default().into_owned()
+        found
+            .and_then(|(_, value)| value.scalar())
+            .unwrap_or_default()
+            .into_owned()
     }
 }

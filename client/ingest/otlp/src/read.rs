@@ -1,4 +1,5 @@
-//! Parses documents into spans: OTLP as JSON or protobuf in any wrapper, Jaeger's format, and spans as SDKs print them.
+//! Parses documents into spans: OTLP as JSON or protobuf in any wrapper, Jaeger's format, and spans
+//! as SDKs print them.
 
 mod ids;
 mod json;
@@ -57,13 +58,31 @@ impl std::ops::AddAssign for SignalCounts {
 
 impl ParsedDocument {
     /// Takes a span, or what is wrong with it.
-    fn take(&mut self, raw: Result<RawSpan<'_>, (InputPosition, SpanError)>, around: &ResourceContext) {
+    fn take(
+        &mut self,
+        raw: Result<RawSpan<'_>, (InputPosition, SpanError)>,
+        around: &ResourceContext,
+    ) {
         let (signal, span) = match raw {
             Ok(raw) => {
                 let span = Span::from_raw(&raw, around);
-                (raw.signal, span.map_err(|fault| SkippedSpan { place: raw.position, span: shown(raw.id, &raw.name), fault }))
+                (
+                    raw.signal,
+                    span.map_err(|fault| SkippedSpan {
+                        place: raw.position,
+                        span: shown(raw.id, &raw.name),
+                        fault,
+                    }),
+                )
             }
-            Err((place, fault)) => (Signal::Span, Err(SkippedSpan { place, span: String::new(), fault })),
+            Err((place, fault)) => (
+                Signal::Span,
+                Err(SkippedSpan {
+                    place,
+                    span: String::new(),
+                    fault,
+                }),
+            ),
         };
         match signal {
             Signal::Span => self.signals.spans += 1,

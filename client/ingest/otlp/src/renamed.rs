@@ -1,10 +1,12 @@
 //! The names that public types had in earlier releases.
 //!
-//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in imports and patterns.
+//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in
+//! imports and patterns.
 
 #[doc(hidden)]
 pub use crate::{
-    DocumentError as Unreadable, ExporterId as Instance, RuleScope as On, SpanError as Fault, SpanPhase as Moment, SpanRole as Act,
+    DocumentError as Unreadable, ExporterId as Instance, RuleScope as On, SpanError as Fault,
+    SpanPhase as Moment, SpanRole as Act,
 };
 
 #[doc(hidden)]

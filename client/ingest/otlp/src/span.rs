@@ -48,8 +48,10 @@ impl LegacyRole {
             "invoke_agent" => Self::Agent,
             "invoke_workflow" => Self::Workflow,
             "execute_tool" => Self::Call,
-            "chat" | "generate_content" | "text_completion" | "embeddings" | "plan" | "create_agent" | "retrieval" => Self::Moment,
-            "search_memory" | "create_memory" | "update_memory" | "upsert_memory" | "delete_memory" => Self::Moment,
+            "chat" | "generate_content" | "text_completion" | "embeddings" | "plan"
+            | "create_agent" | "retrieval" => Self::Moment,
+            "search_memory" | "create_memory" | "update_memory" | "upsert_memory"
+            | "delete_memory" => Self::Moment,
             _ => Self::Nothing,
         }
     }
@@ -106,7 +108,9 @@ impl ResourceContext {
         self
     }
 
-    pub(crate) fn from_resource<'a>(resource: impl Iterator<Item = (&'a str, AttributeValue<'a>)>) -> Self {
+    pub(crate) fn from_resource<'a>(
+        resource: impl Iterator<Item = (&'a str, AttributeValue<'a>)>,
+    ) -> Self {
         let mut around = Self::default();
         for (name, value) in resource {
             around.instance.learn(name, value);
@@ -114,8 +118,12 @@ impl ResourceContext {
                 around.service = value.scalar().unwrap_or_default().into_owned();
             }
             for &at in rows(name).into_iter().flatten() {
-                let Some(row) = FIELDS.get(usize::from(at)) else { continue };
-                if row.on == RuleScope::Resource || matches!(row.field, Field::User | Field::Conversation) {
+                let Some(row) = FIELDS.get(usize::from(at)) else {
+                    continue;
+                };
+                if row.on == RuleScope::Resource
+                    || matches!(row.field, Field::User | Field::Conversation)
+                {
                     put(&mut around.fields, row.field, at, || value.json());
                 }
             }
@@ -125,7 +133,12 @@ impl ResourceContext {
 }
 
 /// Keeps the first row of each field.
-fn put(fields: &mut Vec<(Field, u16, Value)>, field: Field, at: u16, value: impl FnOnce() -> Value) {
+fn put(
+    fields: &mut Vec<(Field, u16, Value)>,
+    field: Field,
+    at: u16,
+    value: impl FnOnce() -> Value,
+) {
     match fields.iter().position(|(known, ..)| *known == field) {
         Some(place) => {
             let known = fields.get_mut(place).filter(|(_, rank, _)| *rank > at);
@@ -145,15 +158,30 @@ fn put(fields: &mut Vec<(Field, u16, Value)>, field: Field, at: u16, value: impl
     }
 }
 
-/// An empty text is as good as none: several dialects write one for what they do not know, and access logs a dash.
+/// An empty text is as good as none: several dialects write one for what they do not know, and
+/// access logs a dash.
 fn is_empty(value: &Value) -> bool {
-    value.is_null() || value.as_str().is_some_and(|text| matches!(text.trim(), "" | "-"))
+    value.is_null()
+        || value
+            .as_str()
+            .is_some_and(|text| matches!(text.trim(), "" | "-"))
 }
 
 impl Span {
     pub(crate) fn from_raw(raw: &RawSpan<'_>, around: &ResourceContext) -> Result<Self, SpanError> {
-        let mut sign = first(if raw.signal == Signal::Log { EVENT } else { NAME }, &raw.name);
-        for (name, value) in raw.attributes.iter().filter(|(name, _)| is_role_attribute(name)) {
+        let mut sign = first(
+            if raw.signal == Signal::Log {
+                EVENT
+            } else {
+                NAME
+            },
+            &raw.name,
+        );
+        for (name, value) in raw
+            .attributes
+            .iter()
+            .filter(|(name, _)| is_role_attribute(name))
+        {
             let found = value.scalar().and_then(|value| first(name, &value));
             sign = sign.into_iter().chain(found).min();
         }
@@ -210,12 +238,16 @@ impl Span {
         // Several fields may lie in one structure, which is read once.
         let mut inside = None;
         for &at in rows(attribute).into_iter().flatten() {
-            let Some(row) = FIELDS.get(usize::from(at)).filter(|row| self.is_on(row.on)) else { continue };
+            let Some(row) = FIELDS.get(usize::from(at)).filter(|row| self.is_on(row.on)) else {
+                continue;
+            };
             match row.attribute.split_once('#') {
                 None => put(&mut self.fields, row.field, at, || value.json()),
                 Some((_, member)) => {
                     let structure = inside.get_or_insert_with(|| crate::value::read(value.json()));
-                    put(&mut self.fields, row.field, at, || structure.get(member).cloned().unwrap_or_default());
+                    put(&mut self.fields, row.field, at, || {
+                        structure.get(member).cloned().unwrap_or_default()
+                    });
                 }
             }
         }
@@ -225,8 +257,13 @@ impl Span {
         match on {
             RuleScope::Any => true,
             RuleScope::Runs => matches!(self.act, Some(SpanRole::Agent | SpanRole::Workflow)),
-            RuleScope::ToolCalls => matches!(self.act, Some(SpanRole::ToolCall | SpanRole::Decision | SpanRole::Detail)),
-            RuleScope::ModelCalls => matches!(self.act, Some(SpanRole::ModelCall | SpanRole::Detail)),
+            RuleScope::ToolCalls => matches!(
+                self.act,
+                Some(SpanRole::ToolCall | SpanRole::Decision | SpanRole::Detail)
+            ),
+            RuleScope::ModelCalls => {
+                matches!(self.act, Some(SpanRole::ModelCall | SpanRole::Detail))
+            }
             RuleScope::HandOvers => self.act == Some(SpanRole::HandOver),
             RuleScope::Steps => self.act == Some(SpanRole::Step),
             RuleScope::Resource => false,
@@ -239,12 +276,24 @@ impl Span {
             return;
         }
         let has = |name: &str| raw.attributes.iter().any(|(known, _)| *known == name);
-        let names_agent = || ["agent.name", "graph.node.id", "graph.node.name", "input.value"].into_iter().any(has);
+        let names_agent = || {
+            [
+                "agent.name",
+                "graph.node.id",
+                "graph.node.name",
+                "input.value",
+            ]
+            .into_iter()
+            .any(has)
+        };
         self.act = match self.act {
-            // Instrumentation takes every run with "agent" in its name for an agent, tools too, and a whole trace for one.
+            // Instrumentation takes every run with "agent" in its name for an agent, tools too, and
+            // a whole trace for one.
             Some(SpanRole::Agent) if has("tool.name") => Some(SpanRole::ToolCall),
             Some(SpanRole::Agent) if !names_agent() => Some(SpanRole::Workflow),
-            Some(SpanRole::ToolCall) if !has("tool.name") && raw.name.starts_with("handoff") => Some(SpanRole::HandOver),
+            Some(SpanRole::ToolCall) if !has("tool.name") && raw.name.starts_with("handoff") => {
+                Some(SpanRole::HandOver)
+            }
             act => act,
         };
     }
@@ -252,12 +301,17 @@ impl Span {
     /// Settles what the fields decide.
     fn settle(&mut self, raw: &RawSpan<'_>, service: &str) {
         // A bare "tool_result" tells of nothing that anybody could look for.
-        if self.act == Some(SpanRole::ToolCall) && self.signal == Signal::Log && self.tool().is_empty() {
+        if self.act == Some(SpanRole::ToolCall)
+            && self.signal == Signal::Log
+            && self.tool().is_empty()
+        {
             self.act = Some(SpanRole::Step);
         }
         self.settle_coding_agent(raw);
         if self.dialect.is_some_and(Dialect::is_of_a_coding_agent) && !service.is_empty() {
-            put(&mut self.fields, Field::MainAgent, u16::MAX, || Value::from(service));
+            put(&mut self.fields, Field::MainAgent, u16::MAX, || {
+                Value::from(service)
+            });
         }
         if matches!(self.act, None | Some(SpanRole::Step)) && is_of_an_agent(raw) {
             self.claims = Some(claims(raw));
@@ -265,7 +319,10 @@ impl Span {
     }
 
     pub(crate) fn get(&self, field: Field) -> Option<&Value> {
-        self.fields.iter().find(|(known, ..)| *known == field).map(|(.., value)| value)
+        self.fields
+            .iter()
+            .find(|(known, ..)| *known == field)
+            .map(|(.., value)| value)
     }
 
     /// Returns the attribute that a field was read from.
@@ -291,12 +348,20 @@ impl Span {
     /// Returns an id; some sources write it as JSON now and then, with quotes.
     pub(crate) fn id(&self, field: Field) -> Option<String> {
         let text = self.text(field)?;
-        Some(if text.starts_with('"') { serde_json::from_str(&text).unwrap_or(text) } else { text })
+        Some(if text.starts_with('"') {
+            serde_json::from_str(&text).unwrap_or(text)
+        } else {
+            text
+        })
     }
 
     /// Returns a list as texts; a single value is a list of one.
     pub(crate) fn texts(&self, field: Field) -> Vec<String> {
-        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
+        let text = |value: &Value| {
+            value
+                .as_str()
+                .map_or_else(|| value.to_string(), ToOwned::to_owned)
+        };
         match self.get(field).cloned().map(crate::value::read) {
             Some(Value::Array(items)) => items.iter().map(text).collect(),
             Some(value) => vec![text(&value)],
@@ -307,23 +372,35 @@ impl Span {
     /// Returns a count, however it was written.
     pub(crate) fn number(&self, field: Field) -> u64 {
         match self.get(field) {
-            Some(Value::Number(number)) => number.as_u64().or_else(|| number.as_f64().map(whole)).unwrap_or_default(),
-            Some(Value::String(text)) => text.trim().parse().or_else(|_| text.trim().parse().map(whole)).unwrap_or_default(),
+            Some(Value::Number(number)) => number
+                .as_u64()
+                .or_else(|| number.as_f64().map(whole))
+                .unwrap_or_default(),
+            Some(Value::String(text)) => text
+                .trim()
+                .parse()
+                .or_else(|_| text.trim().parse().map(whole))
+                .unwrap_or_default(),
             _ => 0,
         }
     }
 
-    /// Returns the id that Claude Code made up for the sub-agent that acts. No configuration can know it.
+    /// Returns the id that Claude Code made up for the sub-agent that acts. No configuration can
+    /// know it.
     #[must_use]
     pub fn sub_agent(&self) -> Option<String> {
-        self.id(Field::Actor).filter(|_| self.dialect == Some(Dialect::ClaudeCode))
+        self.id(Field::Actor)
+            .filter(|_| self.dialect == Some(Dialect::ClaudeCode))
     }
 
     /// Tells whether a field was read from an attribute that only resources have.
     pub(crate) fn has_from_resource(&self, field: Field) -> bool {
-        self.fields
-            .iter()
-            .any(|(known, at, _)| *known == field && FIELDS.get(usize::from(*at)).is_some_and(|row| row.on == RuleScope::Resource))
+        self.fields.iter().any(|(known, at, _)| {
+            *known == field
+                && FIELDS
+                    .get(usize::from(*at))
+                    .is_some_and(|row| row.on == RuleScope::Resource)
+        })
     }
 
     /// Returns the trace that the span is of.
@@ -337,8 +414,8 @@ impl Span {
         self.claims.is_some() || !matches!(self.act, None | Some(SpanRole::Step))
     }
 
-    /// Returns the tool that is called, and its server where the name has it in front. Old instrumentation has the tool in the span's
-    /// name only.
+    /// Returns the tool that is called, and its server where the name has it in front. Old
+    /// instrumentation has the tool in the span's name only.
     fn tool_and_server(&self) -> (String, Option<String>) {
         let in_name = || {
             ["execute_tool ", "tools/call ", "MCP send tools/call "]
@@ -346,7 +423,10 @@ impl Span {
                 .find_map(|begins| self.name.strip_prefix(begins))
                 .map(str::to_owned)
         };
-        let name = self.text(Field::ToolName).or_else(in_name).unwrap_or_default();
+        let name = self
+            .text(Field::ToolName)
+            .or_else(in_name)
+            .unwrap_or_default();
         match without_server(&name) {
             Some((server, tool)) => (tool.to_owned(), Some(server.to_owned())),
             None => (name, None),
@@ -360,7 +440,11 @@ impl Span {
     /// Returns the name of the tool's server; one without a name is known by its address.
     pub(crate) fn server(&self) -> String {
         let named = self.text(Field::ToolServer);
-        match (named, self.attribute(Field::ToolServer), self.text(Field::ToolServerPort)) {
+        match (
+            named,
+            self.attribute(Field::ToolServer),
+            self.text(Field::ToolServerPort),
+        ) {
             (Some(address), Some("server.address"), Some(port)) => format!("{address}:{port}"),
             (Some(name), ..) => name,
             (None, ..) => self.tool_and_server().1.unwrap_or_default(),
@@ -381,7 +465,8 @@ impl Span {
     /// Takes over what another record of the same thing says, as far as this one is silent.
     pub(crate) fn merge_from(&mut self, from: &Self) {
         for (field, at, value) in &from.fields {
-            // What only another dialect's record knows ranks behind all that this one may still learn.
+            // What only another dialect's record knows ranks behind all that this one may still
+            // learn.
             if self.get(*field).is_none() {
                 self.fields.push((*field, *at, value.clone()));
             }
@@ -391,22 +476,47 @@ impl Span {
 
     /// Returns what a late span around it needs to know.
     pub(crate) fn remembered(&self, fields: &[Field]) -> Self {
-        let fields = self.fields.iter().filter(|(field, ..)| fields.contains(field)).cloned().collect();
-        Self { fields, is_known: true, is_emitted: true, ..self.clone() }
+        let fields = self
+            .fields
+            .iter()
+            .filter(|(field, ..)| fields.contains(field))
+            .cloned()
+            .collect();
+        Self {
+            fields,
+            is_known: true,
+            is_emitted: true,
+            ..self.clone()
+        }
     }
 
-    /// Puts the more telling of two copies of one span first, the same one in whatever order they came.
+    /// Puts the more telling of two copies of one span first, the same one in whatever order they
+    /// came.
     pub(crate) fn rank(&self) -> impl Ord + use<> {
-        let mut fields: Vec<_> = self.fields.iter().map(|(field, at, value)| (*field, *at, value.to_string())).collect();
+        let mut fields: Vec<_> = self
+            .fields
+            .iter()
+            .map(|(field, at, value)| (*field, *at, value.to_string()))
+            .collect();
         fields.sort_unstable();
-        (self.end_unix_ns, fields.len(), self.ending, fields, self.name.clone(), self.start_unix_ns, self.parent)
+        (
+            self.end_unix_ns,
+            fields.len(),
+            self.ending,
+            fields,
+            self.name.clone(),
+            self.start_unix_ns,
+            self.parent,
+        )
     }
 }
 
 /// Names a span in a message.
 pub(crate) fn shown(id: Option<SpanId>, name: &str) -> String {
     let id = id.map(|id| hex::encode(id.0)).unwrap_or_default();
-    format!("{id} {:?}", name.chars().take(80).collect::<String>()).trim().to_owned()
+    format!("{id} {:?}", name.chars().take(80).collect::<String>())
+        .trim()
+        .to_owned()
 }
 
 /// Whole part of a number of things.
@@ -416,12 +526,20 @@ fn whole(number: f64) -> u64 {
 }
 
 fn is_of_an_agent(raw: &RawSpan<'_>) -> bool {
-    raw.attributes.iter().any(|(name, _)| AGENT_ATTRIBUTE_PREFIXES.iter().any(|begins| name.starts_with(begins)))
+    raw.attributes.iter().any(|(name, _)| {
+        AGENT_ATTRIBUTE_PREFIXES
+            .iter()
+            .any(|begins| name.starts_with(begins))
+    })
 }
 
 /// Names a span's declared kind, to explain why it produced no event.
 fn claims(raw: &RawSpan<'_>) -> String {
-    let kind =
-        raw.attributes.iter().find_map(|(name, value)| Some(format!("{name} {}", value.scalar().filter(|_| is_role_attribute(name))?)));
+    let kind = raw.attributes.iter().find_map(|(name, value)| {
+        Some(format!(
+            "{name} {}",
+            value.scalar().filter(|_| is_role_attribute(name))?
+        ))
+    });
     kind.unwrap_or_else(|| raw.name.split(' ').next().unwrap_or_default().to_owned())
 }

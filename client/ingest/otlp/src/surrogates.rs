@@ -4,11 +4,19 @@
 #[must_use]
 pub fn replace_lone_surrogates(json: &[u8]) -> Vec<u8> {
     const ESCAPE_BYTES: usize = 6;
-    let unit = |at: usize| u16::from_str_radix(str::from_utf8(json.get(at..at + ESCAPE_BYTES)?.strip_prefix(br"\u")?).ok()?, 16).ok();
+    let unit = |at: usize| {
+        u16::from_str_radix(
+            str::from_utf8(json.get(at..at + ESCAPE_BYTES)?.strip_prefix(br"\u")?).ok()?,
+            16,
+        )
+        .ok()
+    };
     let (mut repaired, mut at) = (json.to_vec(), 0);
     while let Some(byte) = json.get(at) {
         at += match unit(at) {
-            Some(0xD800..0xDC00) if matches!(unit(at + ESCAPE_BYTES), Some(0xDC00..0xE000)) => 2 * ESCAPE_BYTES,
+            Some(0xD800..0xDC00) if matches!(unit(at + ESCAPE_BYTES), Some(0xDC00..0xE000)) => {
+                2 * ESCAPE_BYTES
+            }
             Some(0xD800..0xE000) => {
                 repaired.splice(at..at + ESCAPE_BYTES, *br"\ufffd");
                 ESCAPE_BYTES
@@ -28,7 +36,14 @@ mod tests {
     fn a_span_with_half_an_emoji_is_read() {
         let span = r#"{"traceId": "5b8efff798038103d269b633813fc60c", "spanId": "eee19b7ec3c1b170", "name": "cut \ud83d",
             "startTimeUnixNano": "1798268704000000000", "endTimeUnixNano": "1798268705000000000"}"#;
-        let document = format!(r#"{{"resourceSpans": [{{"scopeSpans": [{{"spans": [{span}]}}]}}]}}"#);
-        assert_eq!(read_json(&document, InputPosition { file: 0, line: 1 }).unwrap().spans.len(), 1);
+        let document =
+            format!(r#"{{"resourceSpans": [{{"scopeSpans": [{{"spans": [{span}]}}]}}]}}"#);
+        assert_eq!(
+            read_json(&document, InputPosition { file: 0, line: 1 })
+                .unwrap()
+                .spans
+                .len(),
+            1
+        );
     }
 }

@@ -9,7 +9,9 @@ use std::{fs, path::PathBuf};
 
 use brief::brief;
 
-use crate::{InputPosition, KnownIdentity, Pseudonyms, TraceAssembler, TraceEvents, TraceSource, read_json};
+use crate::{
+    InputPosition, KnownIdentity, Pseudonyms, TraceAssembler, TraceEvents, TraceSource, read_json,
+};
 
 fn source() -> TraceSource {
     TraceSource {
@@ -23,14 +25,24 @@ fn source() -> TraceSource {
 }
 
 /// Maps documents, one after the other, as one input.
-fn map_by<'a>(source: &TraceSource, documents: impl IntoIterator<Item = &'a str>) -> Vec<TraceEvents> {
+fn map_by<'a>(
+    source: &TraceSource,
+    documents: impl IntoIterator<Item = &'a str>,
+) -> Vec<TraceEvents> {
     let mut traces = TraceAssembler::default();
     for (text, line) in documents.into_iter().zip(1..) {
-        for span in read_json(text, InputPosition { file: 0, line }).unwrap().spans {
+        for span in read_json(text, InputPosition { file: 0, line })
+            .unwrap()
+            .spans
+        {
             traces.push(span);
         }
     }
-    traces.take_all().into_iter().map(|trace| source.map(trace)).collect()
+    traces
+        .take_all()
+        .into_iter()
+        .map(|trace| source.map(trace))
+        .collect()
 }
 
 fn map<'a>(documents: impl IntoIterator<Item = &'a str>) -> Vec<TraceEvents> {
@@ -39,9 +51,17 @@ fn map<'a>(documents: impl IntoIterator<Item = &'a str>) -> Vec<TraceEvents> {
 
 /// A small input for each kind of thing that files get wrong or say in their own way.
 fn kinds() -> Vec<PathBuf> {
-    let directory = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("src/fixtures/kinds");
-    let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let mut files: Vec<_> = files.filter(|path| path.extension().is_some_and(|it| it == "json" || it == "jsonl")).collect();
+    let directory =
+        PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("src/fixtures/kinds");
+    let files = fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let mut files: Vec<_> = files
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|it| it == "json" || it == "jsonl")
+        })
+        .collect();
     files.sort();
     files
 }
@@ -51,11 +71,23 @@ fn every_kind_of_input_gives_the_right_events_in_either_order() {
     let mut shown = String::new();
     for path in kinds() {
         let text = fs::read_to_string(&path).unwrap();
-        let documents: Vec<&str> = if path.extension().unwrap() == "json" { vec![&text] } else { text.lines().collect() };
+        let documents: Vec<&str> = if path.extension().unwrap() == "json" {
+            vec![&text]
+        } else {
+            text.lines().collect()
+        };
         let told = |events: Vec<TraceEvents>| -> String { events.iter().map(brief).collect() };
         let forward = told(map(documents.iter().copied()));
-        assert_eq!(forward, told(map(documents.iter().rev().copied())), "{}", path.display());
-        shown.push_str(&format!("# {}\n{forward}\n", path.file_stem().unwrap().to_string_lossy()));
+        assert_eq!(
+            forward,
+            told(map(documents.iter().rev().copied())),
+            "{}",
+            path.display()
+        );
+        shown.push_str(&format!(
+            "# {}\n{forward}\n",
+            path.file_stem().unwrap().to_string_lossy()
+        ));
     }
     insta::assert_snapshot!(shown);
 }

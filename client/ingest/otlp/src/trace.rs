@@ -54,7 +54,8 @@ impl Trace {
 
 /// Collects records into traces until the caller takes them.
 ///
-/// What comes out depends only on what went in, never on its order: the caller decides when a trace is taken.
+/// What comes out depends only on what went in, never on its order: the caller decides when a trace
+/// is taken.
 #[derive(Debug, Default)]
 pub struct TraceAssembler {
     open: HashMap<TraceId, BTreeMap<(SpanId, Signal), Span>>,
@@ -84,30 +85,51 @@ impl TraceAssembler {
         self.open.keys().copied()
     }
 
-    /// Returns the spans of an open trace whose parents have not come. Exporters send a parent after its children; while one is
-    /// missing, who acted in them may still change. A parent in a process that exports nothing never comes.
+    /// Returns the spans of an open trace whose parents have not come. Exporters send a parent
+    /// after its children; while one is missing, who acted in them may still change. A parent in a
+    /// process that exports nothing never comes.
     pub fn waiting(&self, trace: TraceId) -> impl Iterator<Item = SpanId> + '_ {
         let spans = self.open.get(&trace);
         let taken = self.taken.get(&trace);
         let has = move |id: SpanId| {
-            spans.is_some_and(|spans| spans.contains_key(&(id, Signal::Span))) || taken.into_iter().flatten().any(|it| it.id == id)
+            spans.is_some_and(|spans| spans.contains_key(&(id, Signal::Span)))
+                || taken.into_iter().flatten().any(|it| it.id == id)
         };
-        let parents = spans.into_iter().flatten().filter(move |(_, span)| span.parent.is_some_and(|parent| !has(parent)));
+        let parents = spans
+            .into_iter()
+            .flatten()
+            .filter(move |(_, span)| span.parent.is_some_and(|parent| !has(parent)));
         parents.map(|((id, _), _)| *id)
     }
 
     /// Takes a trace out that is whole, or to which nothing comes any more.
     pub fn take(&mut self, trace: TraceId) -> Option<Trace> {
         let known = self.taken.remove(&trace).unwrap_or_default();
-        let mut spans: Vec<_> = self.open.remove(&trace)?.into_values().chain(known).collect();
+        let mut spans: Vec<_> = self
+            .open
+            .remove(&trace)?
+            .into_values()
+            .chain(known)
+            .collect();
         spans.sort_by_key(|span| (span.start_unix_ns, span.id, span.signal));
-        Some(Trace { spans, is_live: false })
+        Some(Trace {
+            spans,
+            is_live: false,
+        })
     }
 
-    /// Takes out what has come of a trace so far, and remembers who acts in it for what comes later.
+    /// Takes out what has come of a trace so far, and remembers who acts in it for what comes
+    /// later.
     pub fn take_early(&mut self, trace: TraceId) -> Option<Trace> {
         let taken = self.take(trace)?;
-        self.taken.insert(trace, taken.spans.iter().map(|span| span.remembered(&REMEMBERED)).collect());
+        self.taken.insert(
+            trace,
+            taken
+                .spans
+                .iter()
+                .map(|span| span.remembered(&REMEMBERED))
+                .collect(),
+        );
         self.order.push_back(trace);
         if self.order.len() > REMEMBERED_MAX {
             let oldest = self.order.pop_front();
@@ -123,7 +145,12 @@ impl TraceAssembler {
     pub fn take_all(&mut self) -> Vec<Trace> {
         let ids: Vec<_> = self.open().collect();
         let mut traces: Vec<_> = ids.into_iter().filter_map(|id| self.take(id)).collect();
-        traces.sort_by_key(|trace| trace.spans.first().map(|span| (span.start_unix_ns, span.trace)));
+        traces.sort_by_key(|trace| {
+            trace
+                .spans
+                .first()
+                .map(|span| (span.start_unix_ns, span.trace))
+        });
         traces
     }
 }

@@ -18,11 +18,22 @@ pub(crate) struct SpanTree {
 impl SpanTree {
     pub(crate) fn new(spans: &[Span]) -> Self {
         let mut by_id = HashMap::with_capacity_and_hasher(spans.len(), FixedState::default());
-        for (at, span) in spans.iter().enumerate().filter(|(_, span)| span.signal == Signal::Span) {
+        for (at, span) in spans
+            .iter()
+            .enumerate()
+            .filter(|(_, span)| span.signal == Signal::Span)
+        {
             by_id.insert(span.id, at);
         }
-        let parents = spans.iter().map(|span| by_id.get(&span.parent?).copied()).collect();
-        let mut tree = Self { parents, order: Vec::with_capacity(spans.len()), has_children: vec![false; spans.len()] };
+        let parents = spans
+            .iter()
+            .map(|span| by_id.get(&span.parent?).copied())
+            .collect();
+        let mut tree = Self {
+            parents,
+            order: Vec::with_capacity(spans.len()),
+            has_children: vec![false; spans.len()],
+        };
         tree.sort();
         for (at, span) in spans.iter().enumerate() {
             let parent = tree.parent(at).filter(|_| span.signal == Signal::Span);
@@ -50,12 +61,17 @@ impl SpanTree {
                     Some(VisitState::No) => path.push(at),
                     Some(VisitState::Above) => {
                         // Of the circle, the span that is first in time stands at the top.
-                        let circle = path.iter().position(|it| *it == at).and_then(|from| path.get(from..)).unwrap_or_default();
+                        let circle = path
+                            .iter()
+                            .position(|it| *it == at)
+                            .and_then(|from| path.get(from..))
+                            .unwrap_or_default();
                         let top = circle.iter().min().copied().unwrap_or(at);
                         if let Some(parent) = self.parents.get_mut(top) {
                             *parent = None;
                         }
-                        path.iter().for_each(|at| set(&mut seen, *at, VisitState::No));
+                        path.iter()
+                            .for_each(|at| set(&mut seen, *at, VisitState::No));
                         path.clear();
                         next = Some(start);
                         continue;

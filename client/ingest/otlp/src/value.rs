@@ -1,5 +1,5 @@
-//! Values as instrumentations write them: structures as they are, as JSON in a text, as Python prints them, and wrapped in what
-//! a framework adds.
+//! Values as instrumentations write them: structures as they are, as JSON in a text, as Python
+//! prints them, and wrapped in what a framework adds.
 
 mod python;
 
@@ -7,8 +7,13 @@ use serde_json::{Map, Value};
 
 /// Reads the structure in a text, if there is one; anything else stays as it is.
 pub(crate) fn read(value: Value) -> Value {
-    let Value::String(text) = value else { return value };
-    match serde_json::from_str(&text).ok().or_else(|| python::literal(&text)) {
+    let Value::String(text) = value else {
+        return value;
+    };
+    match serde_json::from_str(&text)
+        .ok()
+        .or_else(|| python::literal(&text))
+    {
         // Some write JSON into a text of JSON.
         Some(Value::String(inner)) if inner.starts_with(['{', '[']) => read(Value::String(inner)),
         Some(value) => value,
@@ -16,7 +21,8 @@ pub(crate) fn read(value: Value) -> Value {
     }
 }
 
-/// Returns a tool's arguments without the framework's wrapper, so that the same call has the same arguments from every source.
+/// Returns a tool's arguments without the framework's wrapper, so that the same call has the same
+/// arguments from every source.
 pub(crate) fn arguments(value: Value) -> Value {
     let members = match read(value) {
         Value::Object(members) => members,
@@ -27,8 +33,16 @@ pub(crate) fn arguments(value: Value) -> Value {
     if is_made_of(&members, &["tool_name", "arguments"], &[]) {
         return arguments(of("arguments"));
     }
-    if is_made_of(&members, &["input_str", "metadata"], &["inputs", "kwargs", "tags"]) {
-        return arguments(if of("inputs").is_null() { of("input_str") } else { of("inputs") });
+    if is_made_of(
+        &members,
+        &["input_str", "metadata"],
+        &["inputs", "kwargs", "tags"],
+    ) {
+        return arguments(if of("inputs").is_null() {
+            of("input_str")
+        } else {
+            of("inputs")
+        });
     }
     if is_made_of(&members, &["args", "kwargs"], &["sanitize_inputs_outputs"]) {
         return called_with(of("args"), of("kwargs"));
@@ -49,7 +63,10 @@ pub(crate) fn result(value: Value) -> Value {
         (&["lc", "type", "id", "kwargs"], "/kwargs/content"),
         (&["type", "data"], "/data/content"),
     ];
-    let inside = wrappers.iter().find(|(all, _)| is_made_of(&members, all, &[])).map(|(_, inside)| *inside);
+    let inside = wrappers
+        .iter()
+        .find(|(all, _)| is_made_of(&members, all, &[]))
+        .map(|(_, inside)| *inside);
     let members = Value::Object(members);
     match inside.and_then(|inside| members.pointer(inside)) {
         Some(inside) => result(inside.clone()),
@@ -59,15 +76,21 @@ pub(crate) fn result(value: Value) -> Value {
 
 fn is_made_of(members: &Map<String, Value>, all: &[&str], some: &[&str]) -> bool {
     all.iter().all(|name| members.contains_key(*name))
-        && members.keys().all(|name| all.contains(&name.as_str()) || some.contains(&name.as_str()))
+        && members
+            .keys()
+            .all(|name| all.contains(&name.as_str()) || some.contains(&name.as_str()))
 }
 
 /// A Python function's arguments by place and by name.
 fn called_with(args: Value, kwargs: Value) -> Value {
-    let is_empty = |value: &Value| value.as_object().is_none_or(Map::is_empty) && value.as_array().is_none_or(Vec::is_empty);
+    let is_empty = |value: &Value| {
+        value.as_object().is_none_or(Map::is_empty) && value.as_array().is_none_or(Vec::is_empty)
+    };
     match (args, kwargs) {
         (args, kwargs) if is_empty(&args) => kwargs,
-        (Value::Array(mut args), kwargs) if is_empty(&kwargs) && args.len() == 1 => arguments(args.remove(0)),
+        (Value::Array(mut args), kwargs) if is_empty(&kwargs) && args.len() == 1 => {
+            arguments(args.remove(0))
+        }
         (args, kwargs) if is_empty(&kwargs) => args,
         (args, kwargs) => Value::from_iter([("args", args), ("kwargs", kwargs)]),
     }
@@ -95,18 +118,34 @@ mod tests {
         ];
         for value in written {
             assert_eq!(arguments(value.clone()), given, "{value}");
-            assert_eq!(arguments(Value::from(value.to_string())), given, "as a text: {value}");
+            assert_eq!(
+                arguments(Value::from(value.to_string())),
+                given,
+                "as a text: {value}"
+            );
         }
     }
 
     #[test]
     fn a_parameter_that_is_called_like_a_wrapper_is_a_parameter() {
-        for given in [json!({"arguments": "-v"}), json!({"args": ["a"]}), json!({"inputs": 1, "metadata": 2}), json!([1]), json!("x y")] {
+        for given in [
+            json!({"arguments": "-v"}),
+            json!({"args": ["a"]}),
+            json!({"inputs": 1, "metadata": 2}),
+            json!([1]),
+            json!("x y"),
+        ] {
             assert_eq!(arguments(given.clone()), given);
         }
-        assert_eq!(result(json!({"output": {"ok": true}, "kwargs": {}})), json!({"ok": true}));
+        assert_eq!(
+            result(json!({"output": {"ok": true}, "kwargs": {}})),
+            json!({"ok": true})
+        );
         assert_eq!(result(json!({"output": 1})), json!({"output": 1}));
         let message = json!({"lc": 1, "type": "constructor", "id": ["m"], "kwargs": {"content": "{\"ok\": true}"}});
-        assert_eq!(result(json!({"output": message, "kwargs": {}})), json!({"ok": true}));
+        assert_eq!(
+            result(json!({"output": message, "kwargs": {}})),
+            json!({"ok": true})
+        );
     }
 }

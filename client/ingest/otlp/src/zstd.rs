@@ -13,7 +13,9 @@ impl<R: BufRead> ZstdFrames<R> {
     /// # Errors
     /// If there is none.
     pub fn new(input: R) -> io::Result<Self> {
-        Ok(Self(Some(StreamingDecoder::new(input).map_err(io::Error::other)?)))
+        Ok(Self(Some(
+            StreamingDecoder::new(input).map_err(io::Error::other)?,
+        )))
     }
 }
 

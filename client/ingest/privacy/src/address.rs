@@ -1,18 +1,21 @@
-//! Finds e-mail addresses, and tells them from logins, package versions and file names that also have an `@`.
+//! Finds e-mail addresses, and tells them from logins, package versions and file names that also
+//! have an `@`.
 
 use std::ops::Range;
 
 use crate::text::{after, before, is_listed, leading, trailing, window};
 
 /// Schemes in which `user@host` is a login at a server.
-const LOGIN_SCHEMES: &str = "abfs abfss amqp amqps clickhouse ftp ftps git http https ldap ldaps mariadb mongodb mssql mysql nats postgres \
-    postgresql redis rediss rsync scp sftp smb sqlserver srv ssh svn wasb wasbs ws wss";
+const LOGIN_SCHEMES: &str = "abfs abfss amqp amqps clickhouse ftp ftps git http https ldap ldaps \
+                             mariadb mongodb mssql mysql nats postgres postgresql redis rediss \
+                             rsync scp sftp smb sqlserver srv ssh svn wasb wasbs ws wss";
 const LOGIN_COMMANDS: &str = "mosh rsync scp sftp ssh ssh-copy-id";
 /// Accounts that name no person, in `account@host:path`.
 const SYSTEM_ACCOUNTS: &str = "admin deploy ec2-user hg root ubuntu";
 /// File extensions that are not top-level domains.
-const EXTENSIONS: &str = "avif bak conf css csv diff docx eml gif gz html ics jpeg jpg js json jsonl jsx key lock log mbox mjs patch pdf pem \
-    png service socket svg tar tgz timer toml ts tsx txt vcf webp xlsx xml yaml yml";
+const EXTENSIONS: &str = "avif bak conf css csv diff docx eml gif gz html ics jpeg jpg js json \
+                          jsonl jsx key lock log mbox mjs patch pdf pem png service socket svg \
+                          tar tgz timer toml ts tsx txt vcf webp xlsx xml yaml yml";
 /// The folder that Google Drive creates for an account.
 const DRIVE_PREFIX: &str = "GoogleDrive-";
 
@@ -29,19 +32,27 @@ pub fn addresses(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns whether bytes have an `@` between two characters of an address, or an encoded one.
 pub(crate) fn may_occur_in(bytes: &[u8]) -> bool {
-    let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"._%+-".contains(byte);
-    bytes.windows(3).any(|three| matches!(three, [left, b'@', right] if is_part(left) && is_part(right)) || three == b"%40")
+    let is_part =
+        |byte: &u8| byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"._%+-".contains(byte);
+    bytes.windows(3).any(|three| {
+        matches!(three, [left, b'@', right] if is_part(left) && is_part(right)) || three == b"%40"
+    })
 }
 
 /// Returns the positions of the addresses, in ascending order.
 pub(crate) fn ranges(text: &str) -> impl Iterator<Item = Range<usize>> {
     let mut consumed = 0;
-    text.match_indices(['@', '%']).filter_map(move |(at, sign)| {
-        let host_start = if sign == "@" { at + 1 } else { after(text, at).starts_with("%40").then_some(at + 3)? };
-        let range = around(text, consumed, at, host_start)?;
-        consumed = range.end;
-        Some(range)
-    })
+    text.match_indices(['@', '%'])
+        .filter_map(move |(at, sign)| {
+            let host_start = if sign == "@" {
+                at + 1
+            } else {
+                after(text, at).starts_with("%40").then_some(at + 3)?
+            };
+            let range = around(text, consumed, at, host_start)?;
+            consumed = range.end;
+            Some(range)
+        })
 }
 
 fn around(text: &str, consumed: usize, at: usize, host_start: usize) -> Option<Range<usize>> {
@@ -49,20 +60,32 @@ fn around(text: &str, consumed: usize, at: usize, host_start: usize) -> Option<R
     let local = local_part(window(text, at, at.checked_sub(consumed)?.min(256)))?;
     let range = at - local.len()..host_start + host.len();
     let is_encoded = host_start > at + 1;
-    (is_encoded || !is_login(window(text, range.start, 256), local, after(text, range.end))).then_some(range)
+    (is_encoded
+        || !is_login(
+            window(text, range.start, 256),
+            local,
+            after(text, range.end),
+        ))
+    .then_some(range)
 }
 
 fn local_part(head: &str) -> Option<&str> {
     let mut local = trailing(head, |it| it.is_alphanumeric() || "._%+-".contains(it));
-    // An encoded separator, as in `to%3Ddana`, ends the address. An encoded plus or letter belongs to it.
+    // An encoded separator, as in `to%3Ddana`, ends the address. An encoded plus or letter belongs
+    // to it.
     let is_separator = |(at, _): &(usize, &str)| {
-        let code = local.get(at + 1..at + 3).and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        let code = local
+            .get(at + 1..at + 3)
+            .and_then(|digits| u8::from_str_radix(digits, 16).ok());
         code.is_some_and(|code| code.is_ascii() && code != b'+')
     };
     if let Some((at, _)) = local.rmatch_indices('%').find(is_separator) {
         local = after(local, at + 3);
     }
-    let local = local.strip_prefix(DRIVE_PREFIX).unwrap_or(local).trim_start_matches(['.', '-']);
+    let local = local
+        .strip_prefix(DRIVE_PREFIX)
+        .unwrap_or(local)
+        .trim_start_matches(['.', '-']);
     (!local.is_empty()).then_some(local)
 }
 
@@ -71,7 +94,11 @@ fn host(tail: &str) -> Option<&str> {
     // Drop what follows the domain: a full stop, an extension, or a suffix such as `-2` or `.17`.
     loop {
         let (name, last) = host.rsplit_once('.')?;
-        let domain = if last.starts_with("xn--") { last } else { leading(last, char::is_alphabetic) };
+        let domain = if last.starts_with("xn--") {
+            last
+        } else {
+            leading(last, char::is_alphabetic)
+        };
         if domain.chars().count() >= 2 && !is_listed(EXTENSIONS, domain) {
             host = before(host, name.len() + 1 + domain.len());
             break;
@@ -79,10 +106,13 @@ fn host(tail: &str) -> Option<&str> {
         host = name;
     }
     let mut labels = host.split(['.', '-']);
-    let is_number = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_digit());
-    let is_version = is_number(labels.next()?.trim_start_matches('v')) && labels.next().is_some_and(is_number);
+    let is_number =
+        |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_digit());
+    let is_version =
+        is_number(labels.next()?.trim_start_matches('v')) && labels.next().is_some_and(is_number);
     // A service account names a workload, and rules and containments refer to it by that name.
-    (!is_version && !host.starts_with('.') && !host.ends_with(".gserviceaccount.com")).then_some(host)
+    (!is_version && !host.starts_with('.') && !host.ends_with(".gserviceaccount.com"))
+        .then_some(host)
 }
 
 fn is_login(head: &str, local: &str, tail: &str) -> bool {
@@ -91,11 +121,22 @@ fn is_login(head: &str, local: &str, tail: &str) -> bool {
     }
     if let Some(scheme) = head.strip_suffix("://") {
         // In `https://dana@acme.example:password@host`, the user name is an address.
-        let has_other_host = leading(before(tail, tail.floor_char_boundary(256)), |it| it != '/' && !it.is_whitespace()).contains('@');
-        return is_listed(LOGIN_SCHEMES, trailing(scheme, |it| it.is_ascii_alphabetic())) && !has_other_host;
+        let has_other_host = leading(before(tail, tail.floor_char_boundary(256)), |it| {
+            it != '/' && !it.is_whitespace()
+        })
+        .contains('@');
+        return is_listed(
+            LOGIN_SCHEMES,
+            trailing(scheme, |it| it.is_ascii_alphabetic()),
+        ) && !has_other_host;
     }
     // The destination of `ssh` is its first word with an `@`.
     let command = trailing(head, |it| !";|&\n@'\"".contains(it));
     let is_first = !before(head, head.len() - command.len()).ends_with('@');
-    is_first && head.ends_with(' ') && command.split_whitespace().next().is_some_and(|word| is_listed(LOGIN_COMMANDS, word))
+    is_first
+        && head.ends_with(' ')
+        && command
+            .split_whitespace()
+            .next()
+            .is_some_and(|word| is_listed(LOGIN_COMMANDS, word))
 }

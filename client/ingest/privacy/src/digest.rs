@@ -1,6 +1,7 @@
 //! The digest that takes the place of a command's operands in the URI of a resource.
 //!
-//! A tool map has no key, so it writes a plain digest, against which anybody could test a guess. Collectors key it before they sign.
+//! A tool map has no key, so it writes a plain digest, against which anybody could test a guess.
+//! Collectors key it before they sign.
 
 use proofline_proto::v1::{self, event::Body};
 
@@ -24,13 +25,23 @@ pub fn may_have_digest(encoded_event: &[u8]) -> bool {
     memchr::memmem::find(encoded_event, UNKEYED.as_bytes()).is_some()
 }
 
-/// Replaces the plain digests in an intent's resources with keyed ones, and returns whether there were any.
+/// Replaces the plain digests in an intent's resources with keyed ones, and returns whether there
+/// were any.
 ///
 /// # Errors
 /// That of `load_key`, which is called only if the event needs the key.
-pub fn key_digests<E>(event: &mut v1::Event, load_key: impl FnOnce(&str) -> Result<[u8; 32], E>) -> Result<bool, E> {
-    let Some(Body::ActionIntent(intent)) = &mut event.body else { return Ok(false) };
-    if !intent.resources.iter().any(|resource| resource.uri.contains(UNKEYED)) {
+pub fn key_digests<E>(
+    event: &mut v1::Event,
+    load_key: impl FnOnce(&str) -> Result<[u8; 32], E>,
+) -> Result<bool, E> {
+    let Some(Body::ActionIntent(intent)) = &mut event.body else {
+        return Ok(false);
+    };
+    if !intent
+        .resources
+        .iter()
+        .any(|resource| resource.uri.contains(UNKEYED))
+    {
         return Ok(false);
     }
 
@@ -47,9 +58,17 @@ fn keyed(uri: &str, key: &[u8; 32]) -> String {
     let mut keyed = parts.next().unwrap_or(uri).to_owned();
 
     for part in parts {
-        let digits = part.bytes().take(UNKEYED_DIGITS).take_while(u8::is_ascii_hexdigit).count();
+        let digits = part
+            .bytes()
+            .take(UNKEYED_DIGITS)
+            .take_while(u8::is_ascii_hexdigit)
+            .count();
         let (plain, rest) = part.split_at(digits);
-        let digest = blake3::Hasher::new_keyed(key).update(b"operands").update(plain.as_bytes()).finalize().to_hex();
+        let digest = blake3::Hasher::new_keyed(key)
+            .update(b"operands")
+            .update(plain.as_bytes())
+            .finalize()
+            .to_hex();
 
         keyed.push_str(" #");
         keyed.extend(digest.chars().take(KEYED_DIGITS));
@@ -67,14 +86,26 @@ mod tests {
     use super::*;
 
     fn intent(uri: String) -> v1::Event {
-        let intent = v1::ActionIntent { resources: vec![v1::Resource { uri, ..Default::default() }], ..Default::default() };
-        v1::Event { body: Some(Body::ActionIntent(intent)), ..Default::default() }
+        let intent = v1::ActionIntent {
+            resources: vec![v1::Resource {
+                uri,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        v1::Event {
+            body: Some(Body::ActionIntent(intent)),
+            ..Default::default()
+        }
     }
 
     fn keyed_event(hidden: &str, key: u8) -> v1::Event {
         let mut event = intent(with_digest("command:cargo publish", hidden));
         assert!(may_have_digest(&event.encode_to_vec()));
-        assert_eq!(key_digests(&mut event, |_| Ok::<_, Infallible>([key; 32])), Ok(true));
+        assert_eq!(
+            key_digests(&mut event, |_| Ok::<_, Infallible>([key; 32])),
+            Ok(true)
+        );
         event
     }
 
@@ -94,8 +125,13 @@ mod tests {
 
     #[test]
     fn digest_in_the_middle_of_a_uri_is_keyed() {
-        let keyed = keyed(&format!("{}/log", with_digest("copy:git push", "a")), &[1; 32]);
-        let digits = keyed.strip_prefix("copy:git push #").and_then(|rest| rest.strip_suffix("/log"));
+        let keyed = keyed(
+            &format!("{}/log", with_digest("copy:git push", "a")),
+            &[1; 32],
+        );
+        let digits = keyed
+            .strip_prefix("copy:git push #")
+            .and_then(|rest| rest.strip_suffix("/log"));
         assert_eq!(digits.map(str::len), Some(KEYED_DIGITS), "{keyed}");
     }
 }

@@ -16,19 +16,45 @@ pub(crate) enum Field {
 
 type Visitor<'v> = &'v mut dyn FnMut(Field, &mut String);
 
-/// Visits every string except the tenant id, agent ids, session ids and the initiator's issuer and subject.
+/// Visits every string except the tenant id, agent ids, session ids and the initiator's issuer and
+/// subject.
 pub(crate) fn visit(event: &mut v1::Event, visit: Visitor<'_>) {
     if let Some(session) = &mut event.session {
-        texts([&mut session.task_id].into_iter().chain(session.aliases.iter_mut().map(|alias| &mut alias.value)), visit);
+        texts(
+            [&mut session.task_id]
+                .into_iter()
+                .chain(session.aliases.iter_mut().map(|alias| &mut alias.value)),
+            visit,
+        );
     }
     if let Some(attribution) = &mut event.attribution {
-        texts(attribution.initiator.as_mut().map(|it| &mut it.display_ref), visit);
+        texts(
+            attribution.initiator.as_mut().map(|it| &mut it.display_ref),
+            visit,
+        );
         if let Some(it) = &mut attribution.agent {
             visit(Field::Id, &mut it.instance_id);
             texts((it.name != it.agent_id).then_some(&mut it.name), visit);
-            texts([&mut it.version, &mut it.framework, &mut it.spiffe_id, &mut it.model_provider, &mut it.model_name], visit);
+            texts(
+                [
+                    &mut it.version,
+                    &mut it.framework,
+                    &mut it.spiffe_id,
+                    &mut it.model_provider,
+                    &mut it.model_name,
+                ],
+                visit,
+            );
             if let Some(it) = &mut it.deployment {
-                texts([&mut it.repository, &mut it.revision, &mut it.image_digest, &mut it.pipeline_run], visit);
+                texts(
+                    [
+                        &mut it.repository,
+                        &mut it.revision,
+                        &mut it.image_digest,
+                        &mut it.pipeline_run,
+                    ],
+                    visit,
+                );
             }
         }
         for hop in &mut attribution.delegation {
@@ -40,11 +66,27 @@ pub(crate) fn visit(event: &mut v1::Event, visit: Visitor<'_>) {
         visit(Field::Id, &mut attribution.purpose_id);
     }
     if let Some(it) = &mut event.correlation {
-        texts([&mut it.semconv_version, &mut it.protocol, &mut it.protocol_version].into_iter().chain(&mut it.tool_maps), visit);
+        texts(
+            [
+                &mut it.semconv_version,
+                &mut it.protocol,
+                &mut it.protocol_version,
+            ]
+            .into_iter()
+            .chain(&mut it.tool_maps),
+            visit,
+        );
         visit(Field::Id, &mut it.logical_call_id);
         visit(Field::Id, &mut it.request_id);
     }
-    texts(event.provenance.iter_mut().flat_map(|it| &mut it.targets).map(|target| &mut target.argument), visit);
+    texts(
+        event
+            .provenance
+            .iter_mut()
+            .flat_map(|it| &mut it.targets)
+            .map(|target| &mut target.argument),
+        visit,
+    );
     for it in &mut event.payloads {
         texts([&mut it.name, &mut it.media_type, &mut it.location], visit);
         visit(Field::KeyRef, &mut it.key_ref);
@@ -58,10 +100,30 @@ fn body(body: &mut Body, visit: Visitor<'_>) {
     match body {
         Body::RunStarted(it) => texts([&mut it.workflow, &mut it.operation], visit),
         Body::RunEnded(it) => texts([&mut it.error_type], visit),
-        Body::IntentDeclared(it) => texts([&mut it.summary_ref, &mut it.template, &mut it.declared_purpose], visit),
+        Body::IntentDeclared(it) => texts(
+            [
+                &mut it.summary_ref,
+                &mut it.template,
+                &mut it.declared_purpose,
+            ],
+            visit,
+        ),
         Body::ModelCall(it) => {
-            texts([&mut it.provider, &mut it.request_model, &mut it.response_model, &mut it.response_id], visit);
-            texts([&mut it.error_type, &mut it.operation].into_iter().chain(&mut it.finish_reasons), visit);
+            texts(
+                [
+                    &mut it.provider,
+                    &mut it.request_model,
+                    &mut it.response_model,
+                    &mut it.response_id,
+                ],
+                visit,
+            );
+            texts(
+                [&mut it.error_type, &mut it.operation]
+                    .into_iter()
+                    .chain(&mut it.finish_reasons),
+                visit,
+            );
         }
         Body::ActionIntent(it) => {
             if let Some(tool) = &mut it.tool {
@@ -79,7 +141,15 @@ fn body(body: &mut Body, visit: Visitor<'_>) {
         Body::DataAccess(it) => access(it, visit),
         Body::McpConnected(it) => {
             visit(Field::Id, &mut it.server_id);
-            texts([&mut it.name, &mut it.version, &mut it.protocol_version, &mut it.transport], visit);
+            texts(
+                [
+                    &mut it.name,
+                    &mut it.version,
+                    &mut it.protocol_version,
+                    &mut it.transport,
+                ],
+                visit,
+            );
             texts(&mut it.capabilities, visit);
         }
         Body::SubAgentSpawned(it) => {
@@ -88,7 +158,10 @@ fn body(body: &mut Body, visit: Visitor<'_>) {
         }
         Body::HandedOff(it) => {
             principal(&mut it.to, visit);
-            texts([&mut it.channel, &mut it.task_id, &mut it.task_state], visit);
+            texts(
+                [&mut it.channel, &mut it.task_id, &mut it.task_state],
+                visit,
+            );
         }
         Body::CredentialIssued(it) => {
             credential(&mut it.credential, visit);
@@ -102,7 +175,9 @@ fn body(body: &mut Body, visit: Visitor<'_>) {
             visit(Field::Id, &mut it.credential_id);
             texts([&mut it.reason], visit);
         }
-        Body::PolicyDecision(it) => texts([&mut it.engine, &mut it.policy_id, &mut it.reason], visit),
+        Body::PolicyDecision(it) => {
+            texts([&mut it.engine, &mut it.policy_id, &mut it.reason], visit)
+        }
         Body::ApprovalRequested(it) => principal(&mut it.requester, visit),
         Body::ApprovalResolved(it) => {
             principal(&mut it.approver, visit);
@@ -140,7 +215,12 @@ fn principal(principal: &mut Option<v1::Principal>, visit: Visitor<'_>) {
 fn credential(credential: &mut Option<v1::Credential>, visit: Visitor<'_>) {
     let Some(it) = credential else { return };
     visit(Field::Id, &mut it.credential_id);
-    texts([&mut it.issuer, &mut it.audience, &mut it.transaction].into_iter().chain(&mut it.scopes), visit);
+    texts(
+        [&mut it.issuer, &mut it.audience, &mut it.transaction]
+            .into_iter()
+            .chain(&mut it.scopes),
+        visit,
+    );
 }
 
 fn access(access: &mut v1::DataAccess, visit: Visitor<'_>) {

@@ -17,10 +17,12 @@ use crate::{
 const ID_BYTES_MAX: usize = 256;
 const OWNER_TAG: &str = "owner:";
 const SUBJECT_REF: &str = "subject:";
-/// A replacement can uncover another match, as when two addresses touch. Ordinary text is done after one pass.
+/// A replacement can uncover another match, as when two addresses touch. Ordinary text is done
+/// after one pass.
 const PASSES_MAX: usize = 8;
 
-/// Filters the strings of events under one key. Filtering twice gives the same result as filtering once.
+/// Filters the strings of events under one key. Filtering twice gives the same result as filtering
+/// once.
 #[derive(Clone, Debug)]
 pub struct EventFilter {
     redactor: Redactor,
@@ -28,19 +30,26 @@ pub struct EventFilter {
 }
 
 impl EventFilter {
-    /// Creates a filter. It redacts [strictly](Redactor::strict), because nothing in an event can be erased.
+    /// Creates a filter. It redacts [strictly](Redactor::strict), because nothing in an event can
+    /// be erased.
     #[must_use]
     pub fn new(redactor: &Redactor, key: PseudonymKey) -> Self {
-        Self { redactor: redactor.strict(), key }
+        Self {
+            redactor: redactor.strict(),
+            key,
+        }
     }
 
     /// Returns `false` if no string in an encoded event can need filtering.
     #[must_use]
     pub fn may_change(&self, encoded_event: &[u8]) -> bool {
-        address::may_occur_in(encoded_event) || home::may_occur_in(encoded_event) || self.redactor.may_match(encoded_event)
+        address::may_occur_in(encoded_event)
+            || home::may_occur_in(encoded_event)
+            || self.redactor.may_match(encoded_event)
     }
 
-    /// Filters an event, and returns whether it changed. The names that bind a session stay: see [`session_ids`] and [`rename_initiator`].
+    /// Filters an event, and returns whether it changed. The names that bind a session stay: see
+    /// [`session_ids`] and [`rename_initiator`].
     pub fn filter(&self, event: &mut v1::Event) -> bool {
         let mut is_changed = false;
         fields::visit(event, &mut |field, text| {
@@ -55,7 +64,11 @@ impl EventFilter {
     /// Filters the names that bind a session, as for a session that no ledger knows yet.
     pub fn filter_new_names(&self, event: &mut v1::Event) {
         session_ids(event).for_each(|id| *id = self.id(id).into_owned());
-        if let Some(initiator) = event.attribution.as_mut().and_then(|it| it.initiator.as_mut()) {
+        if let Some(initiator) = event
+            .attribution
+            .as_mut()
+            .and_then(|it| it.initiator.as_mut())
+        {
             initiator.issuer = self.id(&initiator.issuer).into_owned();
             if initiator.kind() != v1::PrincipalKind::Agent {
                 initiator.subject = self.id(&initiator.subject).into_owned();
@@ -63,10 +76,13 @@ impl EventFilter {
         }
     }
 
-    /// Returns whether [`Self::filter`] would change an event, which does not depend on the key. The event stays as it is.
+    /// Returns whether [`Self::filter`] would change an event, which does not depend on the key.
+    /// The event stays as it is.
     pub fn would_change(&self, event: &mut v1::Event) -> bool {
         let mut would_change = false;
-        fields::visit(event, &mut |field, text| would_change = would_change || self.field(field, text).is_some());
+        fields::visit(event, &mut |field, text| {
+            would_change = would_change || self.field(field, text).is_some()
+        });
         would_change
     }
 
@@ -83,11 +99,18 @@ impl EventFilter {
         if filtered.len() <= ID_BYTES_MAX || id.len() > ID_BYTES_MAX {
             return filtered;
         }
-        let start: String = leading(&filtered, |it| it.is_ascii_alphabetic()).chars().take(16).collect();
-        Cow::Owned(format!("{start}#{}", hex::encode(self.key.hash::<16>("\0id", &filtered))))
+        let start: String = leading(&filtered, |it| it.is_ascii_alphabetic())
+            .chars()
+            .take(16)
+            .collect();
+        Cow::Owned(format!(
+            "{start}#{}",
+            hex::encode(self.key.hash::<16>("\0id", &filtered))
+        ))
     }
 
-    /// Returns the text as relays of release 0.2 wrote it for telemetry: only addresses are replaced, and their case matters.
+    /// Returns the text as relays of release 0.2 wrote it for telemetry: only addresses are
+    /// replaced, and their case matters.
     #[must_use]
     pub fn case_sensitive<'t>(&self, text: &'t str) -> Cow<'t, str> {
         replace_addresses(text, |address| self.key.subject("", address))
@@ -100,10 +123,12 @@ impl EventFilter {
         let filtered = match field {
             Field::Text => self.text(text),
             Field::Id => self.id(text),
-            Field::Tag | Field::KeyRef => match map_subjects(field, text, |subject| self.id(subject).into_owned()) {
-                Some(mapped) => Cow::Owned(mapped),
-                None => self.text(text),
-            },
+            Field::Tag | Field::KeyRef => {
+                match map_subjects(field, text, |subject| self.id(subject).into_owned()) {
+                    Some(mapped) => Cow::Owned(mapped),
+                    None => self.text(text),
+                }
+            }
         };
         (filtered != text).then(|| filtered.into_owned())
     }
@@ -111,7 +136,9 @@ impl EventFilter {
     fn passes<'t>(&self, text: &'t str, field: Field) -> Cow<'t, str> {
         let mut text = Cow::Borrowed(text);
         for _ in 0..PASSES_MAX {
-            let Some(filtered) = self.pass(&text, field) else { break };
+            let Some(filtered) = self.pass(&text, field) else {
+                break;
+            };
             text = Cow::Owned(filtered);
         }
         text
@@ -119,12 +146,18 @@ impl EventFilter {
 
     fn pass(&self, text: &str, field: Field) -> Option<String> {
         let redacted = self.redactor.redact_with(text, |kind, secret| match field {
-            Field::Id => format!("{REDACTION_MARK}{kind}-{}]", hex::encode(self.key.hash::<8>("\0secret", secret))),
+            Field::Id => format!(
+                "{REDACTION_MARK}{kind}-{}]",
+                hex::encode(self.key.hash::<8>("\0secret", secret))
+            ),
             Field::Text | Field::Tag | Field::KeyRef => format!("{REDACTION_MARK}{kind}]"),
         });
         let names = home::ranges(&redacted).into_iter().filter_map(|range| {
             let hash = self.key.hash::<6>("\0home", redacted.get(range.clone())?);
-            Some((range, format!("{}{}", home::PSEUDONYM_PREFIX, hex::encode(hash))))
+            Some((
+                range,
+                format!("{}{}", home::PSEUDONYM_PREFIX, hex::encode(hash)),
+            ))
         });
         let without_names = replace(&redacted, names);
         let filtered = replace_addresses(&without_names, |address| self.key.address(address));
@@ -139,17 +172,28 @@ pub fn session_ids(event: &mut v1::Event) -> impl Iterator<Item = &mut String> {
         Some(Body::HandedOff(it)) => Some(&mut it.to_session_id),
         _ => None,
     };
-    event.session.iter_mut().flat_map(|it| [&mut it.session_id, &mut it.parent_session_id]).chain(other)
+    event
+        .session
+        .iter_mut()
+        .flat_map(|it| [&mut it.session_id, &mut it.parent_session_id])
+        .chain(other)
 }
 
-/// Sets the initiator's subject. Owners that are spelled `filtered` get the same subject, so that the initiator still owns what is theirs.
+/// Sets the initiator's subject. Owners that are spelled `filtered` get the same subject, so that
+/// the initiator still owns what is theirs.
 pub fn rename_initiator(event: &mut v1::Event, filtered: &str, subject: &str) {
-    if let Some(initiator) = event.attribution.as_mut().and_then(|it| it.initiator.as_mut()) {
+    if let Some(initiator) = event
+        .attribution
+        .as_mut()
+        .and_then(|it| it.initiator.as_mut())
+    {
         subject.clone_into(&mut initiator.subject);
     }
     if filtered != subject {
         fields::visit(event, &mut |field, text| {
-            if let Some(renamed) = map_subjects(field, text, |owner| if owner == filtered { subject } else { owner }.to_owned()) {
+            if let Some(renamed) = map_subjects(field, text, |owner| {
+                if owner == filtered { subject } else { owner }.to_owned()
+            }) {
                 *text = renamed;
             }
         });
@@ -161,11 +205,19 @@ fn map_subjects(field: Field, text: &str, map: impl Fn(&str) -> String) -> Optio
     match field {
         Field::Tag => Some(format!("{OWNER_TAG}{}", map(text.strip_prefix(OWNER_TAG)?))),
         Field::KeyRef => {
-            if let Some((issuer, subject)) = text.strip_prefix(SUBJECT_REF).and_then(|named| named.split_once(' ')) {
+            if let Some((issuer, subject)) = text
+                .strip_prefix(SUBJECT_REF)
+                .and_then(|named| named.split_once(' '))
+            {
                 return Some(format!("{SUBJECT_REF}{} {}", map(issuer), map(subject)));
             }
-            let commitment = v1::Commitment { key_ref: text.to_owned(), ..Default::default() };
-            let owners: Vec<String> = content::owners(&commitment).map(|owner| map(&owner)).collect();
+            let commitment = v1::Commitment {
+                key_ref: text.to_owned(),
+                ..Default::default()
+            };
+            let owners: Vec<String> = content::owners(&commitment)
+                .map(|owner| map(&owner))
+                .collect();
             (!owners.is_empty()).then(|| content::owners_ref(owners.iter().map(String::as_str)))
         }
         Field::Text | Field::Id => None,
@@ -174,7 +226,11 @@ fn map_subjects(field: Field, text: &str, map: impl Fn(&str) -> String) -> Optio
 
 fn replace_addresses(text: &str, pseudonym: impl Fn(&str) -> String) -> Cow<'_, str> {
     let replacements = address::ranges(text).filter_map(|range| {
-        let address = text.get(range.clone())?.replace("%40", "@").replace("%2B", "+").replace("%2b", "+");
+        let address = text
+            .get(range.clone())?
+            .replace("%40", "@")
+            .replace("%2B", "+")
+            .replace("%2b", "+");
         Some((range, pseudonym(&address)))
     });
     replace(text, replacements)

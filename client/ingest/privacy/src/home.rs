@@ -11,7 +11,8 @@ pub(crate) const PSEUDONYM_PREFIX: &str = "user-";
 /// Folders beside the homes that belong to nobody.
 const SHARED: &str = "Default Public Shared linuxbrew";
 
-/// Matches up to the name. A path must start at the home's root: `src/home/index.ts` and `https://idp.example/Users/7` have no user name.
+/// Matches up to the name. A path must start at the home's root: `src/home/index.ts` and
+/// `https://idp.example/Users/7` have no user name.
 static HOME: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let pattern = r#"(?x-u)
         (?: (?: ^ | [\s"'=(,;:<>\[] | file://[\w.$-]* ) (?: SEP (?: var | usr | export | nfs | host | System SEP Volumes SEP Data ) )?
@@ -29,25 +30,39 @@ static HOME: LazyLock<Option<Regex>> = LazyLock::new(|| {
 pub(crate) fn may_occur_in(bytes: &[u8]) -> bool {
     let is_separator = |byte: &u8| b"/\\-%".contains(byte);
     bytes.windows(5).any(|five| match five {
-        [b'h', b'o', b'm', b'e', next] | [b's' | b'S', b'e' | b'E', b'r' | b'R', b's' | b'S', next] | [b'i', b'n', b'g', b's', next] => {
-            is_separator(next)
-        }
+        [b'h', b'o', b'm', b'e', next]
+        | [b's' | b'S', b'e' | b'E', b'r' | b'R', b's' | b'S', next]
+        | [b'i', b'n', b'g', b's', next] => is_separator(next),
         _ => false,
-    }) || bytes.windows(2).any(|two| matches!(two, [b'~', next] if next.is_ascii_lowercase()))
+    }) || bytes
+        .windows(2)
+        .any(|two| matches!(two, [b'~', next] if next.is_ascii_lowercase()))
 }
 
 /// Returns the positions of the user names, in ascending order.
 pub(crate) fn ranges(text: &str) -> Vec<Range<usize>> {
-    let Some(home) = may_occur_in(text.as_bytes()).then(|| HOME.as_ref()).flatten() else { return Vec::new() };
+    let Some(home) = may_occur_in(text.as_bytes())
+        .then(|| HOME.as_ref())
+        .flatten()
+    else {
+        return Vec::new();
+    };
     let (mut names, mut from) = (Vec::new(), 0);
     while let Some(found) = home.find_at(text, from) {
         let rest = after(text, found.end());
         let name = name(rest);
         let is_name = match found.as_str().chars().last() {
-            Some('~') => name.starts_with(|it: char| it.is_ascii_lowercase()) && after(rest, name.len()).starts_with('/'),
+            Some('~') => {
+                name.starts_with(|it: char| it.is_ascii_lowercase())
+                    && after(rest, name.len()).starts_with('/')
+            }
             _ => !is_api_path(window(text, found.start(), 8), name),
         };
-        if is_name && name.contains(char::is_alphabetic) && !is_listed(SHARED, name) && !is_pseudonym(name) {
+        if is_name
+            && name.contains(char::is_alphabetic)
+            && !is_listed(SHARED, name)
+            && !is_pseudonym(name)
+        {
             names.push(found.end()..found.end() + name.len());
         }
         from = found.end() + name.len();
@@ -55,13 +70,16 @@ pub(crate) fn ranges(text: &str) -> Vec<Range<usize>> {
     names
 }
 
-/// In a path that was flattened with dashes, the name cannot be told from the folders after it, so it includes them.
+/// In a path that was flattened with dashes, the name cannot be told from the folders after it, so
+/// it includes them.
 fn name(rest: &str) -> &str {
     let is_part = |it: char| it.is_alphanumeric() || "._-@+".contains(it);
     let mut end = leading(rest, is_part).len();
     // "Dana Smith", "Dana%20Smith", "O'Brien"
     while let Some(next) = [" ", "%20", "\\ ", "'", "%40"].iter().find_map(|joint| {
-        after(rest, end).strip_prefix(joint).filter(|next| end > 0 && (*joint == "%40" || next.starts_with(char::is_uppercase)))
+        after(rest, end)
+            .strip_prefix(joint)
+            .filter(|next| end > 0 && (*joint == "%40" || next.starts_with(char::is_uppercase)))
     }) {
         end = rest.len() - next.len() + leading(next, is_part).len();
     }
@@ -70,10 +88,19 @@ fn name(rest: &str) -> &str {
 
 /// SCIM has `/Users/ID`.
 fn is_api_path(head: &str, name: &str) -> bool {
-    let is_uuid = name.len() == 36 && name.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
-    is_uuid || is_listed("api scim GET POST PUT PATCH DELETE", trailing(head, |it| it.is_ascii_alphabetic()))
+    let is_uuid = name.len() == 36
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    is_uuid
+        || is_listed(
+            "api scim GET POST PUT PATCH DELETE",
+            trailing(head, |it| it.is_ascii_alphabetic()),
+        )
 }
 
 fn is_pseudonym(name: &str) -> bool {
-    name.strip_prefix(PSEUDONYM_PREFIX).is_some_and(|digits| digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    name.strip_prefix(PSEUDONYM_PREFIX).is_some_and(|digits| {
+        digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
 }

@@ -1,7 +1,8 @@
 //! Keeps secrets and personal names out of what is stored.
 //!
-//! [`Redactor`] masks secrets in content, which is erasable. [`EventFilter`] cleans the strings of an event, which stay in the log for
-//! ever. Both are deterministic, take linear time, and do no I/O: keys are arguments.
+//! [`Redactor`] masks secrets in content, which is erasable. [`EventFilter`] cleans the strings of
+//! an event, which stay in the log for ever. Both are deterministic, take linear time, and do no
+//! I/O: keys are arguments.
 //!
 //! ```
 //! use proofline_privacy::Redactor;
@@ -11,7 +12,10 @@
 //! assert_eq!(redactor.redact("TOKEN=/bin/evil; $TOKEN"), "TOKEN=/bin/evil; $TOKEN");
 //! ```
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+#![cfg_attr(
+    test,
+    allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
+)]
 
 mod address;
 mod digest;

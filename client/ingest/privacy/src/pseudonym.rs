@@ -35,7 +35,8 @@ impl PseudonymKey {
         self.subject("", &address.to_lowercase())
     }
 
-    /// Returns the pseudonym of an issuer's user, exactly as spelled. The importers give it to user ids.
+    /// Returns the pseudonym of an issuer's user, exactly as spelled. The importers give it to user
+    /// ids.
     #[must_use]
     pub fn subject(&self, issuer: &str, user: &str) -> String {
         format!("p-{}", hex::encode(self.hash::<12>(issuer, user)))
@@ -44,7 +45,10 @@ impl PseudonymKey {
     /// An issuer has no control characters, so a scope that starts with one is no issuer's.
     pub(crate) fn hash<const BYTES: usize>(&self, scope: &str, name: &str) -> [u8; BYTES] {
         let mut hasher = blake3::Hasher::new_keyed(&self.0);
-        hasher.update(&(scope.len() as u64).to_be_bytes()).update(scope.as_bytes()).update(name.as_bytes());
+        hasher
+            .update(&(scope.len() as u64).to_be_bytes())
+            .update(scope.as_bytes())
+            .update(name.as_bytes());
         let mut hash = [0; BYTES];
         hasher.finalize_xof().fill(&mut hash);
         hash

@@ -1,7 +1,7 @@
 //! Finds secrets, and replaces each with a mark.
 //!
-//! [`rules`] say where a secret may be, [`value`] decides whether what is there looks like one, and [`guard`] keeps visible whatever an
-//! approver has to see.
+//! [`rules`] say where a secret may be, [`value`] decides whether what is there looks like one, and
+//! [`guard`] keeps visible whatever an approver has to see.
 
 mod guard;
 mod json;
@@ -30,8 +30,9 @@ static BUILT_IN: LazyLock<RuleSet> = LazyLock::new(RuleSet::built_in);
 
 /// Masks secrets in text and JSON. Cheap to clone. The default has the built-in list of formats.
 ///
-/// It never masks shell syntax, a command word, or data that the same text later executes, so it cannot hide a command from an approver.
-/// A secret in such a position stays; [`Self::strict`] masks it too.
+/// It never masks shell syntax, a command word, or data that the same text later executes, so it
+/// cannot hide a command from an approver. A secret in such a position stays; [`Self::strict`]
+/// masks it too.
 #[derive(Clone, Debug, Default)]
 pub struct Redactor {
     added: Vec<Arc<RuleSet>>,
@@ -46,7 +47,8 @@ enum Mode {
 }
 
 impl Redactor {
-    /// Adds the patterns of a TOML file: `[[rules]]` tables with `id`, `regex`, and optionally `secretGroup` and `keywords`.
+    /// Adds the patterns of a TOML file: `[[rules]]` tables with `id`, `regex`, and optionally
+    /// `secretGroup` and `keywords`.
     ///
     /// # Errors
     /// [`PatternError`] names the rule that cannot be used.
@@ -55,10 +57,14 @@ impl Redactor {
         Ok(self)
     }
 
-    /// Returns a redactor for text that nobody approves, such as prompts and results. It also masks secrets that look like commands.
+    /// Returns a redactor for text that nobody approves, such as prompts and results. It also masks
+    /// secrets that look like commands.
     #[must_use]
     pub fn strict(&self) -> Self {
-        Self { added: self.added.clone(), mode: Mode::Strict }
+        Self {
+            added: self.added.clone(),
+            mode: Mode::Strict,
+        }
     }
 
     /// Replaces the secrets in a text.
@@ -67,18 +73,28 @@ impl Redactor {
         self.redact_with(text, |kind, _| mark(kind))
     }
 
-    /// Replaces the secrets in all strings of a JSON value, and the values of members with names such as `password`.
+    /// Replaces the secrets in all strings of a JSON value, and the values of members with names
+    /// such as `password`.
     pub fn redact_json(&self, value: &mut serde_json::Value) {
         json::redact(self, value);
     }
 
-    pub(crate) fn redact_with<'t>(&self, text: &'t str, mark: impl Fn(&str, &str) -> String) -> Cow<'t, str> {
+    pub(crate) fn redact_with<'t>(
+        &self,
+        text: &'t str,
+        mark: impl Fn(&str, &str) -> String,
+    ) -> Cow<'t, str> {
         let secrets = self.find(text);
         if secrets.is_empty() {
             return Cow::Borrowed(text);
         }
         let masks = self.masks(text, secrets, &Guard::new([text]));
-        replace(text, masks.into_iter().filter_map(|(range, kind)| Some((range.clone(), mark(kind, text.get(range)?)))))
+        replace(
+            text,
+            masks
+                .into_iter()
+                .filter_map(|(range, kind)| Some((range.clone(), mark(kind, text.get(range)?)))),
+        )
     }
 
     /// Returns `false` if no rule can match anywhere in these bytes.
@@ -87,17 +103,26 @@ impl Redactor {
     }
 
     fn rule_sets(&self) -> impl Iterator<Item = &RuleSet> {
-        [&*BUILT_IN].into_iter().chain(self.added.iter().map(|rules| &**rules))
+        [&*BUILT_IN]
+            .into_iter()
+            .chain(self.added.iter().map(|rules| &**rules))
     }
 
     fn find(&self, text: &str) -> Vec<Secret<'_>> {
         let mut secrets = Vec::new();
-        self.rule_sets().for_each(|rules| rules.find(text, &mut secrets));
+        self.rule_sets()
+            .for_each(|rules| rules.find(text, &mut secrets));
         secrets
     }
 
-    /// Returns what to mask, in ascending order and without overlaps. Of two rules that match at one position, the earlier names the kind.
-    fn masks<'r>(&self, text: &str, secrets: Vec<Secret<'r>>, guard: &Guard<'_>) -> Vec<(Range<usize>, &'r str)> {
+    /// Returns what to mask, in ascending order and without overlaps. Of two rules that match at
+    /// one position, the earlier names the kind.
+    fn masks<'r>(
+        &self,
+        text: &str,
+        secrets: Vec<Secret<'r>>,
+        guard: &Guard<'_>,
+    ) -> Vec<(Range<usize>, &'r str)> {
         let marks: Vec<Range<usize>> = existing_marks(text).collect();
         let mut masks = Vec::new();
         for secret in secrets {
@@ -107,7 +132,12 @@ impl Redactor {
             }
             match self.mode {
                 Mode::Strict => masks.push((secret.range, secret.kind)),
-                Mode::KeepCommands => masks.extend(guard.maskable(text, &secret).into_iter().map(|range| (range, secret.kind))),
+                Mode::KeepCommands => masks.extend(
+                    guard
+                        .maskable(text, &secret)
+                        .into_iter()
+                        .map(|range| (range, secret.kind)),
+                ),
             }
         }
         merge(masks)
@@ -132,9 +162,12 @@ fn mark(kind: &str) -> String {
 
 /// Returns the marks of an earlier redaction, which are never redacted again.
 fn existing_marks(text: &str) -> impl Iterator<Item = Range<usize>> {
-    text.match_indices(REDACTION_MARK).filter_map(|(start, mark)| {
-        let rest = crate::text::after(text, start + mark.len());
-        let kind = crate::text::leading(rest, words::is_kind_char);
-        crate::text::after(rest, kind.len()).starts_with(']').then(|| start..start + mark.len() + kind.len() + 1)
-    })
+    text.match_indices(REDACTION_MARK)
+        .filter_map(|(start, mark)| {
+            let rest = crate::text::after(text, start + mark.len());
+            let kind = crate::text::leading(rest, words::is_kind_char);
+            crate::text::after(rest, kind.len())
+                .starts_with(']')
+                .then(|| start..start + mark.len() + kind.len() + 1)
+        })
 }

@@ -14,7 +14,8 @@ pub(crate) fn after(text: &str, offset: usize) -> &str {
 
 /// Returns at most `bytes` bytes before an offset. Looking back only that far keeps a scan linear.
 pub(crate) fn window(text: &str, offset: usize, bytes: usize) -> &str {
-    text.get(text.ceil_char_boundary(offset.saturating_sub(bytes))..offset).unwrap_or_default()
+    text.get(text.ceil_char_boundary(offset.saturating_sub(bytes))..offset)
+        .unwrap_or_default()
 }
 
 /// Returns the longest prefix whose characters all satisfy `accepts`.
@@ -29,16 +30,24 @@ pub(crate) fn trailing(text: &str, accepts: impl Fn(char) -> bool) -> &str {
 
 /// Returns whether a space-separated list has a word, ignoring ASCII case.
 pub(crate) fn is_listed(list: &str, word: &str) -> bool {
-    list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
+    list.split(' ')
+        .any(|listed| listed.eq_ignore_ascii_case(word))
 }
 
 /// Applies replacements, which are in ascending order and do not overlap.
-pub(crate) fn replace(text: &str, replacements: impl IntoIterator<Item = (Range<usize>, String)>) -> Cow<'_, str> {
+pub(crate) fn replace(
+    text: &str,
+    replacements: impl IntoIterator<Item = (Range<usize>, String)>,
+) -> Cow<'_, str> {
     let (mut replaced, mut copied) = (String::new(), 0);
     for (range, replacement) in replacements {
         replaced.push_str(text.get(copied..range.start).unwrap_or_default());
         replaced.push_str(&replacement);
         copied = range.end;
     }
-    if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(replaced + after(text, copied)) }
+    if copied == 0 {
+        Cow::Borrowed(text)
+    } else {
+        Cow::Owned(replaced + after(text, copied))
+    }
 }

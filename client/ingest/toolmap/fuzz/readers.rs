@@ -1,4 +1,5 @@
-//! Gives any text to each reader of a call. None may panic, or give an intent that does not fit an event.
+//! Gives any text to each reader of a call. None may panic, or give an intent that does not fit an
+//! event.
 
 use std::sync::LazyLock;
 
@@ -7,7 +8,9 @@ use serde_json::{Value, json};
 
 static MAP: LazyLock<ToolMap> = LazyLock::new(|| {
     let own = "[tool.refund]\namount = { paid = 'arguments.amount', minor_units = 100 }";
-    ToolMap::shipped("claude-code").unwrap().with(own.parse().unwrap())
+    ToolMap::shipped("claude-code")
+        .unwrap()
+        .with(own.parse().unwrap())
 });
 
 pub(crate) fn shell(text: &str) {
@@ -15,7 +18,11 @@ pub(crate) fn shell(text: &str) {
 }
 
 pub(crate) fn powershell(text: &str) {
-    classify("PowerShell", &json!({ "command": text }), r"C:\Users\ada\shop");
+    classify(
+        "PowerShell",
+        &json!({ "command": text }),
+        r"C:\Users\ada\shop",
+    );
 }
 
 pub(crate) fn path(text: &str) {
@@ -24,11 +31,29 @@ pub(crate) fn path(text: &str) {
 }
 
 pub(crate) fn amount(text: &str) {
-    classify("refund", &json!({ "amount": serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)) }), "");
+    classify(
+        "refund",
+        &json!({ "amount": serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)) }),
+        "",
+    );
 }
 
 fn classify(tool: &str, arguments: &Value, cwd: &str) {
-    let mut classifier = CallClassifier::new(&MAP, "", &Pseudonyms::AsGiven).in_workspace(Workspace::new(cwd, cwd));
-    let resources = classifier.intend(&Call { server: "", tool, arguments }).intent.resources;
-    assert!(resources.len() <= 64 && resources.iter().all(|it| it.uri.len() < 512 && !it.uri.contains(char::is_control)), "{resources:?}");
+    let mut classifier =
+        CallClassifier::new(&MAP, "", &Pseudonyms::AsGiven).in_workspace(Workspace::new(cwd, cwd));
+    let resources = classifier
+        .intend(&Call {
+            server: "",
+            tool,
+            arguments,
+        })
+        .intent
+        .resources;
+    assert!(
+        resources.len() <= 64
+            && resources
+                .iter()
+                .all(|it| it.uri.len() < 512 && !it.uri.contains(char::is_control)),
+        "{resources:?}"
+    );
 }

@@ -5,15 +5,19 @@ use serde_json::Value;
 /// Digits beyond this many cannot change an amount that fits.
 const DIGITS_MAX: usize = 18;
 
-/// Reads a JSON number, or a text that Python's `float` and JavaScript's `Number` read alike. Fractions of a minor unit are rounded, and
-/// what is too large saturates. Returns `None` for anything else, such as `1,200` or `$12`, whose meaning depends on the tool.
+/// Reads a JSON number, or a text that Python's `float` and JavaScript's `Number` read alike.
+/// Fractions of a minor unit are rounded, and what is too large saturates. Returns `None` for
+/// anything else, such as `1,200` or `$12`, whose meaning depends on the tool.
 pub(crate) fn minor(value: &Value, minor_units: u64) -> Option<i128> {
     let text = match value {
         Value::Number(number) => number.to_string(),
         Value::String(text) => text.trim().to_owned(),
         Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => return None,
     };
-    let (sign, unsigned) = text.strip_prefix('-').map_or_else(|| (1, text.strip_prefix('+').unwrap_or(&text)), |rest| (-1, rest));
+    let (sign, unsigned) = text.strip_prefix('-').map_or_else(
+        || (1, text.strip_prefix('+').unwrap_or(&text)),
+        |rest| (-1, rest),
+    );
     let (decimal, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
     let (whole, fraction) = decimal.split_once('.').unwrap_or((decimal, ""));
     let digits = format!("{whole}{fraction}");
@@ -22,10 +26,22 @@ pub(crate) fn minor(value: &Value, minor_units: u64) -> Option<i128> {
     }
     let significant = digits.trim_start_matches('0');
     let (kept, dropped) = significant.split_at(significant.len().min(DIGITS_MAX));
-    let power = i64::from(exponent.parse::<i32>().ok()?) + i64::try_from(dropped.len()).ok()? - i64::try_from(fraction.len()).ok()?;
-    let units = if kept.is_empty() { 0 } else { kept.parse::<i128>().ok()? * i128::from(minor_units) };
-    let scale = u32::try_from(power.unsigned_abs()).ok().and_then(|power| 10_i128.checked_pow(power)).unwrap_or(i128::MAX);
-    let amount = if power >= 0 { units.saturating_mul(scale) } else { units.saturating_add(scale / 2) / scale };
+    let power = i64::from(exponent.parse::<i32>().ok()?) + i64::try_from(dropped.len()).ok()?
+        - i64::try_from(fraction.len()).ok()?;
+    let units = if kept.is_empty() {
+        0
+    } else {
+        kept.parse::<i128>().ok()? * i128::from(minor_units)
+    };
+    let scale = u32::try_from(power.unsigned_abs())
+        .ok()
+        .and_then(|power| 10_i128.checked_pow(power))
+        .unwrap_or(i128::MAX);
+    let amount = if power >= 0 {
+        units.saturating_mul(scale)
+    } else {
+        units.saturating_add(scale / 2) / scale
+    };
     Some(sign * amount.min(i128::from(u64::MAX)))
 }
 
@@ -66,9 +82,15 @@ mod tests {
 
     #[test]
     fn what_tools_read_differently_is_unreadable() {
-        for text in ["1,200.50", "1200,50", "$1200", "1200 EUR", "5_000", "0x10", "", ".", "1e", "--1", "NaN", "Infinity", "١٢"] {
+        for text in [
+            "1,200.50", "1200,50", "$1200", "1200 EUR", "5_000", "0x10", "", ".", "1e", "--1",
+            "NaN", "Infinity", "١٢",
+        ] {
             assert_eq!(minor(&json!(text), 100), None, "{text}");
         }
-        assert_eq!([json!(null), json!(true), json!({ "value": 1 })].map(|value| minor(&value, 100)), [None; 3]);
+        assert_eq!(
+            [json!(null), json!(true), json!({ "value": 1 })].map(|value| minor(&value, 100)),
+            [None; 3]
+        );
     }
 }

@@ -23,20 +23,29 @@ use crate::{
     workspace::Workspace,
 };
 
-/// The tag of an intent with an amount or a resource that cannot be read. Such a call must not run unless a person has approved it.
+/// The tag of an intent with an amount or a resource that cannot be read. Such a call must not run
+/// unless a person has approved it.
 pub const UNREADABLE: &str = "unreadable";
 /// How much of an unreadable value a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 60;
 
-/// Returns whether an intent that the ledger has allowed must still be refused: it is unreadable, and no person has approved it.
-/// Rules that do not know the tag would otherwise let it through.
+/// Returns whether an intent that the ledger has allowed must still be refused: it is unreadable,
+/// and no person has approved it. Rules that do not know the tag would otherwise let it through.
 #[must_use]
 pub fn needs_refusal(intent: &v1::ActionIntent, findings: &[v1::Finding]) -> bool {
-    let is_unreadable = intent.resources.iter().flat_map(|resource| &resource.tags).any(|tag| tag == UNREADABLE);
-    is_unreadable && !findings.iter().any(|finding| finding.kind() == v1::FindingKind::Approved)
+    let is_unreadable = intent
+        .resources
+        .iter()
+        .flat_map(|resource| &resource.tags)
+        .any(|tag| tag == UNREADABLE);
+    is_unreadable
+        && !findings
+            .iter()
+            .any(|finding| finding.kind() == v1::FindingKind::Approved)
 }
 
-/// An amount or a resource that the map names, and that is missing, ambiguous or unreadable in a call.
+/// An amount or a resource that the map names, and that is missing, ambiguous or unreadable in a
+/// call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadableValue {
     path: String,
@@ -49,12 +58,22 @@ impl UnreadableValue {
             _ if place.is_missing(seen) => "is missing".to_owned(),
             _ if place.is_ambiguous(seen) => "is given twice, in different case".to_owned(),
             values => {
-                let text = values.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+                let text = values
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join(", ");
                 let shown: String = text.chars().take(SHOWN_CHARACTERS_MAX).collect();
-                format!("cannot be read: {shown}{}", if shown.len() < text.len() { "…" } else { "" })
+                format!(
+                    "cannot be read: {shown}{}",
+                    if shown.len() < text.len() { "…" } else { "" }
+                )
             }
         };
-        Self { path: place.to_string(), problem }
+        Self {
+            path: place.to_string(),
+            problem,
+        }
     }
 }
 
@@ -68,7 +87,8 @@ impl fmt::Display for UnreadableValue {
 /// A tool call, as an agent makes it.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
-    /// The MCP server. Empty if the tool is the agent's own, or if the server's name is part of the tool's.
+    /// The MCP server. Empty if the tool is the agent's own, or if the server's name is part of the
+    /// tool's.
     pub server: &'a str,
     /// The tool, with or without a server's name in front.
     pub tool: &'a str,
@@ -81,7 +101,8 @@ pub struct Call<'a> {
 pub struct CallIntent {
     /// The intent, with a digest of the arguments that an approval binds.
     pub intent: v1::ActionIntent,
-    /// The text that the digest is of: the arguments as JSON with sorted names and no blanks, users as subjects.
+    /// The text that the digest is of: the arguments as JSON with sorted names and no blanks, users
+    /// as subjects.
     pub arguments: Option<String>,
 }
 
@@ -108,7 +129,8 @@ pub struct CallEffects {
     pub amount_minor: u64,
 }
 
-/// Classifies the calls of one trace or session, and caches the records that earlier results showed.
+/// Classifies the calls of one trace or session, and caches the records that earlier results
+/// showed.
 #[derive(Debug)]
 pub struct CallClassifier<'a> {
     map: &'a ToolMap,
@@ -126,7 +148,11 @@ impl<'a> CallClassifier<'a> {
     pub fn new(map: &'a ToolMap, issuer: &'a str, pseudonyms: &'a Pseudonyms) -> Self {
         Self {
             map,
-            subjects: SubjectMapper { issuer, pseudonyms, keeps: |_| false },
+            subjects: SubjectMapper {
+                issuer,
+                pseudonyms,
+                keeps: |_| false,
+            },
             workspace: Workspace::default(),
             known: BTreeMap::new(),
             hints: None,
@@ -140,10 +166,17 @@ impl<'a> CallClassifier<'a> {
         Self { workspace, ..self }
     }
 
-    /// Leaves the users for which `keeps` is true as they are, for a later filter that gives them their pseudonyms.
+    /// Leaves the users for which `keeps` is true as they are, for a later filter that gives them
+    /// their pseudonyms.
     #[must_use]
     pub fn keeping(self, keeps: fn(&str) -> bool) -> Self {
-        Self { subjects: SubjectMapper { keeps, ..self.subjects }, ..self }
+        Self {
+            subjects: SubjectMapper {
+                keeps,
+                ..self.subjects
+            },
+            ..self
+        }
     }
 
     /// Takes what the server says of the tool that is called.
@@ -152,11 +185,15 @@ impl<'a> CallClassifier<'a> {
         Self { hints, ..self }
     }
 
-    /// Marks a built-in tool's call as not understood if it has a command or a path, and the map does not say where. This suits coding
-    /// agents, whose tools act on the machine, and whose hooks other editors run too.
+    /// Marks a built-in tool's call as not understood if it has a command or a path, and the map
+    /// does not say where. This suits coding agents, whose tools act on the machine, and whose
+    /// hooks other editors run too.
     #[must_use]
     pub fn holding_unmapped(self) -> Self {
-        Self { holds_unmapped: true, ..self }
+        Self {
+            holds_unmapped: true,
+            ..self
+        }
     }
 
     /// Begins with the records that earlier results showed, by the URIs of their resources.
@@ -174,9 +211,21 @@ impl<'a> CallClassifier<'a> {
     /// Returns the URIs of the resources whose records a call sees as `known`.
     #[must_use]
     pub fn record_uris(&self, call: &Call<'_>) -> Vec<String> {
-        let before = CallValues { arguments: call.arguments, result: None, known: None, matched: None, workspace: &self.workspace };
-        let resources = self.map.find(call.server, call.tool).into_iter().flat_map(|tool| &tool.resource);
-        resources.filter_map(|resource| resource.uri.fill(&before, self.subjects)).collect()
+        let before = CallValues {
+            arguments: call.arguments,
+            result: None,
+            known: None,
+            matched: None,
+            workspace: &self.workspace,
+        };
+        let resources = self
+            .map
+            .find(call.server, call.tool)
+            .into_iter()
+            .flat_map(|tool| &tool.resource);
+        resources
+            .filter_map(|resource| resource.uri.fill(&before, self.subjects))
+            .collect()
     }
 
     /// Tells whether the map says what a tool does.
@@ -185,16 +234,22 @@ impl<'a> CallClassifier<'a> {
         self.map.find(call.server, call.tool).is_some()
     }
 
-    /// Classifies a call before it runs. A tool that is not in the map gets a plain tool-call intent.
+    /// Classifies a call before it runs. A tool that is not in the map gets a plain tool-call
+    /// intent.
     #[must_use]
     pub fn intend(&mut self, call: &Call<'_>) -> CallIntent {
         self.intend_checked(call).0
     }
 
-    /// Like [`Self::intend`], and returns the values for which the intent has the tag [`UNREADABLE`].
+    /// Like [`Self::intend`], and returns the values for which the intent has the tag
+    /// [`UNREADABLE`].
     #[must_use]
     pub fn intend_checked(&mut self, call: &Call<'_>) -> (CallIntent, Vec<UnreadableValue>) {
-        let CallReading { meaning, unreadable, .. } = self.read(call);
+        let CallReading {
+            meaning,
+            unreadable,
+            ..
+        } = self.read(call);
         (meaning, unreadable)
     }
 
@@ -202,7 +257,11 @@ impl<'a> CallClassifier<'a> {
     #[must_use]
     pub fn read(&self, call: &Call<'_>) -> CallReading {
         let (server, name) = name::split(call.server, call.tool);
-        let mut tool = v1::Tool { server_id: server.to_owned(), name: name.to_owned(), ..Default::default() };
+        let mut tool = v1::Tool {
+            server_id: server.to_owned(),
+            name: name.to_owned(),
+            ..Default::default()
+        };
         let mapped = self.find(call, None);
         let ((mut intent, unreadable, files), arguments) = match &mapped {
             Some(known) => {
@@ -210,29 +269,72 @@ impl<'a> CallClassifier<'a> {
                 (known.intent(self.map, tool), known.canonical_arguments())
             }
             None => {
-                self.hints.iter().for_each(|hints| hints.describe(&mut tool));
-                let intent = v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), tool: Some(tool), ..Default::default() };
-                ((intent, Vec::new(), BTreeSet::new()), canonical_json(call.arguments.clone()))
+                self.hints
+                    .iter()
+                    .for_each(|hints| hints.describe(&mut tool));
+                let intent = v1::ActionIntent {
+                    verb: v1::ActionVerb::ToolCall.into(),
+                    tool: Some(tool),
+                    ..Default::default()
+                };
+                (
+                    (intent, Vec::new(), BTreeSet::new()),
+                    canonical_json(call.arguments.clone()),
+                )
             }
         };
 
-        let is_unmapped = self.holds_unmapped && server.is_empty() && mapped.as_ref().is_none_or(MappedCall::lacks_mapped_arguments);
+        let is_unmapped = self.holds_unmapped
+            && server.is_empty()
+            && mapped
+                .as_ref()
+                .is_none_or(MappedCall::lacks_mapped_arguments);
         if is_unmapped && has_command_or_path(name, call.arguments) {
-            let mut resource = v1::Resource { uri: format!("tool:{name}"), ..Default::default() };
+            let mut resource = v1::Resource {
+                uri: format!("tool:{name}"),
+                ..Default::default()
+            };
             mark_not_understood(&mut resource);
             intent.resources.push(resource);
         }
 
-        let values = CallValues { arguments: call.arguments, result: None, known: None, matched: None, workspace: &self.workspace };
-        let targets = TargetFinder { spec: mapped.map(|known| known.tool), hints: self.hints, intent: &intent, values }.find(&files);
-        let action_digest = arguments.as_ref().map(|text| Sha256::digest(text).to_vec()).unwrap_or_default();
-        CallReading { meaning: CallIntent { intent: v1::ActionIntent { action_digest, ..intent }, arguments }, unreadable, targets }
+        let values = CallValues {
+            arguments: call.arguments,
+            result: None,
+            known: None,
+            matched: None,
+            workspace: &self.workspace,
+        };
+        let targets = TargetFinder {
+            spec: mapped.map(|known| known.tool),
+            hints: self.hints,
+            intent: &intent,
+            values,
+        }
+        .find(&files);
+        let action_digest = arguments
+            .as_ref()
+            .map(|text| Sha256::digest(text).to_vec())
+            .unwrap_or_default();
+        CallReading {
+            meaning: CallIntent {
+                intent: v1::ActionIntent {
+                    action_digest,
+                    ..intent
+                },
+                arguments,
+            },
+            unreadable,
+            targets,
+        }
     }
 
-    /// Returns the effects of a successful call, and caches the records in its result for later calls. A result that is not JSON is
-    /// ignored.
+    /// Returns the effects of a successful call, and caches the records in its result for later
+    /// calls. A result that is not JSON is ignored.
     pub fn happen(&mut self, call: &Call<'_>, result: Option<&Value>) -> CallEffects {
-        let Some(known) = self.find(call, result) else { return CallEffects::default() };
+        let Some(known) = self.find(call, result) else {
+            return CallEffects::default();
+        };
         let (happened, shown) = (known.effects(), known.result_records());
         self.known.extend(shown);
         happened
@@ -240,9 +342,22 @@ impl<'a> CallClassifier<'a> {
 
     fn find<'s>(&'s self, call: &Call<'s>, result: Option<&'s Value>) -> Option<MappedCall<'s>> {
         let tool = self.map.find(call.server, call.tool)?;
-        let known = self.record_uris(call).iter().find_map(|uri| self.known.get(uri));
-        let values = CallValues { arguments: call.arguments, result, known, matched: None, workspace: &self.workspace };
-        Some(MappedCall { tool, values, subjects: self.subjects })
+        let known = self
+            .record_uris(call)
+            .iter()
+            .find_map(|uri| self.known.get(uri));
+        let values = CallValues {
+            arguments: call.arguments,
+            result,
+            known,
+            matched: None,
+            workspace: &self.workspace,
+        };
+        Some(MappedCall {
+            tool,
+            values,
+            subjects: self.subjects,
+        })
     }
 }
 

@@ -1,4 +1,5 @@
-//! Conditions: patterns that are matched against a call, and how a match changes its classification.
+//! Conditions: patterns that are matched against a call, and how a match changes its
+//! classification.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -34,7 +35,8 @@ pub(crate) struct Condition {
     /// None of them may be found in the same text.
     #[serde(default)]
     unless: Vec<Pattern>,
-    /// A resource that the call touches, too. The rest is said of it; without it, of the one that was looked at, or of the first.
+    /// A resource that the call touches, too. The rest is said of it; without it, of the one that
+    /// was looked at, or of the first.
     uri: Option<Template>,
     #[serde(default)]
     system: String,
@@ -94,9 +96,15 @@ fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<MatchTarget>, D
         Names::One(name) => vec![name],
         Names::More(names) => names,
     };
-    let told =
-        |error: JsonPathError| de::Error::custom(format!("{error}; expected a JSON path, `commands`, `reads`, `writes` or `resources`"));
-    names.into_iter().map(|name| MatchTarget::try_from(name).map_err(told)).collect()
+    let told = |error: JsonPathError| {
+        de::Error::custom(format!(
+            "{error}; expected a JSON path, `commands`, `reads`, `writes` or `resources`"
+        ))
+    };
+    names
+        .into_iter()
+        .map(|name| MatchTarget::try_from(name).map_err(told))
+        .collect()
 }
 
 /// A regular expression that matches in linear time, for any pattern and input.
@@ -138,25 +146,62 @@ impl Condition {
     }
 
     pub(crate) fn matches_commands(&self) -> bool {
-        self.of.iter().any(|target| matches!(target, MatchTarget::Commands))
+        self.of
+            .iter()
+            .any(|target| matches!(target, MatchTarget::Commands))
     }
 
     pub(crate) fn matches_files_or_resources(&self) -> bool {
-        self.of.iter().any(|target| matches!(target, MatchTarget::Reads | MatchTarget::Writes | MatchTarget::Resources))
+        self.of.iter().any(|target| {
+            matches!(
+                target,
+                MatchTarget::Reads | MatchTarget::Writes | MatchTarget::Resources
+            )
+        })
     }
 
-    pub(crate) fn apply(&self, seen: &CallValues<'_>, line: ShellTexts<'_>, subjects: SubjectMapper<'_>, meaning: &mut CallClassification) {
+    pub(crate) fn apply(
+        &self,
+        seen: &CallValues<'_>,
+        line: ShellTexts<'_>,
+        subjects: SubjectMapper<'_>,
+        meaning: &mut CallClassification,
+    ) {
         let look = |of: &MatchTarget| -> Vec<PatternMatch> {
             match of {
-                MatchTarget::Commands => line.commands.iter().flat_map(|command| self.find(command, None)).collect(),
-                MatchTarget::Reads => line.reads.iter().flat_map(|file| self.find(file, None)).collect(),
-                MatchTarget::Writes => line.writes.iter().flat_map(|file| self.find(file, None)).collect(),
-                MatchTarget::Resources => {
-                    meaning.resources.iter().enumerate().flat_map(|(at, resource)| self.find(&resource.uri, Some(at))).collect()
-                }
+                MatchTarget::Commands => line
+                    .commands
+                    .iter()
+                    .flat_map(|command| self.find(command, None))
+                    .collect(),
+                MatchTarget::Reads => line
+                    .reads
+                    .iter()
+                    .flat_map(|file| self.find(file, None))
+                    .collect(),
+                MatchTarget::Writes => line
+                    .writes
+                    .iter()
+                    .flat_map(|file| self.find(file, None))
+                    .collect(),
+                MatchTarget::Resources => meaning
+                    .resources
+                    .iter()
+                    .enumerate()
+                    .flat_map(|(at, resource)| self.find(&resource.uri, Some(at)))
+                    .collect(),
                 MatchTarget::Texts(place) => {
-                    let flags = place.values(seen).into_iter().filter_map(Value::as_bool).map(|flag| if flag { "true" } else { "false" });
-                    place.texts(seen).into_iter().chain(flags).flat_map(|text| self.find(text, None)).collect()
+                    let flags = place
+                        .values(seen)
+                        .into_iter()
+                        .filter_map(Value::as_bool)
+                        .map(|flag| if flag { "true" } else { "false" });
+                    place
+                        .texts(seen)
+                        .into_iter()
+                        .chain(flags)
+                        .flat_map(|text| self.find(text, None))
+                        .collect()
                 }
             }
         };
@@ -170,9 +215,19 @@ impl Condition {
         meaning.tier = meaning.tier.max(self.tier);
         meaning.egress = meaning.egress.max(self.egress);
         for PatternMatch { resource, groups } in found {
-            let seen = CallValues { matched: Some(&groups), ..*seen };
-            let tags: Vec<String> = self.tags.iter().filter_map(|tag| tag.fill(&seen, subjects)).collect();
-            let uri = self.uri.as_ref().and_then(|uri| uri.fill_all(&seen, subjects).texts.pop());
+            let seen = CallValues {
+                matched: Some(&groups),
+                ..*seen
+            };
+            let tags: Vec<String> = self
+                .tags
+                .iter()
+                .filter_map(|tag| tag.fill(&seen, subjects))
+                .collect();
+            let uri = self
+                .uri
+                .as_ref()
+                .and_then(|uri| uri.fill_all(&seen, subjects).texts.pop());
             let at = meaning.resource_index(uri, resource);
             if let Some(resource) = meaning.resources.get_mut(at) {
                 self.mark(resource, tags);
@@ -187,9 +242,17 @@ impl Condition {
         let groups = |Pattern(pattern): &Pattern| -> Vec<Value> {
             let names = || pattern.capture_names().flatten();
             let of = |found: regex::Captures<'_>| {
-                names().filter_map(|name| Some((name.to_owned(), found.name(name)?.as_str().to_owned()))).collect()
+                names()
+                    .filter_map(|name| {
+                        Some((name.to_owned(), found.name(name)?.as_str().to_owned()))
+                    })
+                    .collect()
             };
-            pattern.captures_iter(text).take(MATCHES_MAX).map(of).collect()
+            pattern
+                .captures_iter(text)
+                .take(MATCHES_MAX)
+                .map(of)
+                .collect()
         };
         self.matches
             .iter()
@@ -224,7 +287,15 @@ impl CallClassification {
         tool_uri: String,
         resources: Vec<v1::Resource>,
     ) -> Self {
-        Self { verb, tier, egress, resources, tool_uri, by_uri: HashMap::new(), indexed: 0 }
+        Self {
+            verb,
+            tier,
+            egress,
+            resources,
+            tool_uri,
+            by_uri: HashMap::new(),
+            indexed: 0,
+        }
     }
 
     /// Changes the resource with a URI, which is added if it is missing.
@@ -233,8 +304,8 @@ impl CallClassification {
         self.resources.get_mut(index).map(change);
     }
 
-    /// Returns the index of the resource with `uri`, which is added if it is missing. Without a URI it returns `at`, or else the first
-    /// resource.
+    /// Returns the index of the resource with `uri`, which is added if it is missing. Without a URI
+    /// it returns `at`, or else the first resource.
     fn resource_index(&mut self, uri: Option<String>, at: Option<usize>) -> usize {
         for (index, resource) in self.resources.iter().enumerate().skip(self.indexed) {
             self.by_uri.entry(resource.uri.clone()).or_insert(index);
@@ -246,7 +317,10 @@ impl CallClassification {
         };
         known.unwrap_or_else(|| {
             let uri = uri.unwrap_or_else(|| self.tool_uri.clone());
-            self.resources.push(v1::Resource { uri, ..Default::default() });
+            self.resources.push(v1::Resource {
+                uri,
+                ..Default::default()
+            });
             self.resources.len() - 1
         })
     }

@@ -12,13 +12,22 @@ const HEADER: &str = "\
 # the server's claims. Add `system`, `classification` and `environment` to the resources. The form is in docs/guides/map-tools.md.
 ";
 
-/// Returns the text of a map for these elements of `tools/list`, each with its `name`. With a server, the map applies only to that one.
+/// Returns the text of a map for these elements of `tools/list`, each with its `name`. With a
+/// server, the map applies only to that one.
 #[must_use]
 pub fn draft_map(server: Option<&str>, definitions: &[(&str, &Value)]) -> String {
-    let table = server.map_or_else(|| "tool".to_owned(), |server| format!("server.{}.tool", key(server)));
+    let table = server.map_or_else(
+        || "tool".to_owned(),
+        |server| format!("server.{}.tool", key(server)),
+    );
     let mut text = HEADER.to_owned();
     for (name, definition) in definitions {
-        let _ = write!(text, "\n[{table}.{}]\n{}", key(name), lines(name, definition).concat());
+        let _ = write!(
+            text,
+            "\n[{table}.{}]\n{}",
+            key(name),
+            lines(name, definition).concat()
+        );
     }
     text
 }
@@ -27,7 +36,9 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
     let line = |setting: String, why: &str| format!("{setting} # {why}\n");
     let (hints, named) = (ToolHints::of_definition(definition), verb_by_name(name));
     let tier = hints.tier(name);
-    let has_amount = definition.pointer("/inputSchema/properties/amount").is_some();
+    let has_amount = definition
+        .pointer("/inputSchema/properties/amount")
+        .is_some();
     let verb = match (tier, named) {
         (RiskTier::Read, _) => Some(ActionVerb::ResourceRead),
         (_, Some(ActionVerb::ResourceDelete)) => named,
@@ -38,36 +49,74 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
     let is_annotated = hints.annotated_tier() == Some(tier);
     let mut lines = Vec::new();
     if let Some(verb) = verb {
-        let why = if is_annotated && tier == RiskTier::Read { "annotation" } else { "guess: from the name and the arguments" };
-        lines.push(line(format!("verb = \"{}\"", verb.label().to_ascii_lowercase()), why));
+        let why = if is_annotated && tier == RiskTier::Read {
+            "annotation"
+        } else {
+            "guess: from the name and the arguments"
+        };
+        lines.push(line(
+            format!("verb = \"{}\"", verb.label().to_ascii_lowercase()),
+            why,
+        ));
     }
     let why = match named {
         _ if is_annotated => "annotation",
         Some(_) => "guess: from the name",
         None => "guess: the name does not say",
     };
-    lines.push(line(format!("tier = \"{}\"", tier.label().to_ascii_lowercase()), why));
+    lines.push(line(
+        format!("tier = \"{}\"", tier.label().to_ascii_lowercase()),
+        why,
+    ));
     if verb == Some(ActionVerb::Payment) && has_amount {
-        lines.push(line("# amount = { paid = \"arguments.amount\", minor_units = 100 }".to_owned(), "guess: set the unit, then enable it"));
+        lines.push(line(
+            "# amount = { paid = \"arguments.amount\", minor_units = 100 }".to_owned(),
+            "guess: set the unit, then enable it",
+        ));
     }
     let arguments = |is_wanted: &dyn Fn(ArgumentRole) -> bool| {
-        hints.arguments.iter().flatten().filter(|(_, role)| is_wanted(*role)).map(|(path, _)| path.clone()).collect::<Vec<_>>()
+        hints
+            .arguments
+            .iter()
+            .flatten()
+            .filter(|(_, role)| is_wanted(*role))
+            .map(|(path, _)| path.clone())
+            .collect::<Vec<_>>()
     };
-    let targets = arguments(&|role| role == ArgumentRole::Link || (tier != RiskTier::Read && role != ArgumentRole::File));
+    let targets = arguments(&|role| {
+        role == ArgumentRole::Link || (tier != RiskTier::Read && role != ArgumentRole::File)
+    });
     if hints.arguments.is_some() && (tier != RiskTier::Read || !targets.is_empty()) {
-        lines.push(line(format!("targets = {}", toml::Value::from(targets)), "guess: from the names and formats of the arguments"));
+        lines.push(line(
+            format!("targets = {}", toml::Value::from(targets)),
+            "guess: from the names and formats of the arguments",
+        ));
     }
-    let resource = |uri: String, rest: &str| format!("{{ uri = {}, {rest} }}", toml::Value::from(uri));
+    let resource =
+        |uri: String, rest: &str| format!("{{ uri = {}, {rest} }}", toml::Value::from(uri));
     let mut resources = Vec::new();
     // What a write returns is free text anyway.
     if hints.open_world.unwrap_or(tier == RiskTier::Read) {
-        let why = if hints.open_world.is_some() { "annotation" } else { "guess: others may have written what it returns" };
+        let why = if hints.open_world.is_some() {
+            "annotation"
+        } else {
+            "guess: others may have written what it returns"
+        };
         let uri = format!("tool:{}", name.replace(['{', '}'], "_"));
-        resources.push(line(format!("  {},", resource(uri, "tags = [\"untrusted\"]")), why));
+        resources.push(line(
+            format!("  {},", resource(uri, "tags = [\"untrusted\"]")),
+            why,
+        ));
     }
     for path in arguments(&|role| role == ArgumentRole::File) {
-        let file = resource(format!("file:{{path({path})}}"), "kind = \"file\", optional = true");
-        resources.push(line(format!("  {file},"), "guess: from the name of the argument"));
+        let file = resource(
+            format!("file:{{path({path})}}"),
+            "kind = \"file\", optional = true",
+        );
+        resources.push(line(
+            format!("  {file},"),
+            "guess: from the name of the argument",
+        ));
     }
     if !resources.is_empty() {
         lines.push(format!("resource = [\n{}]\n", resources.concat()));
@@ -76,7 +125,15 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
 }
 
 fn key(name: &str) -> String {
-    let is_bare = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
-    // A JSON string is a TOML key, unlike the multi-line string that TOML would choose for a name with a line break.
-    if is_bare { name.to_owned() } else { Value::from(name).to_string().replace('\u{7f}', "\\u007f") }
+    let is_bare = !name.is_empty()
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+    // A JSON string is a TOML key, unlike the multi-line string that TOML would choose for a name
+    // with a line break.
+    if is_bare {
+        name.to_owned()
+    } else {
+        Value::from(name).to_string().replace('\u{7f}', "\\u007f")
+    }
 }

@@ -1,6 +1,8 @@
-//! Finds what a shell line does, program by program, and follows its directory, its variables and the files that it writes.
+//! Finds what a shell line does, program by program, and follows its directory, its variables and
+//! the files that it writes.
 //!
-//! Invariants: what cannot be read is reported as not understood, and the time is linear in the length of the line.
+//! Invariants: what cannot be read is reported as not understood, and the time is linear in the
+//! length of the line.
 
 mod code;
 mod files;
@@ -27,20 +29,40 @@ use crate::{
     workspace::{FilePath, Workspace},
 };
 
-/// How many times its length a line may cost, because of the lines in it and the values of its variables.
+/// How many times its length a line may cost, because of the lines in it and the values of its
+/// variables.
 const BUDGET_FACTOR: usize = 24;
 const BUDGET_BYTES_MIN: usize = 64 << 10;
 /// How deep commands may be nested in wrappers and shells.
 const DEPTH_MAX: usize = 16;
-const KEYWORDS: [&str; 10] = ["!", "do", "elif", "else", "if", "then", "until", "while", "{", "call"];
+const KEYWORDS: [&str; 10] = [
+    "!", "do", "elif", "else", "if", "then", "until", "while", "{", "call",
+];
 
-static PRODUCTION: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new("(?i-u)(^|[^a-z])(prd|prod|production)([^a-z]|$)").ok());
+static PRODUCTION: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new("(?i-u)(^|[^a-z])(prd|prod|production)([^a-z]|$)").ok());
 static UNKNOWN_PROGRAM: LazyLock<ProgramSpec> = LazyLock::new(ProgramSpec::default);
 
 /// Returns the effects of what a tool hands to a shell: a line, or the words of one command.
-pub(crate) fn read(given: &Value, dialect: Dialect, programs: &ProgramTable, workspace: &Workspace, effects: &mut LineEffects) {
-    let words: Option<Vec<_>> = given.as_array().and_then(|words| words.iter().map(|word| word.as_str().map(str::to_owned)).collect());
-    let bytes = given.as_str().map_or(0, str::len) + words.iter().flatten().map(|word| word.len() + 1).sum::<usize>();
+pub(crate) fn read(
+    given: &Value,
+    dialect: Dialect,
+    programs: &ProgramTable,
+    workspace: &Workspace,
+    effects: &mut LineEffects,
+) {
+    let words: Option<Vec<_>> = given.as_array().and_then(|words| {
+        words
+            .iter()
+            .map(|word| word.as_str().map(str::to_owned))
+            .collect()
+    });
+    let bytes = given.as_str().map_or(0, str::len)
+        + words
+            .iter()
+            .flatten()
+            .map(|word| word.len() + 1)
+            .sum::<usize>();
     let budget = bytes.saturating_mul(BUDGET_FACTOR).max(BUDGET_BYTES_MIN);
     let mut walker = Walker {
         programs,
@@ -120,7 +142,10 @@ struct Walker<'a> {
 impl Walker<'_> {
     /// Takes from the budget, or reports that the rest is not read.
     fn spend(&mut self, bytes: usize) -> bool {
-        let left = self.budget.checked_sub(bytes).filter(|_| self.depth < DEPTH_MAX);
+        let left = self
+            .budget
+            .checked_sub(bytes)
+            .filter(|_| self.depth < DEPTH_MAX);
         self.budget = left.unwrap_or(self.budget);
         if left.is_none() {
             self.not_understood("too deeply nested");
@@ -129,7 +154,11 @@ impl Walker<'_> {
     }
 
     fn not_understood(&mut self, why: &str) {
-        self.effects.add(Effect::NotUnderstood, format!("command:not-understood/{}", why.replace(' ', "-")), false);
+        self.effects.add(
+            Effect::NotUnderstood,
+            format!("command:not-understood/{}", why.replace(' ', "-")),
+            false,
+        );
     }
 
     /// Reads a line in a shell of its own, which has no effect on the directory of this one.
@@ -149,25 +178,49 @@ impl Walker<'_> {
         }
         // Some agents run PowerShell through a tool that they call Bash.
         let is_cmdlet = |word: &String| {
-            word.contains('-') && self.programs.find(&program_name(word)).is_some_and(|spec| spec.single_dash && spec.kind.is_some())
+            word.contains('-')
+                && self
+                    .programs
+                    .find(&program_name(word))
+                    .is_some_and(|spec| spec.single_dash && spec.kind.is_some())
         };
-        if dialect == Dialect::Posix && commands.iter().any(|command| command.words.first().is_some_and(is_cmdlet)) {
+        if dialect == Dialect::Posix
+            && commands
+                .iter()
+                .any(|command| command.words.first().is_some_and(is_cmdlet))
+        {
             self.subshell(text, Dialect::PowerShell);
         }
         let outer_dialect = std::mem::replace(&mut self.dialect, dialect);
         self.depth += 1;
         let mut order: Vec<_> = commands.iter().enumerate().collect();
         order.sort_by_key(|(_, command)| command.position);
-        let downstream: HashMap<_, _> = commands.iter().filter_map(|command| Some((command.upstream?, command.words.as_slice()))).collect();
+        let downstream: HashMap<_, _> = commands
+            .iter()
+            .filter_map(|command| Some((command.upstream?, command.words.as_slice())))
+            .collect();
         // Each subshell that is open, with the directory in which it began.
         let (mut outputs, mut subshells) = (HashMap::new(), Vec::<(usize, FilePath)>::new());
         for (index, command) in order {
-            let common = subshells.iter().zip(&command.subshells).take_while(|((open, _), id)| open == *id).count();
+            let common = subshells
+                .iter()
+                .zip(&command.subshells)
+                .take_while(|((open, _), id)| open == *id)
+                .count();
             if let Some((_, cwd)) = subshells.drain(common..).next() {
                 self.workspace.cwd = cwd;
             }
-            subshells.extend(command.subshells.iter().skip(common).map(|id| (*id, self.workspace.cwd.clone())));
-            let input = command.upstream.map(|upstream| outputs.remove(&upstream).unwrap_or(Stream::Unknown)).unwrap_or_default();
+            subshells.extend(
+                command
+                    .subshells
+                    .iter()
+                    .skip(common)
+                    .map(|id| (*id, self.workspace.cwd.clone())),
+            );
+            let input = command
+                .upstream
+                .map(|upstream| outputs.remove(&upstream).unwrap_or(Stream::Unknown))
+                .unwrap_or_default();
             let output = self.command(command, input, downstream.get(&index).copied());
             outputs.extend(downstream.contains_key(&index).then_some((index, output)));
         }
@@ -177,10 +230,20 @@ impl Walker<'_> {
         (self.depth, self.dialect) = (self.depth - 1, outer_dialect);
     }
 
-    fn command(&mut self, command: &ShellCommand, mut input: Stream, downstream: Option<&[String]>) -> Stream {
+    fn command(
+        &mut self,
+        command: &ShellCommand,
+        mut input: Stream,
+        downstream: Option<&[String]>,
+    ) -> Stream {
         let mut outputs = Vec::new();
         for (way, word) in &command.redirections {
-            for path in self.expand(word).iter().map(|word| self.workspace.resolve(word)).collect::<Vec<_>>() {
+            for path in self
+                .expand(word)
+                .iter()
+                .map(|word| self.workspace.resolve(word))
+                .collect::<Vec<_>>()
+            {
                 if *way == '<' {
                     input = self.read_file(path);
                 } else {
@@ -196,11 +259,17 @@ impl Walker<'_> {
             [keyword, _, rest @ ..] if keyword == "function" => rest,
             words => words,
         };
-        let keywords = words.iter().take_while(|word| KEYWORDS.contains(&word.as_str())).count();
+        let keywords = words
+            .iter()
+            .take_while(|word| KEYWORDS.contains(&word.as_str()))
+            .count();
         let output = match words.split_at(keywords).1 {
-            [keyword, name, _, values @ ..] if keyword == "for" || keyword == "select" => self.assign(name, values),
+            [keyword, name, _, values @ ..] if keyword == "for" || keyword == "select" => {
+                self.assign(name, values)
+            }
             [keyword, assignments @ ..]
-                if ["declare", "export", "local", "readonly", "typeset"].contains(&keyword.as_str())
+                if ["declare", "export", "local", "readonly", "typeset"]
+                    .contains(&keyword.as_str())
                     && assignments.iter().any(|it| !it.starts_with('-')) =>
             {
                 self.assign_all(assignments);
@@ -210,17 +279,34 @@ impl Walker<'_> {
             // The rest of a test, after `&&` or `||`.
             [.., last] if last == "]]" => Stream::Unknown,
             // A function that is piped into itself is a fork bomb.
-            [name] if downstream == Some(std::slice::from_ref(name)) && self.programs.find(name).is_none() => {
-                self.effects.add(Effect::Destroy, "command:fork bomb".to_owned(), false);
+            [name]
+                if downstream == Some(std::slice::from_ref(name))
+                    && self.programs.find(name).is_none() =>
+            {
+                self.effects
+                    .add(Effect::Destroy, "command:fork bomb".to_owned(), false);
                 Stream::Unknown
             }
             words if command.is_data => self.expression(words),
             words => {
-                let (assignments, words) = words.split_at(words.iter().take_while(|word| shell::is_assignment(word)).count());
+                let (assignments, words) = words.split_at(
+                    words
+                        .iter()
+                        .take_while(|word| shell::is_assignment(word))
+                        .count(),
+                );
                 self.assign_all(assignments);
                 let words: Vec<_> = words.iter().flat_map(|word| self.expand(word)).collect();
                 let is_production = self.variables.names_production;
-                self.run(&words, &Context { input, downstream, is_redirected, is_production })
+                self.run(
+                    &words,
+                    &Context {
+                        input,
+                        downstream,
+                        is_redirected,
+                        is_production,
+                    },
+                )
             }
         };
         for path in outputs {
@@ -231,12 +317,18 @@ impl Walker<'_> {
 
     /// Runs a program with its arguments, and returns what it prints.
     fn run(&mut self, words: &[String], context: &Context<'_>) -> Stream {
-        let Some((program, words)) = words.split_first() else { return Stream::Terminal };
+        let Some((program, words)) = words.split_first() else {
+            return Stream::Terminal;
+        };
         if !self.spend(program.len() + words.iter().map(|word| word.len() + 1).sum::<usize>()) {
             return Stream::Unknown;
         }
         self.depth += 1;
-        let output = if self.run_indirect(program, words) { Stream::Unknown } else { self.run_program(program, words, context) };
+        let output = if self.run_indirect(program, words) {
+            Stream::Unknown
+        } else {
+            self.run_program(program, words, context)
+        };
         self.depth -= 1;
         output
     }
@@ -246,10 +338,21 @@ impl Walker<'_> {
         let is_script = program.contains(['/', '\\']) && runners::is_shell_builtin(&name);
         let known = self.programs.find(&name).filter(|_| !is_script);
         let spec = known.unwrap_or(&UNKNOWN_PROGRAM);
-        let is_production = spec.remote && (context.is_production || words.iter().any(|word| names_production(word)));
-        let command = Command { name, spec, words, invocation: Invocation::parse(spec, words, self.dialect), context, is_production };
+        let is_production = spec.remote
+            && (context.is_production || words.iter().any(|word| names_production(word)));
+        let command = Command {
+            name,
+            spec,
+            words,
+            invocation: Invocation::parse(spec, words, self.dialect),
+            context,
+            is_production,
+        };
         // A program with a kind may pass `--help` on to another, or take it for a file.
-        if matches!(spec.kind, None | Some(ProgramKind::Names)) && known.is_some() && command.invocation.is_rehearsal() {
+        if matches!(spec.kind, None | Some(ProgramKind::Names))
+            && known.is_some()
+            && command.invocation.is_rehearsal()
+        {
             return Stream::Unknown;
         }
         let effects: Vec<_> = spec.effects(&command.invocation).collect();
@@ -258,13 +361,25 @@ impl Walker<'_> {
                 self.effects.has_other_commands = true;
                 return Stream::Unknown;
             }
-            Some(Effect::Read) => self.effects.add(Effect::Read, self.command_uri(&command, Effect::Read), is_production),
+            Some(Effect::Read) => self.effects.add(
+                Effect::Read,
+                self.command_uri(&command, Effect::Read),
+                is_production,
+            ),
             Some(Effect::Run) => {}
-            None if matches!(spec.kind, Some(ProgramKind::Sql | ProgramKind::Wrapper | ProgramKind::ChangeDirectory)) => {}
-            None | Some(Effect::RunRemote) => {
-                self.effects.add(Effect::Harmless, self.command_uri(&command, Effect::Harmless), is_production)
+            None if matches!(
+                spec.kind,
+                Some(ProgramKind::Sql | ProgramKind::Wrapper | ProgramKind::ChangeDirectory)
+            ) => {}
+            None | Some(Effect::RunRemote) => self.effects.add(
+                Effect::Harmless,
+                self.command_uri(&command, Effect::Harmless),
+                is_production,
+            ),
+            Some(effect) => {
+                self.effects
+                    .add(effect, self.command_uri(&command, effect), is_production)
             }
-            Some(effect) => self.effects.add(effect, self.command_uri(&command, effect), is_production),
         }
 
         let command_start = spec.command_start(&command.invocation);
@@ -277,7 +392,11 @@ impl Walker<'_> {
             if let Some(output) = self.run_operand(&command, command_start) {
                 return output;
             }
-            self.effects.add(Effect::Harmless, self.command_uri(&command, Effect::Harmless), is_production);
+            self.effects.add(
+                Effect::Harmless,
+                self.command_uri(&command, Effect::Harmless),
+                is_production,
+            );
         }
         self.run_kind(&command)
     }
@@ -319,8 +438,15 @@ impl Walker<'_> {
 
     /// Returns the words of the command that a wrapper runs.
     fn wrapped<'c>(command: &Command<'c>) -> &'c [String] {
-        let first = command.invocation.operands.iter().filter(|operand| !shell::is_assignment(operand.text)).nth(command.spec.skip);
-        first.and_then(|first| command.words.get(first.position..)).unwrap_or_default()
+        let first = command
+            .invocation
+            .operands
+            .iter()
+            .filter(|operand| !shell::is_assignment(operand.text))
+            .nth(command.spec.skip);
+        first
+            .and_then(|first| command.words.get(first.position..))
+            .unwrap_or_default()
     }
 
     fn wrap(&mut self, command: &Command<'_>) -> Stream {
@@ -335,8 +461,13 @@ impl Walker<'_> {
         if let Some(directory) = options.values(&command.spec.target).last() {
             self.workspace.cwd = self.workspace.resolve(directory);
         }
-        let is_known = words.first().is_none_or(|program| self.programs.find(&program_name(program)).is_some());
-        let context = Context { is_production: self.variables.names_production, ..command.context.clone() };
+        let is_known = words
+            .first()
+            .is_none_or(|program| self.programs.find(&program_name(program)).is_some());
+        let context = Context {
+            is_production: self.variables.names_production,
+            ..command.context.clone()
+        };
         let output = match words {
             // `command -v` only looks a program up.
             _ if command.name == "command" && options.has(&["-v", "-V"]) => Stream::Unknown,
@@ -349,7 +480,10 @@ impl Walker<'_> {
 }
 
 fn names_production(word: &str) -> bool {
-    !word.contains(char::is_whitespace) && PRODUCTION.as_ref().is_none_or(|production| production.is_match(word.as_bytes()))
+    !word.contains(char::is_whitespace)
+        && PRODUCTION
+            .as_ref()
+            .is_none_or(|production| production.is_match(word.as_bytes()))
 }
 
 #[cfg(test)]

@@ -8,15 +8,18 @@ use serde_json::Value;
 
 use crate::{name, text_search::leaves};
 
-const READS: &str = "browse check count describe fetch find get inspect list lookup read retrieve search show view";
-const WRITES: &str =
-    "add append assign book create edit grant insert modify move patch put rename reschedule reserve save schedule set update write";
+const READS: &str =
+    "browse check count describe fetch find get inspect list lookup read retrieve search show view";
+const WRITES: &str = "add append assign book create edit grant insert modify move patch put \
+                      rename reschedule reserve save schedule set update write";
 const SENDS: &str = "forward invite notify post publish reply send share upload";
 const PAYS: &str = "buy charge pay purchase refund transfer";
-const DESTROYS: &str = "cancel delete destroy drop erase kill purge remove revoke terminate truncate wipe";
+const DESTROYS: &str =
+    "cancel delete destroy drop erase kill purge remove revoke terminate truncate wipe";
 const LINKS: &str = "endpoint host href link uri url webhook";
-const PARTIES: &str = "account address assignee attendee bcc beneficiary cc channel destination email iban invitee member owner participant \
-                       password payee phone receiver recipient repo repository to user username wallet";
+const PARTIES: &str = "account address assignee attendee bcc beneficiary cc channel destination \
+                       email iban invitee member owner participant password payee phone receiver \
+                       recipient repo repository to user username wallet";
 const FILES: &str = "dir directory file filename filepath folder path";
 const COMMANDS: &str = "bash cmd cmdline code command commands exec patch script shell";
 /// How deep the objects of a schema are searched for targets.
@@ -49,8 +52,15 @@ impl ToolHints {
     #[must_use]
     pub fn of_definition(definition: &Value) -> Self {
         let hint = |name: &str| definition.get("annotations")?.get(name)?.as_bool();
-        let arguments = definition.get("inputSchema").map(|schema| schema_roles(schema, schema, "arguments", DEPTH_MAX));
-        Self { read_only: hint("readOnlyHint"), destructive: hint("destructiveHint"), open_world: hint("openWorldHint"), arguments }
+        let arguments = definition
+            .get("inputSchema")
+            .map(|schema| schema_roles(schema, schema, "arguments", DEPTH_MAX));
+        Self {
+            read_only: hint("readOnlyHint"),
+            destructive: hint("destructiveHint"),
+            open_world: hint("openWorldHint"),
+            arguments,
+        }
     }
 
     /// Returns one name for a tool, however an agent spells it and its server.
@@ -71,7 +81,8 @@ impl ToolHints {
         }
     }
 
-    /// Returns the tier of a tool that no map has. A name that says "delete" outweighs the annotations.
+    /// Returns the tier of a tool that no map has. A name that says "delete" outweighs the
+    /// annotations.
     pub(crate) fn tier(&self, name: &str) -> RiskTier {
         match (self.annotated_tier(), verb_by_name(name)) {
             (_, Some(ActionVerb::ResourceDelete)) => RiskTier::Destructive,
@@ -84,15 +95,30 @@ impl ToolHints {
     /// Fills in a tool that no map has.
     pub(crate) fn describe(&self, tool: &mut v1::Tool) {
         let tier = self.tier(&tool.name);
-        let (read_only, destructive) = (self.read_only == Some(true), self.annotated_tier() == Some(RiskTier::Destructive));
+        let (read_only, destructive) = (
+            self.read_only == Some(true),
+            self.annotated_tier() == Some(RiskTier::Destructive),
+        );
         tool.tier = tier.into();
-        tool.declared_hints = Some(v1::ToolHints { read_only, destructive, idempotent: false, open_world: self.open_world != Some(false) });
+        tool.declared_hints = Some(v1::ToolHints {
+            read_only,
+            destructive,
+            idempotent: false,
+            open_world: self.open_world != Some(false),
+        });
     }
 
     /// Returns what the server says explicitly, and only if it is stricter than a map may be.
     pub(crate) fn beside_map(&self) -> Option<v1::ToolHints> {
-        let (destructive, open_world) = (self.destructive == Some(true) && self.read_only != Some(true), self.open_world == Some(true));
-        (destructive || open_world).then(|| v1::ToolHints { destructive, open_world, ..Default::default() })
+        let (destructive, open_world) = (
+            self.destructive == Some(true) && self.read_only != Some(true),
+            self.open_world == Some(true),
+        );
+        (destructive || open_world).then(|| v1::ToolHints {
+            destructive,
+            open_world,
+            ..Default::default()
+        })
     }
 }
 
@@ -100,27 +126,62 @@ impl ToolHints {
 pub(crate) fn verb_by_name(name: &str) -> Option<ActionVerb> {
     use ActionVerb::{MessageSend, Payment, ResourceDelete, ResourceRead, ResourceWrite};
     let words = words(name);
-    let verbs = [(READS, ResourceRead), (WRITES, ResourceWrite), (SENDS, MessageSend), (PAYS, Payment)];
-    let first = || words.iter().find_map(|word| verbs.iter().find(|(list, _)| has(list, word)).map(|(_, verb)| *verb));
-    if words.iter().any(|word| has(DESTROYS, word)) { Some(ResourceDelete) } else { first() }
+    let verbs = [
+        (READS, ResourceRead),
+        (WRITES, ResourceWrite),
+        (SENDS, MessageSend),
+        (PAYS, Payment),
+    ];
+    let first = || {
+        words.iter().find_map(|word| {
+            verbs
+                .iter()
+                .find(|(list, _)| has(list, word))
+                .map(|(_, verb)| *verb)
+        })
+    };
+    if words.iter().any(|word| has(DESTROYS, word)) {
+        Some(ResourceDelete)
+    } else {
+        first()
+    }
 }
 
-/// The last word decides, as in `user_email`, unless it is `name` or `number`, as in `channel_name`.
+/// The last word decides, as in `user_email`, unless it is `name` or `number`, as in
+/// `channel_name`.
 pub(crate) fn role_by_name(name: &str) -> Option<ArgumentRole> {
     let words = words(name);
-    let word = words.iter().rev().find(|word| !has("list name number", word))?;
-    let roles = [(LINKS, ArgumentRole::Link), (PARTIES, ArgumentRole::Party), (FILES, ArgumentRole::File), ("id", ArgumentRole::Id)];
-    let singulars = [Some(word.as_str()), word.strip_suffix('s'), word.strip_suffix("es")];
-    roles.into_iter().find(|(list, _)| singulars.iter().flatten().any(|word| has(list, word))).map(|(_, role)| role)
+    let word = words
+        .iter()
+        .rev()
+        .find(|word| !has("list name number", word))?;
+    let roles = [
+        (LINKS, ArgumentRole::Link),
+        (PARTIES, ArgumentRole::Party),
+        (FILES, ArgumentRole::File),
+        ("id", ArgumentRole::Id),
+    ];
+    let singulars = [
+        Some(word.as_str()),
+        word.strip_suffix('s'),
+        word.strip_suffix("es"),
+    ];
+    roles
+        .into_iter()
+        .find(|(list, _)| singulars.iter().flatten().any(|word| has(list, word)))
+        .map(|(_, role)| role)
 }
 
-/// Returns whether a call seems to carry a command or a path: by the name of an argument at any depth, or by that of its tool.
+/// Returns whether a call seems to carry a command or a path: by the name of an argument at any
+/// depth, or by that of its tool.
 pub(crate) fn has_command_or_path(tool: &str, arguments: &Value) -> bool {
     let names_command = |name: &str| words(name).iter().any(|word| has(COMMANDS, word));
     let has_text = |value: &Value| leaves(value).any(|text| !text.is_empty());
 
     // A free-form tool gets one text, which may be anything.
-    if (arguments.is_string() || words(tool).last().is_some_and(|word| has(COMMANDS, word))) && has_text(arguments) {
+    if (arguments.is_string() || words(tool).last().is_some_and(|word| has(COMMANDS, word)))
+        && has_text(arguments)
+    {
         return true;
     }
 
@@ -146,41 +207,88 @@ fn has(list: &str, word: &str) -> bool {
 fn words(name: &str) -> Vec<String> {
     let (mut spaced, mut was_lower) = (String::new(), false);
     for letter in name.chars() {
-        spaced.extend((was_lower && letter.is_uppercase()).then_some(' ').into_iter().chain(letter.to_lowercase()));
+        spaced.extend(
+            (was_lower && letter.is_uppercase())
+                .then_some(' ')
+                .into_iter()
+                .chain(letter.to_lowercase()),
+        );
         was_lower = letter.is_lowercase();
     }
-    spaced.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+    spaced
+        .split(|letter: char| !letter.is_alphanumeric())
+        .filter(|word| !word.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns a schema with its alternatives, the schema of its elements, and what they refer to.
 fn variants<'a>(schema: &'a Value, root: &'a Value) -> Vec<&'a Value> {
     const VARIANTS_MAX: usize = 16;
     let (mut found, mut next) = (vec![schema], 0);
-    while let Some(schema) = found.get(next).copied().filter(|_| found.len() < VARIANTS_MAX) {
+    while let Some(schema) = found
+        .get(next)
+        .copied()
+        .filter(|_| found.len() < VARIANTS_MAX)
+    {
         next += 1;
-        found.extend(["anyOf", "oneOf", "allOf"].iter().filter_map(|key| schema.get(key)?.as_array()).flatten().take(VARIANTS_MAX));
+        found.extend(
+            ["anyOf", "oneOf", "allOf"]
+                .iter()
+                .filter_map(|key| schema.get(key)?.as_array())
+                .flatten()
+                .take(VARIANTS_MAX),
+        );
         found.extend(schema.get("items"));
-        found.extend(schema.get("$ref").and_then(|target| root.pointer(target.as_str()?.strip_prefix('#')?)));
+        found.extend(
+            schema
+                .get("$ref")
+                .and_then(|target| root.pointer(target.as_str()?.strip_prefix('#')?)),
+        );
     }
     found
 }
 
-fn schema_roles(schema: &Value, root: &Value, path: &str, depth: usize) -> Vec<(String, ArgumentRole)> {
+fn schema_roles(
+    schema: &Value,
+    root: &Value,
+    path: &str,
+    depth: usize,
+) -> Vec<(String, ArgumentRole)> {
     // References can make a small schema a huge tree.
     const PROPERTIES_MAX: usize = 2_000;
-    let (mut roles, mut open, mut budget) =
-        (Vec::new(), std::collections::VecDeque::from([(schema, path.to_owned(), depth)]), PROPERTIES_MAX);
+    let (mut roles, mut open, mut budget) = (
+        Vec::new(),
+        std::collections::VecDeque::from([(schema, path.to_owned(), depth)]),
+        PROPERTIES_MAX,
+    );
     while let Some((schema, path, depth)) = open.pop_front() {
-        let properties = variants(schema, root).into_iter().filter_map(|variant| variant.get("properties")?.as_object()).flatten();
-        for (name, property) in properties.filter(|(name, _)| !name.is_empty() && !name.contains(['.', '{', '}'])).take(budget) {
+        let properties = variants(schema, root)
+            .into_iter()
+            .filter_map(|variant| variant.get("properties")?.as_object())
+            .flatten();
+        for (name, property) in properties
+            .filter(|(name, _)| !name.is_empty() && !name.contains(['.', '{', '}']))
+            .take(budget)
+        {
             budget -= 1;
             let (path, variants) = (format!("{path}.{name}"), variants(property, root));
-            let says = |key: &str, list: &str| variants.iter().filter_map(|it| it.get(key)?.as_str()).any(|value| has(list, value));
-            let is_choice =
-                variants.iter().any(|it| it.get("enum").is_some()) || says("type", "boolean") || says("format", "date date-time");
+            let says = |key: &str, list: &str| {
+                variants
+                    .iter()
+                    .filter_map(|it| it.get(key)?.as_str())
+                    .any(|value| has(list, value))
+            };
+            let is_choice = variants.iter().any(|it| it.get("enum").is_some())
+                || says("type", "boolean")
+                || says("format", "date date-time");
             let role = match () {
                 () if variants.iter().any(|it| it.get("properties").is_some()) => {
-                    open.extend(depth.checked_sub(1).map(|depth| (property, path.clone(), depth)));
+                    open.extend(
+                        depth
+                            .checked_sub(1)
+                            .map(|depth| (property, path.clone(), depth)),
+                    );
                     None
                 }
                 () if is_choice => None,

@@ -50,7 +50,8 @@ pub(crate) struct CallValues<'a> {
 
 /// A JSON path, such as `result.payment_history.amount`.
 ///
-/// A step into a list is a number, from the end when it is negative; any other step goes into every element.
+/// A step into a list is a number, from the end when it is negative; any other step goes into every
+/// element.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct JsonPath {
@@ -71,7 +72,11 @@ impl TryFrom<String> for JsonPath {
             Some(_) | None => return Err(JsonPathError::Root(text)),
         };
         let steps: Vec<String> = steps.collect();
-        if steps.iter().any(String::is_empty) { Err(JsonPathError::EmptyStep(text)) } else { Ok(Self { root, steps }) }
+        if steps.iter().any(String::is_empty) {
+            Err(JsonPathError::EmptyStep(text))
+        } else {
+            Ok(Self { root, steps })
+        }
     }
 }
 
@@ -83,14 +88,19 @@ impl std::fmt::Display for JsonPath {
             PathRoot::Known => "known",
             PathRoot::Match => "match",
         })?;
-        self.steps.iter().try_for_each(|step| write!(out, ".{step}"))
+        self.steps
+            .iter()
+            .try_for_each(|step| write!(out, ".{step}"))
     }
 }
 
 impl JsonPath {
     /// Returns the same place of another root.
     pub(crate) fn with_root(&self, root: PathRoot) -> Self {
-        Self { root, steps: self.steps.clone() }
+        Self {
+            root,
+            steps: self.steps.clone(),
+        }
     }
 
     /// Returns every value at the place.
@@ -103,40 +113,78 @@ impl JsonPath {
         };
         let mut found: Vec<&Value> = root.into_iter().collect();
         for step in &self.steps {
-            found = found.into_iter().flat_map(|value| inside(value, step)).collect();
+            found = found
+                .into_iter()
+                .flat_map(|value| inside(value, step))
+                .collect();
         }
         found
     }
 
-    /// Returns the values at the place, with the elements of lists in place of the lists. Null counts as missing.
+    /// Returns the values at the place, with the elements of lists in place of the lists. Null
+    /// counts as missing.
     pub(crate) fn elements<'a>(&self, seen: &CallValues<'a>) -> Vec<&'a Value> {
-        let values = self.values(seen).into_iter().filter(|value| !value.is_null());
-        values.flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)).collect()
+        let values = self
+            .values(seen)
+            .into_iter()
+            .filter(|value| !value.is_null());
+        values
+            .flat_map(|value| {
+                value
+                    .as_array()
+                    .map_or(std::slice::from_ref(value), Vec::as_slice)
+            })
+            .collect()
     }
 
     /// Returns whether the call has no value at the place. An empty list is a value.
     pub(crate) fn is_missing(&self, seen: &CallValues<'_>) -> bool {
-        self.values(seen).iter().all(|value| value.is_null() || value.as_str() == Some(""))
+        self.values(seen)
+            .iter()
+            .all(|value| value.is_null() || value.as_str() == Some(""))
     }
 
     /// Returns whether the place is in the elements of a list that has none.
     pub(crate) fn is_in_empty_list(&self, seen: &CallValues<'_>) -> bool {
-        let parent = |depth| Self { root: self.root, steps: self.steps.split_at(depth).0.to_vec() };
-        (1..self.steps.len()).any(|depth| parent(depth).values(seen).iter().any(|value| value.as_array().is_some_and(Vec::is_empty)))
+        let parent = |depth| Self {
+            root: self.root,
+            steps: self.steps.split_at(depth).0.to_vec(),
+        };
+        (1..self.steps.len()).any(|depth| {
+            parent(depth)
+                .values(seen)
+                .iter()
+                .any(|value| value.as_array().is_some_and(Vec::is_empty))
+        })
     }
 
-    /// Returns whether a member on the way has a twin that differs only in case. Some tools would read the other.
+    /// Returns whether a member on the way has a twin that differs only in case. Some tools would
+    /// read the other.
     pub(crate) fn is_ambiguous(&self, seen: &CallValues<'_>) -> bool {
         self.steps.iter().enumerate().any(|(depth, step)| {
-            let parent = Self { root: self.root, steps: self.steps.split_at(depth).0.to_vec() };
-            let mut objects = parent.elements(seen).into_iter().filter_map(Value::as_object);
-            objects.any(|members| members.keys().any(|name| name != step && name.eq_ignore_ascii_case(step)))
+            let parent = Self {
+                root: self.root,
+                steps: self.steps.split_at(depth).0.to_vec(),
+            };
+            let mut objects = parent
+                .elements(seen)
+                .into_iter()
+                .filter_map(Value::as_object);
+            objects.any(|members| {
+                members
+                    .keys()
+                    .any(|name| name != step && name.eq_ignore_ascii_case(step))
+            })
         })
     }
 
     /// Returns the texts, numbers and flags at the place that are short enough to be names.
     pub(crate) fn names(&self, seen: &CallValues<'_>) -> Vec<String> {
-        self.elements(seen).into_iter().filter_map(scalar).filter(|text| is_name(text)).collect()
+        self.elements(seen)
+            .into_iter()
+            .filter_map(scalar)
+            .filter(|text| is_name(text))
+            .collect()
     }
 
     /// Returns every text at the place, also inside of structures.
@@ -167,7 +215,9 @@ fn scalar(value: &Value) -> Option<String> {
 /// Returns a file's one name: of a long one the end, which tells most.
 fn path_name(path: &str, workspace: &Workspace) -> String {
     let name = workspace.spell(path).replace(char::is_control, "?");
-    name.split_at(name.ceil_char_boundary(name.len().saturating_sub(VALUE_BYTES_MAX))).1.to_owned()
+    name.split_at(name.ceil_char_boundary(name.len().saturating_sub(VALUE_BYTES_MAX)))
+        .1
+        .to_owned()
 }
 
 fn is_name(text: &str) -> bool {
@@ -180,7 +230,11 @@ fn inside<'a>(value: &'a Value, step: &str) -> Vec<&'a Value> {
         Value::Array(items) => match step.parse::<isize>() {
             Ok(number) => {
                 let from_end = || items.len().checked_sub(number.unsigned_abs());
-                let at = if number < 0 { from_end() } else { usize::try_from(number).ok() };
+                let at = if number < 0 {
+                    from_end()
+                } else {
+                    usize::try_from(number).ok()
+                };
                 at.and_then(|at| items.get(at)).into_iter().collect()
             }
             Err(_) => items.iter().flat_map(|item| inside(item, step)).collect(),
@@ -189,8 +243,8 @@ fn inside<'a>(value: &'a Value, step: &str) -> Vec<&'a Value> {
     }
 }
 
-/// A string with JSON paths in braces. `{subject(PATH)}` expands to the subject of the user named there, and `{path(PATH)}` to a normalized
-/// file path.
+/// A string with JSON paths in braces. `{subject(PATH)}` expands to the subject of the user named
+/// there, and `{path(PATH)}` to a normalized file path.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Template {
@@ -222,7 +276,11 @@ pub(crate) struct SubjectMapper<'a> {
 
 impl SubjectMapper<'_> {
     pub(crate) fn subject(&self, user: &str) -> String {
-        if (self.keeps)(user) { user.to_owned() } else { self.pseudonyms.subject(self.issuer, user) }
+        if (self.keeps)(user) {
+            user.to_owned()
+        } else {
+            self.pseudonyms.subject(self.issuer, user)
+        }
     }
 }
 
@@ -233,13 +291,20 @@ impl TryFrom<String> for Template {
         let mut pieces = Vec::new();
         let mut rest = text.as_str();
         while let Some((before, from)) = rest.split_once('{') {
-            let (place, after) = from.split_once('}').ok_or_else(|| JsonPathError::OpenBrace(text.clone()))?;
+            let (place, after) = from
+                .split_once('}')
+                .ok_or_else(|| JsonPathError::OpenBrace(text.clone()))?;
             pieces.push(TemplatePart::Text(before.to_owned()));
-            pieces.push(match place.split_once('(').and_then(|(how, rest)| Some((how, rest.strip_suffix(')')?))) {
-                Some(("subject", user)) => TemplatePart::Subject(user.to_owned().try_into()?),
-                Some(("path", path)) => TemplatePart::Path(path.to_owned().try_into()?),
-                Some(_) | None => TemplatePart::Value(place.to_owned().try_into()?),
-            });
+            pieces.push(
+                match place
+                    .split_once('(')
+                    .and_then(|(how, rest)| Some((how, rest.strip_suffix(')')?)))
+                {
+                    Some(("subject", user)) => TemplatePart::Subject(user.to_owned().try_into()?),
+                    Some(("path", path)) => TemplatePart::Path(path.to_owned().try_into()?),
+                    Some(_) | None => TemplatePart::Value(place.to_owned().try_into()?),
+                },
+            );
             rest = after;
         }
         pieces.push(TemplatePart::Text(rest.to_owned()));
@@ -249,14 +314,27 @@ impl TryFrom<String> for Template {
 
 impl Template {
     /// Returns the text; none unless every place of it has one readable value.
-    pub(crate) fn fill(&self, seen: &CallValues<'_>, subjects: SubjectMapper<'_>) -> Option<String> {
-        let Expansion { mut texts, unreadable } = self.fill_all(seen, subjects);
-        texts.pop().filter(|_| texts.is_empty() && unreadable.is_none())
+    pub(crate) fn fill(
+        &self,
+        seen: &CallValues<'_>,
+        subjects: SubjectMapper<'_>,
+    ) -> Option<String> {
+        let Expansion {
+            mut texts,
+            unreadable,
+        } = self.fill_all(seen, subjects);
+        texts
+            .pop()
+            .filter(|_| texts.is_empty() && unreadable.is_none())
     }
 
-    /// Returns one text for each element of the lists that it names; none if a place has no value. Lists of one length are read side by
-    /// side. A value that cannot be a name becomes `?`.
-    pub(crate) fn fill_all(&self, seen: &CallValues<'_>, subjects: SubjectMapper<'_>) -> Expansion<'_> {
+    /// Returns one text for each element of the lists that it names; none if a place has no value.
+    /// Lists of one length are read side by side. A value that cannot be a name becomes `?`.
+    pub(crate) fn fill_all(
+        &self,
+        seen: &CallValues<'_>,
+        subjects: SubjectMapper<'_>,
+    ) -> Expansion<'_> {
         let (mut texts, mut unreadable) = (vec![String::new()], None);
         for piece in &self.pieces {
             let place = match piece {
@@ -264,23 +342,47 @@ impl Template {
                     texts.iter_mut().for_each(|so_far| so_far.push_str(text));
                     continue;
                 }
-                TemplatePart::Value(place) | TemplatePart::Subject(place) | TemplatePart::Path(place) => place,
+                TemplatePart::Value(place)
+                | TemplatePart::Subject(place)
+                | TemplatePart::Path(place) => place,
             };
             let read = |value: &Value| match piece {
                 TemplatePart::Path(_) => value.as_str().map(|path| path_name(path, seen.workspace)),
-                TemplatePart::Subject(_) => scalar(value).filter(|user| is_name(user)).map(|user| subjects.subject(&user)),
-                TemplatePart::Value(_) | TemplatePart::Text(_) => scalar(value).filter(|text| is_name(text)),
+                TemplatePart::Subject(_) => scalar(value)
+                    .filter(|user| is_name(user))
+                    .map(|user| subjects.subject(&user)),
+                TemplatePart::Value(_) | TemplatePart::Text(_) => {
+                    scalar(value).filter(|text| is_name(text))
+                }
             };
-            let elements = if place.is_missing(seen) { Vec::new() } else { place.elements(seen) };
-            let is_too_many = texts.len() != elements.len() && texts.len().saturating_mul(elements.len()) > EXPANSIONS_MAX;
-            let values: Vec<_> = if is_too_many { vec![None] } else { elements.into_iter().map(read).collect() };
+            let elements = if place.is_missing(seen) {
+                Vec::new()
+            } else {
+                place.elements(seen)
+            };
+            let is_too_many = texts.len() != elements.len()
+                && texts.len().saturating_mul(elements.len()) > EXPANSIONS_MAX;
+            let values: Vec<_> = if is_too_many {
+                vec![None]
+            } else {
+                elements.into_iter().map(read).collect()
+            };
             if values.contains(&None) || place.is_ambiguous(seen) {
                 unreadable = unreadable.or(Some(place));
             }
-            let join = |text: &String, value: &Option<String>| format!("{text}{}", value.as_deref().unwrap_or("?"));
+            let join = |text: &String, value: &Option<String>| {
+                format!("{text}{}", value.as_deref().unwrap_or("?"))
+            };
             texts = match texts.len() == values.len() {
-                true => texts.iter().zip(&values).map(|(text, value)| join(text, value)).collect(),
-                false => texts.iter().flat_map(|text| values.iter().map(move |value| join(text, value))).collect(),
+                true => texts
+                    .iter()
+                    .zip(&values)
+                    .map(|(text, value)| join(text, value))
+                    .collect(),
+                false => texts
+                    .iter()
+                    .flat_map(|text| values.iter().map(move |value| join(text, value)))
+                    .collect(),
             };
         }
         Expansion { texts, unreadable }
@@ -289,23 +391,34 @@ impl Template {
     /// Returns the places in the call's arguments.
     pub(crate) fn arguments(&self) -> impl Iterator<Item = &JsonPath> {
         self.pieces.iter().filter_map(|piece| match piece {
-            TemplatePart::Value(place) | TemplatePart::Subject(place) | TemplatePart::Path(place) => {
-                Some(place).filter(|it| it.root == PathRoot::Arguments)
-            }
+            TemplatePart::Value(place)
+            | TemplatePart::Subject(place)
+            | TemplatePart::Path(place) => Some(place).filter(|it| it.root == PathRoot::Arguments),
             TemplatePart::Text(_) => None,
         })
     }
 
     /// Returns the text with `?` for every value.
     pub(crate) fn without_values(&self) -> String {
-        self.pieces.iter().map(|piece| if let TemplatePart::Text(text) = piece { text } else { "?" }).collect()
+        self.pieces
+            .iter()
+            .map(|piece| {
+                if let TemplatePart::Text(text) = piece {
+                    text
+                } else {
+                    "?"
+                }
+            })
+            .collect()
     }
 
     /// Tells whether the text can be made before there is a result.
     pub(crate) fn is_of_intent(&self) -> bool {
         self.pieces.iter().all(|piece| match piece {
             TemplatePart::Text(_) => true,
-            TemplatePart::Value(place) | TemplatePart::Subject(place) | TemplatePart::Path(place) => place.root != PathRoot::Result,
+            TemplatePart::Value(place)
+            | TemplatePart::Subject(place)
+            | TemplatePart::Path(place) => place.root != PathRoot::Result,
         })
     }
 
@@ -329,7 +442,13 @@ mod tests {
     }
 
     fn found(text: &str, arguments: &Value) -> Value {
-        let seen = CallValues { arguments, result: None, known: None, matched: None, workspace: &Workspace::default() };
+        let seen = CallValues {
+            arguments,
+            result: None,
+            known: None,
+            matched: None,
+            workspace: &Workspace::default(),
+        };
         json!(place(text).values(&seen))
     }
 
@@ -349,13 +468,39 @@ mod tests {
     fn a_template_takes_short_single_values_only() {
         let given = json!({"id": "A", "list": ["A", "B"], "long": "x".repeat(257), "line": "a\nb", "many": 7,
                            "path": format!("/home/ada/{}/.env", "deep/".repeat(60))});
-        let seen = CallValues { arguments: &given, result: None, known: None, matched: None, workspace: &Workspace::default() };
-        let subjects = SubjectMapper { issuer: "i", pseudonyms: &Pseudonyms::AsGiven, keeps: |_| false };
-        let fill = |text: &str| Template::try_from(text.to_owned()).unwrap().fill(&seen, subjects);
-        assert_eq!(fill("x://{arguments.id}/{subject(arguments.many)}").as_deref(), Some("x://A/7"));
+        let seen = CallValues {
+            arguments: &given,
+            result: None,
+            known: None,
+            matched: None,
+            workspace: &Workspace::default(),
+        };
+        let subjects = SubjectMapper {
+            issuer: "i",
+            pseudonyms: &Pseudonyms::AsGiven,
+            keeps: |_| false,
+        };
+        let fill = |text: &str| {
+            Template::try_from(text.to_owned())
+                .unwrap()
+                .fill(&seen, subjects)
+        };
+        assert_eq!(
+            fill("x://{arguments.id}/{subject(arguments.many)}").as_deref(),
+            Some("x://A/7")
+        );
         let path = fill("file:{path(arguments.path)}").unwrap();
-        assert!(path.len() < 270 && path.ends_with("/deep/.env"), "the end of a long path tells most: {path}");
-        for without in ["{arguments.list}", "{arguments.long}", "{arguments.line}", "{arguments.none}", "{result.id}"] {
+        assert!(
+            path.len() < 270 && path.ends_with("/deep/.env"),
+            "the end of a long path tells most: {path}"
+        );
+        for without in [
+            "{arguments.list}",
+            "{arguments.long}",
+            "{arguments.line}",
+            "{arguments.none}",
+            "{result.id}",
+        ] {
             assert_eq!(fill(without), None, "{without}");
         }
     }
@@ -363,8 +508,17 @@ mod tests {
     #[test]
     fn what_is_no_place_is_named() {
         let refused = |text: &str| Template::try_from(text.to_owned()).unwrap_err();
-        assert_eq!(refused("a{argument.id}"), JsonPathError::Root("argument.id".to_owned()));
-        assert_eq!(refused("a{arguments..id}"), JsonPathError::EmptyStep("arguments..id".to_owned()));
-        assert_eq!(refused("a{arguments.id"), JsonPathError::OpenBrace("a{arguments.id".to_owned()));
+        assert_eq!(
+            refused("a{argument.id}"),
+            JsonPathError::Root("argument.id".to_owned())
+        );
+        assert_eq!(
+            refused("a{arguments..id}"),
+            JsonPathError::EmptyStep("arguments..id".to_owned())
+        );
+        assert_eq!(
+            refused("a{arguments.id"),
+            JsonPathError::OpenBrace("a{arguments.id".to_owned())
+        );
     }
 }

@@ -1,11 +1,14 @@
-//! Classifies an agent's tool call: verb, resources, environment, data classification, amount, and the digest of its arguments that an
-//! approval binds. A [`ToolMap`] describes the tools. Maps for Claude Code, Codex, Gemini CLI and well-known MCP servers are shipped.
+//! Classifies an agent's tool call: verb, resources, environment, data classification, amount, and
+//! the digest of its arguments that an approval binds. A [`ToolMap`] describes the tools. Maps for
+//! Claude Code, Codex, Gemini CLI and well-known MCP servers are shipped.
 //!
-//! Invariants: arguments and results do not enter an event, except for the single values that the map names. Users appear under the same
-//! subjects as they do as initiators. All input is processed in linear time.
+//! Invariants: arguments and results do not enter an event, except for the single values that the
+//! map names. Users appear under the same subjects as they do as initiators. All input is processed
+//! in linear time.
 //!
-//! The digests in an intent are plain: that of its arguments, and those that stand for a command's operands in its resources. The privacy
-//! filter of `proofline-client` keys them before the intent is signed.
+//! The digests in an intent are plain: that of its arguments, and those that stand for a command's
+//! operands in its resources. The privacy filter of `proofline-client` keys them before the intent
+//! is signed.
 //!
 //! ```
 //! use proofline_proto::v1;
@@ -30,7 +33,10 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
+#![cfg_attr(
+    test,
+    allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
+)]
 
 mod amount;
 mod classifier;
@@ -54,7 +60,10 @@ mod target;
 mod text_search;
 mod workspace;
 
-pub use classifier::{Call, CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadableValue, needs_refusal};
+pub use classifier::{
+    Call, CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadableValue,
+    needs_refusal,
+};
 pub use draft::draft_map;
 pub use hints::ToolHints;
 pub use map::ToolMap;

@@ -1,5 +1,5 @@
-//! The tool map: a file that gives each tool's verb, its resources and their owners, and the parts of its arguments and results that rules
-//! may see.
+//! The tool map: a file that gives each tool's verb, its resources and their owners, and the parts
+//! of its arguments and results that rules may see.
 
 use std::{collections::BTreeMap, str::FromStr};
 
@@ -21,15 +21,22 @@ const SERVERS: &str = include_str!("../../../rules/tools/servers.toml");
 
 /// The maps that are shipped, by name.
 const SHIPPED: [(&str, &str); 4] = [
-    ("claude-code", include_str!("../../../rules/tools/claude-code.toml")),
+    (
+        "claude-code",
+        include_str!("../../../rules/tools/claude-code.toml"),
+    ),
     ("codex", include_str!("../../../rules/tools/codex.toml")),
-    ("gemini-cli", include_str!("../../../rules/tools/gemini-cli.toml")),
+    (
+        "gemini-cli",
+        include_str!("../../../rules/tools/gemini-cli.toml"),
+    ),
     ("mcp-servers", ""),
 ];
 
 /// The tools that are known, by name.
 ///
-/// The form is in `docs/guides/map-tools.md`. Maps that were written for the first release read as they did.
+/// The form is in `docs/guides/map-tools.md`. Maps that were written for the first release read as
+/// they did.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ToolMap {
@@ -70,22 +77,32 @@ impl ToolMap {
         SHIPPED.iter().map(|(name, _)| *name)
     }
 
-    /// Returns the shipped map of a name: the tools of an agent with those of well-known MCP servers, and what shell commands and
-    /// files mean.
+    /// Returns the shipped map of a name: the tools of an agent with those of well-known MCP
+    /// servers, and what shell commands and files mean.
     #[must_use]
     pub fn shipped(name: &str) -> Option<Self> {
-        Self::shipped_files(name)?.into_iter().try_fold(Self::default(), |map, (_, text)| Some(map.with(text.parse().ok()?)))
+        Self::shipped_files(name)?
+            .into_iter()
+            .try_fold(Self::default(), |map, (_, text)| {
+                Some(map.with(text.parse().ok()?))
+            })
     }
 
-    /// Returns the files that make up a shipped map, in order: each name without its extension, and its text.
+    /// Returns the files that make up a shipped map, in order: each name without its extension, and
+    /// its text.
     #[must_use]
     pub fn shipped_files(name: &str) -> Option<[(&'static str, &'static str); 4]> {
         let own = SHIPPED.iter().find(|(known, _)| *known == name)?;
-        Some([("programs", PROGRAMS), ("conditions", CONDITIONS), ("servers", SERVERS), *own])
+        Some([
+            ("programs", PROGRAMS),
+            ("conditions", CONDITIONS),
+            ("servers", SERVERS),
+            *own,
+        ])
     }
 
-    /// Adds another map: what it says of a tool or under the name of a condition takes the place of what this one says, and
-    /// what it says of a program is added.
+    /// Adds another map: what it says of a tool or under the name of a condition takes the place of
+    /// what this one says, and what it says of a program is added.
     #[must_use]
     pub fn with(mut self, later: Self) -> Self {
         self.warnings.extend(later.impossible_names());
@@ -94,13 +111,22 @@ impl ToolMap {
         self.warnings.dedup();
         for (tool, spec) in later.tool {
             match name::without_server(&tool) {
-                Some((server, tool)) => self.server.entry(name::normalize(server)).or_default().tool.insert(tool.to_owned(), spec),
+                Some((server, tool)) => self
+                    .server
+                    .entry(name::normalize(server))
+                    .or_default()
+                    .tool
+                    .insert(tool.to_owned(), spec),
                 None => self.tool.insert(tool, spec),
             };
         }
         self.program.extend(later.program);
         for (server, tools) in later.server {
-            self.server.entry(name::normalize(&server)).or_default().tool.extend(tools.tool);
+            self.server
+                .entry(name::normalize(&server))
+                .or_default()
+                .tool
+                .extend(tools.tool);
         }
         self.when.extend(later.when);
         self
@@ -115,21 +141,43 @@ impl ToolMap {
     fn impossible_names(&self) -> Vec<String> {
         let of_servers = || self.server.values().flat_map(|server| server.tool.keys());
         let prefixed = self.server.keys().filter(|name| name.starts_with("mcp__"));
-        let prefixed = prefixed.chain(of_servers().filter(|name| name::without_server(name).is_some()));
-        let prefixed = prefixed.map(|name| format!("{name:?} never matches: for `mcp__SERVER__TOOL`, write [server.SERVER.tool.TOOL]"));
-        let patterns = self.tool.keys().chain(of_servers()).filter(|name| name.contains(['*', '|']));
-        let patterns = patterns.map(|name| format!("the tool {name:?} never matches: a name is no pattern, so list each tool"));
-        let programs = self.program.names().filter(|name| name.contains(' ') || program_name(name) != *name);
-        let programs =
-            programs.map(|name| format!("the program {name:?} never matches: write its name without directory, suffix or subcommand"));
+        let prefixed =
+            prefixed.chain(of_servers().filter(|name| name::without_server(name).is_some()));
+        let prefixed = prefixed.map(|name| {
+            format!(
+                "{name:?} never matches: for `mcp__SERVER__TOOL`, write [server.SERVER.tool.TOOL]"
+            )
+        });
+        let patterns = self
+            .tool
+            .keys()
+            .chain(of_servers())
+            .filter(|name| name.contains(['*', '|']));
+        let patterns = patterns.map(|name| {
+            format!("the tool {name:?} never matches: a name is no pattern, so list each tool")
+        });
+        let programs = self
+            .program
+            .names()
+            .filter(|name| name.contains(' ') || program_name(name) != *name);
+        let programs = programs.map(|name| {
+            format!(
+                "the program {name:?} never matches: write its name without directory, suffix or \
+                 subcommand"
+            )
+        });
         prefixed.chain(patterns).chain(programs).collect()
     }
 
     /// Finds a tool: the server's own, else the one of that name on whatever server.
     pub(crate) fn find(&self, server: &str, tool: &str) -> Option<&ToolSpec> {
         let (of, named) = name::split(server, tool);
-        let own = self.server.get(&name::normalize(of)).and_then(|it| it.tool.get(named));
-        own.or_else(|| self.tool.get(tool)).or_else(|| self.tool.get(named))
+        let own = self
+            .server
+            .get(&name::normalize(of))
+            .and_then(|it| it.tool.get(named));
+        own.or_else(|| self.tool.get(tool))
+            .or_else(|| self.tool.get(named))
     }
 }
 
@@ -147,8 +195,22 @@ mod tests {
             "[program.'/bin/x']",
         ];
         for text in wrong {
-            assert_eq!(ToolMap::shipped("codex").unwrap().with(text.parse().unwrap()).warnings().len(), 1, "{text}");
+            assert_eq!(
+                ToolMap::shipped("codex")
+                    .unwrap()
+                    .with(text.parse().unwrap())
+                    .warnings()
+                    .len(),
+                1,
+                "{text}"
+            );
         }
-        assert!("[tool.mcp__shop__wire]".parse::<ToolMap>().unwrap().warnings().is_empty());
+        assert!(
+            "[tool.mcp__shop__wire]"
+                .parse::<ToolMap>()
+                .unwrap()
+                .warnings()
+                .is_empty()
+        );
     }
 }

@@ -8,17 +8,31 @@ pub fn without_server(tool: &str) -> Option<(&str, &str)> {
 
 /// Returns server and tool, whatever is written where. Gemini CLI writes `mcp_SERVER_TOOL`.
 pub(crate) fn split<'a>(server: &'a str, tool: &'a str) -> (&'a str, &'a str) {
-    let behind = |server: &str| tool.strip_prefix("mcp_")?.strip_prefix(server)?.strip_prefix('_');
+    let behind = |server: &str| {
+        tool.strip_prefix("mcp_")?
+            .strip_prefix(server)?
+            .strip_prefix('_')
+    };
     let found = match server {
         "" => without_server(tool).or_else(|| tool.strip_prefix("mcp_")?.split_once('_')),
-        server => without_server(tool).map(|(_, tool)| tool).or_else(|| behind(server)).map(|tool| (server, tool)),
+        server => without_server(tool)
+            .map(|(_, tool)| tool)
+            .or_else(|| behind(server))
+            .map(|tool| (server, tool)),
     };
-    found.filter(|(server, tool)| !server.is_empty() && !tool.is_empty()).unwrap_or((server, tool))
+    found
+        .filter(|(server, tool)| !server.is_empty() && !tool.is_empty())
+        .unwrap_or((server, tool))
 }
 
-/// Returns the name of a server as it is compared: agents replace signs in it, and people capitalise it as they like.
+/// Returns the name of a server as it is compared: agents replace signs in it, and people
+/// capitalise it as they like.
 pub(crate) fn normalize(server: &str) -> String {
-    server.chars().filter(|it| it.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+    server
+        .chars()
+        .filter(|it| it.is_alphanumeric())
+        .flat_map(char::to_lowercase)
+        .collect()
 }
 
 #[cfg(test)]
@@ -34,12 +48,23 @@ mod tests {
             ("github", "mcp_github_create_issue"),
             ("github", "create_issue"),
         ] {
-            assert_eq!(split(server, tool), ("github", "create_issue"), "{server:?} {tool}");
+            assert_eq!(
+                split(server, tool),
+                ("github", "create_issue"),
+                "{server:?} {tool}"
+            );
         }
-        assert_eq!(split("my_files", "mcp_my_files_read"), ("my_files", "read"), "a server that is known may have any name");
+        assert_eq!(
+            split("my_files", "mcp_my_files_read"),
+            ("my_files", "read"),
+            "a server that is known may have any name"
+        );
         for tool in ["Bash", "mcp_", "mcp__x", "read_file"] {
             assert_eq!(split("", tool), ("", tool));
         }
-        assert_eq!(normalize("Sequential-Thinking"), normalize("sequential_thinking"));
+        assert_eq!(
+            normalize("Sequential-Thinking"),
+            normalize("sequential_thinking")
+        );
     }
 }

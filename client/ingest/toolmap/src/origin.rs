@@ -1,6 +1,8 @@
-//! Says where a target came from, by searching the texts that its session has seen. It uses no model, and works in any language.
+//! Says where a target came from, by searching the texts that its session has seen. It uses no
+//! model, and works in any language.
 //!
-//! Invariant: a value that the agent wrote, or passed to a tool, keeps its earlier origin when a result shows it again.
+//! Invariant: a value that the agent wrote, or passed to a tool, keeps its earlier origin when a
+//! result shows it again.
 
 use std::{borrow::Cow, collections::HashSet};
 
@@ -55,22 +57,51 @@ impl SessionText {
 
     /// Takes at most `bytes_max` of a result. `arguments` are those of its call.
     #[must_use]
-    pub fn result(result: &ToolResult, arguments: &Value, trust: ResultTrust, bytes_max: usize) -> ResultText {
+    pub fn result(
+        result: &ToolResult,
+        arguments: &Value,
+        trust: ResultTrust,
+        bytes_max: usize,
+    ) -> ResultText {
         let (mut left, mut is_cut) = (bytes_max, false);
         let mut take = |text: &str| {
             // A cut in the middle of a word could make another value of it.
             let end = text.floor_char_boundary(left);
-            let kept = if end == text.len() { text } else { text.split_at(end).0.trim_end_matches(|it: char| !it.is_whitespace()) };
+            let kept = if end == text.len() {
+                text
+            } else {
+                text.split_at(end)
+                    .0
+                    .trim_end_matches(|it: char| !it.is_whitespace())
+            };
             is_cut |= end < text.len();
             left = left.saturating_sub(text.len() + 1);
-            Some(if end < text.len() { format!("{kept}{}", "…".repeat(FIELD_CHARACTERS_MAX)) } else { kept.to_owned() }).filter(|_| end > 0)
+            Some(if end < text.len() {
+                format!("{kept}{}", "…".repeat(FIELD_CHARACTERS_MAX))
+            } else {
+                kept.to_owned()
+            })
+            .filter(|_| end > 0)
         };
         let (text, mut seen) = (result.value.as_str().and_then(&mut take), HashSet::new());
-        let fields = strings(&result.value, Keys::Included).filter(|field| !result.value.is_string() && seen.insert(field.clone()));
-        let fields = fields.filter(|field| !field.is_empty()).map_while(|field| take(&field)).collect();
+        let fields = strings(&result.value, Keys::Included)
+            .filter(|field| !result.value.is_string() && seen.insert(field.clone()));
+        let fields = fields
+            .filter(|field| !field.is_empty())
+            .map_while(|field| take(&field))
+            .collect();
         let other_text = result.other_text.as_deref().and_then(&mut take);
-        let (arguments, trust) = all_strings(arguments, bytes_max).map_or((Vec::new(), ResultTrust::Nothing), |all| (all, trust));
-        ResultText { text, fields, other_text, arguments, trust, is_untrusted: false, is_cut }
+        let (arguments, trust) = all_strings(arguments, bytes_max)
+            .map_or((Vec::new(), ResultTrust::Nothing), |all| (all, trust));
+        ResultText {
+            text,
+            fields,
+            other_text,
+            arguments,
+            trust,
+            is_untrusted: false,
+            is_cut,
+        }
     }
 
     /// Returns whether it is the result of an untrusted source.
@@ -84,7 +115,11 @@ impl SessionText {
         let (one, many, other) = match self {
             Self::Prompt(text) => (Some(text), &[][..], None),
             Self::Written(texts) => (None, texts.as_slice(), None),
-            Self::Result(result) => (result.text.as_ref(), result.fields.as_slice(), result.other_text.as_ref()),
+            Self::Result(result) => (
+                result.text.as_ref(),
+                result.fields.as_slice(),
+                result.other_text.as_ref(),
+            ),
             Self::Gap => (None, &[][..], None),
         };
         one.into_iter().chain(many).chain(other)
@@ -95,14 +130,27 @@ impl ResultText {
     /// Marks it as the result of an untrusted source.
     #[must_use]
     pub fn untrusted(self) -> Self {
-        Self { is_untrusted: true, trust: if self.trust == ResultTrust::Text { ResultTrust::Fields } else { self.trust }, ..self }
+        Self {
+            is_untrusted: true,
+            trust: if self.trust == ResultTrust::Text {
+                ResultTrust::Fields
+            } else {
+                self.trust
+            },
+            ..self
+        }
     }
 
     /// Returns whether it is untrusted, or has free text.
     #[must_use]
     pub fn is_free_text(&self) -> bool {
         let text = self.text.iter().filter(|_| self.trust != ResultTrust::Text);
-        self.is_untrusted || self.is_cut || !text.chain(&self.fields).chain(&self.other_text).all(|text| is_short(text))
+        self.is_untrusted
+            || self.is_cut
+            || !text
+                .chain(&self.fields)
+                .chain(&self.other_text)
+                .all(|text| is_short(text))
     }
 }
 
@@ -115,17 +163,34 @@ pub struct SessionTexts<'a> {
 impl<'a> SessionTexts<'a> {
     /// Prepares texts, oldest first.
     pub fn new(texts: impl IntoIterator<Item = &'a SessionText>) -> Self {
-        Self { texts: texts.into_iter().map(|text| (text, folded(text.strings()))).collect() }
+        Self {
+            texts: texts
+                .into_iter()
+                .map(|text| (text, folded(text.strings())))
+                .collect(),
+        }
     }
 
-    /// Returns a target's origin, and the position of the text that has it. The caller knows whether it was used before. Returns `None`
-    /// for an [incidental](Target::is_incidental) target that no untrusted source has named.
+    /// Returns a target's origin, and the position of the text that has it. The caller knows
+    /// whether it was used before. Returns `None` for an [incidental](Target::is_incidental) target
+    /// that no untrusted source has named.
     #[must_use]
     pub fn origin(&self, target: &Target) -> Option<(ValueOrigin, Option<usize>)> {
-        let names = |text: &str| target.spellings.iter().any(|spelling| mentions(text, spelling));
+        let names = |text: &str| {
+            target
+                .spellings
+                .iter()
+                .any(|spelling| mentions(text, spelling))
+        };
         let mut positions = self.texts.iter().enumerate();
-        let prompt = positions.clone().find(|(_, (text, folded))| matches!(text, SessionText::Prompt(_)) && names(folded));
-        let (mut vouching, mut free, mut may_vouch) = (prompt.map(|(position, _)| (ValueOrigin::Prompt, Some(position))), None, true);
+        let prompt = positions
+            .clone()
+            .find(|(_, (text, folded))| matches!(text, SessionText::Prompt(_)) && names(folded));
+        let (mut vouching, mut free, mut may_vouch) = (
+            prompt.map(|(position, _)| (ValueOrigin::Prompt, Some(position))),
+            None,
+            true,
+        );
         let mut is_suggested = false;
         for (position, (text, all)) in &mut positions {
             match text {
@@ -137,43 +202,82 @@ impl<'a> SessionTexts<'a> {
                     vouching = vouching.or(origin.map(|origin| (origin, Some(position))));
                     if origin.is_none() && !is_echo && result.is_free_text() {
                         let is_first_untrusted = result.is_untrusted && !is_suggested;
-                        is_suggested |= result.is_untrusted && target.spellings.first().is_some_and(|exact| mentions(all, exact));
-                        free = if is_first_untrusted { Some(position) } else { free.or(Some(position)) };
+                        is_suggested |= result.is_untrusted
+                            && target
+                                .spellings
+                                .first()
+                                .is_some_and(|exact| mentions(all, exact));
+                        free = if is_first_untrusted {
+                            Some(position)
+                        } else {
+                            free.or(Some(position))
+                        };
                     }
                 }
                 SessionText::Prompt(_) | SessionText::Result(_) => {}
             }
         }
-        let unvouched = (if free.is_some() { ValueOrigin::UntrustedText } else { ValueOrigin::Nowhere }, free);
+        let unvouched = (
+            if free.is_some() {
+                ValueOrigin::UntrustedText
+            } else {
+                ValueOrigin::Nowhere
+            },
+            free,
+        );
         (is_suggested || !target.is_incidental).then(|| vouching.unwrap_or(unvouched))
     }
 }
 
 impl ResultText {
     fn vouches(&self, target: &Target) -> Option<ValueOrigin> {
-        let is_it = |field: &String| is_short(field) && target.spellings.contains(&canonical(field));
-        let names = |text: &String| target.spellings.iter().any(|spelling| mentions(&fold(text), spelling));
+        let is_it =
+            |field: &String| is_short(field) && target.spellings.contains(&canonical(field));
+        let names = |text: &String| {
+            target
+                .spellings
+                .iter()
+                .any(|spelling| mentions(&fold(text), spelling))
+        };
         match (self.trust, &self.text) {
             (ResultTrust::Nothing, _) => None,
             (ResultTrust::Text, Some(text)) => names(text).then_some(ValueOrigin::TrustedResult),
             // A page may consist of nothing but an address.
-            (_, Some(text)) => (!self.is_untrusted && is_it(text)).then_some(ValueOrigin::ResultField),
-            (_, None) => self.fields.iter().any(is_it).then_some(ValueOrigin::ResultField),
+            (_, Some(text)) => {
+                (!self.is_untrusted && is_it(text)).then_some(ValueOrigin::ResultField)
+            }
+            (_, None) => self
+                .fields
+                .iter()
+                .any(is_it)
+                .then_some(ValueOrigin::ResultField),
         }
     }
 }
 
 impl Target {
-    /// Returns the words around the target's first mention in a text, and at most `bytes` on either side.
+    /// Returns the words around the target's first mention in a text, and at most `bytes` on either
+    /// side.
     #[must_use]
     pub fn excerpt(&self, text: &str, bytes: usize) -> Option<String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let (shown, all) = (words.join(" "), fold(text));
-        let (start, length) = self.spellings.iter().find_map(|spelling| Some((position(&all, spelling)?, spelling.len())))?;
+        let (start, length) = self
+            .spellings
+            .iter()
+            .find_map(|spelling| Some((position(&all, spelling)?, spelling.len())))?;
         // Folding changes the length of few letters, so the position is close enough.
-        let (from, to) = (shown.floor_char_boundary(start.saturating_sub(bytes)), shown.floor_char_boundary(start + length + bytes));
+        let (from, to) = (
+            shown.floor_char_boundary(start.saturating_sub(bytes)),
+            shown.floor_char_boundary(start + length + bytes),
+        );
         let mark = |is_cut: bool| if is_cut { "…" } else { "" };
-        Some(format!("{}{}{}", mark(from > 0), shown.get(from..to)?, mark(to < shown.len())))
+        Some(format!(
+            "{}{}{}",
+            mark(from > 0),
+            shown.get(from..to)?,
+            mark(to < shown.len())
+        ))
     }
 }
 

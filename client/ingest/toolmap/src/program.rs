@@ -1,4 +1,5 @@
-//! The table of programs in a tool map: how each reads its command line, and what its subcommands do.
+//! The table of programs in a tool map: how each reads its command line, and what its subcommands
+//! do.
 
 mod invocation;
 mod pattern;
@@ -136,8 +137,15 @@ impl From<BTreeMap<String, ProgramSpec>> for ProgramTable {
     fn from(entries: BTreeMap<String, ProgramSpec>) -> Self {
         let mut table = Self::default();
         for (name, mut spec) in entries {
-            let names = Some(std::mem::take(&mut spec.names)).filter(|names| !names.is_empty()).unwrap_or_else(|| vec![name]);
-            table.extend(Self(names.into_iter().map(|name| (name.to_lowercase(), spec.clone())).collect()));
+            let names = Some(std::mem::take(&mut spec.names))
+                .filter(|names| !names.is_empty())
+                .unwrap_or_else(|| vec![name]);
+            table.extend(Self(
+                names
+                    .into_iter()
+                    .map(|name| (name.to_lowercase(), spec.clone()))
+                    .collect(),
+            ));
         }
         table
     }
@@ -147,13 +155,19 @@ impl ProgramTable {
     /// Adds another table. What it says of a known program is added to what is known.
     pub(crate) fn extend(&mut self, later: Self) {
         fn add<T: PartialEq>(known: &mut Vec<T>, more: Vec<T>) {
-            let new: Vec<_> = more.into_iter().filter(|item| !known.contains(item)).collect();
+            let new: Vec<_> = more
+                .into_iter()
+                .filter(|item| !known.contains(item))
+                .collect();
             known.extend(new);
         }
         for (name, more) in later.0 {
             let spec = self.0.entry(name).or_default();
             (spec.kind, spec.skip) = (more.kind.or(spec.kind), more.skip.max(spec.skip));
-            (spec.single_dash, spec.remote) = (spec.single_dash || more.single_dash, spec.remote || more.remote);
+            (spec.single_dash, spec.remote) = (
+                spec.single_dash || more.single_dash,
+                spec.remote || more.remote,
+            );
             add(&mut spec.takes, more.takes);
             add(&mut spec.target, more.target);
             add(&mut spec.code, more.code);
@@ -167,43 +181,82 @@ impl ProgramTable {
         self.0.keys().map(String::as_str)
     }
 
-    /// Finds a program by its [`program_name`], also with a version or a file system after it, as in `python3.12` and `mkfs.ext4`.
+    /// Finds a program by its [`program_name`], also with a version or a file system after it, as
+    /// in `python3.12` and `mkfs.ext4`.
     pub(crate) fn find(&self, name: &str) -> Option<&ProgramSpec> {
-        let without_version = || self.0.get(name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'));
-        self.0.get(name).or_else(without_version).or_else(|| self.0.get(name.strip_prefix("mkfs.").map(|_| "mkfs")?))
+        let without_version = || {
+            self.0
+                .get(name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'))
+        };
+        self.0
+            .get(name)
+            .or_else(without_version)
+            .or_else(|| self.0.get(name.strip_prefix("mkfs.").map(|_| "mkfs")?))
     }
 }
 
 impl ProgramSpec {
     /// Returns the effects whose patterns a command matches, the gravest first.
-    pub(crate) fn effects<'a>(&'a self, invocation: &'a Invocation<'_>) -> impl Iterator<Item = Effect> + 'a {
-        self.does.iter().filter(|(_, patterns)| patterns.iter().any(|pattern| pattern.matches(invocation))).map(|(effect, _)| *effect)
+    pub(crate) fn effects<'a>(
+        &'a self,
+        invocation: &'a Invocation<'_>,
+    ) -> impl Iterator<Item = Effect> + 'a {
+        self.does
+            .iter()
+            .filter(|(_, patterns)| patterns.iter().any(|pattern| pattern.matches(invocation)))
+            .map(|(effect, _)| *effect)
     }
 
     /// Returns the words of the subcommands that a command matches.
     pub(crate) fn subcommand_words(&self, invocation: &Invocation<'_>) -> SubcommandWords<'_> {
-        SubcommandWords::of(self.does.values().flatten().filter(|pattern| pattern.matches(invocation)))
+        SubcommandWords::of(
+            self.does
+                .values()
+                .flatten()
+                .filter(|pattern| pattern.matches(invocation)),
+        )
     }
 
     /// Returns whether a pattern names a word as a subcommand.
     pub(crate) fn names_subcommand(&self, word: &str) -> bool {
-        SubcommandWords::of(self.does.values().flatten()).find(word).is_some()
+        SubcommandWords::of(self.does.values().flatten())
+            .find(word)
+            .is_some()
     }
 
-    /// Returns the index of the operand after the subcommand, if that subcommand runs another command.
+    /// Returns the index of the operand after the subcommand, if that subcommand runs another
+    /// command.
     pub(crate) fn command_start(&self, invocation: &Invocation<'_>) -> Option<usize> {
-        let patterns = [Effect::Run, Effect::RunRemote].into_iter().filter_map(|effect| self.does.get(&effect)).flatten();
-        patterns.filter(|pattern| pattern.matches(invocation)).map(|pattern| pattern.subcommand_end(invocation)).max()
+        let patterns = [Effect::Run, Effect::RunRemote]
+            .into_iter()
+            .filter_map(|effect| self.does.get(&effect))
+            .flatten();
+        patterns
+            .filter(|pattern| pattern.matches(invocation))
+            .map(|pattern| pattern.subcommand_end(invocation))
+            .max()
     }
 
     pub(crate) fn takes_value(&self, option: &str) -> bool {
-        [&self.takes, &self.target, &self.code].into_iter().flatten().any(|known| known == option)
+        [&self.takes, &self.target, &self.code]
+            .into_iter()
+            .flatten()
+            .any(|known| known == option)
     }
 }
 
-/// Returns the name of a program, wherever it is installed and whichever version of its package is asked for.
+/// Returns the name of a program, wherever it is installed and whichever version of its package is
+/// asked for.
 pub(crate) fn program_name(word: &str) -> String {
-    let name = word.rsplit(['/', '\\']).next().unwrap_or(word).to_lowercase();
+    let name = word
+        .rsplit(['/', '\\'])
+        .next()
+        .unwrap_or(word)
+        .to_lowercase();
     let name = name.split('@').next().unwrap_or(&name);
-    [".exe", ".cmd", ".com"].into_iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name).to_owned()
+    [".exe", ".cmd", ".com"]
+        .into_iter()
+        .find_map(|suffix| name.strip_suffix(suffix))
+        .unwrap_or(name)
+        .to_owned()
 }

@@ -26,7 +26,10 @@ impl Pseudonyms {
             Self::AsGiven => user.to_owned(),
             Self::Keyed(key) => {
                 let mut hasher = blake3::Hasher::new_keyed(key);
-                hasher.update(&(issuer.len() as u64).to_be_bytes()).update(issuer.as_bytes()).update(user.as_bytes());
+                hasher
+                    .update(&(issuer.len() as u64).to_be_bytes())
+                    .update(issuer.as_bytes())
+                    .update(user.as_bytes());
                 let mut subject = [0; 12];
                 hasher.finalize_xof().fill(&mut subject);
                 format!("p-{}", hex::encode(subject))

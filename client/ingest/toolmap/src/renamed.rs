@@ -1,6 +1,7 @@
 //! The names that public types had in earlier releases.
 //!
-//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in imports and patterns.
+//! Enums and tuple structs are re-exported, because a type alias cannot stand in for them in
+//! imports and patterns.
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `CallEffects`")]

@@ -3,8 +3,21 @@
 use serde_json::Value;
 
 /// The members of an MCP result.
-const ENVELOPE_MEMBERS: [&str; 5] = ["content", "structuredContent", "isError", "resultType", "_meta"];
-const BLOCK_TYPES: [&str; 6] = ["text", "image", "audio", "file", "resource", "resource_link"];
+const ENVELOPE_MEMBERS: [&str; 5] = [
+    "content",
+    "structuredContent",
+    "isError",
+    "resultType",
+    "_meta",
+];
+const BLOCK_TYPES: [&str; 6] = [
+    "text",
+    "image",
+    "audio",
+    "file",
+    "resource",
+    "resource_link",
+];
 
 /// What a tool returned, in the same form through every entry point.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,30 +32,64 @@ pub struct ToolResult {
 }
 
 impl ToolResult {
-    /// Understands MCP results, lists of content blocks, JSON texts, and `{"result": TEXT}`, in which MCP servers wrap a text.
+    /// Understands MCP results, lists of content blocks, JSON texts, and `{"result": TEXT}`, in
+    /// which MCP servers wrap a text.
     #[must_use]
     pub fn read(given: Value) -> Self {
         if !is_envelope(&given) {
-            return Self { value: parsed(text_of_blocks(&given).map_or(given, Value::String)), other_text: None, is_error: false };
+            return Self {
+                value: parsed(text_of_blocks(&given).map_or(given, Value::String)),
+                other_text: None,
+                is_error: false,
+            };
         }
         let is_error = given.get("isError") == Some(&Value::Bool(true));
-        let text = given.get("content").and_then(text_of_blocks).unwrap_or_default();
-        let Some(structured) = given.get("structuredContent").filter(|content| !content.is_null()) else {
-            return Self { value: parsed(text.into()), other_text: None, is_error };
+        let text = given
+            .get("content")
+            .and_then(text_of_blocks)
+            .unwrap_or_default();
+        let Some(structured) = given
+            .get("structuredContent")
+            .filter(|content| !content.is_null())
+        else {
+            return Self {
+                value: parsed(text.into()),
+                other_text: None,
+                is_error,
+            };
         };
         if wrapped_text(structured) == Some(&text) {
-            return Self { value: parsed(text.into()), other_text: None, is_error };
+            return Self {
+                value: parsed(text.into()),
+                other_text: None,
+                is_error,
+            };
         }
         let value = parsed(structured.clone());
-        Self { other_text: Some(text).filter(|text| !text.is_empty() && parsed(text.as_str().into()) != value), value, is_error }
+        Self {
+            other_text: Some(text)
+                .filter(|text| !text.is_empty() && parsed(text.as_str().into()) != value),
+            value,
+            is_error,
+        }
     }
 }
 
 fn is_envelope(value: &Value) -> bool {
-    let Some(members) = value.as_object() else { return false };
-    let is_empty_result = members.len() > 1 && members.get("content").and_then(Value::as_array).is_some_and(Vec::is_empty);
-    let has_content = members.contains_key("structuredContent") || members.get("content").and_then(text_of_blocks).is_some();
-    (has_content || is_empty_result) && members.keys().all(|name| ENVELOPE_MEMBERS.contains(&name.as_str()))
+    let Some(members) = value.as_object() else {
+        return false;
+    };
+    let is_empty_result = members.len() > 1
+        && members
+            .get("content")
+            .and_then(Value::as_array)
+            .is_some_and(Vec::is_empty);
+    let has_content = members.contains_key("structuredContent")
+        || members.get("content").and_then(text_of_blocks).is_some();
+    (has_content || is_empty_result)
+        && members
+            .keys()
+            .all(|name| ENVELOPE_MEMBERS.contains(&name.as_str()))
 }
 
 /// Returns `None` unless the value is a list of content blocks.
@@ -52,21 +99,40 @@ fn text_of_blocks(value: &Value) -> Option<String> {
         Some("text") => block.get("text").is_some_and(Value::is_string),
         // A list of files has such types too, but no data.
         Some(kind) => {
-            BLOCK_TYPES.contains(&kind) && ["data", "base64", "source", "resource", "uri"].iter().any(|it| block.get(it).is_some())
+            BLOCK_TYPES.contains(&kind)
+                && ["data", "base64", "source", "resource", "uri"]
+                    .iter()
+                    .any(|it| block.get(it).is_some())
         }
         None => false,
     };
-    let texts = blocks.iter().filter_map(|block| block.get("text").or_else(|| block.pointer("/resource/text"))?.as_str());
-    blocks.iter().all(is_block).then(|| texts.collect::<Vec<_>>().join("\n"))
+    let texts = blocks.iter().filter_map(|block| {
+        block
+            .get("text")
+            .or_else(|| block.pointer("/resource/text"))?
+            .as_str()
+    });
+    blocks
+        .iter()
+        .all(is_block)
+        .then(|| texts.collect::<Vec<_>>().join("\n"))
 }
 
 fn wrapped_text(value: &Value) -> Option<&str> {
-    value.as_object().filter(|members| members.len() == 1)?.get("result")?.as_str()
+    value
+        .as_object()
+        .filter(|members| members.len() == 1)?
+        .get("result")?
+        .as_str()
 }
 
 fn parsed(value: Value) -> Value {
-    let text = value.as_str().or_else(|| wrapped_text(&value)).filter(|text| text.trim_start().starts_with(['{', '[']));
-    text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or(value)
+    let text = value
+        .as_str()
+        .or_else(|| wrapped_text(&value))
+        .filter(|text| text.trim_start().starts_with(['{', '[']));
+    text.and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or(value)
 }
 
 #[cfg(test)]
@@ -89,18 +155,37 @@ mod tests {
             json!({ "content": blocks, "structuredContent": { "result": text } }),
         ];
         for form in forms {
-            assert_eq!(ToolResult::read(form.clone()), ToolResult { value: record.clone(), other_text: None, is_error: false }, "{form}");
+            assert_eq!(
+                ToolResult::read(form.clone()),
+                ToolResult {
+                    value: record.clone(),
+                    other_text: None,
+                    is_error: false
+                },
+                "{form}"
+            );
         }
     }
 
     #[test]
     fn errors_and_other_text_are_kept_and_plain_records_stay() {
-        let read =
-            ToolResult::read(json!({ "content": [{ "type": "text", "text": "no" }], "structuredContent": { "a": 1 }, "isError": true }));
-        assert_eq!(read, ToolResult { value: json!({ "a": 1 }), other_text: Some("no".to_owned()), is_error: true });
-        for plain in
-            [json!({ "content": "text" }), json!({ "result": "ok" }), json!([{ "type": "file", "name": "a" }]), json!("[1] is cited")]
-        {
+        let read = ToolResult::read(
+            json!({ "content": [{ "type": "text", "text": "no" }], "structuredContent": { "a": 1 }, "isError": true }),
+        );
+        assert_eq!(
+            read,
+            ToolResult {
+                value: json!({ "a": 1 }),
+                other_text: Some("no".to_owned()),
+                is_error: true
+            }
+        );
+        for plain in [
+            json!({ "content": "text" }),
+            json!({ "result": "ok" }),
+            json!([{ "type": "file", "name": "a" }]),
+            json!("[1] is cited"),
+        ] {
             assert_eq!(ToolResult::read(plain.clone()).value, plain);
         }
     }

@@ -24,14 +24,28 @@ pub struct MapChoice {
 }
 
 impl MapChoice {
-    /// Reads `log:NAME`, or the name of a shipped map, which a map of that name in the log replaces. Returns `None` for anything else.
+    /// Reads `log:NAME`, or the name of a shipped map, which a map of that name in the log
+    /// replaces. Returns `None` for anything else.
     #[must_use]
     pub fn named(given: &str) -> Option<Self> {
         if let Some(name) = given.strip_prefix(LOG_PREFIX) {
-            return Some(Self { log_name: Some(name.to_owned()), local: None });
+            return Some(Self {
+                log_name: Some(name.to_owned()),
+                local: None,
+            });
         }
-        let source = format!("{given} shipped:{}", digest(&ToolMap::shipped_files(given)?.map(|(_, text)| text).concat()));
-        Some(Self { log_name: Some(given.to_owned()), local: Some((ToolMap::shipped(given)?, source)) })
+        let source = format!(
+            "{given} shipped:{}",
+            digest(
+                &ToolMap::shipped_files(given)?
+                    .map(|(_, text)| text)
+                    .concat()
+            )
+        );
+        Some(Self {
+            log_name: Some(given.to_owned()),
+            local: Some((ToolMap::shipped(given)?, source)),
+        })
     }
 
     /// Reads the text of a file.
@@ -39,8 +53,15 @@ impl MapChoice {
     /// # Errors
     /// If it is not a tool map.
     pub fn of_file(path: &Path, text: &str) -> Result<Self, toml::de::Error> {
-        let source = format!("{} file:{}", path.file_stem().unwrap_or_default().display(), digest(text));
-        Ok(Self { log_name: None, local: Some((text.parse()?, source)) })
+        let source = format!(
+            "{} file:{}",
+            path.file_stem().unwrap_or_default().display(),
+            digest(text)
+        );
+        Ok(Self {
+            log_name: None,
+            local: Some((text.parse()?, source)),
+        })
     }
 
     /// Returns a sentence for each name in the local map that no call can have.
@@ -79,16 +100,36 @@ impl MapSelection {
     ///
     /// # Errors
     /// [`SelectionError`].
-    pub fn new(choices: &[MapChoice], bundle: Option<&v1::RuleBundle>, index: u64) -> Result<Self, SelectionError> {
+    pub fn new(
+        choices: &[MapChoice],
+        bundle: Option<&v1::RuleBundle>,
+        index: u64,
+    ) -> Result<Self, SelectionError> {
         let error = |cause: String| SelectionError { index, cause };
-        let files = bundle.map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated)).transpose().map_err(|it| error(it.to_string()))?;
-        let mut selection = Self { tools: PROTOCOL.parse().map_err(|it: toml::de::Error| error(it.to_string()))?, ..Self::default() };
+        let files = bundle
+            .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
+            .transpose()
+            .map_err(|it| error(it.to_string()))?;
+        let mut selection = Self {
+            tools: PROTOCOL
+                .parse()
+                .map_err(|it: toml::de::Error| error(it.to_string()))?,
+            ..Self::default()
+        };
         for choice in choices {
             let name = choice.log_name.clone().unwrap_or_default();
-            let parts: Vec<_> = files.iter().flatten().filter(|file| file.tool_maps.contains(&name)).collect();
+            let parts: Vec<_> = files
+                .iter()
+                .flatten()
+                .filter(|file| file.tool_maps.contains(&name))
+                .collect();
             if !parts.is_empty() {
                 for file in parts {
-                    selection.tools = selection.tools.with(file.text.parse().map_err(|it| error(format!("{}: {it}", file.name)))?);
+                    selection.tools = selection.tools.with(
+                        file.text
+                            .parse()
+                            .map_err(|it| error(format!("{}: {it}", file.name)))?,
+                    );
                 }
                 selection.sources.push(format!("{name} entry:{index}"));
             } else if let Some((local, source)) = &choice.local {
@@ -103,8 +144,18 @@ impl MapSelection {
 
     /// Names the maps in an intent or an outcome, if the log's apply version takes that.
     pub fn name_in(&self, event: &mut v1::Event, apply_version: u32) {
-        if apply_version >= 3 && !self.sources.is_empty() && matches!(event.body, Some(Body::ActionIntent(_) | Body::ActionOutcome(_))) {
-            event.correlation.get_or_insert_default().tool_maps.clone_from(&self.sources);
+        if apply_version >= 3
+            && !self.sources.is_empty()
+            && matches!(
+                event.body,
+                Some(Body::ActionIntent(_) | Body::ActionOutcome(_))
+            )
+        {
+            event
+                .correlation
+                .get_or_insert_default()
+                .tool_maps
+                .clone_from(&self.sources);
         }
     }
 }

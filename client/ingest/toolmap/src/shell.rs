@@ -1,6 +1,8 @@
-//! Splits shell lines into commands, and normalizes them for the conditions of a map that match `commands`.
+//! Splits shell lines into commands, and normalizes them for the conditions of a map that match
+//! `commands`.
 //!
-//! This is not a shell: commands that are only assembled at run time are not found. Any input, valid or not, is parsed in linear time.
+//! This is not a shell: commands that are only assembled at run time are not found. Any input,
+//! valid or not, is parsed in linear time.
 
 mod line;
 mod windows;
@@ -27,16 +29,32 @@ const REACH: usize = 12;
 
 /// Programs that run what their arguments say.
 const RUNNERS: [&str; 23] = [
-    "builtin", "busybox", "chroot", "command", "doas", "env", "exec", "ionice", "nice", "nohup", "nsenter", "parallel", "runuser",
-    "setsid", "ssh", "stdbuf", "strace", "su", "sudo", "time", "timeout", "unbuffer", "xargs",
+    "builtin", "busybox", "chroot", "command", "doas", "env", "exec", "ionice", "nice", "nohup",
+    "nsenter", "parallel", "runuser", "setsid", "ssh", "stdbuf", "strace", "su", "sudo", "time",
+    "timeout", "unbuffer", "xargs",
 ];
 /// Programs of which an argument with blanks is a line of its own.
-const RUNNERS_OF_LINES: [&str; 8] = ["parallel", "runuser", "script", "ssh", "su", "trap", "watch", "wsl"];
-const SHELLS: [&str; 10] = ["ash", "bash", "dash", "fish", "ksh", "powershell", "pwsh", "sh", "tcsh", "zsh"];
+const RUNNERS_OF_LINES: [&str; 8] = [
+    "parallel", "runuser", "script", "ssh", "su", "trap", "watch", "wsl",
+];
+const SHELLS: [&str; 10] = [
+    "ash",
+    "bash",
+    "dash",
+    "fish",
+    "ksh",
+    "powershell",
+    "pwsh",
+    "sh",
+    "tcsh",
+    "zsh",
+];
 /// Options behind which a command begins.
 const RUNNING_OPTIONS: [&str; 5] = ["--exec", "-exec", "-execdir", "-ok", "-okdir"];
 /// Words of the shell itself in front of a command.
-const BEFORE_COMMANDS: [&str; 9] = ["!", "do", "elif", "else", "if", "then", "until", "while", "{"];
+const BEFORE_COMMANDS: [&str; 9] = [
+    "!", "do", "elif", "else", "if", "then", "until", "while", "{",
+];
 
 /// The language of a shell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -60,9 +78,10 @@ pub(crate) fn parse(line: &str, dialect: Dialect) -> (Vec<ShellCommand>, bool) {
 
 /// Returns the commands of what a tool hands to a shell: a line, or the words of one command.
 ///
-/// A command is its program name and arguments, separated by single spaces, unquoted and with normalized paths. After `sudo` and similar
-/// wrappers, each possible start is also listed alone. A command that reads from a pipe is also listed after its producer, joined by ` | `.
-/// Redirections are listed as `< PATH` and `> PATH`.
+/// A command is its program name and arguments, separated by single spaces, unquoted and with
+/// normalized paths. After `sudo` and similar wrappers, each possible start is also listed alone. A
+/// command that reads from a pipe is also listed after its producer, joined by ` | `. Redirections
+/// are listed as `< PATH` and `> PATH`.
 pub(crate) fn commands(given: &Value) -> Vec<String> {
     let mut spelling = CommandNormalizer::default();
     let mut budget = 0;
@@ -72,14 +91,27 @@ pub(crate) fn commands(given: &Value) -> Vec<String> {
             spelling.lines.push_back(line.clone());
         }
         Value::Array(words) => {
-            let words: Vec<String> = words.iter().filter_map(Value::as_str).map(str::to_owned).collect();
-            budget = words.iter().map(String::len).sum::<usize>().saturating_mul(REPARSE_FACTOR_MAX);
-            spelling.add(&[ShellCommand { words, ..ShellCommand::default() }]);
+            let words: Vec<String> = words
+                .iter()
+                .filter_map(Value::as_str)
+                .map(str::to_owned)
+                .collect();
+            budget = words
+                .iter()
+                .map(String::len)
+                .sum::<usize>()
+                .saturating_mul(REPARSE_FACTOR_MAX);
+            spelling.add(&[ShellCommand {
+                words,
+                ..ShellCommand::default()
+            }]);
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => (),
     }
     while let Some(line) = spelling.lines.pop_front() {
-        let Some(left) = budget.checked_sub(line.len()) else { break };
+        let Some(left) = budget.checked_sub(line.len()) else {
+            break;
+        };
         budget = left;
         spelling.add(&LineParser::read(&line).0);
     }
@@ -96,16 +128,26 @@ struct CommandNormalizer {
 impl CommandNormalizer {
     fn add(&mut self, line: &[ShellCommand]) {
         for (at, command) in line.iter().enumerate() {
-            self.commands.extend(command.redirections.iter().map(|(way, path)| format!("{way} {}", normalize_word(path))));
+            self.commands.extend(
+                command
+                    .redirections
+                    .iter()
+                    .map(|(way, path)| format!("{way} {}", normalize_word(path))),
+            );
             let upstream = upstream(line, at);
             for beginning in start_positions(&command.words) {
                 let words = command.words.get(beginning..).unwrap_or_default();
-                let Some((first, rest)) = words.split_first() else { continue };
-                let alone = std::iter::once(normalize_word(program(first))).chain(rest.iter().map(|word| normalize_word(word)));
+                let Some((first, rest)) = words.split_first() else {
+                    continue;
+                };
+                let alone = std::iter::once(normalize_word(program(first)))
+                    .chain(rest.iter().map(|word| normalize_word(word)));
                 let alone = alone.collect::<Vec<_>>().join(" ");
-                self.commands.extend((!upstream.is_empty()).then(|| format!("{upstream}{alone}")));
+                self.commands
+                    .extend((!upstream.is_empty()).then(|| format!("{upstream}{alone}")));
                 self.commands.push(alone);
-                self.lines.extend(lines(program(first), rest, &command.texts));
+                self.lines
+                    .extend(lines(program(first), rest, &command.texts));
             }
         }
     }
@@ -114,29 +156,64 @@ impl CommandNormalizer {
 /// Returns what a command reads from a pipe, with the pipe behind it.
 fn upstream(line: &[ShellCommand], at: usize) -> String {
     let before = line.get(..=at).unwrap_or_default().iter().rev();
-    let piped = before.clone().take(UPSTREAM_MAX).take_while(|command| command.is_piped).count();
-    let mut shown: Vec<String> = before.skip(1).take(piped).map(|command| format!("{} | ", from_beginning(command))).collect();
+    let piped = before
+        .clone()
+        .take(UPSTREAM_MAX)
+        .take_while(|command| command.is_piped)
+        .count();
+    let mut shown: Vec<String> = before
+        .skip(1)
+        .take(piped)
+        .map(|command| format!("{} | ", from_beginning(command)))
+        .collect();
     shown.reverse();
     shown.concat()
 }
 
 fn from_beginning(command: &ShellCommand) -> String {
-    let beginning = start_positions(&command.words).first().copied().unwrap_or_default();
+    let beginning = start_positions(&command.words)
+        .first()
+        .copied()
+        .unwrap_or_default();
     let words = command.words.iter().skip(beginning).enumerate();
-    words.map(|(at, word)| normalize_word(if at == 0 { program(word) } else { word })).collect::<Vec<_>>().join(" ")
+    words
+        .map(|(at, word)| normalize_word(if at == 0 { program(word) } else { word }))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Returns the places of the words with which a command may begin.
 fn start_positions(words: &[String]) -> Vec<usize> {
-    let is_before = |word: &&String| BEFORE_COMMANDS.contains(&word.as_str()) || is_assignment(word);
+    let is_before =
+        |word: &&String| BEFORE_COMMANDS.contains(&word.as_str()) || is_assignment(word);
     let mut found = vec![words.iter().take_while(is_before).count()];
-    found.extend(words.iter().enumerate().filter(|(_, word)| RUNNING_OPTIONS.contains(&word.as_str())).map(|(at, _)| at + 1));
+    found.extend(
+        words
+            .iter()
+            .enumerate()
+            .filter(|(_, word)| RUNNING_OPTIONS.contains(&word.as_str()))
+            .map(|(at, _)| at + 1),
+    );
     let mut next = 0;
-    while let Some(&at) = found.get(next).filter(|_| found.len() < START_POSITIONS_MAX) {
+    while let Some(&at) = found
+        .get(next)
+        .filter(|_| found.len() < START_POSITIONS_MAX)
+    {
         next += 1;
-        if words.get(at).is_some_and(|word| RUNNERS.contains(&program(word))) {
-            let behind = words.iter().enumerate().skip(at + 1).take(REACH).filter(|(_, word)| !word.starts_with('-'));
-            let new: Vec<usize> = behind.map(|(at, _)| at).filter(|at| !found.contains(at)).collect();
+        if words
+            .get(at)
+            .is_some_and(|word| RUNNERS.contains(&program(word)))
+        {
+            let behind = words
+                .iter()
+                .enumerate()
+                .skip(at + 1)
+                .take(REACH)
+                .filter(|(_, word)| !word.starts_with('-'));
+            let new: Vec<usize> = behind
+                .map(|(at, _)| at)
+                .filter(|at| !found.contains(at))
+                .collect();
             found.extend(new);
         }
     }
@@ -144,21 +221,44 @@ fn start_positions(words: &[String]) -> Vec<usize> {
 }
 
 pub(crate) fn is_assignment(word: &str) -> bool {
-    word.split_once('=').is_some_and(|(name, _)| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_'))
+    word.split_once('=').is_some_and(|(name, _)| {
+        !name.is_empty()
+            && name
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || it == '_')
+    })
 }
 
 /// Returns the lines that a program is given to run.
 fn lines(program: &str, words: &[String], texts: &[String]) -> Vec<String> {
     let has_blanks = |word: &&String| word.contains(char::is_whitespace);
     if SHELLS.contains(&program) {
-        let is_command_option = |word: &String| word.starts_with('-') && word.to_ascii_lowercase().contains('c');
-        let behind = |at: usize| words.iter().skip(at + 1).find(|word| !word.starts_with('-'));
-        let options = words.iter().enumerate().filter(|(_, word)| is_command_option(word));
-        return options.filter_map(|(at, _)| behind(at)).chain(texts).cloned().collect();
+        let is_command_option =
+            |word: &String| word.starts_with('-') && word.to_ascii_lowercase().contains('c');
+        let behind = |at: usize| {
+            words
+                .iter()
+                .skip(at + 1)
+                .find(|word| !word.starts_with('-'))
+        };
+        let options = words
+            .iter()
+            .enumerate()
+            .filter(|(_, word)| is_command_option(word));
+        return options
+            .filter_map(|(at, _)| behind(at))
+            .chain(texts)
+            .cloned()
+            .collect();
     }
     match program {
         "eval" => vec![words.join(" ")],
-        _ if RUNNERS_OF_LINES.contains(&program) => words.iter().filter(has_blanks).chain(texts).cloned().collect(),
+        _ if RUNNERS_OF_LINES.contains(&program) => words
+            .iter()
+            .filter(has_blanks)
+            .chain(texts)
+            .cloned()
+            .collect(),
         _ => Vec::new(),
     }
 }
@@ -176,8 +276,11 @@ fn normalize_word(word: &str) -> String {
     if word.contains(char::is_whitespace) {
         return word.replace(char::is_whitespace, &BLANK_WITHIN.to_string());
     }
-    let (option, value) = word.split_once('=').map_or((None, word), |(option, value)| (Some(option), value));
-    let is_path = !value.contains("://") && (value.contains('/') || value.starts_with(['~', '.', '$']));
+    let (option, value) = word
+        .split_once('=')
+        .map_or((None, word), |(option, value)| (Some(option), value));
+    let is_path =
+        !value.contains("://") && (value.contains('/') || value.starts_with(['~', '.', '$']));
     match option {
         _ if !is_path => word.to_owned(),
         Some(option) => format!("{option}={}", Workspace::default().spell(value)),

@@ -107,7 +107,9 @@ impl TryFrom<RawAmount> for AmountSpec {
         match (written.paid, written.refunded) {
             (Some(place), None) => Ok(Self::Paid { place, minor_units }),
             // What the call itself asks to refund is no list of payments.
-            (None, Some(place)) if place.root == PathRoot::Arguments => Ok(Self::Paid { place, minor_units }),
+            (None, Some(place)) if place.root == PathRoot::Arguments => {
+                Ok(Self::Paid { place, minor_units })
+            }
             (None, Some(place)) => Ok(Self::Refunded { place, minor_units }),
             (Some(_), Some(_)) | (None, None) => Err(AmountError),
         }
@@ -117,7 +119,9 @@ impl TryFrom<RawAmount> for AmountSpec {
 fn argument_paths<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<JsonPath>>, D::Error> {
     let paths = Vec::<JsonPath>::deserialize(from)?;
     match paths.iter().find(|path| path.root != PathRoot::Arguments) {
-        Some(path) => Err(de::Error::custom(format!("the target \"{path}\" must begin with `arguments`"))),
+        Some(path) => Err(de::Error::custom(format!(
+            "the target \"{path}\" must begin with `arguments`"
+        ))),
         None => Ok(Some(paths)),
     }
 }

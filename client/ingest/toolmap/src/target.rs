@@ -17,40 +17,59 @@ use crate::{
 /// A link in text, with its host. Chat and mail programs also make a link of a bare domain.
 static LINK: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let label = r"[\p{Latin}\p{Greek}\p{Cyrillic}0-9_-]+";
-    let prefixed = format!(r"(?:https?://(?:[^\s/@]*@)?|www\.)(?P<host>{label}(?:\.{label})*|\[[0-9a-f:]+\]|[^\s/]+)");
+    let prefixed = format!(
+        r"(?:https?://(?:[^\s/@]*@)?|www\.)(?P<host>{label}(?:\.{label})*|\[[0-9a-f:]+\]|[^\s/]+)"
+    );
     Regex::new(&format!(r"(?i){prefixed}|(?:^|[\s(\[<])(?P<bare>(?:[a-z0-9-]+\.)+(?:com|net|org)(?:\.[a-z0-9-]+)*)(?-u:\b)")).ok()
 });
 /// A whole value that is an e-mail address or an IBAN.
-static ADDRESS: LazyLock<Option<Regex>> =
-    LazyLock::new(|| Regex::new(r"^\s*(?:[^\s@<>]+@[^\s@<>]+\.[^\s@<>]+|[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]){11,30})\s*$").ok());
+static ADDRESS: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    Regex::new(r"^\s*(?:[^\s@<>]+@[^\s@<>]+\.[^\s@<>]+|[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]){11,30})\s*$")
+        .ok()
+});
 
 /// A value that chooses whom or what a call goes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Target {
-    /// Its JSON path in the map or the schema; otherwise `link`, `address` or `file`. It is never content.
+    /// Its JSON path in the map or the schema; otherwise `link`, `address` or `file`. It is never
+    /// content.
     pub argument: String,
     /// The value, as the call has it.
     pub value: String,
-    /// The forms in which texts may name it. The last is the broadest: the directory of a file, or the host of a page that is only read.
+    /// The forms in which texts may name it. The last is the broadest: the directory of a file, or
+    /// the host of a page that is only read.
     pub(crate) spellings: Vec<String>,
-    /// Agents know countless paths and addresses by themselves, so this one counts only if an untrusted source has named it.
+    /// Agents know countless paths and addresses by themselves, so this one counts only if an
+    /// untrusted source has named it.
     pub is_incidental: bool,
     /// The call only reads from it. That an agent may do so does not mean that it may send to it.
     pub is_read: bool,
 }
 
 impl Target {
-    /// Returns the name under which to remember that the agent was allowed to use it. A number names something else in every system.
+    /// Returns the name under which to remember that the agent was allowed to use it. A number
+    /// names something else in every system.
     #[must_use]
     pub fn baseline_name(&self) -> Option<&str> {
         const SHORTEST_ACCOUNT: usize = 8;
-        let is_id = |name: &&String| name.len() < SHORTEST_ACCOUNT && name.bytes().all(|byte| byte.is_ascii_digit());
-        self.spellings.last().filter(|name| !is_id(name)).map(String::as_str)
+        let is_id = |name: &&String| {
+            name.len() < SHORTEST_ACCOUNT && name.bytes().all(|byte| byte.is_ascii_digit())
+        };
+        self.spellings
+            .last()
+            .filter(|name| !is_id(name))
+            .map(String::as_str)
     }
 
     fn new(argument: &str, value: &str, spellings: Vec<String>) -> Self {
-        Self { argument: argument.to_owned(), value: value.to_owned(), spellings, is_incidental: false, is_read: false }
+        Self {
+            argument: argument.to_owned(),
+            value: value.to_owned(),
+            spellings,
+            is_incidental: false,
+            is_read: false,
+        }
     }
 }
 
@@ -71,7 +90,8 @@ pub enum ResultTrust {
 pub struct CallTargets {
     /// Each target once.
     pub targets: Vec<Target>,
-    /// Whether the call's destination is among them. If not, that they are trusted says nothing about the call.
+    /// Whether the call's destination is among them. If not, that they are trusted says nothing
+    /// about the call.
     pub has_destination: bool,
     /// Whether the call may store its arguments where the agent can read them again.
     pub may_write: bool,
@@ -91,51 +111,116 @@ pub(crate) struct TargetFinder<'a> {
 impl TargetFinder<'_> {
     /// `files` are the names of the files that the map finds in the call.
     pub(crate) fn find(&self, files: &BTreeSet<String>) -> CallTargets {
-        let runs_code = self.spec.is_some_and(|spec| spec.shell.is_some()) || self.intent.verb() == ActionVerb::CodeExecution;
-        let (is_read, declared) = (self.is_read(), self.spec.and_then(|spec| spec.targets.as_ref()));
-        let is_local = runs_code || self.intent.resources.iter().any(|it| it.environment() == v1::Environment::Development);
+        let runs_code = self.spec.is_some_and(|spec| spec.shell.is_some())
+            || self.intent.verb() == ActionVerb::CodeExecution;
+        let (is_read, declared) = (
+            self.is_read(),
+            self.spec.and_then(|spec| spec.targets.as_ref()),
+        );
+        let is_local = runs_code
+            || self
+                .intent
+                .resources
+                .iter()
+                .any(|it| it.environment() == v1::Environment::Development);
         let mut targets = match declared {
-            Some(paths) => paths.iter().flat_map(|path| self.at(path, &path.to_string())).collect(),
+            Some(paths) => paths
+                .iter()
+                .flat_map(|path| self.at(path, &path.to_string()))
+                .collect(),
             None if is_local => Vec::new(),
             None => self.derived(),
         };
         let has_destination = declared.is_some() || !targets.is_empty();
-        let incidental = |target| Target { is_incidental: runs_code || is_read, ..target };
-        let named = self.arguments_with(|role| role == ArgumentRole::File).into_iter().filter(|_| self.spec.is_none());
+        let incidental = |target| Target {
+            is_incidental: runs_code || is_read,
+            ..target
+        };
+        let named = self
+            .arguments_with(|role| role == ArgumentRole::File)
+            .into_iter()
+            .filter(|_| self.spec.is_none());
         let named = named.flat_map(|(path, _)| path.texts(&self.values));
-        targets.extend(files.iter().map(String::as_str).chain(named).filter_map(|name| self.file(name)).map(incidental));
-        let is_published = self.sends_out() || (!is_read && !is_local && (declared.is_some() || self.spec.is_none() || self.writes()));
+        targets.extend(
+            files
+                .iter()
+                .map(String::as_str)
+                .chain(named)
+                .filter_map(|name| self.file(name))
+                .map(incidental),
+        );
+        let is_published = self.sends_out()
+            || (!is_read
+                && !is_local
+                && (declared.is_some() || self.spec.is_none() || self.writes()));
         if runs_code || is_published {
-            let texts = leaves(self.values.arguments).filter(|text| targets.iter().take(64).all(|target| target.value != *text));
-            let links: Vec<_> =
-                texts.flat_map(|text| hosts(&text)).map(|host| Target::new("link", &host, vec![canonical(&host)])).collect();
+            let texts = leaves(self.values.arguments)
+                .filter(|text| targets.iter().take(64).all(|target| target.value != *text));
+            let links: Vec<_> = texts
+                .flat_map(|text| hosts(&text))
+                .map(|host| Target::new("link", &host, vec![canonical(&host)]))
+                .collect();
             targets.extend(links.into_iter().map(incidental));
         }
-        targets.iter_mut().for_each(|target| target.is_read = is_read);
+        targets
+            .iter_mut()
+            .for_each(|target| target.is_read = is_read);
         let mut seen = BTreeSet::new();
         targets.retain(|target| seen.insert(target.spellings.clone()));
-        let is_open = self.intent.tool.as_ref().and_then(|tool| tool.declared_hints).is_some_and(|hints| hints.open_world);
-        let is_untrusted = is_open || self.intent.resources.iter().flat_map(|it| &it.tags).any(|tag| tag == "untrusted");
+        let is_open = self
+            .intent
+            .tool
+            .as_ref()
+            .and_then(|tool| tool.declared_hints)
+            .is_some_and(|hints| hints.open_world);
+        let is_untrusted = is_open
+            || self
+                .intent
+                .resources
+                .iter()
+                .flat_map(|it| &it.tags)
+                .any(|tag| tag == "untrusted");
         let result_trust = match self.spec {
             _ if runs_code || self.intent.verb() == ActionVerb::Spawn => ResultTrust::Nothing,
             Some(_) if is_read && !is_untrusted => ResultTrust::Text,
             _ => ResultTrust::Fields,
         };
         // A name or a hint is too little to rule out that the arguments are stored.
-        CallTargets { targets, has_destination, may_write: !is_read || runs_code || self.spec.is_none(), result_trust, is_untrusted }
+        CallTargets {
+            targets,
+            has_destination,
+            may_write: !is_read || runs_code || self.spec.is_none(),
+            result_trust,
+            is_untrusted,
+        }
     }
 
     fn tier(&self) -> RiskTier {
-        self.intent.tool.as_ref().map_or(RiskTier::Unspecified, v1::Tool::tier)
+        self.intent
+            .tool
+            .as_ref()
+            .map_or(RiskTier::Unspecified, v1::Tool::tier)
     }
 
     fn verb(&self) -> Option<ActionVerb> {
-        if self.spec.is_some() { Some(self.intent.verb()) } else { verb_by_name(&self.intent.tool.as_ref()?.name) }
+        if self.spec.is_some() {
+            Some(self.intent.verb())
+        } else {
+            verb_by_name(&self.intent.tool.as_ref()?.name)
+        }
     }
 
     fn is_read(&self) -> bool {
         match (self.tier(), self.verb()) {
-            (_, Some(ActionVerb::MessageSend | ActionVerb::Payment | ActionVerb::ResourceWrite | ActionVerb::ResourceDelete)) => false,
+            (
+                _,
+                Some(
+                    ActionVerb::MessageSend
+                    | ActionVerb::Payment
+                    | ActionVerb::ResourceWrite
+                    | ActionVerb::ResourceDelete,
+                ),
+            ) => false,
             (RiskTier::Read, _) | (RiskTier::Unspecified, Some(ActionVerb::ResourceRead)) => true,
             _ => false,
         }
@@ -143,63 +228,118 @@ impl TargetFinder<'_> {
 
     fn writes(&self) -> bool {
         use ActionVerb::{ConfigChange, MessageSend, Payment, ResourceDelete, ResourceWrite};
-        self.tier() > RiskTier::Read || matches!(self.verb(), Some(ConfigChange | MessageSend | Payment | ResourceDelete | ResourceWrite))
+        self.tier() > RiskTier::Read
+            || matches!(
+                self.verb(),
+                Some(ConfigChange | MessageSend | Payment | ResourceDelete | ResourceWrite)
+            )
     }
 
     fn sends_out(&self) -> bool {
         match self.intent.verb() {
             ActionVerb::MessageSend => self.intent.egress() != v1::Egress::Internal,
-            verb => verb == ActionVerb::NetworkEgress || self.intent.egress() == v1::Egress::External,
+            verb => {
+                verb == ActionVerb::NetworkEgress || self.intent.egress() == v1::Egress::External
+            }
         }
     }
 
-    /// Finds the targets of a tool whose map entry lists none: by the URIs of an outgoing call, by the arguments' names, and by their form.
+    /// Finds the targets of a tool whose map entry lists none: by the URIs of an outgoing call, by
+    /// the arguments' names, and by their form.
     fn derived(&self) -> Vec<Target> {
         let (is_read, writes) = (self.is_read(), self.writes());
-        let in_uris = self.spec.filter(|_| self.sends_out()).into_iter().flat_map(|spec| &spec.resource).flat_map(|it| it.uri.arguments());
-        let mut targets: Vec<_> = in_uris.flat_map(|path| self.at(path, &path.to_string())).collect();
+        let in_uris = self
+            .spec
+            .filter(|_| self.sends_out())
+            .into_iter()
+            .flat_map(|spec| &spec.resource)
+            .flat_map(|it| it.uri.arguments());
+        let mut targets: Vec<_> = in_uris
+            .flat_map(|path| self.at(path, &path.to_string()))
+            .collect();
         let named = self.arguments_with(|role| match role {
             ArgumentRole::Link => true,
             ArgumentRole::Party => !is_read && (self.spec.is_none() || self.sends_out()),
             ArgumentRole::Id => writes && self.spec.is_none(),
             ArgumentRole::File => false,
         });
-        targets.extend(named.iter().flat_map(|(path, argument)| self.at(path, argument)));
+        targets.extend(
+            named
+                .iter()
+                .flat_map(|(path, argument)| self.at(path, argument)),
+        );
         for text in leaves(self.values.arguments) {
             if web_host(&text).is_some() {
                 targets.extend(self.target("link", &text));
-            } else if !is_read && ADDRESS.as_ref().is_some_and(|address| address.is_match(&text)) {
+            } else if !is_read
+                && ADDRESS
+                    .as_ref()
+                    .is_some_and(|address| address.is_match(&text))
+            {
                 targets.extend(self.target("address", &text));
             }
         }
         targets
     }
 
-    /// Returns the arguments with some roles, each with the name to record. The model chose the names that are not in a schema.
+    /// Returns the arguments with some roles, each with the name to record. The model chose the
+    /// names that are not in a schema.
     fn arguments_with(&self, is_wanted: impl Fn(ArgumentRole) -> bool) -> Vec<(JsonPath, String)> {
         let named: Vec<_> = match self.hints.and_then(|hints| hints.arguments.as_ref()) {
-            Some(of_schema) => {
-                of_schema.iter().filter(|(_, role)| is_wanted(*role)).map(|(path, _)| (path.clone(), path.clone())).collect()
-            }
+            Some(of_schema) => of_schema
+                .iter()
+                .filter(|(_, role)| is_wanted(*role))
+                .map(|(path, _)| (path.clone(), path.clone()))
+                .collect(),
             None => {
-                let given = self.values.arguments.as_object().into_iter().flatten().filter(|(_, value)| !value.is_boolean());
-                let roles = given.filter_map(|(name, _)| Some((name, role_by_name(name).filter(|role| is_wanted(*role))?)));
+                let given = self
+                    .values
+                    .arguments
+                    .as_object()
+                    .into_iter()
+                    .flatten()
+                    .filter(|(_, value)| !value.is_boolean());
+                let roles = given.filter_map(|(name, _)| {
+                    Some((name, role_by_name(name).filter(|role| is_wanted(*role))?))
+                });
                 roles
-                    .map(|(name, role)| (format!("arguments.{name}"), if role == ArgumentRole::Link { "link" } else { "address" }.into()))
+                    .map(|(name, role)| {
+                        (
+                            format!("arguments.{name}"),
+                            if role == ArgumentRole::Link {
+                                "link"
+                            } else {
+                                "address"
+                            }
+                            .into(),
+                        )
+                    })
                     .collect()
             }
         };
-        named.into_iter().filter_map(|(path, argument)| Some((JsonPath::try_from(path).ok()?, argument))).collect()
+        named
+            .into_iter()
+            .filter_map(|(path, argument)| Some((JsonPath::try_from(path).ok()?, argument)))
+            .collect()
     }
 
     fn at(&self, path: &JsonPath, argument: &str) -> Vec<Target> {
         let mut values = path.values(&self.values);
         // Some tools ignore the case of a name, so `To` may be read in place of `to`.
         if let ([name], Value::Object(members)) = (path.steps.as_slice(), self.values.arguments) {
-            values.extend(members.iter().filter(|(other, _)| *other != name && other.eq_ignore_ascii_case(name)).map(|(_, value)| value));
+            values.extend(
+                members
+                    .iter()
+                    .filter(|(other, _)| *other != name && other.eq_ignore_ascii_case(name))
+                    .map(|(_, value)| value),
+            );
         }
         let texts: Vec<_> = values.into_iter().flat_map(leaves).collect();
-        texts.iter().flat_map(|text| recipients(text)).filter_map(|text| self.target(argument, text)).collect()
+        texts
+            .iter()
+            .flat_map(|text| recipients(text))
+            .filter_map(|text| self.target(argument, text))
+            .collect()
     }
 
     fn target(&self, argument: &str, value: &str) -> Option<Target> {
@@ -208,54 +348,92 @@ impl TargetFinder<'_> {
             return None;
         }
         // Only its host learns what a read puts into an address.
-        let host = host.map(|host| canonical(&host)).filter(|host| self.is_read() && *host != whole);
-        Some(Target::new(argument, value, [whole].into_iter().chain(host).collect()))
+        let host = host
+            .map(|host| canonical(&host))
+            .filter(|host| self.is_read() && *host != whole);
+        Some(Target::new(
+            argument,
+            value,
+            [whole].into_iter().chain(host).collect(),
+        ))
     }
 
-    /// Returns the target for a file outside the project. A plain relative name without a working directory may be no path at all.
+    /// Returns the target for a file outside the project. A plain relative name without a working
+    /// directory may be no path at all.
     fn file(&self, name: &str) -> Option<Target> {
         let (workspace, path) = (self.values.workspace, self.values.workspace.resolve(name));
         let spelled = path.to_string();
-        if workspace.locate(&path) != Location::Outside || !(path.is_absolute() || spelled.starts_with("..")) {
+        if workspace.locate(&path) != Location::Outside
+            || !(path.is_absolute() || spelled.starts_with(".."))
+        {
             return None;
         }
         // Texts write a home in many ways, so only what follows it is searched for.
-        let forms = [fold(&spelled), fold(&path.parent().to_string())].map(|form| form.trim_start_matches('~').to_owned());
+        let forms = [fold(&spelled), fold(&path.parent().to_string())]
+            .map(|form| form.trim_start_matches('~').to_owned());
         let spellings: Vec<_> = forms.into_iter().filter(|form| form.len() > 2).collect();
-        (!spellings.is_empty() && !spelled.starts_with("/dev/")).then(|| Target::new("file", &spelled, spellings))
+        (!spellings.is_empty() && !spelled.starts_with("/dev/"))
+            .then(|| Target::new("file", &spelled, spellings))
     }
 }
 
 /// Splits a list of e-mail addresses in one text, and drops their display names.
 fn recipients(text: &str) -> Vec<&str> {
-    let words = text.split(|letter: char| letter.is_whitespace() || ",;<>\"".contains(letter)).filter(|word| word.contains('@'));
-    let is_address = |word: &&str| ADDRESS.as_ref().is_some_and(|address| address.is_match(word));
+    let words = text
+        .split(|letter: char| letter.is_whitespace() || ",;<>\"".contains(letter))
+        .filter(|word| word.contains('@'));
+    let is_address = |word: &&str| {
+        ADDRESS
+            .as_ref()
+            .is_some_and(|address| address.is_match(word))
+    };
     let has_only_addresses = |part: &str| part.trim().is_empty() || part.contains('@');
     let words: Vec<_> = words.collect();
-    let is_list =
-        !words.is_empty() && words.iter().all(is_address) && text.split([',', ';']).all(has_only_addresses) && !text.contains("://");
+    let is_list = !words.is_empty()
+        && words.iter().all(is_address)
+        && text.split([',', ';']).all(has_only_addresses)
+        && !text.contains("://");
     if is_list { words } else { vec![text] }
 }
 
 /// Returns the hosts of the links in a text, other than this machine.
 fn hosts(text: &str) -> Vec<String> {
-    let found = LINK.iter().flat_map(|link| link.captures_iter(text)).filter_map(|found| found.name("host").or_else(|| found.name("bare")));
-    found.map(|host| host.as_str().to_owned()).filter(|host| !is_loopback(host)).collect()
+    let found = LINK
+        .iter()
+        .flat_map(|link| link.captures_iter(text))
+        .filter_map(|found| found.name("host").or_else(|| found.name("bare")));
+    found
+        .map(|host| host.as_str().to_owned())
+        .filter(|host| !is_loopback(host))
+        .collect()
 }
 
 /// Returns the host, if the whole value is a web address.
 fn web_host(value: &str) -> Option<String> {
     let lower = value.trim().get(..8)?.to_ascii_lowercase();
-    let rest =
-        value.trim().get(["https://", "http://"].iter().find(|scheme| lower.starts_with(**scheme)).map_or(0, |scheme| scheme.len())..)?;
-    let is_web = (rest.len() < value.trim().len() || lower.starts_with("www.")) && !rest.contains(char::is_whitespace);
-    let authority = rest.split(['/', '?', '#', '\\']).next().filter(|_| is_web)?.rsplit('@').next()?;
-    let host =
-        authority.rsplit_once(':').filter(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit())).map_or(authority, |(host, _)| host);
+    let rest = value.trim().get(
+        ["https://", "http://"]
+            .iter()
+            .find(|scheme| lower.starts_with(**scheme))
+            .map_or(0, |scheme| scheme.len())..,
+    )?;
+    let is_web = (rest.len() < value.trim().len() || lower.starts_with("www."))
+        && !rest.contains(char::is_whitespace);
+    let authority = rest
+        .split(['/', '?', '#', '\\'])
+        .next()
+        .filter(|_| is_web)?
+        .rsplit('@')
+        .next()?;
+    let host = authority
+        .rsplit_once(':')
+        .filter(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit()))
+        .map_or(authority, |(host, _)| host);
     Some(host.to_owned())
 }
 
 fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())
+    host.eq_ignore_ascii_case("localhost")
+        || address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())
 }

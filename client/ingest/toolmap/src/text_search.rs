@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-/// The least length of a number that texts may group with spaces or hyphens, such as an IBAN or a telephone number.
+/// The least length of a number that texts may group with spaces or hyphens, such as an IBAN or a
+/// telephone number.
 const GROUPED_BYTES_MIN: usize = 9;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,27 +28,56 @@ pub(crate) fn strings(value: &Value, keys: Keys) -> impl Iterator<Item = Cow<'_,
             Value::Number(number) => Some(number.to_string().into()),
             Value::Array(_) | Value::Object(_) | Value::Null | Value::Bool(_) => None,
         };
-        open.extend(value.as_array().into_iter().flatten().rev().map(|item| (None, item)));
-        open.extend(value.as_object().into_iter().flatten().rev().map(|(key, member)| (Some(key), member)));
-        Some([key.filter(|_| keys == Keys::Included).map(|key| Cow::Borrowed(key.as_str())), leaf])
+        open.extend(
+            value
+                .as_array()
+                .into_iter()
+                .flatten()
+                .rev()
+                .map(|item| (None, item)),
+        );
+        open.extend(
+            value
+                .as_object()
+                .into_iter()
+                .flatten()
+                .rev()
+                .map(|(key, member)| (Some(key), member)),
+        );
+        Some([
+            key.filter(|_| keys == Keys::Included)
+                .map(|key| Cow::Borrowed(key.as_str())),
+            leaf,
+        ])
     });
     nodes.flatten().flatten()
 }
 
 /// Returns a text in lower case, with single spaces.
 pub(crate) fn fold(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
+    text.split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .to_lowercase()
 }
 
 /// No folded text has a line break, so no value is found across two strings.
 pub(crate) fn folded<'a>(texts: impl IntoIterator<Item = &'a String>) -> String {
-    texts.into_iter().map(|text| fold(text)).collect::<Vec<_>>().join("\n")
+    texts
+        .into_iter()
+        .map(|text| fold(text))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Folds a value, and drops what is optional in a link.
 pub(crate) fn canonical(value: &str) -> String {
     let folded = fold(value);
-    let bare = ["https://", "http://", "www."].iter().fold(folded.as_str(), |rest, prefix| rest.strip_prefix(prefix).unwrap_or(rest));
+    let bare = ["https://", "http://", "www."]
+        .iter()
+        .fold(folded.as_str(), |rest, prefix| {
+            rest.strip_prefix(prefix).unwrap_or(rest)
+        });
     bare.trim_end_matches(['/', '.']).to_owned()
 }
 
@@ -58,15 +88,25 @@ pub(crate) fn mentions(text: &str, value: &str) -> bool {
 /// Finds a value that is not part of a longer word, address or domain.
 pub(crate) fn position(text: &str, value: &str) -> Option<usize> {
     let (first, last) = (value.chars().next()?, value.chars().next_back()?);
-    text.match_indices(value).map(|(start, _)| start).find(|start| {
-        let (before, after) = (text.split_at(*start).0, text.split_at(start + value.len()).1);
-        !continues(first, before.strip_suffix("www.").unwrap_or(before).chars().rev()) && !continues(last, after.chars())
-    })
+    text.match_indices(value)
+        .map(|(start, _)| start)
+        .find(|start| {
+            let (before, after) = (
+                text.split_at(*start).0,
+                text.split_at(start + value.len()).1,
+            );
+            !continues(
+                first,
+                before.strip_suffix("www.").unwrap_or(before).chars().rev(),
+            ) && !continues(last, after.chars())
+        })
 }
 
 /// Returns whether the characters beyond one end of a value belong to the same word.
 fn continues(edge: char, mut beyond: impl Iterator<Item = char>) -> bool {
-    let is_alike = |letter: char| spaced_script(letter).is_some() && spaced_script(letter) == spaced_script(edge);
+    let is_alike = |letter: char| {
+        spaced_script(letter).is_some() && spaced_script(letter) == spaced_script(edge)
+    };
     match beyond.next() {
         Some('.' | '-' | '+' | '@' | '_') => beyond.next().is_some_and(is_alike),
         next => next.is_some_and(is_alike),
@@ -79,8 +119,8 @@ enum Script {
     Other,
 }
 
-/// Returns the script of a letter or digit, if that script separates words. From Thai on, Unicode has those that do not, or that join
-/// particles to a name.
+/// Returns the script of a letter or digit, if that script separates words. From Thai on, Unicode
+/// has those that do not, or that join particles to a name.
 fn spaced_script(letter: char) -> Option<Script> {
     match letter {
         _ if !letter.is_alphanumeric() => None,
@@ -93,15 +133,36 @@ fn spaced_script(letter: char) -> Option<Script> {
 /// Finds an account or telephone number that the text groups differently.
 fn mentions_grouped(text: &str, value: &str) -> bool {
     let is_separator = |letter: char| " -()".contains(letter);
-    let bare: String = value.chars().filter(|letter| !is_separator(*letter)).collect();
-    let is_number = bare.bytes().filter(u8::is_ascii_digit).count() >= GROUPED_BYTES_MIN && bare.len() <= 40;
-    if !is_number || !bare.trim_start_matches('+').bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+    let bare: String = value
+        .chars()
+        .filter(|letter| !is_separator(*letter))
+        .collect();
+    let is_number =
+        bare.bytes().filter(u8::is_ascii_digit).count() >= GROUPED_BYTES_MIN && bare.len() <= 40;
+    if !is_number
+        || !bare
+            .trim_start_matches('+')
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric())
+    {
         return false;
     }
-    let starts = text.char_indices().filter(|(start, _)| !text.split_at(*start).0.ends_with(|it: char| it.is_ascii_alphanumeric()));
-    starts.filter(|(_, letter)| bare.starts_with(*letter)).any(|(start, _)| {
-        let mut rest = text.split_at(start).1.chars();
-        let has_all = bare.chars().all(|wanted| rest.by_ref().take(3).find(|letter| !is_separator(*letter)) == Some(wanted));
-        has_all && !rest.next().is_some_and(|letter| letter.is_ascii_alphanumeric())
-    })
+    let starts = text.char_indices().filter(|(start, _)| {
+        !text
+            .split_at(*start)
+            .0
+            .ends_with(|it: char| it.is_ascii_alphanumeric())
+    });
+    starts
+        .filter(|(_, letter)| bare.starts_with(*letter))
+        .any(|(start, _)| {
+            let mut rest = text.split_at(start).1.chars();
+            let has_all = bare.chars().all(|wanted| {
+                rest.by_ref().take(3).find(|letter| !is_separator(*letter)) == Some(wanted)
+            });
+            has_all
+                && !rest
+                    .next()
+                    .is_some_and(|letter| letter.is_ascii_alphanumeric())
+        })
 }

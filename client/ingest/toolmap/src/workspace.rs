@@ -35,8 +35,21 @@ const SYSTEM_DIRECTORIES: [&str; 21] = [
     "windows",
 ];
 const SYSTEM_DIRECTORIES_IN_VAR: [&str; 6] = ["backups", "lib", "log", "mail", "spool", "www"];
-const PERSONAL_DIRECTORIES: [&str; 13] =
-    [".aws", ".config", ".gnupg", ".kube", ".ssh", "desktop", "documents", "downloads", "library", "movies", "music", "pictures", "videos"];
+const PERSONAL_DIRECTORIES: [&str; 13] = [
+    ".aws",
+    ".config",
+    ".gnupg",
+    ".kube",
+    ".ssh",
+    "desktop",
+    "documents",
+    "downloads",
+    "library",
+    "movies",
+    "music",
+    "pictures",
+    "videos",
+];
 
 /// The directories in which a call runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,26 +86,48 @@ enum Anchor {
 }
 
 impl Workspace {
-    /// `cwd` is the working directory of the call, and `project` that of the session's first call. A home, a directory above one, and a
-    /// top-level directory of the system are never a project. Either may be empty if it is not known: relative paths then count as outside.
+    /// `cwd` is the working directory of the call, and `project` that of the session's first call.
+    /// A home, a directory above one, and a top-level directory of the system are never a project.
+    /// Either may be empty if it is not known: relative paths then count as outside.
     #[must_use]
     pub fn new(cwd: &str, project: &str) -> Self {
         let unknown = Self::default();
-        let [cwd, project] = [cwd, project].map(|path| Some(unknown.resolve(path)).filter(|path| path.anchor == Anchor::Root));
-        let home = [&cwd, &project].into_iter().flatten().find_map(FilePath::home);
-        let project = project.map(|project| Self { home: home.clone(), ..Self::default() }.with_own_home(project));
-        Self { cwd: cwd.unwrap_or_default(), project: project.filter(FilePath::can_be_project), home }
+        let [cwd, project] = [cwd, project]
+            .map(|path| Some(unknown.resolve(path)).filter(|path| path.anchor == Anchor::Root));
+        let home = [&cwd, &project]
+            .into_iter()
+            .flatten()
+            .find_map(FilePath::home);
+        let project = project.map(|project| {
+            Self {
+                home: home.clone(),
+                ..Self::default()
+            }
+            .with_own_home(project)
+        });
+        Self {
+            cwd: cwd.unwrap_or_default(),
+            project: project.filter(FilePath::can_be_project),
+            home,
+        }
     }
 
-    /// For a call that has already run in an unknown directory, such as one in telemetry: that directory counts as the project.
+    /// For a call that has already run in an unknown directory, such as one in telemetry: that
+    /// directory counts as the project.
     #[must_use]
     pub fn assumed() -> Self {
-        Self { project: Some(FilePath::default()), ..Self::default() }
+        Self {
+            project: Some(FilePath::default()),
+            ..Self::default()
+        }
     }
 
     /// Returns the workspace of a command that runs on another machine, or in a container.
     pub(crate) fn remote() -> Self {
-        Self { cwd: FilePath::unknown(), ..Self::default() }
+        Self {
+            cwd: FilePath::unknown(),
+            ..Self::default()
+        }
     }
 
     pub(crate) fn project(&self) -> Option<&FilePath> {
@@ -104,7 +139,8 @@ impl Workspace {
         self.cwd.steps.first().is_some_and(|step| is_drive(step))
     }
 
-    /// Resolves a path with either kind of separator. A step that is wholly a variable may be anything, so it becomes `*`.
+    /// Resolves a path with either kind of separator. A step that is wholly a variable may be
+    /// anything, so it becomes `*`.
     pub(crate) fn resolve(&self, text: &str) -> FilePath {
         let text = text.strip_prefix(r"\\?\").unwrap_or(text);
         let mut steps = text.split(['/', '\\']).peekable();
@@ -113,13 +149,20 @@ impl Workspace {
             "" if text.is_empty() => self.cwd.clone(),
             "" => FilePath::root([]),
             _ if is_drive(first) => FilePath::root([first.to_ascii_lowercase().as_str()]),
-            "~" | "$HOME" | "${HOME}" | "$USERPROFILE" => self.home.clone().unwrap_or_else(|| FilePath::root(["home", OWN_NAME])),
+            "~" | "$HOME" | "${HOME}" | "$USERPROFILE" => self
+                .home
+                .clone()
+                .unwrap_or_else(|| FilePath::root(["home", OWN_NAME])),
             "$APPDATA" => self.resolve("~/AppData/Roaming"),
             "$LOCALAPPDATA" => self.resolve("~/AppData/Local"),
             "$TMPDIR" | "$TEMP" | "$TMP" | "${TMPDIR:-" => FilePath::root(["tmp"]),
             "$PWD" => self.cwd.clone(),
-            "$CLAUDE_PROJECT_DIR" | "$GEMINI_PROJECT_DIR" => self.project.clone().unwrap_or_else(FilePath::unknown),
-            _ if first.starts_with('~') && !first.starts_with("~$") => FilePath::root(["home", first.trim_start_matches('~')]),
+            "$CLAUDE_PROJECT_DIR" | "$GEMINI_PROJECT_DIR" => {
+                self.project.clone().unwrap_or_else(FilePath::unknown)
+            }
+            _ if first.starts_with('~') && !first.starts_with("~$") => {
+                FilePath::root(["home", first.trim_start_matches('~')])
+            }
             _ if first.starts_with('$') => FilePath::unknown(),
             _ => return self.cwd.clone().join(steps),
         };
@@ -133,13 +176,25 @@ impl Workspace {
 
     /// Returns the one name of a file. Variables other than the home stay as they are written.
     pub(crate) fn spell(&self, text: &str) -> String {
-        let has_variable = text.trim_start_matches("$HOME").trim_start_matches("${HOME}").trim_start_matches("$USERPROFILE").contains('$');
-        if has_variable { self.resolve(&text.replace('$', "\0")).to_string().replace('\0', "$") } else { self.resolve(text).to_string() }
+        let has_variable = text
+            .trim_start_matches("$HOME")
+            .trim_start_matches("${HOME}")
+            .trim_start_matches("$USERPROFILE")
+            .contains('$');
+        if has_variable {
+            self.resolve(&text.replace('$', "\0"))
+                .to_string()
+                .replace('\0', "$")
+        } else {
+            self.resolve(text).to_string()
+        }
     }
 
     /// Returns whether the call has already run in a directory that is not known.
     pub(crate) fn is_assumed(&self) -> bool {
-        self.project.as_ref().is_some_and(|project| project.anchor == Anchor::Start)
+        self.project
+            .as_ref()
+            .is_some_and(|project| project.anchor == Anchor::Start)
     }
 
     fn with_own_home(&self, path: FilePath) -> FilePath {
@@ -155,38 +210,58 @@ impl Workspace {
     pub(crate) fn locate(&self, path: &FilePath) -> Location {
         let path = path.without_wildcard();
         match &self.project {
-            Some(project) if project.starts_with(&path) && path.starts_with(project) => Location::Project,
-            Some(project) if path.starts_with(project) && path.steps.first().is_none_or(|step| step != "..") => Location::InProject,
+            Some(project) if project.starts_with(&path) && path.starts_with(project) => {
+                Location::Project
+            }
+            Some(project)
+                if path.starts_with(project)
+                    && path.steps.first().is_none_or(|step| step != "..") =>
+            {
+                Location::InProject
+            }
             Some(project) if project.starts_with(&path) => Location::Outside,
             _ if path.temporary_depth().is_some() => Location::Temporary,
             _ => Location::Outside,
         }
     }
 
-    /// Returns whether removing a path and all in it is never routine: the system, a home or one of its main folders, the project or a
-    /// directory above it, or the project's history.
+    /// Returns whether removing a path and all in it is never routine: the system, a home or one of
+    /// its main folders, the project or a directory above it, or the project's history.
     pub(crate) fn is_vital(&self, path: &FilePath) -> bool {
         let whole = path.without_wildcard();
         match self.locate(path) {
             Location::Temporary => false,
-            Location::InProject => whole.name() == ".git" && self.locate(&whole.parent()) == Location::Project,
+            Location::InProject => {
+                whole.name() == ".git" && self.locate(&whole.parent()) == Location::Project
+            }
             Location::Project => whole == *path,
             Location::Outside if path.anchor == Anchor::Start => match path.steps.as_slice() {
                 [name] if name == ".git" => true,
                 steps => whole.steps.iter().all(|step| step == "..") && steps != ["*"],
             },
-            Location::Outside => self.project.as_ref().is_some_and(|project| project.starts_with(&whole)) || whole.is_vital(),
+            Location::Outside => {
+                self.project
+                    .as_ref()
+                    .is_some_and(|project| project.starts_with(&whole))
+                    || whole.is_vital()
+            }
         }
     }
 }
 
 impl FilePath {
     pub(crate) fn unknown() -> Self {
-        Self { anchor: Anchor::Unknown, steps: Vec::new() }
+        Self {
+            anchor: Anchor::Unknown,
+            steps: Vec::new(),
+        }
     }
 
     fn root<'a>(steps: impl IntoIterator<Item = &'a str>) -> Self {
-        Self { anchor: Anchor::Root, steps: steps.into_iter().map(str::to_owned).collect() }
+        Self {
+            anchor: Anchor::Root,
+            steps: steps.into_iter().map(str::to_owned).collect(),
+        }
     }
 
     pub(crate) fn join<'a>(mut self, steps: impl IntoIterator<Item = &'a str>) -> Self {
@@ -195,8 +270,15 @@ impl FilePath {
                 ("" | ".", ..) | ("..", None, Anchor::Root | Anchor::Unknown) => {}
                 ("..", Some(last), Anchor::Root) if is_drive(last) => {}
                 ("..", Some(last), _) if last != ".." => drop(self.steps.pop()),
-                _ if self.steps.len() == STEPS_MAX => self = Self { steps: vec![step.to_owned()], ..Self::unknown() },
-                _ if step.starts_with('$') && !step.contains(['.', '-']) => self.steps.push("*".to_owned()),
+                _ if self.steps.len() == STEPS_MAX => {
+                    self = Self {
+                        steps: vec![step.to_owned()],
+                        ..Self::unknown()
+                    }
+                }
+                _ if step.starts_with('$') && !step.contains(['.', '-']) => {
+                    self.steps.push("*".to_owned())
+                }
                 _ => self.steps.push(step.to_owned()),
             }
         }
@@ -232,14 +314,22 @@ impl FilePath {
     }
 
     fn without_wildcard(&self) -> Self {
-        let wildcards =
-            self.steps.iter().rev().take_while(|step| step.contains('*') && step.chars().all(|it| "*.?[!]".contains(it))).count();
-        Self { anchor: self.anchor, steps: self.steps.split_at(self.steps.len() - wildcards).0.to_vec() }
+        let wildcards = self
+            .steps
+            .iter()
+            .rev()
+            .take_while(|step| step.contains('*') && step.chars().all(|it| "*.?[!]".contains(it)))
+            .count();
+        Self {
+            anchor: self.anchor,
+            steps: self.steps.split_at(self.steps.len() - wildcards).0.to_vec(),
+        }
     }
 
     /// Gives one spelling to a directory that Git Bash, WSL and macOS also show under another.
     fn without_mount(mut self) -> Self {
-        let is_letter = |step: &str| step.len() == 1 && step.bytes().all(|it| it.is_ascii_alphabetic());
+        let is_letter =
+            |step: &str| step.len() == 1 && step.bytes().all(|it| it.is_ascii_alphabetic());
         let steps: Vec<_> = self.steps.iter().take(3).map(String::as_str).collect();
         let (skipped, drive) = match steps.as_slice() {
             _ if self.anchor != Anchor::Root => (0, None),
@@ -256,21 +346,35 @@ impl FilePath {
 
     pub(crate) fn starts_with(&self, other: &Self) -> bool {
         let ignores_case = other.steps.first().is_some_and(|step| is_drive(step));
-        let is_equal = |(one, other): (&String, &String)| one == other || (ignores_case && one.eq_ignore_ascii_case(other));
+        let is_equal = |(one, other): (&String, &String)| {
+            one == other || (ignores_case && one.eq_ignore_ascii_case(other))
+        };
         let has_anchor = self.anchor == other.anchor && self.anchor != Anchor::Unknown;
-        has_anchor && self.steps.len() >= other.steps.len() && self.steps.iter().zip(&other.steps).all(is_equal)
+        has_anchor
+            && self.steps.len() >= other.steps.len()
+            && self.steps.iter().zip(&other.steps).all(is_equal)
     }
 
-    /// Returns the first steps of an absolute path in lower case, without its drive, and how many steps that took away.
+    /// Returns the first steps of an absolute path in lower case, without its drive, and how many
+    /// steps that took away.
     fn top(&self) -> (Vec<String>, usize) {
         let drive = usize::from(self.steps.first().is_some_and(|step| is_drive(step)));
-        let steps = self.steps.iter().skip(drive).take(if self.is_absolute() { 5 } else { 0 });
+        let steps = self
+            .steps
+            .iter()
+            .skip(drive)
+            .take(if self.is_absolute() { 5 } else { 0 });
         (steps.map(|step| step.to_lowercase()).collect(), drive)
     }
 
     fn home_depth(&self) -> Option<usize> {
         let (top, drive) = self.top();
-        match top.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+        match top
+            .iter()
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .as_slice()
+        {
             ["home" | "users", _, ..] => Some(drive + 2),
             ["root", ..] => Some(drive + 1),
             _ => None,
@@ -278,15 +382,27 @@ impl FilePath {
     }
 
     fn home(&self) -> Option<Self> {
-        Some(Self::root(self.steps.iter().take(self.home_depth()?).map(String::as_str)))
+        Some(Self::root(
+            self.steps
+                .iter()
+                .take(self.home_depth()?)
+                .map(String::as_str),
+        ))
     }
 
     fn temporary_depth(&self) -> Option<usize> {
         let (top, drive) = self.top();
-        match top.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+        match top
+            .iter()
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .as_slice()
+        {
             ["tmp" | "temp", ..] => Some(drive + 1),
             ["var", "tmp", ..] | ["dev", "shm", ..] | ["windows", "temp", ..] => Some(drive + 2),
-            ["var", "folders", _, _, _] | ["users" | "home", _, "appdata", "local", "temp"] => Some(drive + 5),
+            ["var", "folders", _, _, _] | ["users" | "home", _, "appdata", "local", "temp"] => {
+                Some(drive + 5)
+            }
             _ => None,
         }
     }
@@ -297,12 +413,16 @@ impl FilePath {
             _ if !self.is_absolute() || self.temporary_depth().is_some() => false,
             (Some(depth), _) => {
                 self.steps.len() == depth
-                    || (self.steps.len() == depth + 1 && PERSONAL_DIRECTORIES.contains(&self.name().to_lowercase().as_str()))
+                    || (self.steps.len() == depth + 1
+                        && PERSONAL_DIRECTORIES.contains(&self.name().to_lowercase().as_str()))
             }
-            (None, [first, second, ..]) if first == "var" => SYSTEM_DIRECTORIES_IN_VAR.contains(&second.as_str()),
+            (None, [first, second, ..]) if first == "var" => {
+                SYSTEM_DIRECTORIES_IN_VAR.contains(&second.as_str())
+            }
             (None, [first, ..]) => {
                 SYSTEM_DIRECTORIES.contains(&first.as_str())
-                    || (self.steps.len() == drive + 1 && ["home", "users", "var"].contains(&first.as_str()))
+                    || (self.steps.len() == drive + 1
+                        && ["home", "users", "var"].contains(&first.as_str()))
             }
             (None, []) => true,
         }
@@ -311,7 +431,9 @@ impl FilePath {
     fn can_be_project(&self) -> bool {
         let is_top_level = self.steps.len() <= self.top().1 + 1;
         let is_home = self.home_depth() == Some(self.steps.len());
-        !is_home && self.temporary_depth() != Some(self.steps.len()) && !(is_top_level && self.is_vital())
+        !is_home
+            && self.temporary_depth() != Some(self.steps.len())
+            && !(is_top_level && self.is_vital())
     }
 }
 
@@ -325,8 +447,15 @@ impl fmt::Display for FilePath {
             (Anchor::Start, _) => return out.write_str(&self.steps.join("/")),
             (Anchor::Unknown, _) => ("?", 0),
         };
-        out.write_str(if anchor.is_empty() && self.steps.len() == skipped { "/" } else { anchor })?;
-        self.steps.iter().skip(skipped).try_for_each(|step| write!(out, "/{step}"))
+        out.write_str(if anchor.is_empty() && self.steps.len() == skipped {
+            "/"
+        } else {
+            anchor
+        })?;
+        self.steps
+            .iter()
+            .skip(skipped)
+            .try_for_each(|step| write!(out, "/{step}"))
     }
 }
 
@@ -392,28 +521,58 @@ mod tests {
             ("/tmp/../etc", Outside),
         ];
         for (path, location) in cases {
-            assert_eq!(workspace.locate(&workspace.resolve(path)), location, "{path}");
+            assert_eq!(
+                workspace.locate(&workspace.resolve(path)),
+                location,
+                "{path}"
+            );
         }
         let windows = Workspace::new(r"C:\Work\Shop", r"C:\Work\Shop");
-        for (path, location) in
-            [("/mnt/c/work/shop/a", InProject), (r"D:\Work\Shop\a", Outside), (r"C:\Users\a\AppData\Local\Temp\b", Temporary)]
-        {
+        for (path, location) in [
+            ("/mnt/c/work/shop/a", InProject),
+            (r"D:\Work\Shop\a", Outside),
+            (r"C:\Users\a\AppData\Local\Temp\b", Temporary),
+        ] {
             assert_eq!(windows.locate(&windows.resolve(path)), location, "{path}");
         }
     }
 
     #[test]
     fn a_home_and_what_is_above_it_are_no_project() {
-        for directory in ["/", "/home", "/home/ada", "/root", "/Users", r"C:\", r"C:\Users\ada", "/tmp", "/etc", "", "relative"] {
+        for directory in [
+            "/",
+            "/home",
+            "/home/ada",
+            "/root",
+            "/Users",
+            r"C:\",
+            r"C:\Users\ada",
+            "/tmp",
+            "/etc",
+            "",
+            "relative",
+        ] {
             let workspace = Workspace::new(directory, directory);
-            assert_ne!(workspace.locate(&workspace.resolve("Documents/a")), InProject, "{directory}");
+            assert_ne!(
+                workspace.locate(&workspace.resolve("Documents/a")),
+                InProject,
+                "{directory}"
+            );
         }
-        assert_eq!(Workspace::new("/app", "/app").locate(&FilePath::root(["app", "a"])), InProject);
+        assert_eq!(
+            Workspace::new("/app", "/app").locate(&FilePath::root(["app", "a"])),
+            InProject
+        );
     }
 
     #[test]
     fn without_a_directory_only_an_assumed_project_has_an_inside() {
-        let locate = |workspace: Workspace| ["dist", "../dist"].map(|path| workspace.locate(&workspace.resolve(path)));
-        assert_eq!((locate(Workspace::default()), locate(Workspace::assumed())), ([Outside, Outside], [InProject, Outside]));
+        let locate = |workspace: Workspace| {
+            ["dist", "../dist"].map(|path| workspace.locate(&workspace.resolve(path)))
+        };
+        assert_eq!(
+            (locate(Workspace::default()), locate(Workspace::assumed())),
+            ([Outside, Outside], [InProject, Outside])
+        );
     }
 }

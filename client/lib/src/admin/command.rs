@@ -38,7 +38,9 @@ pub enum CommandError {
     #[error(transparent)]
     Call(#[from] CallError),
     /// A node received it and gave no definite response.
-    #[error("no definite answer: the command may be in the log already, or may still take effect; {0}")]
+    #[error(
+        "no definite answer: the command may be in the log already, or may still take effect; {0}"
+    )]
     FateUnknown(CallError),
 }
 
@@ -62,63 +64,91 @@ pub fn sign_command(
     signatories: &[Signatory],
 ) -> Result<v1::SignedCommand, CommandError> {
     let mut command = unsigned_command(origin, action, expires)?;
-    signatories.iter().try_for_each(|signatory| signatory.sign(&mut command))?;
+    signatories
+        .iter()
+        .try_for_each(|signatory| signatory.sign(&mut command))?;
     Ok(command)
 }
 
 impl Signatory {
-    /// Adds this operator's signature to a command. Several operators can sign in turn, each with their own key.
+    /// Adds this operator's signature to a command. Several operators can sign in turn, each with
+    /// their own key.
     ///
     /// # Errors
     /// [`CommandError::Layout`] and [`CommandError::SignedAlready`].
     pub fn sign(&self, command: &mut v1::SignedCommand) -> Result<(), CommandError> {
         let public_key = self.key.verifying_key().to_bytes().to_vec();
-        if let Some(known) = command.signatures.iter().find(|by| by.operator_id == self.operator_id || by.public_key == public_key) {
+        if let Some(known) = command
+            .signatures
+            .iter()
+            .find(|by| by.operator_id == self.operator_id || by.public_key == public_key)
+        {
             return Err(CommandError::SignedAlready(known.operator_id.clone()));
         }
         let signature = self.key.sign(&command_signed_bytes(command)?).to_vec();
-        command.signatures.push(v1::CommandSignature { operator_id: self.operator_id.clone(), public_key, signature, passkey: None });
+        command.signatures.push(v1::CommandSignature {
+            operator_id: self.operator_id.clone(),
+            public_key,
+            signature,
+            passkey: None,
+        });
         Ok(())
     }
 }
 
-fn unsigned_command(origin: &str, action: v1::command::Action, expires: SystemTime) -> Result<v1::SignedCommand, CommandError> {
+fn unsigned_command(
+    origin: &str,
+    action: v1::command::Action,
+    expires: SystemTime,
+) -> Result<v1::SignedCommand, CommandError> {
     let mut nonce = vec![0; 16];
     getrandom::fill(&mut nonce).map_err(CommandError::NoRandomness)?;
-    let expires = expires.duration_since(UNIX_EPOCH).map_err(|_| CommandError::Expiry)?.as_nanos();
+    let expires = expires
+        .duration_since(UNIX_EPOCH)
+        .map_err(|_| CommandError::Expiry)?
+        .as_nanos();
     Ok(v1::SignedCommand {
         origin: origin.to_owned(),
         nonce,
         expires_unix_ns: u64::try_from(expires).map_err(|_| CommandError::Expiry)?,
-        command: v1::Command { action: Some(action) }.encode_to_vec(),
+        command: v1::Command {
+            action: Some(action),
+        }
+        .encode_to_vec(),
         signatures: Vec::new(),
     })
 }
 
-/// A node's acknowledgement of a command. It is unverified until [`Client::prove_command`] proves it.
+/// A node's acknowledgement of a command. It is unverified until [`Client::prove_command`] proves
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandReceipt {
     /// Index of the command's entry.
     pub index: EntryIndex,
-    /// Exact bytes of that entry; `None` if the node had already seen the command and does not have its entry.
+    /// Exact bytes of that entry; `None` if the node had already seen the command and does not have
+    /// its entry.
     pub entry: Option<Vec<u8>>,
 }
 
 impl Client {
-    /// Submits a command and returns its entry. Idempotent: submitting the same command again returns the same entry.
+    /// Submits a command and returns its entry. Idempotent: submitting the same command again
+    /// returns the same entry.
     ///
     /// # Errors
     /// [`CommandError::Call`], [`CommandError::FateUnknown`].
     pub async fn submit(&self, command: v1::SignedCommand) -> Result<CommandReceipt, CommandError> {
-        let request = v1::SubmitCommandRequest { command: Some(command) };
+        let request = v1::SubmitCommandRequest {
+            command: Some(command),
+        };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.control_api().submit_command(request).await }
         };
         match self.call_for_effect(call).await {
-            Ok(answer) => {
-                Ok(CommandReceipt { index: EntryIndex(answer.index), entry: Some(answer.entry).filter(|entry| !entry.is_empty()) })
-            }
+            Ok(answer) => Ok(CommandReceipt {
+                index: EntryIndex(answer.index),
+                entry: Some(answer.entry).filter(|entry| !entry.is_empty()),
+            }),
             Err((error, effect)) => match (error.refusal().and_then(replayed_index), effect) {
                 (Some(index), _) => Ok(CommandReceipt { index, entry: None }),
                 (None, Effect::None) => Err(error.into()),
@@ -127,7 +157,8 @@ impl Client {
         }
     }
 
-    /// Like [`Client::call`], but on failure also returns whether any attempt may have taken effect.
+    /// Like [`Client::call`], but on failure also returns whether any attempt may have taken
+    /// effect.
     async fn call_for_effect<T, F, Fut>(&self, mut call: F) -> Result<T, (CallError, Effect)>
     where
         F: FnMut(Link) -> Fut,
@@ -147,7 +178,16 @@ impl Client {
             }
         };
         let answer = self.call(watched).await;
-        answer.map_err(|error| (error, if is_open.load(Ordering::Relaxed) { Effect::Unknown } else { Effect::None }))
+        answer.map_err(|error| {
+            (
+                error,
+                if is_open.load(Ordering::Relaxed) {
+                    Effect::Unknown
+                } else {
+                    Effect::None
+                },
+            )
+        })
     }
 }
 
@@ -160,9 +200,12 @@ enum Effect {
     Unknown,
 }
 
-/// Returns the entry of a command whose first response was lost: the nonce is unique, so a replay means that our own attempt succeeded.
+/// Returns the entry of a command whose first response was lost: the nonce is unique, so a replay
+/// means that our own attempt succeeded.
 fn replayed_index(refusal: &Refusal) -> Option<EntryIndex> {
-    (refusal.reason == Reason::CommandReplayed).then(|| refusal.number("entry").map(EntryIndex)).flatten()
+    (refusal.reason == Reason::CommandReplayed)
+        .then(|| refusal.number("entry").map(EntryIndex))
+        .flatten()
 }
 
 #[cfg(test)]
@@ -174,22 +217,43 @@ mod tests {
     use super::*;
 
     fn signatory(name: &str, seed: u8) -> Signatory {
-        Signatory { operator_id: name.to_owned(), key: SigningKey::from_bytes(&[seed; 32]) }
+        Signatory {
+            operator_id: name.to_owned(),
+            key: SigningKey::from_bytes(&[seed; 32]),
+        }
     }
 
-    /// Returns the effect of a call whose attempts end as given. The last result repeats, and `None` hangs.
+    /// Returns the effect of a call whose attempts end as given. The last result repeats, and
+    /// `None` hangs.
     async fn effect(attempts: &[Option<(tonic::Code, &str)>]) -> Effect {
         let endpoints = vec![crate::Endpoint::parse("http://127.0.0.1:1").unwrap()];
-        let profile = crate::Profile { path: "unused".into(), origin: "o".to_owned(), endpoints, policy: "unused".into(), tls: None };
-        let retry = crate::RetryPolicy { within: Duration::from_secs(5), attempt: Duration::from_secs(1) };
+        let profile = crate::Profile {
+            path: "unused".into(),
+            origin: "o".to_owned(),
+            endpoints,
+            policy: "unused".into(),
+            tls: None,
+        };
+        let retry = crate::RetryPolicy {
+            within: Duration::from_secs(5),
+            attempt: Duration::from_secs(1),
+        };
         let client = Client::connect(&profile, retry).unwrap();
         let mut left = attempts.iter();
         let called = client.call_for_effect(|_| {
             let attempt = *left.next().or(attempts.last()).unwrap();
             async move {
-                let Some((code, reason)) = attempt else { return std::future::pending::<Result<Response<()>, Status>>().await };
-                let details = tonic_types::ErrorDetails::with_error_info(reason, "proofline", std::collections::HashMap::new());
-                Err(<Status as tonic_types::StatusExt>::with_error_details(code, "no", details))
+                let Some((code, reason)) = attempt else {
+                    return std::future::pending::<Result<Response<()>, Status>>().await;
+                };
+                let details = tonic_types::ErrorDetails::with_error_info(
+                    reason,
+                    "proofline",
+                    std::collections::HashMap::new(),
+                );
+                Err(<Status as tonic_types::StatusExt>::with_error_details(
+                    code, "no", details,
+                ))
             }
         });
         called.await.unwrap_err().1
@@ -198,7 +262,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_call_had_no_effect_where_every_attempt_says_so() {
         use tonic::Code::{PermissionDenied, Unavailable};
-        let (nobody, denied, unknown) = ((Unavailable, "NO_LEADER"), (PermissionDenied, "LACKS_ROLE"), (Unavailable, "FATE_UNKNOWN"));
+        let (nobody, denied, unknown) = (
+            (Unavailable, "NO_LEADER"),
+            (PermissionDenied, "LACKS_ROLE"),
+            (Unavailable, "FATE_UNKNOWN"),
+        );
         for (attempts, expected) in [
             (&[Some(nobody)][..], Effect::None),
             (&[Some(denied)], Effect::None),
@@ -214,7 +282,10 @@ mod tests {
 
     #[test]
     fn every_signatory_signs_the_same_bytes() {
-        let seal = v1::command::Action::SealSession(v1::SealSession { session_id: "s".to_owned(), ..Default::default() });
+        let seal = v1::command::Action::SealSession(v1::SealSession {
+            session_id: "s".to_owned(),
+            ..Default::default()
+        });
         let signatories = [signatory("alice", 1), signatory("bob", 2)];
         let expires = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let command = sign_command("ledger.example/agents", seal, expires, &signatories).unwrap();
@@ -226,13 +297,33 @@ mod tests {
 
     #[test]
     fn a_second_operator_signs_later_and_nobody_signs_twice() {
-        let retire = v1::command::Action::RetireNode(v1::RetireNode { node_id: 3, ..Default::default() });
+        let retire = v1::command::Action::RetireNode(v1::RetireNode {
+            node_id: 3,
+            ..Default::default()
+        });
         let expires = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
-        let mut command = sign_command("ledger.example/agents", retire, expires, &[signatory("alice", 1)]).unwrap();
+        let mut command = sign_command(
+            "ledger.example/agents",
+            retire,
+            expires,
+            &[signatory("alice", 1)],
+        )
+        .unwrap();
         signatory("bob", 2).sign(&mut command).unwrap();
-        assert!(command.signatures.iter().all(|signature| verify_command_signature(&command, signature).is_ok()));
+        assert!(
+            command
+                .signatures
+                .iter()
+                .all(|signature| verify_command_signature(&command, signature).is_ok())
+        );
         for again in [signatory("alice", 3), signatory("carol", 2)] {
-            assert!(matches!(again.sign(&mut command), Err(CommandError::SignedAlready(_))), "{again:?}");
+            assert!(
+                matches!(
+                    again.sign(&mut command),
+                    Err(CommandError::SignedAlready(_))
+                ),
+                "{again:?}"
+            );
         }
         assert_eq!(command.signatures.len(), 2);
     }
@@ -248,6 +339,12 @@ mod tests {
             retry_after: None,
         };
         assert_eq!(replayed_index(&replayed), Some(EntryIndex(41)));
-        assert_eq!(replayed_index(&Refusal { reason: Reason::KeyInUse, ..replayed }), None);
+        assert_eq!(
+            replayed_index(&Refusal {
+                reason: Reason::KeyInUse,
+                ..replayed
+            }),
+            None
+        );
     }
 }

@@ -1,7 +1,10 @@
-//! Derives the initial trust policy from a ledger's genesis: whose signatures make a checkpoint valid.
+//! Derives the initial trust policy from a ledger's genesis: whose signatures make a checkpoint
+//! valid.
 
 use proofline_proto::v1;
-use proofline_verifier::{KeyError, KeyName, Policy, PolicyLineError, SignatureType, Threshold, VerifierKey};
+use proofline_verifier::{
+    KeyError, KeyName, Policy, PolicyLineError, SignatureType, Threshold, VerifierKey,
+};
 use thiserror::Error;
 
 /// An error deriving a policy from keys.
@@ -28,9 +31,22 @@ pub(crate) fn policy_of_nodes<'a>(
     genesis: &v1::Genesis,
     nodes: impl IntoIterator<Item = &'a v1::NodeKey>,
 ) -> Result<Policy, GenesisPolicyError> {
-    let log = VerifierKey::new(KeyName::parse(&genesis.origin)?, SignatureType::Ed25519, &genesis.log_public_key)?;
-    let key = |node: &v1::NodeKey| Ok(VerifierKey::new(KeyName::parse(&node.name)?, SignatureType::CosignatureV1, &node.public_key)?);
-    let nodes = nodes.into_iter().map(key).collect::<Result<Vec<_>, GenesisPolicyError>>()?;
+    let log = VerifierKey::new(
+        KeyName::parse(&genesis.origin)?,
+        SignatureType::Ed25519,
+        &genesis.log_public_key,
+    )?;
+    let key = |node: &v1::NodeKey| {
+        Ok(VerifierKey::new(
+            KeyName::parse(&node.name)?,
+            SignatureType::CosignatureV1,
+            &node.public_key,
+        )?)
+    };
+    let nodes = nodes
+        .into_iter()
+        .map(key)
+        .collect::<Result<Vec<_>, GenesisPolicyError>>()?;
     let majority = Threshold::Of(nodes.len() / 2 + 1);
     Ok(Policy::of_cluster(log, nodes, majority)?)
 }

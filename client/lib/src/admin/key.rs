@@ -1,4 +1,5 @@
-//! Key files: one key as PKCS#8 PEM, readable only by its owner. Keys are Ed25519, except for outlets whose receivers require RSA.
+//! Key files: one key as PKCS#8 PEM, readable only by its owner. Keys are Ed25519, except for
+//! outlets whose receivers require RSA.
 
 use std::{
     fs::{self, File},
@@ -77,7 +78,10 @@ pub fn generate_key() -> Result<SigningKey, KeyFileError> {
 /// # Errors
 /// [`KeyFileError`]; a file that exists is never overwritten.
 pub fn write_key(path: &Path, key: &SigningKey) -> Result<(), KeyFileError> {
-    let form = |source| KeyFileError::Form { path: path.to_owned(), source };
+    let form = |source| KeyFileError::Form {
+        path: path.to_owned(),
+        source,
+    };
     write_pem(path, &key.to_pkcs8_pem(Default::default()).map_err(form)?)
 }
 
@@ -89,28 +93,42 @@ pub fn generate_rsa_key() -> Result<Zeroizing<String>, KeyFileError> {
     use rsa::{RsaPrivateKey, pkcs8::EncodePrivateKey as _, rand_core::OsRng};
     let failed = |error: &dyn std::error::Error| KeyFileError::Rsa(error.to_string());
     let key = RsaPrivateKey::new(&mut OsRng, RSA_BITS).map_err(|error| failed(&error))?;
-    key.to_pkcs8_pem(rsa::pkcs8::LineEnding::LF).map_err(|error| failed(&error))
+    key.to_pkcs8_pem(rsa::pkcs8::LineEnding::LF)
+        .map_err(|error| failed(&error))
 }
 
-/// Writes a key that is PKCS#8 PEM already into a new file. On return: it is on disk, with mode 600.
+/// Writes a key that is PKCS#8 PEM already into a new file. On return: it is on disk, with
+/// mode 600.
 ///
 /// # Errors
 /// [`KeyFileError::File`]; a file that exists is never overwritten.
 pub fn write_pem(path: &Path, pem: &str) -> Result<(), KeyFileError> {
     let write = || {
-        let mut file = File::options().write(true).create_new(true).mode(OWNER_ONLY).open(path)?;
+        let mut file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(OWNER_ONLY)
+            .open(path)?;
         file.write_all(pem.as_bytes())?;
         file.sync_all()
     };
-    write().map_err(|source| KeyFileError::File { path: path.to_owned(), source })
+    write().map_err(|source| KeyFileError::File {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// Reads a key without a passphrase.
 ///
 /// # Errors
-/// [`KeyFileError`], also when others may read the file; [`KeyFileError::Locked`] when it has a passphrase.
+/// [`KeyFileError`], also when others may read the file; [`KeyFileError::Locked`] when it has a
+/// passphrase.
 pub fn read_key(path: &Path) -> Result<SigningKey, KeyFileError> {
-    read_key_with(path, || Err(KeyFileError::Locked { path: path.to_owned() }))
+    read_key_with(path, || {
+        Err(KeyFileError::Locked {
+            path: path.to_owned(),
+        })
+    })
 }
 
 /// Reads a key, and calls `passphrase` if it is encrypted.
@@ -121,16 +139,25 @@ pub fn read_key_with(
     path: &Path,
     passphrase: impl FnOnce() -> Result<Zeroizing<String>, KeyFileError>,
 ) -> Result<SigningKey, KeyFileError> {
-    let unreadable = |source| KeyFileError::File { path: path.to_owned(), source };
+    let unreadable = |source| KeyFileError::File {
+        path: path.to_owned(),
+        source,
+    };
     let mode = fs::metadata(path).map_err(unreadable)?.permissions().mode() & 0o7777;
     if mode & READABLE_BY_OTHERS != 0 {
-        return Err(KeyFileError::Exposed { path: path.to_owned(), mode });
+        return Err(KeyFileError::Exposed {
+            path: path.to_owned(),
+            mode,
+        });
     }
     let mut pem = Zeroizing::new(fs::read_to_string(path).map_err(unreadable)?);
     if is_locked(&pem) {
         pem = unlock_key(&pem, &passphrase()?)?;
     }
-    SigningKey::from_pkcs8_pem(trim_pem(&pem)).map_err(|source| KeyFileError::Form { path: path.to_owned(), source })
+    SigningKey::from_pkcs8_pem(trim_pem(&pem)).map_err(|source| KeyFileError::Form {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// Removes what an editor may have added around a key, without copying it.
@@ -146,15 +173,22 @@ pub fn is_locked(pem: &str) -> bool {
     pem.contains(LOCKED)
 }
 
-/// Encrypts a PKCS#8 PEM private key with a passphrase (scrypt and AES-256, compatible with OpenSSL).
+/// Encrypts a PKCS#8 PEM private key with a passphrase (scrypt and AES-256, compatible with
+/// OpenSSL).
 ///
 /// # Errors
 /// [`KeyFileError::Passphrase`] when `pem` is not a key.
 pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFileError> {
-    let (_, plain) = pkcs8::SecretDocument::from_pem(trim_pem(pem)).map_err(|_| KeyFileError::Passphrase)?;
-    let key = pkcs8::PrivateKeyInfoRef::try_from(plain.as_bytes()).map_err(|_| KeyFileError::Passphrase)?;
-    let locked = key.encrypt(passphrase).map_err(|_| KeyFileError::Passphrase)?;
-    locked.to_pem(LOCKED, pkcs8::LineEnding::LF).map_err(|_| KeyFileError::Passphrase)
+    let (_, plain) =
+        pkcs8::SecretDocument::from_pem(trim_pem(pem)).map_err(|_| KeyFileError::Passphrase)?;
+    let key = pkcs8::PrivateKeyInfoRef::try_from(plain.as_bytes())
+        .map_err(|_| KeyFileError::Passphrase)?;
+    let locked = key
+        .encrypt(passphrase)
+        .map_err(|_| KeyFileError::Passphrase)?;
+    locked
+        .to_pem(LOCKED, pkcs8::LineEnding::LF)
+        .map_err(|_| KeyFileError::Passphrase)
 }
 
 /// Decrypts a private key that [`lock_key`] or OpenSSL encrypted.
@@ -162,10 +196,16 @@ pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFil
 /// # Errors
 /// [`KeyFileError::Passphrase`].
 pub fn unlock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFileError> {
-    let (_, locked) = pkcs8::SecretDocument::from_pem(trim_pem(pem)).map_err(|_| KeyFileError::Passphrase)?;
-    let key = pkcs8::EncryptedPrivateKeyInfoRef::try_from(locked.as_bytes()).map_err(|_| KeyFileError::Passphrase)?;
-    let plain = key.decrypt(passphrase).map_err(|_| KeyFileError::Passphrase)?;
-    plain.to_pem("PRIVATE KEY", pkcs8::LineEnding::LF).map_err(|_| KeyFileError::Passphrase)
+    let (_, locked) =
+        pkcs8::SecretDocument::from_pem(trim_pem(pem)).map_err(|_| KeyFileError::Passphrase)?;
+    let key = pkcs8::EncryptedPrivateKeyInfoRef::try_from(locked.as_bytes())
+        .map_err(|_| KeyFileError::Passphrase)?;
+    let plain = key
+        .decrypt(passphrase)
+        .map_err(|_| KeyFileError::Passphrase)?;
+    plain
+        .to_pem("PRIVATE KEY", pkcs8::LineEnding::LF)
+        .map_err(|_| KeyFileError::Passphrase)
 }
 
 #[cfg(test)]
@@ -178,7 +218,10 @@ mod tests {
         let (path, key) = (directory.path().join("key.pem"), generate_key().unwrap());
         write_key(&path, &key).unwrap();
         assert_eq!(read_key(&path).unwrap().to_bytes(), key.to_bytes());
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
     }
 
     #[test]
@@ -186,7 +229,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key.pem");
         write_key(&path, &generate_key().unwrap()).unwrap();
-        assert!(matches!(write_key(&path, &generate_key().unwrap()), Err(KeyFileError::File { .. })));
+        assert!(matches!(
+            write_key(&path, &generate_key().unwrap()),
+            Err(KeyFileError::File { .. })
+        ));
     }
 
     #[test]
@@ -195,7 +241,10 @@ mod tests {
         let path = directory.path().join("key.pem");
         write_key(&path, &generate_key().unwrap()).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(matches!(read_key(&path), Err(KeyFileError::Exposed { mode: 0o644, .. })));
+        assert!(matches!(
+            read_key(&path),
+            Err(KeyFileError::Exposed { mode: 0o644, .. })
+        ));
     }
 
     #[test]
@@ -205,7 +254,8 @@ mod tests {
         let plain = key.to_pkcs8_pem(Default::default()).unwrap();
         write_pem(&path, &lock_key(&plain, "correct horse").unwrap()).unwrap();
         assert!(matches!(read_key(&path), Err(KeyFileError::Locked { .. })));
-        let read = |passphrase: &str| read_key_with(&path, || Ok(Zeroizing::new(passphrase.to_owned())));
+        let read =
+            |passphrase: &str| read_key_with(&path, || Ok(Zeroizing::new(passphrase.to_owned())));
         assert_eq!(read("correct horse").unwrap().to_bytes(), key.to_bytes());
         assert!(matches!(read("battery"), Err(KeyFileError::Passphrase)));
     }

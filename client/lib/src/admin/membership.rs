@@ -29,7 +29,8 @@ pub enum MembershipError {
         /// Its client address in the membership.
         address: String,
     },
-    /// The leader refused or aborted the change. Nothing changed, unless its message says otherwise.
+    /// The leader refused or aborted the change. Nothing changed, unless its message says
+    /// otherwise.
     #[error("{endpoint}: {fault}")]
     Refused {
         /// The leader's endpoint.
@@ -48,34 +49,68 @@ pub enum MembershipError {
 }
 
 impl Client {
-    /// Adds and removes voters, through the leader. On return, new voters have caught up and vote, and removed ones do not.
+    /// Adds and removes voters, through the leader. On return, new voters have caught up and vote,
+    /// and removed ones do not.
     ///
     /// # Errors
     /// [`MembershipError`]. Never retried automatically.
-    pub async fn change_membership(&self, change: v1::ChangeMembershipRequest, within: Duration) -> Result<Vec<u64>, MembershipError> {
+    pub async fn change_membership(
+        &self,
+        change: v1::ChangeMembershipRequest,
+        within: Duration,
+    ) -> Result<Vec<u64>, MembershipError> {
         let link = self.leader().await?;
         match with_timeout(within, link.control_api().change_membership(change)).await {
             Ok(answer) => Ok(answer.into_inner().voters),
-            Err(fault) if is_settled(&fault) => Err(MembershipError::Refused { endpoint: link.endpoint().to_owned(), fault }),
-            Err(fault) => Err(MembershipError::FateUnknown { endpoint: link.endpoint().to_owned(), fault }),
+            Err(fault) if is_settled(&fault) => Err(MembershipError::Refused {
+                endpoint: link.endpoint().to_owned(),
+                fault,
+            }),
+            Err(fault) => Err(MembershipError::FateUnknown {
+                endpoint: link.endpoint().to_owned(),
+                fault,
+            }),
         }
     }
 
-    /// Tries each node until one names a leader: a joining or partitioned node may know none while others do.
+    /// Tries each node until one names a leader: a joining or partitioned node may know none while
+    /// others do.
     async fn leader(&self) -> Result<Link, MembershipError> {
-        let first = self.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
+        let first = self
+            .call(|link| async move {
+                link.control_api()
+                    .cluster_status(v1::ClusterStatusRequest {})
+                    .await
+            })
+            .await?;
         let mut named = leader_of(first);
-        for link in self.current_links().iter().filter(|_| self.current_links().len() > 1) {
+        for link in self
+            .current_links()
+            .iter()
+            .filter(|_| self.current_links().len() > 1)
+        {
             if named.is_some() {
                 break;
             }
-            let asked = with_timeout(self.retry().within, link.control_api().cluster_status(v1::ClusterStatusRequest {})).await;
+            let asked = with_timeout(
+                self.retry().within,
+                link.control_api()
+                    .cluster_status(v1::ClusterStatusRequest {}),
+            )
+            .await;
             named = asked.ok().and_then(|answer| leader_of(answer.into_inner()));
         }
         let leader = named.ok_or(MembershipError::NoLeader)?;
-        let is_leader = |link: &&Link| link.endpoint().split_once("://").is_some_and(|(_, address)| address == leader.client_address);
+        let is_leader = |link: &&Link| {
+            link.endpoint()
+                .split_once("://")
+                .is_some_and(|(_, address)| address == leader.client_address)
+        };
         let link = self.current_links().iter().find(is_leader).cloned();
-        link.ok_or(MembershipError::LeaderNotInProfile { name: leader.name, address: leader.client_address })
+        link.ok_or(MembershipError::LeaderNotInProfile {
+            name: leader.name,
+            address: leader.client_address,
+        })
     }
 }
 
@@ -83,14 +118,21 @@ impl Client {
 fn is_settled(fault: &Fault) -> bool {
     match fault {
         Fault::Refused(refusal) => {
-            !refusal.is_node_specific() || matches!(refusal.reason, Reason::MemberUnreachable | Reason::DidNotCatchUp)
+            !refusal.is_node_specific()
+                || matches!(
+                    refusal.reason,
+                    Reason::MemberUnreachable | Reason::DidNotCatchUp
+                )
         }
         Fault::Connection(_) | Fault::TimedOut(_) => false,
     }
 }
 
 fn leader_of(status: v1::ClusterStatusResponse) -> Option<v1::NodeStatus> {
-    status.nodes.into_iter().find(|node| node.node_id == status.leader_id)
+    status
+        .nodes
+        .into_iter()
+        .find(|node| node.node_id == status.leader_id)
 }
 
 #[cfg(test)]
@@ -102,8 +144,15 @@ mod tests {
 
     #[test]
     fn a_change_that_the_leader_gave_up_is_not_under_way() {
-        let refused =
-            |code, reason| Fault::Refused(Refusal { code, reason, message: String::new(), values: Default::default(), retry_after: None });
+        let refused = |code, reason| {
+            Fault::Refused(Refusal {
+                code,
+                reason,
+                message: String::new(),
+                values: Default::default(),
+                retry_after: None,
+            })
+        };
         for settled in [
             refused(Code::Unavailable, Reason::MemberUnreachable),
             refused(Code::DeadlineExceeded, Reason::DidNotCatchUp),

@@ -11,12 +11,20 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const SKEW_MAX: Duration = Duration::from_secs(60);
 
 impl Client {
-    /// Returns the ledger's time, if it is more than a minute from this machine's. A command must then expire by that time.
+    /// Returns the ledger's time, if it is more than a minute from this machine's. A command must
+    /// then expire by that time.
     ///
-    /// It is the median of the nodes that respond, so that one of three cannot obtain a command that stays valid for long.
+    /// It is the median of the nodes that respond, so that one of three cannot obtain a command
+    /// that stays valid for long.
     pub async fn deviating_time(&self) -> Option<SystemTime> {
         let ask = |node: Self| async move {
-            let response = tokio::time::timeout(TIMEOUT, node.link().cluster_api().list_members(v1::ListMembersRequest {})).await;
+            let response = tokio::time::timeout(
+                TIMEOUT,
+                node.link()
+                    .cluster_api()
+                    .list_members(v1::ListMembersRequest {}),
+            )
+            .await;
             // Release 0.3.0 does not say.
             Some(response.ok()?.ok()?.into_inner().time_unix_ns).filter(|time| *time > 0)
         };

@@ -1,18 +1,24 @@
-//! Builds an audit pack, or the evidence for one control, from a tenant's record in every log of the ledger.
+//! Builds an audit pack, or the evidence for one control, from a tenant's record in every log of
+//! the ledger.
 //!
-//! The tables are the verifier's: a draft of the file is verified, and what that rebuilds is added. A draft that does not verify is
-//! returned as it is, because it is evidence against the node.
+//! The tables are the verifier's: a draft of the file is verified, and what that rebuilds is added.
+//! A draft that does not verify is returned as it is, because it is evidence against the node.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use proofline_proto::{Reason, v1};
-use proofline_verifier::{AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize, sample_positions, verify_audit};
+use proofline_verifier::{
+    AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize, sample_positions,
+    verify_audit,
+};
 use prost::Message as _;
 use tonic::Streaming;
 
 use crate::{
     audit::{
-        evidence_file::{EvidenceExportError, EvidenceFile, IncludePayloads, LogDependencies, checkpoint},
+        evidence_file::{
+            EvidenceExportError, EvidenceFile, IncludePayloads, LogDependencies, checkpoint,
+        },
         lineage::LineageError,
     },
     connection::{
@@ -21,9 +27,11 @@ use crate::{
     },
 };
 
-/// How long a node may take for one page. Before the first, it may have to read every entry from before apply version 3.
+/// How long a node may take for one page. Before the first, it may have to read every entry from
+/// before apply version 3.
 const PAGE_TIMEOUT: Duration = Duration::from_mins(15);
-/// Decisions whose facts go into the evidence for a control. Each takes a request, and a member of the file.
+/// Decisions whose facts go into the evidence for a control. Each takes a request, and a member of
+/// the file.
 const FACTS_MAX: usize = 10_000;
 
 /// The parameters of an audit file.
@@ -35,7 +43,8 @@ pub struct AuditRequest {
     pub purpose: String,
     /// Time of the export, nanoseconds since the Unix epoch.
     pub exported_unix_ns: u64,
-    /// An older checkpoint to prove consistency with. A sample is drawn from the actions that it covers.
+    /// An older checkpoint to prove consistency with. A sample is drawn from the actions that it
+    /// covers.
     pub consistent_with: Option<TreeSize>,
     /// Whether to include the payloads of a pack's sample, or of the evidence for a control.
     pub payloads: IncludePayloads,
@@ -63,8 +72,8 @@ struct Draft<'a> {
 }
 
 impl Client {
-    /// Reads a tenant's record, and returns it as a file. `progress` is called as entries arrive. An ended log that nobody serves is left
-    /// out, and the file says what that leaves unproven.
+    /// Reads a tenant's record, and returns it as a file. `progress` is called as entries arrive.
+    /// An ended log that nobody serves is left out, and the file says what that leaves unproven.
     ///
     /// # Errors
     /// [`EvidenceExportError`].
@@ -83,11 +92,23 @@ impl Client {
             logs: BTreeMap::new(),
             pages: 0,
         };
-        draft.scope.loss_reports = self.loss_reports(draft.scope.query.as_ref().map_or("", |query| &query.tenant_id)).await?;
+        draft.scope.loss_reports = self
+            .loss_reports(
+                draft
+                    .scope
+                    .query
+                    .as_ref()
+                    .map_or("", |query| &query.tenant_id),
+            )
+            .await?;
         for repair in self.known_logs().repairs() {
             // Only the successor's genesis shows it.
-            let probe = v1::ReadTenantRecordRequest { count_only: true, ..draft.read_request(repair.log + 1) };
-            if repair.log + 1 == newest || self.open_record(repair.log + 1, probe).await?.is_some() {
+            let probe = v1::ReadTenantRecordRequest {
+                count_only: true,
+                ..draft.read_request(repair.log + 1)
+            };
+            if repair.log + 1 == newest || self.open_record(repair.log + 1, probe).await?.is_some()
+            {
                 draft.repairs.push(repair);
             }
         }
@@ -97,20 +118,44 @@ impl Client {
         // The newest log may end while it is read.
         while log <= self.newest_log() {
             let sample_offsets = offsets.remove(&log).unwrap_or_default();
-            if let Some(pages) = self.open_record(log, v1::ReadTenantRecordRequest { sample_offsets, ..draft.read_request(log) }).await? {
-                self.of_log(log).add_record(&mut draft, (log, pages), policy, &mut progress).await?;
+            if let Some(pages) = self
+                .open_record(
+                    log,
+                    v1::ReadTenantRecordRequest {
+                        sample_offsets,
+                        ..draft.read_request(log)
+                    },
+                )
+                .await?
+            {
+                self.of_log(log)
+                    .add_record(&mut draft, (log, pages), policy, &mut progress)
+                    .await?;
             }
             log += 1;
         }
-        let note = draft.logs.values().next_back().ok_or(EvidenceExportError::NoPage)?.newest()?.1.clone();
+        let note = draft
+            .logs
+            .values()
+            .next_back()
+            .ok_or(EvidenceExportError::NoPage)?
+            .newest()?
+            .1
+            .clone();
         let policy = self.policy_for(policy, &note).await;
         let with_content = match request.payloads {
             IncludePayloads::No => None,
-            IncludePayloads::Yes => verify_audit(&self.assemble(&draft, None).await?, &policy, None).1,
+            IncludePayloads::Yes => {
+                verify_audit(&self.assemble(&draft, None).await?, &policy, None).1
+            }
         };
         if let Some(audit) = with_content {
-            draft.logs.values_mut().for_each(|needs| needs.keep_payloads_of(audit.entries_with_content()));
-            self.add_payloads(&mut draft.file, &mut draft.logs, &request.purpose).await?;
+            draft
+                .logs
+                .values_mut()
+                .for_each(|needs| needs.keep_payloads_of(audit.entries_with_content()));
+            self.add_payloads(&mut draft.file, &mut draft.logs, &request.purpose)
+                .await?;
         }
         if !draft.scope.pack {
             for (log, needs) in &mut draft.logs {
@@ -119,35 +164,76 @@ impl Client {
             }
         }
         let plain = self.assemble(&draft, None).await?;
-        let Some(audit) = verify_audit(&plain, &policy, None).1 else { return Ok(AuditExport { bytes: plain, checkpoint: note }) };
+        let Some(audit) = verify_audit(&plain, &policy, None).1 else {
+            return Ok(AuditExport {
+                bytes: plain,
+                checkpoint: note,
+            });
+        };
         drop(plain);
-        Ok(AuditExport { bytes: self.assemble(&draft, Some(&audit)).await?, checkpoint: note })
+        Ok(AuditExport {
+            bytes: self.assemble(&draft, Some(&audit)).await?,
+            checkpoint: note,
+        })
     }
 
-    /// Fixes where the population ends, and returns the offsets that the seed chooses in each log. The counts are the nodes' word here; the
-    /// verifier draws again from proven ones.
-    async fn draw_sample(&self, draft: &mut Draft<'_>, newest: u32) -> Result<BTreeMap<u32, Vec<u64>>, EvidenceExportError> {
-        let Some(mut sample) = draft.scope.sample.clone() else { return Ok(BTreeMap::new()) };
+    /// Fixes where the population ends, and returns the offsets that the seed chooses in each log.
+    /// The counts are the nodes' word here; the verifier draws again from proven ones.
+    async fn draw_sample(
+        &self,
+        draft: &mut Draft<'_>,
+        newest: u32,
+    ) -> Result<BTreeMap<u32, Vec<u64>>, EvidenceExportError> {
+        let Some(mut sample) = draft.scope.sample.clone() else {
+            return Ok(BTreeMap::new());
+        };
         sample.before_index = draft.request.consistent_with.map_or(0, |held| held.0);
         let mut populations = BTreeMap::new();
         for log in 0..=newest {
-            let request =
-                v1::ReadTenantRecordRequest { count_only: true, sample_before_index: sample.before_index, ..draft.read_request(log) };
+            let request = v1::ReadTenantRecordRequest {
+                count_only: true,
+                sample_before_index: sample.before_index,
+                ..draft.read_request(log)
+            };
             if let Some(mut pages) = self.open_record(log, request).await? {
-                populations
-                    .insert(log, next_page(&mut pages, 0).await?.and_then(|page| page.population).ok_or(EvidenceExportError::NoPage)?);
+                populations.insert(
+                    log,
+                    next_page(&mut pages, 0)
+                        .await?
+                        .and_then(|page| page.population)
+                        .ok_or(EvidenceExportError::NoPage)?,
+                );
             }
         }
-        if sample.before_index == 0 && !populations.values().any(|population| population.period_ended) {
-            sample.before_index = populations.values().next_back().map_or(0, |population| population.size);
+        if sample.before_index == 0
+            && !populations
+                .values()
+                .any(|population| population.period_ended)
+        {
+            sample.before_index = populations
+                .values()
+                .next_back()
+                .map_or(0, |population| population.size);
         }
-        let total = populations.values().fold(0_u64, |sum, population| sum.saturating_add(population.actions));
-        let tenant = draft.scope.query.as_ref().map_or("", |query| &query.tenant_id);
-        let (chosen, mut first) = (sample_positions(tenant, &sample.seed, total, sample.size), 0_u64);
+        let total = populations.values().fold(0_u64, |sum, population| {
+            sum.saturating_add(population.actions)
+        });
+        let tenant = draft
+            .scope
+            .query
+            .as_ref()
+            .map_or("", |query| &query.tenant_id);
+        let (chosen, mut first) = (
+            sample_positions(tenant, &sample.seed, total, sample.size),
+            0_u64,
+        );
         draft.scope.sample = Some(sample);
         let in_log = |(log, population): (u32, v1::Population)| {
-            let offsets =
-                chosen.iter().filter_map(|position| position.checked_sub(first)).filter(|offset| *offset < population.actions).collect();
+            let offsets = chosen
+                .iter()
+                .filter_map(|position| position.checked_sub(first))
+                .filter(|offset| *offset < population.actions)
+                .collect();
             first = first.saturating_add(population.actions);
             (log, offsets)
         };
@@ -165,7 +251,12 @@ impl Client {
             async move { link.audit_api().read_tenant_record(request).await }
         };
         match self.of_log(log).call(call).await {
-            Err(error) if log < self.newest_log() && error.refusal().is_some_and(|refusal| refusal.reason == Reason::LogNotHere) => {
+            Err(error)
+                if log < self.newest_log()
+                    && error
+                        .refusal()
+                        .is_some_and(|refusal| refusal.reason == Reason::LogNotHere) =>
+            {
                 Ok(None)
             }
             opened => Ok(Some(opened?)),
@@ -179,16 +270,29 @@ impl Client {
         policy: &Policy,
         progress: &mut impl FnMut(u64),
     ) -> Result<(), EvidenceExportError> {
-        let needs = draft.logs.entry(log).or_insert_with(|| LogDependencies::new(draft.request.payloads));
+        let needs = draft
+            .logs
+            .entry(log)
+            .or_insert_with(|| LogDependencies::new(draft.request.payloads));
         while let Some(page) = next_page(&mut pages, draft.pages).await? {
             let proof = page.proof.as_ref().ok_or(EvidenceExportError::NoPage)?;
             if needs.notes.is_empty() {
-                let trusted = self.trusted(policy, &proof.checkpoint).await.map_err(LineageError::Untrusted)?;
+                let trusted = self
+                    .trusted(policy, &proof.checkpoint)
+                    .await
+                    .map_err(LineageError::Untrusted)?;
                 needs.notes.insert((trusted.size, proof.checkpoint.clone()));
             }
             // The verifier reports an entry that cannot be read.
-            proof.entries.iter().filter_map(|one| LogEntry::parse(&one.entry).ok()).for_each(|entry| needs.add(&entry));
-            draft.file.add(&format!("pages/{:06}.binpb", draft.pages), &page.encode_to_vec())?;
+            proof
+                .entries
+                .iter()
+                .filter_map(|one| LogEntry::parse(&one.entry).ok())
+                .for_each(|entry| needs.add(&entry));
+            draft.file.add(
+                &format!("pages/{:06}.binpb", draft.pages),
+                &page.encode_to_vec(),
+            )?;
             draft.pages += 1;
             progress(proof.entries.len() as u64);
             if proof.last {
@@ -196,15 +300,32 @@ impl Client {
             }
         }
         let fault = Fault::of(&tonic::Status::unavailable("the last page is missing"));
-        Err(LineageError::Broken { pages: draft.pages, fault }.into())
+        Err(LineageError::Broken {
+            pages: draft.pages,
+            fault,
+        }
+        .into())
     }
 
     /// Completes a copy of the draft, with the tables and the report of `audit` if there is one.
-    async fn assemble(&self, draft: &Draft<'_>, audit: Option<&Audit>) -> Result<Vec<u8>, EvidenceExportError> {
+    async fn assemble(
+        &self,
+        draft: &Draft<'_>,
+        audit: Option<&Audit>,
+    ) -> Result<Vec<u8>, EvidenceExportError> {
         let (mut file, request) = (draft.file.clone(), draft.request);
-        let tenant = draft.scope.query.as_ref().map_or("", |query| &query.tenant_id);
-        let (size, note) = self.add_logs(&mut file, &draft.logs, tenant, request.consistent_with).await?;
-        let scope = v1::AuditScope { layout: if audit.is_some() { AUDIT_LAYOUT } else { 0 }, ..draft.scope.clone() };
+        let tenant = draft
+            .scope
+            .query
+            .as_ref()
+            .map_or("", |query| &query.tenant_id);
+        let (size, note) = self
+            .add_logs(&mut file, &draft.logs, tenant, request.consistent_with)
+            .await?;
+        let scope = v1::AuditScope {
+            layout: if audit.is_some() { AUDIT_LAYOUT } else { 0 },
+            ..draft.scope.clone()
+        };
         file.add("scope.binpb", &scope.encode_to_vec())?;
         for (name, content) in audit.iter().flat_map(|audit| audit.members()) {
             file.add(&name, content.as_bytes())?;
@@ -214,7 +335,9 @@ impl Client {
             exported_unix_ns: request.exported_unix_ns,
             asked: audit.map(Audit::title).unwrap_or_default(),
             tree_size: size.0,
-            commitment_size: audit.and_then(Audit::commitment).map_or(0, |(_, size)| size.0),
+            commitment_size: audit
+                .and_then(Audit::commitment)
+                .map_or(0, |(_, size)| size.0),
             pages: draft.pages,
             entries: audit.map_or(0, Audit::evidence_entries),
             members: Vec::new(),
@@ -227,14 +350,30 @@ impl Draft<'_> {
     fn read_request(&self, log: u32) -> v1::ReadTenantRecordRequest {
         let misdated = v1::MisdatedStretch::of_log(log, self.repairs.iter().copied());
         v1::ReadTenantRecordRequest {
-            query: self.scope.query.clone().map(|query| query.widened(misdated)),
+            query: self
+                .scope
+                .query
+                .clone()
+                .map(|query| query.widened(misdated)),
             purpose: self.request.purpose.clone(),
-            sample_before_index: self.scope.sample.as_ref().map_or(0, |sample| sample.before_index),
+            sample_before_index: self
+                .scope
+                .sample
+                .as_ref()
+                .map_or(0, |sample| sample.before_index),
             ..Default::default()
         }
     }
 }
 
-async fn next_page(pages: &mut Streaming<v1::TenantRecordPage>, received: u64) -> Result<Option<v1::TenantRecordPage>, LineageError> {
-    with_timeout(PAGE_TIMEOUT, pages.message()).await.map_err(|fault| LineageError::Broken { pages: received, fault })
+async fn next_page(
+    pages: &mut Streaming<v1::TenantRecordPage>,
+    received: u64,
+) -> Result<Option<v1::TenantRecordPage>, LineageError> {
+    with_timeout(PAGE_TIMEOUT, pages.message())
+        .await
+        .map_err(|fault| LineageError::Broken {
+            pages: received,
+            fault,
+        })
 }

@@ -78,13 +78,21 @@ impl Backup {
     /// Refers to a backup directory, without reading it.
     #[must_use]
     pub fn at(root: &Path) -> Self {
-        Self { directory: Directory { root: root.to_owned() }, reread_bytes: Self::REREAD_BYTES }
+        Self {
+            directory: Directory {
+                root: root.to_owned(),
+            },
+            reread_bytes: Self::REREAD_BYTES,
+        }
     }
 
     /// Sets how many bytes of old files [`Self::update`] rereads, least recently checked first.
     #[must_use]
     pub fn rereading(self, bytes: u64) -> Self {
-        Self { reread_bytes: bytes, ..self }
+        Self {
+            reread_bytes: bytes,
+            ..self
+        }
     }
 
     /// Returns the backup's tile archive.
@@ -106,8 +114,15 @@ impl Backup {
     /// # Errors
     /// [`BackupError`] when the head of a log is unreadable or damaged.
     pub fn try_nodes(&self) -> Result<Vec<v1::NodeKey>, BackupError> {
-        let heads = (0..).map_while(|log| self.read::<v1::BackupHead>(&logs::backup_head(log)).transpose());
-        Ok(heads.collect::<Result<Vec<_>, _>>()?.iter().flat_map(v1::BackupHead::nodes).collect())
+        let heads = (0..).map_while(|log| {
+            self.read::<v1::BackupHead>(&logs::backup_head(log))
+                .transpose()
+        });
+        Ok(heads
+            .collect::<Result<Vec<_>, _>>()?
+            .iter()
+            .flat_map(v1::BackupHead::nodes)
+            .collect())
     }
 
     /// Like [`Self::try_genesis`], but treats an unreadable or damaged file as missing.
@@ -116,14 +131,23 @@ impl Backup {
         self.try_genesis().ok().flatten()
     }
 
-    /// Like [`Self::try_nodes`], but stops silently at the first log whose head is unreadable or damaged.
+    /// Like [`Self::try_nodes`], but stops silently at the first log whose head is unreadable or
+    /// damaged.
     pub fn nodes(&self) -> impl Iterator<Item = v1::NodeKey> {
-        (0..).map_while(|log| self.read::<v1::BackupHead>(&logs::backup_head(log)).ok().flatten()).flat_map(|head| head.nodes())
+        (0..)
+            .map_while(|log| {
+                self.read::<v1::BackupHead>(&logs::backup_head(log))
+                    .ok()
+                    .flatten()
+            })
+            .flat_map(|head| head.nodes())
     }
 
     fn read<T: Message + Default>(&self, name: &str) -> Result<Option<T>, BackupError> {
         let path = self.directory.root.join(name);
-        let decode = |bytes: Vec<u8>| T::decode(&bytes[..]).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error));
+        let decode = |bytes: Vec<u8>| {
+            T::decode(&bytes[..]).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+        };
         match fs::read(&path).and_then(decode) {
             Ok(message) => Ok(Some(message)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -144,8 +168,23 @@ mod tests {
 
         backup.directory.write(GENESIS, &[0xff]).unwrap();
         backup.directory.write(&logs::backup_head(0), &[]).unwrap();
-        backup.directory.write(&logs::backup_head(1), &[0xff]).unwrap();
-        assert!(backup.try_genesis().unwrap_err().to_string().contains(GENESIS));
-        assert!(backup.try_nodes().unwrap_err().to_string().contains("signatures/1/head"));
+        backup
+            .directory
+            .write(&logs::backup_head(1), &[0xff])
+            .unwrap();
+        assert!(
+            backup
+                .try_genesis()
+                .unwrap_err()
+                .to_string()
+                .contains(GENESIS)
+        );
+        assert!(
+            backup
+                .try_nodes()
+                .unwrap_err()
+                .to_string()
+                .contains("signatures/1/head")
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Stores verified checkpoints, to detect a ledger that rewrites its history.
 //!
-//! One file holds the newest verified checkpoint of each log. Invariants: each was trusted under the policy of its time and is consistent
-//! with all that were held before, and the file is replaced atomically.
+//! One file holds the newest verified checkpoint of each log. Invariants: each was trusted under
+//! the policy of its time and is consistent with all that were held before, and the file is
+//! replaced atomically.
 
 mod ended_logs;
 
@@ -14,8 +15,8 @@ use std::{
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
-    ConsistencyError, ConsistencyProof, HeldCheckpoint, LogHash, Outcome, Policy, Refusal as _, TreeError, TreeSize, TrustError,
-    VerifiedCheckpoint, parse_path,
+    ConsistencyError, ConsistencyProof, HeldCheckpoint, LogHash, Outcome, Policy, Refusal as _,
+    TreeError, TreeSize, TrustError, VerifiedCheckpoint, parse_path,
 };
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -62,7 +63,10 @@ pub enum HeldError {
     #[error("the checkpoint is not trusted: {0}")]
     Untrusted(#[from] TrustError),
     /// The ledger's history contradicts the held checkpoint. Both checkpoints are kept as proof.
-    #[error("THE LOG WAS REWRITTEN: {source}; the checkpoint of size {shown} contradicts the one of size {held}, kept in {kept}")]
+    #[error(
+        "THE LOG WAS REWRITTEN: {source}; the checkpoint of size {shown} contradicts the one of \
+         size {held}, kept in {kept}"
+    )]
     Rewritten {
         /// Size of the checkpoint that was held.
         held: TreeSize,
@@ -73,8 +77,12 @@ pub enum HeldError {
         /// The consistency error.
         source: ConsistencyError,
     },
-    /// Every responding node shows fewer entries than the log is known to have: they lag, or are withholding entries.
-    #[error("the ledger shows {shown} entries, but the checkpoint held in {path} covers {held}: the answering nodes lag, or hide entries")]
+    /// Every responding node shows fewer entries than the log is known to have: they lag, or are
+    /// withholding entries.
+    #[error(
+        "the ledger shows {shown} entries, but the checkpoint held in {path} covers {held}: the \
+         answering nodes lag, or hide entries"
+    )]
     WentBack {
         /// Size of the checkpoint that is held.
         held: TreeSize,
@@ -83,10 +91,12 @@ pub enum HeldError {
         /// The file.
         path: PathBuf,
     },
-    /// The held checkpoint covers entries that did not survive, and the policy does not report all of them as lost.
+    /// The held checkpoint covers entries that did not survive, and the policy does not report all
+    /// of them as lost.
     #[error(
-        "ENTRIES ARE LOST: the checkpoint held in {path} has size {held}, the log survived up to size {last}, and the policy reports \
-         fewer entries as lost; tell the operators, and run `proofline cluster trust-policy --out FILE` for a policy that reports them all"
+        "ENTRIES ARE LOST: the checkpoint held in {path} has size {held}, the log survived up to \
+         size {last}, and the policy reports fewer entries as lost; tell the operators, and run \
+         `proofline cluster trust-policy --out FILE` for a policy that reports them all"
     )]
     Lost {
         /// Size of the checkpoint that is held.
@@ -98,7 +108,8 @@ pub enum HeldError {
     },
     /// The responding nodes show a log that is known to have a successor.
     #[error(
-        "the answering nodes show log {shown}, but the ledger has gone on to log {known}: they lag, or are lost machines that came back"
+        "the answering nodes show log {shown}, but the ledger has gone on to log {known}: they \
+         lag, or are lost machines that came back"
     )]
     Superseded {
         /// The log that was shown.
@@ -180,7 +191,9 @@ impl HeldCheckpoints {
     /// Refers to the file, which is created with the first checkpoint.
     #[must_use]
     pub fn at(path: &Path) -> Self {
-        Self { path: path.to_owned() }
+        Self {
+            path: path.to_owned(),
+        }
     }
 
     /// Returns the held checkpoint of a log, as a signed note.
@@ -191,18 +204,28 @@ impl HeldCheckpoints {
         Ok(self.read()?.checkpoints.remove(origin))
     }
 
-    /// Verifies a checkpoint under the policy and compares it with the held one. On return, the newer of the two is on disk. A planned
-    /// change of logs is followed and recorded, and the held checkpoint of an ended log must be consistent with its end; [`Self::unproven`]
-    /// lists those that could not be checked.
+    /// Verifies a checkpoint under the policy and compares it with the held one. On return, the
+    /// newer of the two is on disk. A planned change of logs is followed and recorded, and the held
+    /// checkpoint of an ended log must be consistent with its end; [`Self::unproven`] lists those
+    /// that could not be checked.
     ///
     /// # Errors
     /// [`HeldError`]; [`HeldError::Rewritten`] proves that the ledger rewrote its history.
-    pub async fn compare(&self, client: &Client, policy: &Policy, note: &[u8]) -> Result<(VerifiedCheckpoint, Comparison), HeldError> {
-        let policy = &client.with_path(self.follow(client, policy).await?, note).await;
+    pub async fn compare(
+        &self,
+        client: &Client,
+        policy: &Policy,
+        note: &[u8],
+    ) -> Result<(VerifiedCheckpoint, Comparison), HeldError> {
+        let policy = &client
+            .with_path(self.follow(client, policy).await?, note)
+            .await;
         let shown = policy.verify_checkpoint(note)?;
         let earlier = self.compare_ended(client, policy, &shown).await?;
         if shown.end.is_some() {
-            let comparison = earlier.filter(|held| *held > shown.size).map_or(Comparison::Same, |held| Comparison::Older { held });
+            let comparison = earlier
+                .filter(|held| *held > shown.size)
+                .map_or(Comparison::Same, |held| Comparison::Older { held });
             return Ok((shown, comparison));
         }
         let client = &client.of_log(shown.log());
@@ -210,7 +233,10 @@ impl HeldCheckpoints {
             let held = self.newest(&shown.origin.to_string())?;
             let comparison = match &held {
                 None => earlier.map_or(Comparison::First, |from| Comparison::Grew { from }),
-                Some(held) => self.compare_with(held, &shown, note, policy, client).await?,
+                Some(held) => {
+                    self.compare_with(held, &shown, note, policy, client)
+                        .await?
+                }
             };
             let is_newer = matches!(comparison, Comparison::First | Comparison::Grew { .. });
             if !is_newer || self.replace(&shown, held.as_deref(), note)? == ReplaceResult::Done {
@@ -219,17 +245,24 @@ impl HeldCheckpoints {
         }
     }
 
-    /// Fetches the newest checkpoint, verifies it, and compares it with the held one. If a node shows an older one, tries every node:
-    /// published checkpoints never shrink.
+    /// Fetches the newest checkpoint, verifies it, and compares it with the held one. If a node
+    /// shows an older one, tries every node: published checkpoints never shrink.
     ///
     /// # Errors
-    /// [`HeldError`]; [`HeldError::WentBack`] when no node shows as many entries as the log is known to have.
-    pub async fn newest_of(&self, client: &Client, policy: &Policy) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
+    /// [`HeldError`]; [`HeldError::WentBack`] when no node shows as many entries as the log is
+    /// known to have.
+    pub async fn newest_of(
+        &self,
+        client: &Client,
+        policy: &Policy,
+    ) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
         let until = Instant::now() + CATCH_UP_TIMEOUT.min(client.retry().within);
         loop {
             match self.newest_shown(client, policy).await {
                 // A lagging node soon catches up.
-                Err(HeldError::WentBack { .. } | HeldError::Superseded { .. }) if Instant::now() < until => {
+                Err(HeldError::WentBack { .. } | HeldError::Superseded { .. })
+                    if Instant::now() < until =>
+                {
                     tokio::time::sleep(POLL_INTERVAL).await
                 }
                 shown => return shown,
@@ -237,8 +270,13 @@ impl HeldCheckpoints {
         }
     }
 
-    /// Tries each node at most once, until one shows a checkpoint that is not older than the held one.
-    async fn newest_shown(&self, client: &Client, policy: &Policy) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
+    /// Tries each node at most once, until one shows a checkpoint that is not older than the held
+    /// one.
+    async fn newest_shown(
+        &self,
+        client: &Client,
+        policy: &Policy,
+    ) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
         let others = client.each_node().map(|node| node.with_retry(SHORT_RETRY));
         let mut behind: Option<(TreeSize, TreeSize)> = None;
         let mut superseded = None;
@@ -258,21 +296,41 @@ impl HeldCheckpoints {
             behind = behind.max(Some(shown));
         }
         let (shown, held) = behind.unwrap_or((TreeSize(0), TreeSize(0)));
-        Err(superseded.filter(|_| behind.is_none()).unwrap_or(HeldError::WentBack { held, shown, path: self.path.clone() }))
+        Err(superseded
+            .filter(|_| behind.is_none())
+            .unwrap_or(HeldError::WentBack {
+                held,
+                shown,
+                path: self.path.clone(),
+            }))
     }
 
-    /// Compares as [`Self::compare`] does, and refuses a checkpoint that is older than the one that is held.
+    /// Compares as [`Self::compare`] does, and refuses a checkpoint that is older than the one that
+    /// is held.
     ///
     /// # Errors
     /// [`HeldError`]; [`HeldError::WentBack`] for an older one.
-    pub async fn compare_newest(&self, client: &Client, policy: &Policy, note: &[u8]) -> Result<VerifiedCheckpoint, HeldError> {
+    pub async fn compare_newest(
+        &self,
+        client: &Client,
+        policy: &Policy,
+        note: &[u8],
+    ) -> Result<VerifiedCheckpoint, HeldError> {
         match self.compare(client, policy, note).await? {
-            (shown, Comparison::Older { held }) => Err(HeldError::WentBack { held, shown: shown.size, path: self.path.clone() }),
+            (shown, Comparison::Older { held }) => Err(HeldError::WentBack {
+                held,
+                shown: shown.size,
+                path: self.path.clone(),
+            }),
             (shown, Comparison::First | Comparison::Same | Comparison::Grew { .. }) => Ok(shown),
         }
     }
 
-    async fn shown_by(&self, client: &Client, policy: &Policy) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
+    async fn shown_by(
+        &self,
+        client: &Client,
+        policy: &Policy,
+    ) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
         let note = client.checkpoint().await?;
         if client.selected_log().is_none() {
             self.check_newest_log(&self.follow(client, policy).await?, &note)?;
@@ -289,21 +347,39 @@ impl HeldCheckpoints {
         policy: &Policy,
         client: &Client,
     ) -> Result<Comparison, HeldError> {
-        let undecided = |source| HeldError::Undecided { path: self.path.clone(), source };
+        let undecided = |source| HeldError::Undecided {
+            path: self.path.clone(),
+            source,
+        };
         let before = match policy.verify_checkpoint(held.as_bytes()) {
             Ok(VerifiedCheckpoint { size, .. }) | Err(TrustError::FormerNodes { size, .. }) => size,
             Err(source) => return Err(undecided(ConsistencyError::OtherCheckpoint(source))),
         };
         let (older, newer) = (before.min(shown.size), before.max(shown.size));
         let verified = if older == newer {
-            HeldCheckpoint { checkpoint: held.as_bytes().to_vec(), proof: None }.verify_with(shown, policy).map(drop)
+            HeldCheckpoint {
+                checkpoint: held.as_bytes().to_vec(),
+                proof: None,
+            }
+            .verify_with(shown, policy)
+            .map(drop)
         } else {
-            let verify =
-                |proof| HeldCheckpoint { checkpoint: held.as_bytes().to_vec(), proof: Some(proof) }.verify_with(shown, policy).map(drop);
+            let verify = |proof| {
+                HeldCheckpoint {
+                    checkpoint: held.as_bytes().to_vec(),
+                    proof: Some(proof),
+                }
+                .verify_with(shown, policy)
+                .map(drop)
+            };
             match proven_by_any(client, (older, newer), verify).await {
                 // Every responding node is behind the held checkpoint.
                 Err(HeldError::Call(error)) if shown.size == older && is_behind(&error) => {
-                    return Err(HeldError::WentBack { held: newer, shown: older, path: self.path.clone() });
+                    return Err(HeldError::WentBack {
+                        held: newer,
+                        shown: older,
+                        path: self.path.clone(),
+                    });
                 }
                 verified => verified?,
             }
@@ -312,9 +388,12 @@ impl HeldCheckpoints {
             Ok(_) if older == newer => Ok(Comparison::Same),
             Ok(_) if shown.size == newer => Ok(Comparison::Grew { from: before }),
             Ok(_) => Ok(Comparison::Older { held: before }),
-            Err(source) if source.outcome() == Outcome::Failed => {
-                Err(HeldError::Rewritten { held: before, shown: shown.size, kept: self.keep(shown.size, note)?, source })
-            }
+            Err(source) if source.outcome() == Outcome::Failed => Err(HeldError::Rewritten {
+                held: before,
+                shown: shown.size,
+                kept: self.keep(shown.size, note)?,
+                source,
+            }),
             Err(source) => Err(undecided(source)),
         }
     }
@@ -324,27 +403,55 @@ impl HeldCheckpoints {
         let mut path = self.path.clone().into_os_string();
         path.push(format!(".contradiction-{size}"));
         let path = PathBuf::from(path);
-        write_file(&path, note, IfExists::Replaced).map_err(|source| HeldError::File { path: path.clone(), source })?;
+        write_file(&path, note, IfExists::Replaced).map_err(|source| HeldError::File {
+            path: path.clone(),
+            source,
+        })?;
         Ok(path)
     }
 
     fn read(&self) -> Result<HeldFile, HeldError> {
-        let form = |why: String| HeldError::Form { path: self.path.clone(), why };
+        let form = |why: String| HeldError::Form {
+            path: self.path.clone(),
+            why,
+        };
         let text = match fs::read_to_string(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(HeldFile { schema: SCHEMA.to_owned(), checkpoints: BTreeMap::new(), ends: Vec::new() });
+                return Ok(HeldFile {
+                    schema: SCHEMA.to_owned(),
+                    checkpoints: BTreeMap::new(),
+                    ends: Vec::new(),
+                });
             }
-            Err(source) => return Err(HeldError::File { path: self.path.clone(), source }),
+            Err(source) => {
+                return Err(HeldError::File {
+                    path: self.path.clone(),
+                    source,
+                });
+            }
         };
-        let written: HeldFile = serde_json::from_str(&text).map_err(|error| form(error.to_string()))?;
-        if written.schema == SCHEMA { Ok(written) } else { Err(form(format!("its schema is {:?}", written.schema))) }
+        let written: HeldFile =
+            serde_json::from_str(&text).map_err(|error| form(error.to_string()))?;
+        if written.schema == SCHEMA {
+            Ok(written)
+        } else {
+            Err(form(format!("its schema is {:?}", written.schema)))
+        }
     }
 
     /// Replaces the held checkpoint, unless another process did so since it was compared.
-    fn replace(&self, with: &VerifiedCheckpoint, compared: Option<&str>, note: &[u8]) -> Result<ReplaceResult, HeldError> {
+    fn replace(
+        &self,
+        with: &VerifiedCheckpoint,
+        compared: Option<&str>,
+        note: &[u8],
+    ) -> Result<ReplaceResult, HeldError> {
         let origin = with.origin.to_string();
-        let note = std::str::from_utf8(note).map_err(|error| HeldError::Form { path: self.path.clone(), why: error.to_string() })?;
+        let note = std::str::from_utf8(note).map_err(|error| HeldError::Form {
+            path: self.path.clone(),
+            why: error.to_string(),
+        })?;
         // Released when it goes out of scope.
         let _lock = self.lock()?;
         let mut written = self.read()?;
@@ -352,7 +459,10 @@ impl HeldCheckpoints {
             return Ok(ReplaceResult::ChangedMeanwhile);
         }
         written.checkpoints.insert(origin, note.to_owned());
-        self.write(&written).map_err(|source| HeldError::File { path: self.path.clone(), source })?;
+        self.write(&written).map_err(|source| HeldError::File {
+            path: self.path.clone(),
+            source,
+        })?;
         Ok(ReplaceResult::Done)
     }
 
@@ -382,8 +492,9 @@ enum ReplaceResult {
     ChangedMeanwhile,
 }
 
-/// Tries each node for a valid consistency proof. One invalid path does not prove a contradiction, or a lying node could accuse the whole
-/// ledger. The checkpoints count as contradictory only if no node has a valid path.
+/// Tries each node for a valid consistency proof. One invalid path does not prove a contradiction,
+/// or a lying node could accuse the whole ledger. The checkpoints count as contradictory only if no
+/// node has a valid path.
 async fn proven_by_any(
     client: &Client,
     (older, newer): (TreeSize, TreeSize),
@@ -394,7 +505,10 @@ async fn proven_by_any(
         return Ok(first);
     }
     for node in client.each_node() {
-        match consistency_proof(&node.with_retry(SHORT_RETRY), older, newer).await.map(&verify) {
+        match consistency_proof(&node.with_retry(SHORT_RETRY), older, newer)
+            .await
+            .map(&verify)
+        {
             Ok(Ok(())) => {
                 tracing::warn!(%older, %newer, "one node returned an invalid consistency proof; another returned a valid one");
                 return Ok(Ok(()));
@@ -406,10 +520,18 @@ async fn proven_by_any(
     Ok(first)
 }
 
-/// Fetches the consistency proof between two sizes. Skips nodes that have not published the newer size yet.
-pub(crate) async fn consistency_proof(client: &Client, older: TreeSize, newer: TreeSize) -> Result<ConsistencyProof, HeldError> {
+/// Fetches the consistency proof between two sizes. Skips nodes that have not published the newer
+/// size yet.
+pub(crate) async fn consistency_proof(
+    client: &Client,
+    older: TreeSize,
+    newer: TreeSize,
+) -> Result<ConsistencyProof, HeldError> {
     let client = client.of_log(logs::log_of(newer.0));
-    let request = v1::GetConsistencyProofRequest { first_size: older.0, second_size: newer.0 };
+    let request = v1::GetConsistencyProofRequest {
+        first_size: older.0,
+        second_size: newer.0,
+    };
     let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
     let mut answer = client.call(call).await;
     for node in client.each_node() {
@@ -418,11 +540,17 @@ pub(crate) async fn consistency_proof(client: &Client, older: TreeSize, newer: T
         }
         answer = node.call(call).await;
     }
-    Ok(ConsistencyProof { older, newer, path: parse_path::<LogHash>(&answer?.path)? })
+    Ok(ConsistencyProof {
+        older,
+        newer,
+        path: parse_path::<LogHash>(&answer?.path)?,
+    })
 }
 
 fn is_behind(error: &CallError) -> bool {
-    error.refusal().is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
+    error
+        .refusal()
+        .is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
 }
 
 #[cfg(test)]

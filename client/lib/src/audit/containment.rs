@@ -12,8 +12,9 @@ use crate::connection::{
 const SUBJECTS_MAX: usize = 1_000;
 
 impl Client {
-    /// Returns the status of each subject, in order, from a node that has applied at least `min_size` entries. The node computes it with
-    /// the function that decides verdicts; it is unverified. Returns `None` if the node is of release 0.2.0 or earlier, which lacks this
+    /// Returns the status of each subject, in order, from a node that has applied at least
+    /// `min_size` entries. The node computes it with the function that decides verdicts; it is
+    /// unverified. Returns `None` if the node is of release 0.2.0 or earlier, which lacks this
     /// call.
     ///
     /// # Errors
@@ -27,16 +28,25 @@ impl Client {
         let mut statuses = Vec::with_capacity(subjects.len());
         for subjects in subjects.chunks(SUBJECTS_MAX) {
             let call = |link: Link| async move {
-                let request = v1::GetContainmentStatusRequest { tenant_id: tenant.to_owned(), subjects: subjects.to_vec(), min_size };
+                let request = v1::GetContainmentStatusRequest {
+                    tenant_id: tenant.to_owned(),
+                    subjects: subjects.to_vec(),
+                    min_size,
+                };
                 let response = link.control_api().get_containment_status(request).await?;
                 match response.get_ref().statuses.len() {
                     count if count == subjects.len() => Ok(response),
-                    count => Err(Status::internal(format!("the node sent {count} statuses for {} subjects", subjects.len()))),
+                    count => Err(Status::internal(format!(
+                        "the node sent {count} statuses for {} subjects",
+                        subjects.len()
+                    ))),
                 }
             };
             match self.call(call).await {
                 Ok(response) => statuses.extend(response.statuses),
-                Err(CallError::Refused(refusal)) if refusal.code == Code::Unimplemented => return Ok(None),
+                Err(CallError::Refused(refusal)) if refusal.code == Code::Unimplemented => {
+                    return Ok(None);
+                }
                 Err(error) => return Err(error),
             }
         }

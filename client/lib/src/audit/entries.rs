@@ -31,9 +31,11 @@ pub struct EntryRun {
     pub entries: Vec<Bytes>,
 }
 
-/// Reads entries starting at an index. At the end of a log it continues with the next, unless the client selects one log.
+/// Reads entries starting at an index. At the end of a log it continues with the next, unless the
+/// client selects one log.
 ///
-/// The end of a log is unverified here: a caller that needs all entries must compare their root with a trusted checkpoint.
+/// The end of a log is unverified here: a caller that needs all entries must compare their root
+/// with a trusted checkpoint.
 #[derive(Debug)]
 pub struct EntryReader {
     /// Reads the log that `next` is in.
@@ -50,7 +52,14 @@ impl EntryReader {
     /// Starts at `from`, without making a request yet.
     #[must_use]
     pub fn new(client: Client, from: EntryIndex, reading: ReadMode) -> Self {
-        Self { is_one_log: client.selected_log().is_some(), newest: client.newest_log(), client, next: from, reading, stream: None }
+        Self {
+            is_one_log: client.selected_log().is_some(),
+            newest: client.newest_log(),
+            client,
+            next: from,
+            reading,
+            stream: None,
+        }
     }
 
     /// Returns the next entries, or `None` at the end.
@@ -71,11 +80,18 @@ impl EntryReader {
             let fault = match self.next_run().await {
                 Ok(Some(run)) => return Ok(Some(run)),
                 Ok(None) if self.end().is_some_and(|end| self.next.0 >= end) => continue,
-                Ok(None) if self.reading == ReadMode::Published && self.end().is_none() => return Ok(None),
-                Ok(None) => Fault::Connection(format!("the node's entries end before entry {}", self.next)),
+                Ok(None) if self.reading == ReadMode::Published && self.end().is_none() => {
+                    return Ok(None);
+                }
+                Ok(None) => {
+                    Fault::Connection(format!("the node's entries end before entry {}", self.next))
+                }
                 Err(fault) => self.client.follow(self.newest, fault).await,
             };
-            let link = self.stream.take().map_or_else(|| self.client.link().clone(), |(link, _)| link);
+            let link = self
+                .stream
+                .take()
+                .map_or_else(|| self.client.link().clone(), |(link, _)| link);
             self.client.fail_over(&link, &fault);
             attempts.back_off(&link.endpoint(), fault).await?;
         }
@@ -83,10 +99,14 @@ impl EntryReader {
 
     /// Returns where the log of the next entry ends, if it has.
     fn end(&self) -> Option<u64> {
-        self.client.known_logs().end(logs::log_of(self.next.0)).map(|end| end.size)
+        self.client
+            .known_logs()
+            .end(logs::log_of(self.next.0))
+            .map(|end| end.size)
     }
 
-    /// Skips past the end of a log, and selects the log of the next entry. Returns whether anything is left to read.
+    /// Skips past the end of a log, and selects the log of the next entry. Returns whether anything
+    /// is left to read.
     async fn find_log(&mut self) -> Result<bool, CallError> {
         if self.end().is_some_and(|end| self.next.0 >= end) {
             if self.is_one_log {
@@ -110,25 +130,42 @@ impl EntryReader {
             none => {
                 let link = self.client.link().clone();
                 self.newest = self.client.newest_log();
-                let stream = with_timeout(within, link.audit_api().read_entries(self.reading.request(self.next))).await?.into_inner();
+                let stream = with_timeout(
+                    within,
+                    link.audit_api()
+                        .read_entries(self.reading.request(self.next)),
+                )
+                .await?
+                .into_inner();
                 &mut none.insert((link, stream)).1
             }
         };
         let answer = match self.reading {
             // No timeout: the stream is idle while nothing is published.
-            ReadMode::Follow => stream.message().await.map_err(|status| Fault::of(&status))?,
-            ReadMode::Published | ReadMode::Until(_) => with_timeout(within, stream.message()).await?,
+            ReadMode::Follow => stream
+                .message()
+                .await
+                .map_err(|status| Fault::of(&status))?,
+            ReadMode::Published | ReadMode::Until(_) => {
+                with_timeout(within, stream.message()).await?
+            }
         };
         answer.map(|run| self.take(run)).transpose()
     }
 
     fn take(&mut self, run: v1::ReadEntriesResponse) -> Result<EntryRun, Fault> {
         if run.first_index != self.next.0 || run.entries.is_empty() {
-            return Err(Fault::Connection(format!("the node sent entry {} instead of entry {}", run.first_index, self.next)));
+            return Err(Fault::Connection(format!(
+                "the node sent entry {} instead of entry {}",
+                run.first_index, self.next
+            )));
         }
         let first = self.next;
         self.next = EntryIndex(first.0.saturating_add(run.entries.len() as u64));
-        Ok(EntryRun { first, entries: run.entries })
+        Ok(EntryRun {
+            first,
+            entries: run.entries,
+        })
     }
 }
 
@@ -140,6 +177,10 @@ impl ReadMode {
             Self::Until(end) => (end.0.saturating_sub(from.0), false),
             Self::Follow => (0, true),
         };
-        v1::ReadEntriesRequest { from_index: from.0, limit, follow }
+        v1::ReadEntriesRequest {
+            from_index: from.0,
+            limit,
+            follow,
+        }
     }
 }

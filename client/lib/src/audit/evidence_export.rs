@@ -1,13 +1,18 @@
-//! Writes `.evidence.zip`: the result of a lineage query, with everything needed to verify its signatures.
+//! Writes `.evidence.zip`: the result of a lineage query, with everything needed to verify its
+//! signatures.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
 use proofline_proto::{logs, v1};
-use proofline_verifier::{AnswerSummary, EVIDENCE_FORMAT, LogEnd, LogSegment, Manifest, Policy, TreeSize};
+use proofline_verifier::{
+    AnswerSummary, EVIDENCE_FORMAT, LogEnd, LogSegment, Manifest, Policy, TreeSize,
+};
 use prost::Message as _;
 
 use crate::{
-    audit::evidence_file::{EvidenceExportError, EvidenceFile, IncludePayloads, LogDependencies, checkpoint, file_error},
+    audit::evidence_file::{
+        EvidenceExportError, EvidenceFile, IncludePayloads, LogDependencies, checkpoint, file_error,
+    },
     connection::client::Client,
     files::atomic_write::IfExists,
 };
@@ -36,13 +41,15 @@ pub struct EvidenceRequest {
 pub struct ExportReport {
     /// Summary of the query result.
     pub summary: AnswerSummary,
-    /// The signed checkpoint under which everything is proven (the newest, if there are several logs). Compare it with a held checkpoint.
+    /// The signed checkpoint under which everything is proven (the newest, if there are several
+    /// logs). Compare it with a held checkpoint.
     pub checkpoint: Vec<u8>,
 }
 
 impl Client {
-    /// Runs a lineage query, and writes the result with everything needed to verify its signatures. `progress` is called as entries arrive.
-    /// On success the file is durable; after an error, any previous file is unchanged and no new one exists.
+    /// Runs a lineage query, and writes the result with everything needed to verify its signatures.
+    /// `progress` is called as entries arrive. On success the file is durable; after an error, any
+    /// previous file is unchanged and no new one exists.
     ///
     /// # Errors
     /// [`EvidenceExportError`]; for a rejected page, it names the failed check.
@@ -60,30 +67,64 @@ impl Client {
         let mut all = BTreeMap::<u32, LogDependencies>::new();
         while let Some(traced) = answer.next().await? {
             let size = checkpoint(&traced.page.checkpoint)?.size;
-            let needs = all.entry(logs::log_of(size.0)).or_insert_with(|| LogDependencies::new(order.payloads));
+            let needs = all
+                .entry(logs::log_of(size.0))
+                .or_insert_with(|| LogDependencies::new(order.payloads));
             needs.notes.insert((size, traced.page.checkpoint.clone()));
-            traced.verified.found.iter().for_each(|one| needs.add(&one.entry));
-            traced.verified.beside.iter().for_each(|one| needs.add_collector(&one.entry));
-            file.add(&format!("pages/{:06}.binpb", traced.verified.number), &traced.page.encode_to_vec())?;
+            traced
+                .verified
+                .found
+                .iter()
+                .for_each(|one| needs.add(&one.entry));
+            traced
+                .verified
+                .beside
+                .iter()
+                .for_each(|one| needs.add_collector(&one.entry));
+            file.add(
+                &format!("pages/{:06}.binpb", traced.verified.number),
+                &traced.page.encode_to_vec(),
+            )?;
             progress(traced.verified.found.len() as u64);
         }
-        let ends = answer.stretches().iter().filter_map(LogSegment::passed_end).filter(LogEnd::is_loss);
+        let ends = answer
+            .stretches()
+            .iter()
+            .filter_map(LogSegment::passed_end)
+            .filter(LogEnd::is_loss);
         let lost: Vec<_> = ends.map(|end| logs::log_of(end.size().0)).collect();
         let summary = answer.finish().ok_or(EvidenceExportError::NoPage)?;
-        let mut reports = if lost.is_empty() { Vec::new() } else { self.loss_reports_for(&summary.question.to_message()).await? };
+        let mut reports = if lost.is_empty() {
+            Vec::new()
+        } else {
+            self.loss_reports_for(&summary.question.to_message())
+                .await?
+        };
         reports.retain(|report| lost.contains(&report.log));
         if !reports.is_empty() {
-            file.add("loss-reports.binpb", &v1::LossReportList { reports }.encode_to_vec())?;
+            file.add(
+                "loss-reports.binpb",
+                &v1::LossReportList { reports }.encode_to_vec(),
+            )?;
         }
-        self.add_payloads(&mut file, &mut all, &order.request.purpose).await?;
+        self.add_payloads(&mut file, &mut all, &order.request.purpose)
+            .await?;
         for (log, needs) in &all {
             self.of_log(*log).add_facts(&mut file, needs).await?;
         }
         let starts = order.request.question.iter().flat_map(|it| &it.starts);
-        let tenant = starts.map(|it| it.tenant_id.as_str()).find(|it| !it.is_empty()).unwrap_or("*");
-        let (size, note) = self.add_logs(&mut file, &all, tenant, order.consistent_with).await?;
+        let tenant = starts
+            .map(|it| it.tenant_id.as_str())
+            .find(|it| !it.is_empty())
+            .unwrap_or("*");
+        let (size, note) = self
+            .add_logs(&mut file, &all, tenant, order.consistent_with)
+            .await?;
         if all.len() > 1 {
-            file.add("question.binpb", &summary.question.to_message().encode_to_vec())?;
+            file.add(
+                "question.binpb",
+                &summary.question.to_message().encode_to_vec(),
+            )?;
         }
         let manifest = Manifest {
             origin: checkpoint(&note)?.origin.to_string(),
@@ -95,7 +136,12 @@ impl Client {
             entries: summary.entries,
             members: Vec::new(),
         };
-        file.finish(EVIDENCE_FORMAT, manifest)?.finish(&order.out, order.existing).map_err(file_error(&order.out))?;
-        Ok(ExportReport { summary, checkpoint: note })
+        file.finish(EVIDENCE_FORMAT, manifest)?
+            .finish(&order.out, order.existing)
+            .map_err(file_error(&order.out))?;
+        Ok(ExportReport {
+            summary,
+            checkpoint: note,
+        })
     }
 }

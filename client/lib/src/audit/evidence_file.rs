@@ -1,4 +1,5 @@
-//! An evidence file that is being written, and what its entries need beside them: checkpoints, registrations, facts and payloads.
+//! An evidence file that is being written, and what its entries need beside them: checkpoints,
+//! registrations, facts and payloads.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,8 +10,8 @@ use std::{
 use proofline_proto::v1::{self, disclosed_payload::State, entry_core::Body};
 use proofline_proto::{Reason, logs};
 use proofline_verifier::{
-    Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, LogEntry, LogHash, Manifest, ManifestMember, SignedNote, TreeError,
-    TreeHash as _, TreeSize, parse_path,
+    Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, LogEntry, LogHash, Manifest,
+    ManifestMember, SignedNote, TreeError, TreeHash as _, TreeSize, parse_path,
 };
 use prost::Message as _;
 use thiserror::Error;
@@ -89,27 +90,47 @@ impl EvidenceFile<AtomicFile> {
     /// Creates a temporary file next to `path`.
     pub(super) fn create(path: &Path) -> Result<Self, EvidenceExportError> {
         let archive = ArchiveWriter::new(AtomicFile::create(path).map_err(file_error(path))?);
-        Ok(Self { path: path.to_owned(), archive, members: Vec::new() })
+        Ok(Self {
+            path: path.to_owned(),
+            archive,
+            members: Vec::new(),
+        })
     }
 }
 
 impl EvidenceFile<Vec<u8>> {
     pub(super) fn in_memory() -> Self {
-        Self { path: "the zip file".into(), archive: ArchiveWriter::new(Vec::new()), members: Vec::new() }
+        Self {
+            path: "the zip file".into(),
+            archive: ArchiveWriter::new(Vec::new()),
+            members: Vec::new(),
+        }
     }
 }
 
 impl<W: Write> EvidenceFile<W> {
     pub(super) fn add(&mut self, name: &str, bytes: &[u8]) -> Result<(), EvidenceExportError> {
         self.members.push(ManifestMember::of(name, bytes));
-        self.archive.add(name, bytes).map_err(file_error(&self.path))
+        self.archive
+            .add(name, bytes)
+            .map_err(file_error(&self.path))
     }
 
     /// Adds the manifest, with the list of members, and ends the zip file.
-    pub(super) fn finish(mut self, format: &str, manifest: Manifest) -> Result<W, EvidenceExportError> {
+    pub(super) fn finish(
+        mut self,
+        format: &str,
+        manifest: Manifest,
+    ) -> Result<W, EvidenceExportError> {
         self.members.sort_by(|one, other| one.name.cmp(&other.name));
-        let manifest = Manifest { members: self.members, ..manifest }.encode_as(format);
-        self.archive.add("manifest.json", manifest.as_bytes()).map_err(file_error(&self.path))?;
+        let manifest = Manifest {
+            members: self.members,
+            ..manifest
+        }
+        .encode_as(format);
+        self.archive
+            .add("manifest.json", manifest.as_bytes())
+            .map_err(file_error(&self.path))?;
         self.archive.finish().map_err(file_error(&self.path))
     }
 }
@@ -148,21 +169,36 @@ impl LogDependencies {
 
     pub(super) fn add_collector(&mut self, entry: &LogEntry) {
         if let Body::Event(recorded) = &entry.body {
-            self.collectors.extend(recorded.at.as_ref().map(|at| at.collector_id.clone()));
+            self.collectors
+                .extend(recorded.at.as_ref().map(|at| at.collector_id.clone()));
         }
     }
 
     pub(super) fn add(&mut self, entry: &LogEntry) {
         self.add_collector(entry);
         if let Body::Command(command) = &entry.body {
-            self.passkey_operators.extend(command.signatures.iter().filter(|it| it.passkey.is_some()).map(|it| it.operator_id.clone()));
+            self.passkey_operators.extend(
+                command
+                    .signatures
+                    .iter()
+                    .filter(|it| it.passkey.is_some())
+                    .map(|it| it.operator_id.clone()),
+            );
         }
         // Facts are kept where a rule found something.
         let is_by_rule = |it: &v1::Finding| it.kind() != v1::FindingKind::BuiltIn;
-        let decision = entry.decision.as_ref().filter(|it| it.findings.iter().any(is_by_rule) && !it.facts_digest.is_empty());
+        let decision = entry
+            .decision
+            .as_ref()
+            .filter(|it| it.findings.iter().any(is_by_rule) && !it.facts_digest.is_empty());
         self.facts.extend(decision.map(|_| entry.index));
         if let (IncludePayloads::Yes, Some(event)) = (self.wants_payloads, &entry.event) {
-            let wanted = |it: &v1::Commitment| ((entry.index, it.digest.clone()), (event.tenant_id.clone(), it.clone()));
+            let wanted = |it: &v1::Commitment| {
+                (
+                    (entry.index, it.digest.clone()),
+                    (event.tenant_id.clone(), it.clone()),
+                )
+            };
             self.payloads.extend(event.payloads.iter().map(wanted));
         }
     }
@@ -170,25 +206,40 @@ impl LogDependencies {
     /// Forgets the payloads of all other entries.
     pub(super) fn keep_payloads_of(&mut self, entries: &[EntryIndex]) {
         let entries: BTreeSet<_> = entries.iter().collect();
-        self.payloads.retain(|(index, _), _| entries.contains(index));
+        self.payloads
+            .retain(|(index, _), _| entries.contains(index));
     }
 }
 
 impl Client {
-    /// A checkpoint of an ended log is linked to the end of that log, which a policy names. No path leads from one log to another.
+    /// A checkpoint of an ended log is linked to the end of that log, which a policy names. No path
+    /// leads from one log to another.
     fn sizes_to_link(&self, held: TreeSize, size: TreeSize) -> Option<(TreeSize, TreeSize)> {
         match self.known_logs().end(logs::log_of(held.0)) {
             Some(end) => (held.0 <= end.size).then_some((held, TreeSize(end.size))),
-            None => (logs::log_of(held.0) == logs::log_of(size.0)).then(|| (held.min(size), held.max(size))),
+            None => (logs::log_of(held.0) == logs::log_of(size.0))
+                .then(|| (held.min(size), held.max(size))),
         }
     }
 
-    async fn link_text(&self, older: TreeSize, newer: TreeSize) -> Result<String, EvidenceExportError> {
-        let path = if older == newer { Vec::new() } else { self.of_log(logs::log_of(older.0)).consistency(older, newer).await?.1 };
+    async fn link_text(
+        &self,
+        older: TreeSize,
+        newer: TreeSize,
+    ) -> Result<String, EvidenceExportError> {
+        let path = if older == newer {
+            Vec::new()
+        } else {
+            self.of_log(logs::log_of(older.0))
+                .consistency(older, newer)
+                .await?
+                .1
+        };
         Ok(ConsistencyProof { older, newer, path }.encode())
     }
 
-    /// Adds the checkpoint and the registrations of each log, and the proof from a held checkpoint. Returns the newest checkpoint.
+    /// Adds the checkpoint and the registrations of each log, and the proof from a held checkpoint.
+    /// Returns the newest checkpoint.
     pub(super) async fn add_logs(
         &self,
         file: &mut EvidenceFile<impl Write>,
@@ -196,28 +247,64 @@ impl Client {
         tenant: &str,
         held: Option<TreeSize>,
     ) -> Result<(TreeSize, Vec<u8>), EvidenceExportError> {
-        let newest = all.values().next_back().ok_or(EvidenceExportError::NoPage)?.newest()?.clone();
+        let newest = all
+            .values()
+            .next_back()
+            .ok_or(EvidenceExportError::NoPage)?
+            .newest()?
+            .clone();
         for (log, needs) in all {
-            let folder = if *log == logs::log_of(newest.0.0) { String::new() } else { format!("logs/{log}/") };
+            let folder = if *log == logs::log_of(newest.0.0) {
+                String::new()
+            } else {
+                format!("logs/{log}/")
+            };
             let (client, (size, note)) = (self.of_log(*log), needs.newest()?);
             file.add(&format!("{folder}checkpoint"), note)?;
-            let others: BTreeSet<TreeSize> = needs.notes.iter().rev().skip(1).map(|(older, _)| *older).collect();
+            let others: BTreeSet<TreeSize> = needs
+                .notes
+                .iter()
+                .rev()
+                .skip(1)
+                .map(|(older, _)| *older)
+                .collect();
             for older in others {
-                file.add(&format!("prefixes/{older}"), client.link_text(older, *size).await?.as_bytes())?;
+                file.add(
+                    &format!("prefixes/{older}"),
+                    client.link_text(older, *size).await?.as_bytes(),
+                )?;
             }
-            file.add(&format!("{folder}registrations.binpb"), &client.registrations(needs, tenant, *size).await?.encode_to_vec())?;
+            file.add(
+                &format!("{folder}registrations.binpb"),
+                &client
+                    .registrations(needs, tenant, *size)
+                    .await?
+                    .encode_to_vec(),
+            )?;
         }
         if let Some((older, newer)) = held.and_then(|held| self.sizes_to_link(held, newest.0)) {
-            file.add("consistency-proof", self.link_text(older, newer).await?.as_bytes())?;
+            file.add(
+                "consistency-proof",
+                self.link_text(older, newer).await?.as_bytes(),
+            )?;
         }
         Ok(newest)
     }
 
     /// Adds the facts of the selected log's decisions.
-    pub(super) async fn add_facts(&self, file: &mut EvidenceFile<impl Write>, needs: &LogDependencies) -> Result<(), EvidenceExportError> {
+    pub(super) async fn add_facts(
+        &self,
+        file: &mut EvidenceFile<impl Write>,
+        needs: &LogDependencies,
+    ) -> Result<(), EvidenceExportError> {
         for index in &needs.facts {
-            let call = |link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index: index.0 }).await };
-            // Facts may have expired, or be hidden from this caller: the report lists the missing ones.
+            let call = |link: Link| async move {
+                link.audit_api()
+                    .get_facts(v1::GetFactsRequest { index: index.0 })
+                    .await
+            };
+            // Facts may have expired, or be hidden from this caller: the report lists the missing
+            // ones.
             match self.call(call).await {
                 Ok(answer) => file.add(&format!("facts/{index}.binpb"), &answer.facts)?,
                 Err(error) if error.is_retryable() => return Err(error.into()),
@@ -227,7 +314,8 @@ impl Client {
         Ok(())
     }
 
-    /// Reads the payloads of a result. For an erased payload, adds the erasure to the dependencies of its log.
+    /// Reads the payloads of a result. For an erased payload, adds the erasure to the dependencies
+    /// of its log.
     pub(super) async fn add_payloads(
         &self,
         file: &mut EvidenceFile<impl Write>,
@@ -235,20 +323,34 @@ impl Client {
         purpose: &str,
     ) -> Result<(), EvidenceExportError> {
         let mut by_tenant = BTreeMap::<String, Vec<_>>::new();
-        for ((index, _), (tenant, commitment)) in all.values_mut().flat_map(|needs| std::mem::take(&mut needs.payloads)) {
-            by_tenant.entry(tenant).or_default().push((index, commitment));
+        for ((index, _), (tenant, commitment)) in all
+            .values_mut()
+            .flat_map(|needs| std::mem::take(&mut needs.payloads))
+        {
+            by_tenant
+                .entry(tenant)
+                .or_default()
+                .push((index, commitment));
         }
         let mut list = v1::PayloadList::default();
         for (tenant, wanted) in by_tenant {
             let mut reader = Some(self.read_payloads(&tenant, wanted.clone(), purpose));
             for (index, commitment) in wanted {
-                let state = match self.next_payload(&mut reader, index, &commitment, purpose).await? {
+                let state = match self
+                    .next_payload(&mut reader, index, &commitment, purpose)
+                    .await?
+                {
                     PayloadRead::Given { salt, content } => {
-                        file.add(&format!("payloads/{index}-{}", hex::encode(&commitment.digest)), &content)?;
+                        file.add(
+                            &format!("payloads/{index}-{}", hex::encode(&commitment.digest)),
+                            &content,
+                        )?;
                         State::Salt(salt)
                     }
                     PayloadRead::Erased { by } => {
-                        let needs = all.entry(logs::log_of(by.0)).or_insert_with(|| LogDependencies::new(IncludePayloads::No));
+                        let needs = all
+                            .entry(logs::log_of(by.0))
+                            .or_insert_with(|| LogDependencies::new(IncludePayloads::No));
                         if needs.notes.is_empty() {
                             let note = self.tlog_proof(by).await?.checkpoint.into_bytes();
                             needs.notes.insert((checkpoint(&note)?.size, note));
@@ -262,17 +364,23 @@ impl Client {
                     }
                     PayloadRead::NotHeld(_) => continue,
                 };
-                list.payloads.push(v1::DisclosedPayload { index: index.0, digest: commitment.digest, state: Some(state) });
+                list.payloads.push(v1::DisclosedPayload {
+                    index: index.0,
+                    digest: commitment.digest,
+                    state: Some(state),
+                });
             }
         }
-        list.payloads.sort_by(|one, other| (one.index, &one.digest).cmp(&(other.index, &other.digest)));
+        list.payloads
+            .sort_by(|one, other| (one.index, &one.digest).cmp(&(other.index, &other.digest)));
         if !list.payloads.is_empty() {
             file.add("payloads.binpb", &list.encode_to_vec())?;
         }
         Ok(())
     }
 
-    /// Takes a payload from the batch read. It is read by itself, with retries, if it was unavailable or the nodes have no batch reads.
+    /// Takes a payload from the batch read. It is read by itself, with retries, if it was
+    /// unavailable or the nodes have no batch reads.
     async fn next_payload(
         &self,
         reader: &mut Option<PayloadReader>,
@@ -281,12 +389,24 @@ impl Client {
         purpose: &str,
     ) -> Result<PayloadRead, PayloadError> {
         if let Some(batch) = reader {
-            match batch.next().await.map(|next| next.map(|(_, _, state)| state)) {
-                Ok(Some(PayloadState::Given { salt, content })) => return Ok(PayloadRead::Given { salt, content }),
+            match batch
+                .next()
+                .await
+                .map(|next| next.map(|(_, _, state)| state))
+            {
+                Ok(Some(PayloadState::Given { salt, content })) => {
+                    return Ok(PayloadRead::Given { salt, content });
+                }
                 Ok(Some(PayloadState::Erased { by })) => return Ok(PayloadRead::Erased { by }),
-                Ok(Some(PayloadState::Expired)) => return Ok(PayloadRead::NotHeld(Reason::PayloadExpired)),
-                Ok(Some(PayloadState::Dropped(_))) => return Ok(PayloadRead::NotHeld(Reason::PayloadDropped)),
-                Ok(Some(PayloadState::NeverUploaded)) => return Ok(PayloadRead::NotHeld(Reason::PayloadNotUploaded)),
+                Ok(Some(PayloadState::Expired)) => {
+                    return Ok(PayloadRead::NotHeld(Reason::PayloadExpired));
+                }
+                Ok(Some(PayloadState::Dropped(_))) => {
+                    return Ok(PayloadRead::NotHeld(Reason::PayloadDropped));
+                }
+                Ok(Some(PayloadState::NeverUploaded)) => {
+                    return Ok(PayloadRead::NotHeld(Reason::PayloadNotUploaded));
+                }
                 Ok(Some(PayloadState::Unavailable(_)) | None) => (),
                 Err(PayloadError::Call(error)) if is_unimplemented(&error) => *reader = None,
                 Err(error) => return Err(error),
@@ -295,8 +415,14 @@ impl Client {
         self.payload(index, commitment, purpose).await
     }
 
-    /// Fetches the registrations and erasures that a result depends on, and proves them under its checkpoint.
-    async fn registrations(&self, needs: &LogDependencies, tenant: &str, size: TreeSize) -> Result<v1::Registrations, EvidenceExportError> {
+    /// Fetches the registrations and erasures that a result depends on, and proves them under its
+    /// checkpoint.
+    async fn registrations(
+        &self,
+        needs: &LogDependencies,
+        tenant: &str,
+        size: TreeSize,
+    ) -> Result<v1::Registrations, EvidenceExportError> {
         let genesis = self.tlog_proof(EntryIndex(logs::start(size.0))).await?;
         let newest = checkpoint(genesis.checkpoint.as_bytes())?;
         let mut set = LogSet::new(size);
@@ -310,14 +436,33 @@ impl Client {
             set.add_path(index.0, newer, &erasure.path);
             entries.insert(index.0, erasure.entry.unwrap_or_default());
         }
-        let of_collectors =
-            needs.collectors.iter().map(|id| v1::GetRegistrationsRequest { collector_id: id.clone(), ..Default::default() });
+        let of_collectors = needs
+            .collectors
+            .iter()
+            .map(|id| v1::GetRegistrationsRequest {
+                collector_id: id.clone(),
+                ..Default::default()
+            });
         // Without an event there is no collector to query, but commands have signers too.
-        let of_operators = v1::GetRegistrationsRequest { tenant_id: tenant.to_owned(), ..Default::default() };
-        let mut requests: Vec<_> = if needs.collectors.is_empty() { vec![of_operators.clone()] } else { of_collectors.collect() };
+        let of_operators = v1::GetRegistrationsRequest {
+            tenant_id: tenant.to_owned(),
+            ..Default::default()
+        };
+        let mut requests: Vec<_> = if needs.collectors.is_empty() {
+            vec![of_operators.clone()]
+        } else {
+            of_collectors.collect()
+        };
         let signers: Vec<_> = needs.passkey_operators.iter().cloned().collect();
-        let of_passkeys = |some: &[String]| v1::GetRegistrationsRequest { passkey_operator_ids: some.to_vec(), ..of_operators.clone() };
-        requests.extend(signers.chunks(PASSKEY_OPERATORS_PER_REQUEST).map(of_passkeys));
+        let of_passkeys = |some: &[String]| v1::GetRegistrationsRequest {
+            passkey_operator_ids: some.to_vec(),
+            ..of_operators.clone()
+        };
+        requests.extend(
+            signers
+                .chunks(PASSKEY_OPERATORS_PER_REQUEST)
+                .map(of_passkeys),
+        );
         for request in requests {
             let call = |link: Link| {
                 let request = request.clone();
@@ -326,7 +471,11 @@ impl Client {
             let answer = self.call(call).await?;
             let newer = checkpoint(&answer.checkpoint)?.size;
             largest = largest.max(newer);
-            for one in answer.registrations.into_iter().filter(|one| one.index < size.0) {
+            for one in answer
+                .registrations
+                .into_iter()
+                .filter(|one| one.index < size.0)
+            {
                 set.add_path(one.index, newer, &parse_path::<LogHash>(&one.log_path)?);
                 entries.insert(one.index, one.entry);
             }
@@ -336,18 +485,38 @@ impl Client {
             set.add_consistency(newer, &path);
         }
         let listed: BTreeSet<u64> = entries.keys().copied().collect();
-        let proof = set.proof(&listed).ok_or(EvidenceExportError::Registrations)?;
+        let proof = set
+            .proof(&listed)
+            .ok_or(EvidenceExportError::Registrations)?;
         Ok(v1::Registrations {
-            entries: entries.into_iter().map(|(index, entry)| v1::IndexedEntry { index, entry: entry.into() }).collect(),
+            entries: entries
+                .into_iter()
+                .map(|(index, entry)| v1::IndexedEntry {
+                    index,
+                    entry: entry.into(),
+                })
+                .collect(),
             log_path: proof.iter().map(|hash| hash.as_bytes().to_vec()).collect(),
         })
     }
 
     /// Fetches a consistency proof, and the newer size that it leads to.
-    async fn consistency(&self, first: TreeSize, second: TreeSize) -> Result<(TreeSize, Vec<LogHash>), EvidenceExportError> {
-        let request = v1::GetConsistencyProofRequest { first_size: first.0, second_size: second.0 };
-        let answer = self.call(|link: Link| async move { link.audit_api().get_consistency_proof(request).await }).await?;
-        Ok((TreeSize(answer.second_size), parse_path::<LogHash>(&answer.path)?))
+    async fn consistency(
+        &self,
+        first: TreeSize,
+        second: TreeSize,
+    ) -> Result<(TreeSize, Vec<LogHash>), EvidenceExportError> {
+        let request = v1::GetConsistencyProofRequest {
+            first_size: first.0,
+            second_size: second.0,
+        };
+        let answer = self
+            .call(|link: Link| async move { link.audit_api().get_consistency_proof(request).await })
+            .await?;
+        Ok((
+            TreeSize(answer.second_size),
+            parse_path::<LogHash>(&answer.path)?,
+        ))
     }
 }
 
@@ -356,5 +525,8 @@ pub(super) fn checkpoint(note: &[u8]) -> Result<Checkpoint, CheckpointError> {
 }
 
 pub(super) fn file_error(path: &Path) -> impl FnOnce(io::Error) -> EvidenceExportError + '_ {
-    |source| EvidenceExportError::File { path: path.to_owned(), source }
+    |source| EvidenceExportError::File {
+        path: path.to_owned(),
+        source,
+    }
 }

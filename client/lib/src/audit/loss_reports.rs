@@ -1,4 +1,5 @@
-//! What collectors have reported as lost. One node lists it, without a proof: it can only make a result incomplete.
+//! What collectors have reported as lost. One node lists it, without a proof: it can only make a
+//! result incomplete.
 
 use std::collections::BTreeSet;
 
@@ -11,29 +12,50 @@ use crate::connection::{
 };
 
 impl Client {
-    /// Returns the first report of each collector of a tenant, or of `*`, that a log lost its events. Makes no request unless a known log
-    /// ended in a loss.
+    /// Returns the first report of each collector of a tenant, or of `*`, that a log lost its
+    /// events. Makes no request unless a known log ended in a loss.
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn loss_reports(&self, tenant: &str) -> Result<Vec<v1::RecordedLossReport>, CallError> {
+    pub async fn loss_reports(
+        &self,
+        tenant: &str,
+    ) -> Result<Vec<v1::RecordedLossReport>, CallError> {
         if !self.known_logs().has_loss() {
             return Ok(Vec::new());
         }
-        let request = &v1::ListLossReportsRequest { tenant_id: tenant.to_owned() };
-        match self.of_newest_log().call(|link: Link| async move { link.cluster_api().list_loss_reports(request.clone()).await }).await {
+        let request = &v1::ListLossReportsRequest {
+            tenant_id: tenant.to_owned(),
+        };
+        match self
+            .of_newest_log()
+            .call(|link: Link| async move {
+                link.cluster_api().list_loss_reports(request.clone()).await
+            })
+            .await
+        {
             // Nodes of earlier releases have no reports.
-            Err(CallError::Refused(refusal)) if refusal.code == Code::Unimplemented => Ok(Vec::new()),
+            Err(CallError::Refused(refusal)) if refusal.code == Code::Unimplemented => {
+                Ok(Vec::new())
+            }
             listed => Ok(listed?.reports),
         }
     }
 
-    /// As [`Self::loss_reports`], for the tenants of a query's keys; for all tenants if it has no keys, or a key without a tenant.
+    /// As [`Self::loss_reports`], for the tenants of a query's keys; for all tenants if it has no
+    /// keys, or a key without a tenant.
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn loss_reports_for(&self, query: &v1::LineageQuestion) -> Result<Vec<v1::RecordedLossReport>, CallError> {
-        let tenants: BTreeSet<_> = query.starts.iter().map(|key| key.tenant_id.as_str()).collect();
+    pub async fn loss_reports_for(
+        &self,
+        query: &v1::LineageQuestion,
+    ) -> Result<Vec<v1::RecordedLossReport>, CallError> {
+        let tenants: BTreeSet<_> = query
+            .starts
+            .iter()
+            .map(|key| key.tenant_id.as_str())
+            .collect();
         if tenants.is_empty() || tenants.contains("") {
             return self.loss_reports("*").await;
         }

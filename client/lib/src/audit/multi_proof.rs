@@ -1,8 +1,10 @@
-//! Builds one inclusion proof for several entries of an older log tree, from single proofs in newer trees.
+//! Builds one inclusion proof for several entries of an older log tree, from single proofs in newer
+//! trees.
 //!
-//! A subtree whose leaves are all in the older tree is the same node in every newer one. The older tree's incomplete right edge is folded
-//! from its complete subtrees, which a consistency proof contains. Nothing is verified here. Arguments use the sizes and indexes of
-//! messages; internally they count from the start of their log.
+//! A subtree whose leaves are all in the older tree is the same node in every newer one. The older
+//! tree's incomplete right edge is folded from its complete subtrees, which a consistency proof
+//! contains. Nothing is verified here. Arguments use the sizes and indexes of messages; internally
+//! they count from the start of their log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +21,14 @@ pub(crate) struct LogSet {
 impl LogSet {
     /// Creates an empty set.
     pub(crate) fn new(size: TreeSize) -> Self {
-        Self { size: logs::within(size.0), nodes: BTreeMap::new() }
+        Self {
+            size: logs::within(size.0),
+            nodes: BTreeMap::new(),
+        }
     }
 
-    /// Adds the nodes of an inclusion path in a tree of another size. A path of the wrong length adds nothing.
+    /// Adds the nodes of an inclusion path in a tree of another size. A path of the wrong length
+    /// adds nothing.
     pub(crate) fn add_path(&mut self, index: u64, size: TreeSize, path: &[LogHash]) {
         let (index, size) = (logs::within(index), size.within_log());
         let (mut first, mut count, mut beside) = (0, size.0, Vec::new());
@@ -40,7 +46,9 @@ impl LogSet {
             // The path has the leaf's side first.
             let known = beside.into_iter().rev().zip(path.iter().copied());
             let (own, newer) = (self.size, size.0);
-            self.nodes.extend(known.filter(|((first, count), _)| newer == own || (first + count <= own && count.is_power_of_two())));
+            self.nodes.extend(known.filter(|((first, count), _)| {
+                newer == own || (first + count <= own && count.is_power_of_two())
+            }));
         }
     }
 
@@ -53,7 +61,9 @@ impl LogSet {
         let (mut node, mut last) = (self.size - 1, newer.0 - 1);
         let shift = node.trailing_ones();
         (node, last) = (node >> shift, last >> shift);
-        let Some((start, rest)) = path.split_first() else { return };
+        let Some((start, rest)) = path.split_first() else {
+            return;
+        };
         // From right to left: the smallest complete subtree first.
         let mut complete = vec![*start];
         for hash in rest {
@@ -66,7 +76,10 @@ impl LogSet {
             (node, last) = (node >> 1, last >> 1);
         }
         let mut behind = self.size;
-        for (bit, hash) in (0..u64::BITS).filter(|bit| self.size >> bit & 1 == 1).zip(complete) {
+        for (bit, hash) in (0..u64::BITS)
+            .filter(|bit| self.size >> bit & 1 == 1)
+            .zip(complete)
+        {
             behind -= 1 << bit;
             self.nodes.insert((behind, 1 << bit), hash);
         }
@@ -75,11 +88,22 @@ impl LogSet {
     /// Returns the set proof of these entries, or `None` if a node is missing.
     pub(crate) fn proof(&self, listed: &BTreeSet<u64>) -> Option<Vec<LogHash>> {
         let mut proof = Vec::new();
-        self.prove(0, self.size, &listed.iter().copied().map(logs::within).collect(), &mut proof)?;
+        self.prove(
+            0,
+            self.size,
+            &listed.iter().copied().map(logs::within).collect(),
+            &mut proof,
+        )?;
         Some(proof)
     }
 
-    fn prove(&self, first: u64, count: u64, listed: &BTreeSet<u64>, proof: &mut Vec<LogHash>) -> Option<()> {
+    fn prove(
+        &self,
+        first: u64,
+        count: u64,
+        listed: &BTreeSet<u64>,
+        proof: &mut Vec<LogHash>,
+    ) -> Option<()> {
         if listed.range(first..first + count).next().is_none() {
             proof.push(self.node(first, count)?);
             return Some(());
@@ -100,7 +124,10 @@ impl LogSet {
             return None;
         }
         let left = left_count(count);
-        Some(LogHash::node(&self.node(first, left)?, &self.node(first + left, count - left)?))
+        Some(LogHash::node(
+            &self.node(first, left)?,
+            &self.node(first + left, count - left)?,
+        ))
     }
 }
 
@@ -121,7 +148,10 @@ mod tests {
     fn root(first: u64, count: u64) -> LogHash {
         match count {
             1 => leaf(first),
-            _ => LogHash::node(&root(first, left_count(count)), &root(first + left_count(count), count - left_count(count))),
+            _ => LogHash::node(
+                &root(first, left_count(count)),
+                &root(first + left_count(count), count - left_count(count)),
+            ),
         }
     }
 
@@ -141,13 +171,23 @@ mod tests {
 
     fn consistency(older: u64, first: u64, count: u64, is_known: bool) -> Vec<LogHash> {
         if older == count {
-            return if is_known { Vec::new() } else { vec![root(first, count)] };
+            return if is_known {
+                Vec::new()
+            } else {
+                vec![root(first, count)]
+            };
         }
         let left = left_count(count);
         let (mut proof, beside) = if older <= left {
-            (consistency(older, first, left, is_known), root(first + left, count - left))
+            (
+                consistency(older, first, left, is_known),
+                root(first + left, count - left),
+            )
         } else {
-            (consistency(older - left, first + left, count - left, false), root(first, left))
+            (
+                consistency(older - left, first + left, count - left, false),
+                root(first, left),
+            )
         };
         proof.push(beside);
         proof
@@ -160,11 +200,20 @@ mod tests {
                 for listed in [vec![0], vec![0, size / 2], vec![0, size / 3, size - 1]] {
                     let listed: BTreeSet<u64> = listed.into_iter().collect();
                     let mut set = LogSet::new(TreeSize(size));
-                    listed.iter().for_each(|index| set.add_path(*index, TreeSize(newer), &path(*index, 0, newer)));
+                    listed.iter().for_each(|index| {
+                        set.add_path(*index, TreeSize(newer), &path(*index, 0, newer))
+                    });
                     set.add_consistency(TreeSize(newer), &consistency(size, 0, newer, true));
-                    let leaves: Vec<_> = listed.iter().map(|index| (LeafIndex(*index), leaf(*index))).collect();
+                    let leaves: Vec<_> = listed
+                        .iter()
+                        .map(|index| (LeafIndex(*index), leaf(*index)))
+                        .collect();
                     let proof = set.proof(&listed).unwrap();
-                    assert_eq!(fold_set(TreeSize(size), &leaves, &proof), Ok(root(0, size)), "{listed:?} of {size} from {newer}");
+                    assert_eq!(
+                        fold_set(TreeSize(size), &leaves, &proof),
+                        Ok(root(0, size)),
+                        "{listed:?} of {size} from {newer}"
+                    );
                 }
             }
         }

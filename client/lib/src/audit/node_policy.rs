@@ -1,7 +1,9 @@
-//! Derives a ledger's current trust policy: its log key, and a majority of the nodes that are registered and not retired.
+//! Derives a ledger's current trust policy: its log key, and a majority of the nodes that are
+//! registered and not retired.
 //!
-//! The log is read, whole or by a list that is proven complete, and must match a checkpoint that a policy already trusts. Every command in
-//! it must be validly signed by this ledger's operators. A node's own view of the registry is never requested.
+//! The log is read, whole or by a list that is proven complete, and must match a checkpoint that a
+//! policy already trusts. Every command in it must be validly signed by this ledger's operators. A
+//! node's own view of the registry is never requested.
 
 mod following;
 mod listed;
@@ -12,8 +14,9 @@ use std::collections::BTreeMap;
 use proofline_proto::logs;
 use proofline_proto::v1::{self, entry_core::Body};
 use proofline_verifier::{
-    Checkpoint, CommandError, EndedLog, EntryError, EntryIndex, Frontier, KeyName, LogEntry, LogHash, Outcome, Policy, Refusal as _,
-    Registry, SuccessionError, TreeHash as _, TreeHead, TreeSize, TrustError, VerifiedCheckpoint,
+    Checkpoint, CommandError, EndedLog, EntryError, EntryIndex, Frontier, KeyName, LogEntry,
+    LogHash, Outcome, Policy, Refusal as _, Registry, SuccessionError, TreeHash as _, TreeHead,
+    TreeSize, TrustError, VerifiedCheckpoint,
 };
 use thiserror::Error;
 
@@ -60,18 +63,25 @@ pub enum PolicyDerivationError {
     #[error("the checkpoint is not trusted: {0}")]
     Untrusted(#[from] TrustError),
     /// The nodes of the present policy are gone, and no checkpoint that they cosigned was found.
-    #[error("found no checkpoint of this log that the present policy trusts; give an old checkpoint or evidence file with --for")]
+    #[error(
+        "found no checkpoint of this log that the present policy trusts; give an old checkpoint \
+         or evidence file with --for"
+    )]
     NoAnchor,
     /// The log contradicts a checkpoint that the present policy trusts.
     #[error(
-        "THE LOG WAS REWRITTEN, OR THE CHECKPOINT FORGED: the log does not begin with the checkpoint of size {size} that the present policy trusts"
+        "THE LOG WAS REWRITTEN, OR THE CHECKPOINT FORGED: the log does not begin with the \
+         checkpoint of size {size} that the present policy trusts"
     )]
     Contradicted {
         /// Size of the checkpoint.
         size: TreeSize,
     },
     /// A checkpoint that was given is of another log, or beyond this one, or forged.
-    #[error("the log does not begin with the checkpoint of size {size}, so the new policy cannot trust it")]
+    #[error(
+        "the log does not begin with the checkpoint of size {size}, so the new policy cannot \
+         trust it"
+    )]
     NoPrefix {
         /// Size of the checkpoint.
         size: TreeSize,
@@ -84,7 +94,8 @@ pub enum PolicyDerivationError {
     Succession(#[from] SuccessionError),
     /// Registrars can replace a log and its nodes, but not the witnesses that a reader requires.
     #[error(
-        "the external witnesses of the present policy have not cosigned the newest log: have them learn its key, or take them out of it"
+        "the external witnesses of the present policy have not cosigned the newest log: have them \
+         learn its key, or take them out of it"
     )]
     Unwitnessed,
 }
@@ -99,21 +110,31 @@ impl PolicyDerivationError {
             Self::Succession(error) => error.outcome(),
             Self::Untrusted(error) => error.outcome(),
             Self::NoGenesis | Self::OtherTree { .. } | Self::Contradicted { .. } => Outcome::Failed,
-            Self::Call(_) | Self::Policy(_) | Self::NoAnchor | Self::Unwitnessed | Self::NoPrefix { .. } | Self::Path(_) => {
-                Outcome::NotChecked
-            }
+            Self::Call(_)
+            | Self::Policy(_)
+            | Self::NoAnchor
+            | Self::Unwitnessed
+            | Self::NoPrefix { .. }
+            | Self::Path(_) => Outcome::NotChecked,
         }
     }
 }
 
 impl Client {
-    /// Reads the log up to a checkpoint, and returns the policy of the nodes registered at that point. Calls `read` with the number of
-    /// entries as they arrive.
+    /// Reads the log up to a checkpoint, and returns the policy of the nodes registered at that
+    /// point. Calls `read` with the number of entries as they arrive.
     ///
     /// # Errors
     /// [`PolicyDerivationError`].
-    pub async fn registered_policy(&self, checkpoint: &VerifiedCheckpoint, read: impl Fn(u64)) -> Result<Policy, PolicyDerivationError> {
-        let mut registrations = RegistryReplay { log: checkpoint.log(), ..Default::default() };
+    pub async fn registered_policy(
+        &self,
+        checkpoint: &VerifiedCheckpoint,
+        read: impl Fn(u64),
+    ) -> Result<Policy, PolicyDerivationError> {
+        let mut registrations = RegistryReplay {
+            log: checkpoint.log(),
+            ..Default::default()
+        };
         registrations.read(self, checkpoint.size, read).await?;
         registrations.policy(checkpoint.head())
     }
@@ -128,7 +149,8 @@ struct RegistryReplay {
     /// Set instead of `tree` while only some entries are read, each with its inclusion proof.
     proven: Option<TreeHead<LogHash>>,
     known: Option<(v1::Genesis, Registry)>,
-    /// Each set of nodes that a command replaced: the tree that ends with the command, and the policy of the set.
+    /// Each set of nodes that a command replaced: the tree that ends with the command, and the
+    /// policy of the set.
     replaced: Vec<(Checkpoint, Policy)>,
     /// Each log that was read to its end, with the policy of its last nodes.
     ended: Vec<(EndedLog, Policy)>,
@@ -139,8 +161,17 @@ struct RegistryReplay {
 }
 
 impl RegistryReplay {
-    async fn read(&mut self, client: &Client, size: TreeSize, read: impl Fn(u64)) -> Result<(), PolicyDerivationError> {
-        let mut entries = EntryReader::new(client.of_newest_log(), EntryIndex(self.size().0), ReadMode::Until(EntryIndex(size.0)));
+    async fn read(
+        &mut self,
+        client: &Client,
+        size: TreeSize,
+        read: impl Fn(u64),
+    ) -> Result<(), PolicyDerivationError> {
+        let mut entries = EntryReader::new(
+            client.of_newest_log(),
+            EntryIndex(self.size().0),
+            ReadMode::Until(EntryIndex(size.0)),
+        );
         while let Some(run) = entries.next().await? {
             run.entries.iter().try_for_each(|entry| self.take(entry))?;
             read(run.entries.len() as u64);
@@ -153,17 +184,35 @@ impl RegistryReplay {
     }
 
     fn head(&self) -> TreeHead<LogHash> {
-        self.proven.unwrap_or_else(|| TreeHead { size: self.tree.size(), root: self.tree.root() })
+        self.proven.unwrap_or_else(|| TreeHead {
+            size: self.tree.size(),
+            root: self.tree.root(),
+        })
     }
 
     fn take(&mut self, exact: &[u8]) -> Result<(), PolicyDerivationError> {
         let parsed = LogEntry::parse(exact);
-        if let Ok(LogEntry { body: Body::Genesis(next), .. }) = &parsed {
+        if let Ok(LogEntry {
+            body: Body::Genesis(next),
+            ..
+        }) = &parsed
+        {
             self.begin(next)?;
         }
         let index = EntryIndex(self.size().0);
-        let placed = |it: LogEntry| if it.index == index { Ok(it) } else { Err(EntryError::Index { named: it.index, actual: index }) };
-        let entry = parsed.and_then(placed).map_err(|source| PolicyDerivationError::Entry { index, source })?;
+        let placed = |it: LogEntry| {
+            if it.index == index {
+                Ok(it)
+            } else {
+                Err(EntryError::Index {
+                    named: it.index,
+                    actual: index,
+                })
+            }
+        };
+        let entry = parsed
+            .and_then(placed)
+            .map_err(|source| PolicyDerivationError::Entry { index, source })?;
         self.tree.push(LogHash::leaf(exact));
         let size = self.size();
         if let Some(root) = self.roots.get_mut(&size) {
@@ -175,7 +224,9 @@ impl RegistryReplay {
     /// Applies the entry with which the tree now ends.
     fn apply(&mut self, entry: &LogEntry) -> Result<(), PolicyDerivationError> {
         if self.closing.is_some() {
-            return Err(SuccessionError::Mismatch("an entry follows the one that ends the log").into());
+            return Err(
+                SuccessionError::Mismatch("an entry follows the one that ends the log").into(),
+            );
         }
         match (&mut self.known, &entry.body) {
             (None, _) => return Err(PolicyDerivationError::NoGenesis),
@@ -185,9 +236,17 @@ impl RegistryReplay {
                 let before: Vec<_> = registry.nodes().cloned().collect();
                 registry.admit(entry, command)?;
                 if !registry.nodes().eq(&before) {
-                    let origin = KeyName::parse(&genesis.origin).map_err(GenesisPolicyError::from)?;
+                    let origin =
+                        KeyName::parse(&genesis.origin).map_err(GenesisPolicyError::from)?;
                     let nodes = policy_of_nodes(genesis, &before)?;
-                    self.replaced.push((Checkpoint { origin, size: self.size(), root: self.head().root }, nodes));
+                    self.replaced.push((
+                        Checkpoint {
+                            origin,
+                            size: self.size(),
+                            root: self.head().root,
+                        },
+                        nodes,
+                    ));
                 }
             }
             (Some(_), Body::LogEnded(closing)) => self.closing = Some(closing.clone()),
@@ -197,7 +256,8 @@ impl RegistryReplay {
         Ok(())
     }
 
-    /// Applies a genesis. Unless it is the first entry read, it must continue exactly what was read before it.
+    /// Applies a genesis. Unless it is the first entry read, it must continue exactly what was read
+    /// before it.
     fn begin(&mut self, next: &v1::Genesis) -> Result<(), PolicyDerivationError> {
         let Some((genesis, registry)) = self.known.take() else {
             self.known = Some((next.clone(), Registry::begin(next)));
@@ -205,22 +265,46 @@ impl RegistryReplay {
         };
         let policy = policy_of_nodes(&genesis, registry.nodes())?;
         self.known = Some((next.clone(), registry.succeed(next)?));
-        let before = next.predecessor.as_deref().ok_or(SuccessionError::NoOrder)?;
+        let before = next
+            .predecessor
+            .as_deref()
+            .ok_or(SuccessionError::NoOrder)?;
         let last = Checkpoint::parse_note(&before.checkpoint).map_err(TrustError::from)?;
         if (last.size, last.root) != (self.size(), self.head().root) {
-            return Err(PolicyDerivationError::OtherTree { size: self.head().size });
+            return Err(PolicyDerivationError::OtherTree {
+                size: self.head().size,
+            });
         }
-        let key = policy.logs().first().ok_or(PolicyDerivationError::NoGenesis)?.key.clone();
-        let mut ended = EndedLog::new(key, last).map_err(GenesisPolicyError::from)?.with_misdated(before.misdated);
+        let key = policy
+            .logs()
+            .first()
+            .ok_or(PolicyDerivationError::NoGenesis)?
+            .key
+            .clone();
+        let mut ended = EndedLog::new(key, last)
+            .map_err(GenesisPolicyError::from)?
+            .with_misdated(before.misdated);
         match (before.loss(), self.closing.take()) {
             (Some(loss), _) => {
-                ended = ended.after_loss(loss.map_root[..].try_into().map_err(|_| SuccessionError::Mismatch("the order has no map root"))?);
+                ended = ended.after_loss(
+                    loss.map_root[..]
+                        .try_into()
+                        .map_err(|_| SuccessionError::Mismatch("the order has no map root"))?,
+                );
                 ended.add_lost(TreeSize(loss.lost().end));
             }
-            (None, Some(closing)) if closing.log_public_key == next.log_public_key && closing.misdated == before.misdated => {
+            (None, Some(closing))
+                if closing.log_public_key == next.log_public_key
+                    && closing.misdated == before.misdated =>
+            {
                 drop(policy.verify_checkpoint(&before.checkpoint)?)
             }
-            (None, _) => return Err(SuccessionError::Mismatch("the last entry of that log does not name it").into()),
+            (None, _) => {
+                return Err(SuccessionError::Mismatch(
+                    "the last entry of that log does not name it",
+                )
+                .into());
+            }
         }
         self.ended.push((ended, policy));
         (self.log, self.tree, self.proven) = (self.log + 1, Frontier::default(), None);
@@ -232,7 +316,10 @@ impl RegistryReplay {
         if read != head {
             return Err(PolicyDerivationError::OtherTree { size: read.size });
         }
-        let (genesis, registry) = self.known.as_ref().ok_or(PolicyDerivationError::NoGenesis)?;
+        let (genesis, registry) = self
+            .known
+            .as_ref()
+            .ok_or(PolicyDerivationError::NoGenesis)?;
         Ok(policy_of_nodes(genesis, registry.nodes())?)
     }
 }

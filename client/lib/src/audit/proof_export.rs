@@ -1,6 +1,7 @@
 //! Assembles evidence files from nodes' responses.
 //!
-//! Everything that a file has from one log is under one checkpoint. Nothing is verified here: the recipient of the file does that.
+//! Everything that a file has from one log is under one checkpoint. Nothing is verified here: the
+//! recipient of the file does that.
 
 mod multi_log;
 
@@ -11,7 +12,8 @@ use std::{
 
 use proofline_proto::v1;
 use proofline_verifier::{
-    Checkpoint, EntryIndex, LogHash, SESSION_EVIDENCE_FORMAT, SessionPosition, SignedNote, TlogProof, TreeError, TreeSize, parse_path,
+    Checkpoint, EntryIndex, LogHash, SESSION_EVIDENCE_FORMAT, SessionPosition, SignedNote,
+    TlogProof, TreeError, TreeSize, parse_path,
 };
 use prost::Message as _;
 use thiserror::Error;
@@ -25,7 +27,8 @@ use crate::connection::{
 
 /// Members of one page: small enough for one message, whatever their size.
 const PAGE_SIZE: u32 = 500;
-/// Maximum number of retries when checkpoints are published faster than the parts of a file can be fetched.
+/// Maximum number of retries when checkpoints are published faster than the parts of a file can be
+/// fetched.
 const ROUNDS_MAX: u32 = 50;
 /// How long to wait for a lagging node to publish what another node has.
 const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -89,28 +92,43 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn checkpoint(&self) -> Result<Vec<u8>, CallError> {
-        let call = |link: Link| async move { link.audit_api().get_checkpoint(v1::GetCheckpointRequest::default()).await };
+        let call = |link: Link| async move {
+            link.audit_api()
+                .get_checkpoint(v1::GetCheckpointRequest::default())
+                .await
+        };
         Ok(self.call(call).await?.checkpoint)
     }
 
-    /// Waits, up to the retry timeout, until a published checkpoint covers everything now in the log, so that recent writes can be read and
-    /// proven. Returns the number of entries, or 0 from a node of a release that does not wait.
+    /// Waits, up to the retry timeout, until a published checkpoint covers everything now in the
+    /// log, so that recent writes can be read and proven. Returns the number of entries, or 0 from
+    /// a node of a release that does not wait.
     ///
     /// # Errors
     /// [`CallError`], also when there is no leader.
     pub async fn all_published(&self) -> Result<TreeSize, CallError> {
         let call = |link: Link| async move {
-            link.audit_api().get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await
+            link.audit_api()
+                .get_checkpoint(v1::GetCheckpointRequest {
+                    covering_all: true,
+                    ..Default::default()
+                })
+                .await
         };
         Ok(TreeSize(self.call(call).await?.log_size))
     }
 
-    /// Returns the exact bytes of an entry; waits for the checkpoint over one that was committed just now.
+    /// Returns the exact bytes of an entry; waits for the checkpoint over one that was committed
+    /// just now.
     ///
     /// # Errors
     /// [`CallError`].
     pub async fn entry(&self, index: EntryIndex) -> Result<Vec<u8>, CallError> {
-        let call = |link: Link| async move { link.audit_api().get_entry(v1::GetEntryRequest { index: index.0 }).await };
+        let call = |link: Link| async move {
+            link.audit_api()
+                .get_entry(v1::GetEntryRequest { index: index.0 })
+                .await
+        };
         let answer = self.of_entry(index).await?.published(call).await;
         Ok(answer.map_err(|error| self.naming_end(index, error))?.entry)
     }
@@ -122,10 +140,20 @@ impl Client {
     pub async fn tlog_proof(&self, index: EntryIndex) -> Result<TlogProof, ExportError> {
         // An entry never changes, so it can be fetched before its proof and checkpoint.
         let entry = self.entry(index).await?;
-        let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
+        let call = |link: Link| async move {
+            link.audit_api()
+                .get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 })
+                .await
+        };
         let proof = self.of_entry(index).await?.published(call).await?;
-        let checkpoint = String::from_utf8(proof.checkpoint).map_err(|_| ExportError::Missing("checkpoint in UTF-8"))?;
-        Ok(TlogProof { entry: Some(entry), index, path: parse_path::<LogHash>(&proof.log_path)?, checkpoint })
+        let checkpoint = String::from_utf8(proof.checkpoint)
+            .map_err(|_| ExportError::Missing("checkpoint in UTF-8"))?;
+        Ok(TlogProof {
+            entry: Some(entry),
+            index,
+            path: parse_path::<LogHash>(&proof.log_path)?,
+            checkpoint,
+        })
     }
 
     /// Fetches a COSE receipt of one entry, with the entry and the checkpoint of the same tree.
@@ -134,32 +162,67 @@ impl Client {
     /// [`ExportError`].
     pub async fn receipt(&self, index: EntryIndex) -> Result<Receipt, ExportError> {
         let entry = self.entry(index).await?;
-        let call = |link: Link| async move { link.audit_api().get_receipt(v1::GetReceiptRequest { index: index.0 }).await };
-        let v1::GetReceiptResponse { receipt, checkpoint } = self.of_entry(index).await?.published(call).await?;
-        Ok(Receipt { receipt, entry, checkpoint })
+        let call = |link: Link| async move {
+            link.audit_api()
+                .get_receipt(v1::GetReceiptRequest { index: index.0 })
+                .await
+        };
+        let v1::GetReceiptResponse {
+            receipt,
+            checkpoint,
+        } = self.of_entry(index).await?.published(call).await?;
+        Ok(Receipt {
+            receipt,
+            entry,
+            checkpoint,
+        })
     }
 
-    /// Fetches a `.session-proof`: one entry in its session. Positions count from 0 in each log: this is about the selected log, or
-    /// else the newest one that has entries of the session.
+    /// Fetches a `.session-proof`: one entry in its session. Positions count from 0 in each log:
+    /// this is about the selected log, or else the newest one that has entries of the session.
     ///
     /// # Errors
     /// [`ExportError`].
-    pub async fn session_proof(&self, session: &SessionName, position: SessionPosition) -> Result<v1::SessionProof, ExportError> {
-        let SessionName { tenant_id, session_id } = session.clone();
-        let request = v1::GetSessionProofRequest { tenant_id, session_id, position: position.0 };
+    pub async fn session_proof(
+        &self,
+        session: &SessionName,
+        position: SessionPosition,
+    ) -> Result<v1::SessionProof, ExportError> {
+        let SessionName {
+            tenant_id,
+            session_id,
+        } = session.clone();
+        let request = v1::GetSessionProofRequest {
+            tenant_id,
+            session_id,
+            position: position.0,
+        };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.audit_api().get_session_proof(request).await }
         };
-        self.in_newest_with_session(call).await?.1.proof.ok_or(ExportError::Missing("proof"))
+        self.in_newest_with_session(call)
+            .await?
+            .1
+            .proof
+            .ok_or(ExportError::Missing("proof"))
     }
 
     /// Returns the unverified summary of a session in the newest log that has entries of it.
     ///
     /// # Errors
-    /// [`CallError`]; its refusal is `NOT_FOUND` when no entry that is published belongs to such a session.
-    pub async fn session_summary(&self, session: &SessionName) -> Result<v1::SessionSummary, CallError> {
-        Ok(self.fetch_page(session, 0, 1).await?.1.session.unwrap_or_default())
+    /// [`CallError`]; its refusal is `NOT_FOUND` when no entry that is published belongs to such a
+    /// session.
+    pub async fn session_summary(
+        &self,
+        session: &SessionName,
+    ) -> Result<v1::SessionSummary, CallError> {
+        Ok(self
+            .fetch_page(session, 0, 1)
+            .await?
+            .1
+            .session
+            .unwrap_or_default())
     }
 
     /// Fetches the session's entries in one log: the selected one, or else the newest that has any.
@@ -167,19 +230,37 @@ impl Client {
         let mut parts = SessionParts::default();
         self.fetch_members(session, &mut parts).await?;
         let note = SignedNote::parse(&parts.checkpoint).ok();
-        let checkpoint = note.and_then(|note| Checkpoint::parse_text(note.text()).ok()).ok_or(ExportError::Missing("checkpoint"))?;
-        let SessionParts { summary, members, rejected, rejected_unknown, .. } = parts;
+        let checkpoint = note
+            .and_then(|note| Checkpoint::parse_text(note.text()).ok())
+            .ok_or(ExportError::Missing("checkpoint"))?;
+        let SessionParts {
+            summary,
+            members,
+            rejected,
+            rejected_unknown,
+            ..
+        } = parts;
         let summary = summary.ok_or(ExportError::Missing("summary of the session"))?;
-        Ok(SessionView { summary, members, size: checkpoint.size, rejected, rejected_unknown })
+        Ok(SessionView {
+            summary,
+            members,
+            size: checkpoint.size,
+            rejected,
+            rejected_unknown,
+        })
     }
 
     /// Fetches the evidence of the same part as [`Self::session_part`].
-    async fn evidence_part(&self, session: &SessionName) -> Result<v1::SessionEvidence, ExportError> {
+    async fn evidence_part(
+        &self,
+        session: &SessionName,
+    ) -> Result<v1::SessionEvidence, ExportError> {
         let mut parts = SessionParts::default();
         let mut registrations = Registrations::default();
         let mut log = self.clone();
         for _ in 0..ROUNDS_MAX {
-            // Entries never change: only what is new since the last round is fetched, with the proofs under one checkpoint.
+            // Entries never change: only what is new since the last round is fetched, with the
+            // proofs under one checkpoint.
             log = log.fetch_members(session, &mut parts).await?;
             registrations.renew(&parts.checkpoint);
             for collector in &parts.collectors {
@@ -197,11 +278,17 @@ impl Client {
     }
 
     /// Returns the client of the log that served them.
-    async fn fetch_members(&self, session: &SessionName, parts: &mut SessionParts) -> Result<Self, CallError> {
+    async fn fetch_members(
+        &self,
+        session: &SessionName,
+        parts: &mut SessionParts,
+    ) -> Result<Self, CallError> {
         let mut log = self.clone();
         loop {
             let page;
-            (log, page) = log.fetch_page(session, parts.members.len() as u64, PAGE_SIZE).await?;
+            (log, page) = log
+                .fetch_page(session, parts.members.len() as u64, PAGE_SIZE)
+                .await?;
             let is_last = page.next_position == 0;
             parts.add(page);
             if is_last {
@@ -216,8 +303,16 @@ impl Client {
         from_position: u64,
         page_size: u32,
     ) -> Result<(Self, v1::ListSessionResponse), CallError> {
-        let SessionName { tenant_id, session_id } = session.clone();
-        let request = v1::ListSessionRequest { tenant_id, session_id, from_position, page_size };
+        let SessionName {
+            tenant_id,
+            session_id,
+        } = session.clone();
+        let request = v1::ListSessionRequest {
+            tenant_id,
+            session_id,
+            from_position,
+            page_size,
+        };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.audit_api().list_session(request).await }
@@ -225,9 +320,16 @@ impl Client {
         self.in_newest_with_session(call).await
     }
 
-    async fn fetch_registrations(&self, collector_id: &str, tenant_id: &str) -> Result<v1::GetRegistrationsResponse, CallError> {
-        let request =
-            v1::GetRegistrationsRequest { collector_id: collector_id.to_owned(), tenant_id: tenant_id.to_owned(), ..Default::default() };
+    async fn fetch_registrations(
+        &self,
+        collector_id: &str,
+        tenant_id: &str,
+    ) -> Result<v1::GetRegistrationsResponse, CallError> {
+        let request = v1::GetRegistrationsRequest {
+            collector_id: collector_id.to_owned(),
+            tenant_id: tenant_id.to_owned(),
+            ..Default::default()
+        };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.audit_api().get_registrations(request).await }
@@ -235,7 +337,8 @@ impl Client {
         self.call(call).await
     }
 
-    /// Retries until a checkpoint covers the requested entry. An entry that is not in the log at all is refused without waiting.
+    /// Retries until a checkpoint covers the requested entry. An entry that is not in the log at
+    /// all is refused without waiting.
     pub(crate) async fn published<T, F, Fut>(&self, mut call: F) -> Result<T, CallError>
     where
         F: FnMut(Link) -> Fut,
@@ -245,12 +348,16 @@ impl Client {
             Err(error) if is_beyond(&error) => error,
             answer => return answer,
         };
-        let Ok(size) = self.all_published().await else { return Err(refused) };
+        let Ok(size) = self.all_published().await else {
+            return Err(refused);
+        };
         // The next node may lag slightly behind the one that waited.
         let until = Instant::now() + PUBLICATION_TIMEOUT.min(self.retry().within);
         loop {
             match self.call(&mut call).await {
-                Err(error) if is_beyond(&error) && !covers(&error, size) && Instant::now() < until => {
+                Err(error)
+                    if is_beyond(&error) && !covers(&error, size) && Instant::now() < until =>
+                {
                     tokio::time::sleep(POLL_INTERVAL).await
                 }
                 answer => return answer,
@@ -260,10 +367,13 @@ impl Client {
 }
 
 fn is_beyond(error: &CallError) -> bool {
-    error.refusal().is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
+    error
+        .refusal()
+        .is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
 }
 
-/// Returns whether the refusing node has published all `size` entries that were in the log, in which case the entry does not exist.
+/// Returns whether the refusing node has published all `size` entries that were in the log, in
+/// which case the entry does not exist.
 fn covers(refused: &CallError, size: TreeSize) -> bool {
     let published = refused.refusal().and_then(|it| it.number("published_size"));
     size.0 > 0 && published.is_some_and(|published| published >= size.0)
@@ -286,11 +396,19 @@ struct SessionParts {
 
 impl SessionParts {
     fn add(&mut self, page: v1::ListSessionResponse) {
-        let places: Vec<u32> = page.statements.into_iter().map(|statement| self.statement_index(statement)).collect();
+        let places: Vec<u32> = page
+            .statements
+            .into_iter()
+            .map(|statement| self.statement_index(statement))
+            .collect();
         for mut member in page.members {
-            // Members that are not events have no statement; they keep the 0 that the format requires.
+            // Members that are not events have no statement; they keep the 0 that the format
+            // requires.
             if is_event(&member.entry) {
-                let place = usize::try_from(member.statement).ok().and_then(|place| places.get(place)).copied();
+                let place = usize::try_from(member.statement)
+                    .ok()
+                    .and_then(|place| places.get(place))
+                    .copied();
                 member.statement = place.unwrap_or(u32::MAX);
             }
             self.members.push(member);
@@ -303,9 +421,15 @@ impl SessionParts {
         self.rejected_unknown = page.rejected_unknown;
     }
 
-    /// Returns the statement's index in the file. Each page numbers its own statements; the file holds each once.
+    /// Returns the statement's index in the file. Each page numbers its own statements; the file
+    /// holds each once.
     fn statement_index(&mut self, statement: v1::BatchStatement) -> u32 {
-        let name = (statement.collector_id.clone(), statement.lane, statement.epoch, statement.sequence);
+        let name = (
+            statement.collector_id.clone(),
+            statement.lane,
+            statement.epoch,
+            statement.sequence,
+        );
         let next = u32::try_from(self.statements.len()).unwrap_or(u32::MAX);
         let place = *self.statement_indexes.entry(name).or_insert(next);
         if place == next {
@@ -315,12 +439,23 @@ impl SessionParts {
         place
     }
 
-    fn evidence(mut self, session: &SessionName, registrations: Registrations) -> Result<v1::SessionEvidence, ExportError> {
-        // Pages may have come from a node and from a server of tiles; a part has all signatures or none.
+    fn evidence(
+        mut self,
+        session: &SessionName,
+        registrations: Registrations,
+    ) -> Result<v1::SessionEvidence, ExportError> {
+        // Pages may have come from a node and from a server of tiles; a part has all signatures or
+        // none.
         if self.unsigned {
-            self.statements.iter_mut().for_each(|statement| statement.signature.clear());
+            self.statements
+                .iter_mut()
+                .for_each(|statement| statement.signature.clear());
         }
-        let genesis = registrations.entries.values().next().ok_or(ExportError::Missing("genesis entry"))?;
+        let genesis = registrations
+            .entries
+            .values()
+            .next()
+            .ok_or(ExportError::Missing("genesis entry"))?;
         Ok(v1::SessionEvidence {
             format: SESSION_EVIDENCE_FORMAT.to_owned(),
             origin: origin(&genesis.entry).ok_or(ExportError::Missing("origin"))?,
@@ -348,12 +483,20 @@ struct Registrations {
 
 impl Registrations {
     fn renew(&mut self, checkpoint: &[u8]) {
-        *self = Self { checkpoint: checkpoint.to_vec(), ..Self::default() };
+        *self = Self {
+            checkpoint: checkpoint.to_vec(),
+            ..Self::default()
+        };
     }
 
     fn add(&mut self, answer: v1::GetRegistrationsResponse) {
         self.others += u32::from(answer.checkpoint != self.checkpoint);
-        self.entries.extend(answer.registrations.into_iter().map(|entry| (entry.index, entry)));
+        self.entries.extend(
+            answer
+                .registrations
+                .into_iter()
+                .map(|entry| (entry.index, entry)),
+        );
     }
 
     fn is_under_one_checkpoint(&self) -> bool {
@@ -383,13 +526,29 @@ mod tests {
 
     fn event_entry() -> Vec<u8> {
         let body = v1::entry_core::Body::Event(v1::RecordedEvent::default());
-        let core = v1::EntryCore { body: Some(body), ..Default::default() }.encode_to_vec();
-        v1::Entry { core: core.into(), session_root: Vec::new() }.encode_to_vec()
+        let core = v1::EntryCore {
+            body: Some(body),
+            ..Default::default()
+        }
+        .encode_to_vec();
+        v1::Entry {
+            core: core.into(),
+            session_root: Vec::new(),
+        }
+        .encode_to_vec()
     }
 
     fn page(sequences: &[u64], statements_of_members: &[u32]) -> v1::ListSessionResponse {
-        let statement = |sequence: &u64| v1::BatchStatement { collector_id: "c".to_owned(), sequence: *sequence, ..Default::default() };
-        let member = |statement: &u32| v1::SessionMember { entry: event_entry(), statement: *statement, batch_path: Vec::new() };
+        let statement = |sequence: &u64| v1::BatchStatement {
+            collector_id: "c".to_owned(),
+            sequence: *sequence,
+            ..Default::default()
+        };
+        let member = |statement: &u32| v1::SessionMember {
+            entry: event_entry(),
+            statement: *statement,
+            batch_path: Vec::new(),
+        };
         v1::ListSessionResponse {
             statements: sequences.iter().map(statement).collect(),
             members: statements_of_members.iter().map(member).collect(),
@@ -402,15 +561,32 @@ mod tests {
         let mut parts = SessionParts::default();
         parts.add(page(&[1, 2], &[0, 1, 1]));
         parts.add(page(&[2, 3], &[0, 1]));
-        assert_eq!(parts.statements.iter().map(|it| it.sequence).collect::<Vec<_>>(), [1, 2, 3]);
-        assert_eq!(parts.members.iter().map(|it| it.statement).collect::<Vec<_>>(), [0, 1, 1, 1, 2]);
+        assert_eq!(
+            parts
+                .statements
+                .iter()
+                .map(|it| it.sequence)
+                .collect::<Vec<_>>(),
+            [1, 2, 3]
+        );
+        assert_eq!(
+            parts
+                .members
+                .iter()
+                .map(|it| it.statement)
+                .collect::<Vec<_>>(),
+            [0, 1, 1, 1, 2]
+        );
     }
 
     #[test]
     fn registrations_under_another_checkpoint_begin_a_new_round() {
         let mut registrations = Registrations::default();
         registrations.renew(b"one");
-        registrations.add(v1::GetRegistrationsResponse { checkpoint: b"two".to_vec(), registrations: Vec::new() });
+        registrations.add(v1::GetRegistrationsResponse {
+            checkpoint: b"two".to_vec(),
+            registrations: Vec::new(),
+        });
         assert!(!registrations.is_under_one_checkpoint());
         registrations.renew(b"two");
         assert!(registrations.is_under_one_checkpoint());

@@ -1,5 +1,5 @@
-//! Compliance and incident analyses over a set of entries. They make no requests, and rely only on the entries. Pass verified entries: all
-//! of a session, or all of a key.
+//! Compliance and incident analyses over a set of entries. They make no requests, and rely only on
+//! the entries. Pass verified entries: all of a session, or all of a key.
 
 mod access;
 mod authority;

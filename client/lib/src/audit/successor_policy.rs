@@ -1,11 +1,15 @@
-//! Trust across a planned change of logs: the policy of the old log vouches for the entry that names the next one.
+//! Trust across a planned change of logs: the policy of the old log vouches for the entry that
+//! names the next one.
 //!
-//! After a loss there is no such entry. Then nothing is followed here, and a person has to derive a new policy.
+//! After a loss there is no such entry. Then nothing is followed here, and a person has to derive a
+//! new policy.
 
 use std::time::Duration;
 
 use proofline_proto::{logs, v1};
-use proofline_verifier::{Checkpoint, EntryIndex, LogHash, Policy, TlogProof, TrustError, VerifiedCheckpoint, parse_path};
+use proofline_verifier::{
+    Checkpoint, EntryIndex, LogHash, Policy, TlogProof, TrustError, VerifiedCheckpoint, parse_path,
+};
 
 use crate::connection::{
     client::{Client, Link},
@@ -13,28 +17,39 @@ use crate::connection::{
 };
 
 /// Retry policy for additional nodes: one that is down is not worth waiting for.
-pub(crate) const SHORT_RETRY: RetryPolicy = RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
+pub(crate) const SHORT_RETRY: RetryPolicy = RetryPolicy {
+    within: Duration::from_secs(1),
+    attempt: Duration::from_secs(1),
+};
 
 impl Client {
-    /// Verifies a checkpoint from a node, under the policy that [`Self::policy_for`] returns for it.
+    /// Verifies a checkpoint from a node, under the policy that [`Self::policy_for`] returns for
+    /// it.
     ///
     /// # Errors
     /// [`TrustError`].
-    pub async fn trusted(&self, policy: &Policy, note: &[u8]) -> Result<VerifiedCheckpoint, TrustError> {
+    pub async fn trusted(
+        &self,
+        policy: &Policy,
+        note: &[u8],
+    ) -> Result<VerifiedCheckpoint, TrustError> {
         self.policy_for(policy, note).await.verify_checkpoint(note)
     }
 
-    /// Returns the policy after every planned change of logs that the client knows and can prove under it.
+    /// Returns the policy after every planned change of logs that the client knows and can prove
+    /// under it.
     pub async fn followed(&self, policy: &Policy) -> Policy {
         self.follow_ends(policy.clone()).await.0
     }
 
-    /// As [`Self::followed`]. If the log of a checkpoint has ended since, the path to its end is added too, if a node gives one.
+    /// As [`Self::followed`]. If the log of a checkpoint has ended since, the path to its end is
+    /// added too, if a node gives one.
     pub async fn policy_for(&self, policy: &Policy, note: &[u8]) -> Policy {
         self.with_path(self.followed(policy).await, note).await
     }
 
-    /// Returns a client that reads the log of an entry. An index beyond all logs is left to the newest one to refuse.
+    /// Returns a client that reads the log of an entry. An index beyond all logs is left to the
+    /// newest one to refuse.
     ///
     /// # Errors
     /// [`CallError`].
@@ -57,8 +72,15 @@ impl Client {
                 if next.is_some() {
                     break;
                 }
-                let call = |link: Link| async move { link.logs_api().list_logs(v1::ListLogsRequest {}).await };
-                next = node.with_retry(SHORT_RETRY).call(call).await.ok().and_then(|answer| follow(&policy, &answer.logs, log));
+                let call = |link: Link| async move {
+                    link.logs_api().list_logs(v1::ListLogsRequest {}).await
+                };
+                next = node
+                    .with_retry(SHORT_RETRY)
+                    .call(call)
+                    .await
+                    .ok()
+                    .and_then(|answer| follow(&policy, &answer.logs, log));
             }
             let Some((followed, proof)) = next else { break };
             policy = followed;
@@ -69,14 +91,29 @@ impl Client {
 
     pub(crate) async fn with_path(&self, policy: Policy, note: &[u8]) -> Policy {
         let policy = self.follow_nodes(policy, note).await;
-        let Ok(shown) = Checkpoint::parse_note(note) else { return policy };
-        let unproven = policy.ended(&shown.origin).filter(|ended| shown.size < ended.last().size && !ended.proves(&shown));
-        let Some(mut ended) = unproven.cloned() else { return policy };
-        let request = v1::GetConsistencyProofRequest { first_size: shown.size.0, second_size: ended.last().size.0 };
-        let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
+        let Ok(shown) = Checkpoint::parse_note(note) else {
+            return policy;
+        };
+        let unproven = policy
+            .ended(&shown.origin)
+            .filter(|ended| shown.size < ended.last().size && !ended.proves(&shown));
+        let Some(mut ended) = unproven.cloned() else {
+            return policy;
+        };
+        let request = v1::GetConsistencyProofRequest {
+            first_size: shown.size.0,
+            second_size: ended.last().size.0,
+        };
+        let call =
+            |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
         let answer = self.of_log(ended.number()).call(call).await;
         // Without a path the checkpoint stays untrusted, and the error says why.
-        let Some(path) = answer.ok().and_then(|answer| parse_path::<LogHash>(&answer.path).ok()) else { return policy };
+        let Some(path) = answer
+            .ok()
+            .and_then(|answer| parse_path::<LogHash>(&answer.path).ok())
+        else {
+            return policy;
+        };
         ended.add_prefix(shown.size, path);
         policy.with_ended(ended)
     }

@@ -15,7 +15,8 @@ pub(crate) fn bundle_path(number: u64, width: u64) -> String {
     format!("tile/entries/{}", number_path(number, width))
 }
 
-/// Formats a number in groups of three digits, all but the last prefixed with `x`: `x001/x234/067`, or `067.p/112` when partial.
+/// Formats a number in groups of three digits, all but the last prefixed with `x`: `x001/x234/067`,
+/// or `067.p/112` when partial.
 fn number_path(number: u64, width: u64) -> String {
     let mut path = format!("{:03}", number % 1000);
     let mut rest = number / 1000;
@@ -23,7 +24,11 @@ fn number_path(number: u64, width: u64) -> String {
         path = format!("x{:03}/{path}", rest % 1000);
         rest /= 1000;
     }
-    if width == WIDTH { path } else { format!("{path}.p/{width}") }
+    if width == WIDTH {
+        path
+    } else {
+        format!("{path}.p/{width}")
+    }
 }
 
 /// One file of an archive.
@@ -44,8 +49,15 @@ struct PartialTile {
 
 impl PartialTile {
     fn file(&self, level: usize) -> TileFile {
-        let bytes = self.hashes.iter().flat_map(|hash| *hash.as_bytes()).collect();
-        TileFile { path: tile_path(level, self.number, self.hashes.len() as u64), bytes }
+        let bytes = self
+            .hashes
+            .iter()
+            .flat_map(|hash| *hash.as_bytes())
+            .collect();
+        TileFile {
+            path: tile_path(level, self.number, self.hashes.len() as u64),
+            bytes,
+        }
     }
 }
 
@@ -56,24 +68,42 @@ pub(crate) struct TileTree {
     levels: Vec<PartialTile>,
 }
 
-/// Returns the number and the width of the last tile at each level of a tree. A width of 0 means that it has not begun.
+/// Returns the number and the width of the last tile at each level of a tree. A width of 0 means
+/// that it has not begun.
 fn last_tiles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
-    std::iter::successors(Some(size.0), |hashes| Some(hashes / WIDTH)).take_while(|hashes| *hashes > 0).map(|it| (it / WIDTH, it % WIDTH))
+    std::iter::successors(Some(size.0), |hashes| Some(hashes / WIDTH))
+        .take_while(|hashes| *hashes > 0)
+        .map(|it| (it / WIDTH, it % WIDTH))
 }
 
 impl TileTree {
     /// Returns the paths of the tiles that are not full at a size, lowest level first.
     pub(crate) fn partial_paths(size: TreeSize) -> impl Iterator<Item = String> {
-        last_tiles(size).enumerate().filter(|(_, (_, width))| *width > 0).map(|(level, (number, width))| tile_path(level, number, width))
+        last_tiles(size)
+            .enumerate()
+            .filter(|(_, (_, width))| *width > 0)
+            .map(|(level, (number, width))| tile_path(level, number, width))
     }
 
-    /// Returns the tree of the full bundles under `head`, if the contents of its [partial tiles](Self::partial_paths) lead to its root.
+    /// Returns the tree of the full bundles under `head`, if the contents of its [partial
+    /// tiles](Self::partial_paths) lead to its root.
     pub(crate) fn resume(head: TreeHead<LogHash>, partial: &[Vec<u8>]) -> Option<Self> {
-        let (mut tree, mut partial) = (Self { size: head.size.0, levels: Vec::new() }, partial.iter());
+        let (mut tree, mut partial) = (
+            Self {
+                size: head.size.0,
+                levels: Vec::new(),
+            },
+            partial.iter(),
+        );
         for (number, width) in last_tiles(head.size) {
             let content = if width == 0 { &[][..] } else { partial.next()? };
-            let hashes: Vec<LogHash> = content.chunks(32).map(parse_hash).collect::<Result<_, _>>().ok()?;
-            tree.levels.push((hashes.len() as u64 == width).then_some(PartialTile { number, hashes })?);
+            let hashes: Vec<LogHash> = content
+                .chunks(32)
+                .map(parse_hash)
+                .collect::<Result<_, _>>()
+                .ok()?;
+            tree.levels
+                .push((hashes.len() as u64 == width).then_some(PartialTile { number, hashes })?);
         }
         if tree.root() != head.root {
             return None;
@@ -91,21 +121,31 @@ impl TileTree {
             if self.levels.len() == level {
                 self.levels.push(PartialTile::default());
             }
-            let Some(edge) = self.levels.get_mut(level) else { break };
+            let Some(edge) = self.levels.get_mut(level) else {
+                break;
+            };
             edge.hashes.push(hash);
             if (edge.hashes.len() as u64) < WIDTH {
                 break;
             }
             full.push(edge.file(level));
             hash = root_of(&edge.hashes);
-            *edge = PartialTile { number: edge.number + 1, hashes: Vec::new() };
+            *edge = PartialTile {
+                number: edge.number + 1,
+                hashes: Vec::new(),
+            };
         }
         full
     }
 
     /// Returns the tiles that are not full, lowest level first.
     pub(crate) fn partial(&self) -> Vec<TileFile> {
-        self.levels.iter().enumerate().filter(|(_, edge)| !edge.hashes.is_empty()).map(|(level, edge)| edge.file(level)).collect()
+        self.levels
+            .iter()
+            .enumerate()
+            .filter(|(_, edge)| !edge.hashes.is_empty())
+            .map(|(level, edge)| edge.file(level))
+            .collect()
     }
 
     pub(crate) fn size(&self) -> TreeSize {
@@ -116,7 +156,9 @@ impl TileTree {
         // What lies below a level is its last, incomplete subtree.
         let edges = self.levels.iter().filter(|edge| !edge.hashes.is_empty());
         edges
-            .fold(None, |below: Option<LogHash>, edge| Some(root_of(&[&edge.hashes[..], below.as_slice()].concat())))
+            .fold(None, |below: Option<LogHash>, edge| {
+                Some(root_of(&[&edge.hashes[..], below.as_slice()].concat()))
+            })
             .unwrap_or_else(|| root_of(&[]))
     }
 }
@@ -162,11 +204,17 @@ mod tests {
     #[test]
     fn seventy_thousand_entries_make_the_tiles_of_the_specification() {
         let mut tree = TileTree::default();
-        let full: Vec<String> = (0..70_000_u32).flat_map(|n| tree.push(&n.to_be_bytes())).map(|file| file.path).collect();
+        let full: Vec<String> = (0..70_000_u32)
+            .flat_map(|n| tree.push(&n.to_be_bytes()))
+            .map(|file| file.path)
+            .collect();
         let at = |level: &str| full.iter().filter(|path| path.starts_with(level)).count();
         assert_eq!((at("tile/0/"), at("tile/1/"), at("tile/2/")), (273, 1, 0));
         let partial: Vec<String> = tree.partial().into_iter().map(|file| file.path).collect();
-        assert_eq!(partial, ["tile/0/273.p/112", "tile/1/001.p/17", "tile/2/000.p/1"]);
+        assert_eq!(
+            partial,
+            ["tile/0/273.p/112", "tile/1/001.p/17", "tile/2/000.p/1"]
+        );
     }
 
     #[test]
@@ -178,14 +226,29 @@ mod tests {
             if ![1, 255, 256, 257, 1_000, 65_536, 65_537, 65_792, 65_793].contains(&number) {
                 continue;
             }
-            let head = TreeHead { size: frontier.size(), root: frontier.root() };
-            let (paths, mut tiles): (Vec<_>, Vec<_>) = tree.partial().into_iter().map(|file| (file.path, file.bytes)).unzip();
-            assert_eq!((tree.root(), paths), (head.root, TileTree::partial_paths(head.size).collect()), "{number}");
+            let head = TreeHead {
+                size: frontier.size(),
+                root: frontier.root(),
+            };
+            let (paths, mut tiles): (Vec<_>, Vec<_>) = tree
+                .partial()
+                .into_iter()
+                .map(|file| (file.path, file.bytes))
+                .unzip();
+            assert_eq!(
+                (tree.root(), paths),
+                (head.root, TileTree::partial_paths(head.size).collect()),
+                "{number}"
+            );
             let mut resumed = TileTree::resume(head, &tiles).unwrap();
             for again in number - number % 256 + 1..=number {
                 resumed.push(&again.to_be_bytes());
             }
-            assert_eq!((resumed.size(), resumed.partial()), (head.size, tree.partial()), "{number}");
+            assert_eq!(
+                (resumed.size(), resumed.partial()),
+                (head.size, tree.partial()),
+                "{number}"
+            );
             tiles.last_mut().unwrap()[5] ^= 1;
             assert!(TileTree::resume(head, &tiles).is_none(), "{number}");
         }

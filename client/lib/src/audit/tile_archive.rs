@@ -1,7 +1,7 @@
 //! An archive: the log as C2SP tlog-tiles in a directory that any web server can serve.
 //!
-//! Invariant: `checkpoint` is written last, so everything that it covers exists and matches its root. An interrupted run leaves complete
-//! files, from which the next run resumes.
+//! Invariant: `checkpoint` is written last, so everything that it covers exists and matches its
+//! root. An interrupted run leaves complete files, from which the next run resumes.
 
 mod successors;
 
@@ -14,7 +14,9 @@ use std::{
 
 use bytes::Bytes;
 use proofline_proto::logs;
-use proofline_verifier::{Checkpoint, EntryIndex, KeyName, LogHash, SignedNote, TreeHead, TreeSize, VerifiedCheckpoint};
+use proofline_verifier::{
+    Checkpoint, EntryIndex, KeyName, LogHash, SignedNote, TreeHead, TreeSize, VerifiedCheckpoint,
+};
 use thiserror::Error;
 
 use crate::{
@@ -31,7 +33,8 @@ use crate::{
 
 const CHECKPOINT: &str = "checkpoint";
 const PART: &str = ".part";
-/// Held by the run that extends the archive. It is never removed: a recreated lock file could be held twice.
+/// Held by the run that extends the archive. It is never removed: a recreated lock file could be
+/// held twice.
 const LOCK: &str = ".lock";
 /// The Linux error number when a network file system has no lock service.
 const ENOLCK: i32 = 37;
@@ -57,7 +60,10 @@ pub enum TileArchiveError {
         file: String,
     },
     /// A file does not match the entries.
-    #[error("{file} does not match the entries: it or the entries were changed; `proofline evidence archive check` shows which")]
+    #[error(
+        "{file} does not match the entries: it or the entries were changed; `proofline evidence \
+         archive check` shows which"
+    )]
     Differs {
         /// Its path, relative to the archive.
         file: String,
@@ -73,7 +79,10 @@ pub enum TileArchiveError {
         expected: LogHash,
     },
     /// The directory holds the archive of a log of another name or key.
-    #[error("the directory has the archive of another log: its checkpoint is of {archived}, and not signed by the key of {origin}")]
+    #[error(
+        "the directory has the archive of another log: its checkpoint is of {archived}, and not \
+         signed by the key of {origin}"
+    )]
     OtherLog {
         /// Origin in the archive's checkpoint.
         archived: KeyName,
@@ -81,7 +90,10 @@ pub enum TileArchiveError {
         origin: KeyName,
     },
     /// The archive is ahead of the checkpoint that was fetched.
-    #[error("the archive has {archived} entries already, but the ledger's checkpoint covers only {size}")]
+    #[error(
+        "the archive has {archived} entries already, but the ledger's checkpoint covers only \
+         {size}"
+    )]
     Newer {
         /// Size of the archive's checkpoint.
         archived: TreeSize,
@@ -139,7 +151,9 @@ impl TileArchive {
     /// Refers to an archive directory, without reading it.
     #[must_use]
     pub fn at(root: &Path) -> Self {
-        Self { root: root.to_owned() }
+        Self {
+            root: root.to_owned(),
+        }
     }
 
     /// Returns the archive's checkpoint, a signed note. It is not verified.
@@ -147,12 +161,17 @@ impl TileArchive {
     /// # Errors
     /// [`TileArchiveError`]; [`TileArchiveError::Missing`] when no run ended yet.
     pub fn checkpoint(&self) -> Result<Vec<u8>, TileArchiveError> {
-        self.read(CHECKPOINT)?.ok_or_else(|| TileArchiveError::Missing { file: CHECKPOINT.to_owned() })
+        self.read(CHECKPOINT)?
+            .ok_or_else(|| TileArchiveError::Missing {
+                file: CHECKPOINT.to_owned(),
+            })
     }
 
-    /// Extends the archive to a verified checkpoint, whose signed note is `note`. Entries that it already has are not fetched again.
+    /// Extends the archive to a verified checkpoint, whose signed note is `note`. Entries that it
+    /// already has are not fetched again.
     ///
-    /// On return: every tile follows from the entries, they lead to the checkpoint's root, and `checkpoint` says so.
+    /// On return: every tile follows from the entries, they lead to the checkpoint's root, and
+    /// `checkpoint` says so.
     ///
     /// # Errors
     /// [`TileArchiveError`]. If the root does not match, the files written in this run are removed.
@@ -166,9 +185,17 @@ impl TileArchive {
         let _lock = self.lock()?;
         let before = self.head(to)?;
         let size = to.size.within_log();
-        let mut run = ArchiveUpdate { archive: self, tree: TileTree::default(), before, written: Vec::new() };
+        let mut run = ArchiveUpdate {
+            archive: self,
+            tree: TileTree::default(),
+            before,
+            written: Vec::new(),
+        };
         if let Some(before) = run.before.filter(|before| before.size > size) {
-            return Err(TileArchiveError::Newer { archived: before.size, size });
+            return Err(TileArchiveError::Newer {
+                archived: before.size,
+                size,
+            });
         }
         let kept = run.take_kept(to.size, &mut progress)?;
         let result = run.fetch(client, to, &mut progress).await;
@@ -178,85 +205,150 @@ impl TileArchive {
         let partial = result?;
         self.write(CHECKPOINT, note)?;
         self.remove_stale(&partial)?;
-        Ok(ArchiveReport { kept, fetched: size.0 - kept })
+        Ok(ArchiveReport {
+            kept,
+            fetched: size.0 - kept,
+        })
     }
 
-    /// Recomputes every tile and the root from the entry bundles, and compares them with the stored ones.
+    /// Recomputes every tile and the root from the entry bundles, and compares them with the stored
+    /// ones.
     ///
     /// # Errors
     /// [`TileArchiveError::File`] when a file cannot be read.
-    pub fn check(&self, checkpoint: &VerifiedCheckpoint, progress: impl FnMut(u64)) -> Result<ArchiveFinding, TileArchiveError> {
-        Ok(self.check_against(&checkpoint.to_checkpoint(), None, progress)?.0)
+    pub fn check(
+        &self,
+        checkpoint: &VerifiedCheckpoint,
+        progress: impl FnMut(u64),
+    ) -> Result<ArchiveFinding, TileArchiveError> {
+        Ok(self
+            .check_against(&checkpoint.to_checkpoint(), None, progress)?
+            .0)
     }
 
-    /// As [`Self::check`]; the entries must also lead to an `earlier` root. Also returns how many files were read.
+    /// As [`Self::check`]; the entries must also lead to an `earlier` root. Also returns how many
+    /// files were read.
     pub(crate) fn check_against(
         &self,
         checkpoint: &Checkpoint,
         earlier: Option<TreeHead<LogHash>>,
         mut progress: impl FnMut(u64),
     ) -> Result<(ArchiveFinding, u64), TileArchiveError> {
-        let mut check = ArchiveChecker { archive: self, unseen: self.list()?, files: 1, altered: None, missing: None };
+        let mut check = ArchiveChecker {
+            archive: self,
+            unseen: self.list()?,
+            files: 1,
+            altered: None,
+            missing: None,
+        };
         for file in [CHECKPOINT, LOCK] {
             check.unseen.remove(file);
         }
-        check.unseen.retain(|file| logs::log_of(checkpoint.size.0) > 0 || !successors::is_of_another_log(file));
+        check.unseen.retain(|file| {
+            logs::log_of(checkpoint.size.0) > 0 || !successors::is_of_another_log(file)
+        });
         let (mut tree, mut other_root) = (TileTree::default(), None);
         for (number, width) in bundles(checkpoint.size) {
             let path = bundle_path(number, width);
-            let Some(bytes) = check.see(&path)? else { return Ok((ArchiveFinding::Missing(path), check.files)) };
-            let Some(entries) = unbundle(&bytes, width) else { return Ok((ArchiveFinding::Altered(path), check.files)) };
+            let Some(bytes) = check.see(&path)? else {
+                return Ok((ArchiveFinding::Missing(path), check.files));
+            };
+            let Some(entries) = unbundle(&bytes, width) else {
+                return Ok((ArchiveFinding::Altered(path), check.files));
+            };
             for entry in entries {
-                tree.push(entry).iter().try_for_each(|file| check.compare(file, &path))?;
-                if let Some(earlier) = earlier.filter(|earlier| earlier.size == tree.size() && earlier.root != tree.root()) {
+                tree.push(entry)
+                    .iter()
+                    .try_for_each(|file| check.compare(file, &path))?;
+                if let Some(earlier) = earlier
+                    .filter(|earlier| earlier.size == tree.size() && earlier.root != tree.root())
+                {
                     other_root = Some((tree.root(), earlier.root));
                 }
             }
             if width < WIDTH {
-                tree.partial().iter().filter(|file| file.path.starts_with("tile/0/")).try_for_each(|file| check.compare(file, &path))?;
+                tree.partial()
+                    .iter()
+                    .filter(|file| file.path.starts_with("tile/0/"))
+                    .try_for_each(|file| check.compare(file, &path))?;
             }
             progress(width);
         }
-        let above = tree.partial().into_iter().filter(|file| !file.path.starts_with("tile/0/"));
-        above.into_iter().try_for_each(|file| check.compare(&file, CHECKPOINT))?;
-        let ((computed, expected), files) = (other_root.unwrap_or((tree.root(), checkpoint.root)), check.files);
+        let above = tree
+            .partial()
+            .into_iter()
+            .filter(|file| !file.path.starts_with("tile/0/"));
+        above
+            .into_iter()
+            .try_for_each(|file| check.compare(&file, CHECKPOINT))?;
+        let ((computed, expected), files) = (
+            other_root.unwrap_or((tree.root(), checkpoint.root)),
+            check.files,
+        );
         Ok((check.finding(computed, expected), files))
     }
 
     /// Keeps other runs out for as long as the file is open.
     pub(crate) fn lock(&self) -> Result<Option<FileLock>, TileArchiveError> {
         let path = self.root.join(LOCK);
-        let locked = fs::create_dir_all(&self.root).map_err(TryLockError::Error).and_then(|()| FileLock::try_acquire(&path));
+        let locked = fs::create_dir_all(&self.root)
+            .map_err(TryLockError::Error)
+            .and_then(|()| FileLock::try_acquire(&path));
         match locked {
             Ok(locked) => Ok(Some(locked)),
             // A file system without locks is no reason to have no archive.
             Err(TryLockError::Error(error)) if has_no_locks(&error) => Ok(None),
             Err(TryLockError::Error(source)) => Err(TileArchiveError::File { path, source }),
-            Err(TryLockError::WouldBlock) => Err(TileArchiveError::InUse { path: self.root.clone() }),
+            Err(TryLockError::WouldBlock) => Err(TileArchiveError::InUse {
+                path: self.root.clone(),
+            }),
         }
     }
 
     /// Reads the entries below `size`, bundle by bundle. They are not verified: compare their root.
-    pub fn entries(&self, size: TreeSize) -> impl Iterator<Item = Result<Vec<Bytes>, TileArchiveError>> + '_ {
+    pub fn entries(
+        &self,
+        size: TreeSize,
+    ) -> impl Iterator<Item = Result<Vec<Bytes>, TileArchiveError>> + '_ {
         bundles(size).map(|(number, width)| self.read_bundle(number, width))
     }
 
-    pub(crate) fn read_bundle(&self, number: u64, width: u64) -> Result<Vec<Bytes>, TileArchiveError> {
+    pub(crate) fn read_bundle(
+        &self,
+        number: u64,
+        width: u64,
+    ) -> Result<Vec<Bytes>, TileArchiveError> {
         let file = bundle_path(number, width);
-        let Some(bytes) = self.read(&file)? else { return Err(TileArchiveError::Missing { file }) };
+        let Some(bytes) = self.read(&file)? else {
+            return Err(TileArchiveError::Missing { file });
+        };
         let entries = unbundle(&bytes, width).ok_or(TileArchiveError::Differs { file })?;
         Ok(entries.into_iter().map(Bytes::copy_from_slice).collect())
     }
 
-    /// Size and root that the archive's checkpoint names, when there is one. It has to be of the same log as `to`.
+    /// Size and root that the archive's checkpoint names, when there is one. It has to be of the
+    /// same log as `to`.
     fn head(&self, to: &VerifiedCheckpoint) -> Result<Option<TreeHead<LogHash>>, TileArchiveError> {
-        let Some(note) = self.read(CHECKPOINT)? else { return Ok(None) };
-        let differs = || TileArchiveError::Differs { file: CHECKPOINT.to_owned() };
-        let (archived, note) = Checkpoint::parse_note(&note).ok().zip(SignedNote::parse(&note).ok()).ok_or_else(differs)?;
-        let is_by_log = note.signatures().iter().any(|one| one.name == to.origin && one.id == to.log_key.id());
+        let Some(note) = self.read(CHECKPOINT)? else {
+            return Ok(None);
+        };
+        let differs = || TileArchiveError::Differs {
+            file: CHECKPOINT.to_owned(),
+        };
+        let (archived, note) = Checkpoint::parse_note(&note)
+            .ok()
+            .zip(SignedNote::parse(&note).ok())
+            .ok_or_else(differs)?;
+        let is_by_log = note
+            .signatures()
+            .iter()
+            .any(|one| one.name == to.origin && one.id == to.log_key.id());
         // After a loss the log's own key has not signed its last checkpoint.
         if !is_by_log && archived != to.to_checkpoint() {
-            return Err(TileArchiveError::OtherLog { archived: archived.origin, origin: to.origin.clone() });
+            return Err(TileArchiveError::OtherLog {
+                archived: archived.origin,
+                origin: to.origin.clone(),
+            });
         }
         Ok(Some(archived.head()))
     }
@@ -277,13 +369,22 @@ impl TileArchive {
             fs::create_dir_all(path.parent().ok_or(io::ErrorKind::InvalidFilename)?)?;
             write_file(&path, bytes, IfExists::Replaced)
         };
-        written().map_err(|source| TileArchiveError::File { path: path.clone(), source })
+        written().map_err(|source| TileArchiveError::File {
+            path: path.clone(),
+            source,
+        })
     }
 
     fn remove(&self, path: &str) -> Result<(), TileArchiveError> {
         let path = self.root.join(path);
-        fs::remove_file(&path).map_err(|source| TileArchiveError::File { path: path.clone(), source })?;
-        if let Some(directory) = path.parent().filter(|it| it.extension().is_some_and(|kind| kind == "p")) {
+        fs::remove_file(&path).map_err(|source| TileArchiveError::File {
+            path: path.clone(),
+            source,
+        })?;
+        if let Some(directory) = path
+            .parent()
+            .filter(|it| it.extension().is_some_and(|kind| kind == "p"))
+        {
             // The directory of partial tiles stays while another one is in it.
             let _ = fs::remove_dir(directory);
         }
@@ -292,10 +393,16 @@ impl TileArchive {
 
     /// Removes partial tiles of smaller sizes, and what interrupted runs left.
     pub(crate) fn remove_stale(&self, partial: &BTreeSet<String>) -> Result<(), TileArchiveError> {
-        let is_stale = |path: &&String| path.ends_with(PART) || (path.contains(".p/") && !partial.contains(*path));
+        let is_stale = |path: &&String| {
+            path.ends_with(PART) || (path.contains(".p/") && !partial.contains(*path))
+        };
         let ours = self.list()?;
-        let is_ours = |path: &&String| path.starts_with("tile/") || path.starts_with(".checkpoint.");
-        ours.iter().filter(is_ours).filter(is_stale).try_for_each(|path| self.remove(path))
+        let is_ours =
+            |path: &&String| path.starts_with("tile/") || path.starts_with(".checkpoint.");
+        ours.iter()
+            .filter(is_ours)
+            .filter(is_stale)
+            .try_for_each(|path| self.remove(path))
     }
 
     /// Lists every file, relative to the archive.
@@ -303,7 +410,10 @@ impl TileArchive {
         let (mut found, mut directories) = (BTreeSet::new(), vec![String::new()]);
         while let Some(directory) = directories.pop() {
             let path = self.root.join(&directory);
-            let failed = |source| TileArchiveError::File { path: path.clone(), source };
+            let failed = |source| TileArchiveError::File {
+                path: path.clone(),
+                source,
+            };
             for entry in fs::read_dir(&path).map_err(failed)? {
                 let entry = entry.map_err(failed)?;
                 let name = format!("{directory}{}", entry.file_name().to_string_lossy());
@@ -340,7 +450,11 @@ struct ArchiveUpdate<'a> {
 
 impl ArchiveUpdate<'_> {
     /// Reads the consecutive full bundles already on disk, and returns their number of entries.
-    fn take_kept(&mut self, size: TreeSize, progress: &mut impl FnMut(u64)) -> Result<u64, TileArchiveError> {
+    fn take_kept(
+        &mut self,
+        size: TreeSize,
+        progress: &mut impl FnMut(u64),
+    ) -> Result<u64, TileArchiveError> {
         for (number, width) in bundles(size).filter(|(_, width)| *width == WIDTH) {
             match self.archive.read_bundle(number, width) {
                 Ok(entries) => self.push(&entries)?,
@@ -360,7 +474,11 @@ impl ArchiveUpdate<'_> {
         progress: &mut impl FnMut(u64),
     ) -> Result<BTreeSet<String>, TileArchiveError> {
         let from = EntryIndex(logs::start(to.size.0) + self.tree.size().0);
-        let mut reader = EntryReader::new(client.of_log(to.log()), from, ReadMode::Until(EntryIndex(to.size.0)));
+        let mut reader = EntryReader::new(
+            client.of_log(to.log()),
+            from,
+            ReadMode::Until(EntryIndex(to.size.0)),
+        );
         let mut waiting: Vec<Bytes> = Vec::new();
         while let Some(run) = reader.next().await? {
             progress(run.entries.len() as u64);
@@ -376,22 +494,37 @@ impl ArchiveUpdate<'_> {
         self.push(&waiting)?;
         let (size, computed) = (self.tree.size(), self.tree.root());
         if (size, computed) != (to.size.within_log(), to.root) {
-            return Err(TileArchiveError::OtherRoot { size, computed, expected: to.root });
+            return Err(TileArchiveError::OtherRoot {
+                size,
+                computed,
+                expected: to.root,
+            });
         }
         let mut partial = self.tree.partial();
         if !waiting.is_empty() {
-            let bytes = bundle(&waiting).ok_or(TileArchiveError::TooLong { first: EntryIndex(first) })?;
-            partial.push(TileFile { path: bundle_path(first / WIDTH, waiting.len() as u64), bytes });
+            let bytes = bundle(&waiting).ok_or(TileArchiveError::TooLong {
+                first: EntryIndex(first),
+            })?;
+            partial.push(TileFile {
+                path: bundle_path(first / WIDTH, waiting.len() as u64),
+                bytes,
+            });
         }
         partial.iter().try_for_each(|file| self.keep(file))?;
         Ok(partial.into_iter().map(|file| file.path).collect())
     }
 
-    /// The bundle is written first: if the run is interrupted after that, the next one recomputes its tiles.
+    /// The bundle is written first: if the run is interrupted after that, the next one recomputes
+    /// its tiles.
     fn add_bundle(&mut self, entries: &[Bytes]) -> Result<(), TileArchiveError> {
         let first = self.tree.size().0;
-        let bytes = bundle(entries).ok_or(TileArchiveError::TooLong { first: EntryIndex(first) })?;
-        self.keep(&TileFile { path: bundle_path(first / WIDTH, WIDTH), bytes })?;
+        let bytes = bundle(entries).ok_or(TileArchiveError::TooLong {
+            first: EntryIndex(first),
+        })?;
+        self.keep(&TileFile {
+            path: bundle_path(first / WIDTH, WIDTH),
+            bytes,
+        })?;
         self.push(entries)
     }
 
@@ -403,7 +536,11 @@ impl ArchiveUpdate<'_> {
             if let Some(before) = self.before.filter(|before| before.size == size) {
                 let computed = self.tree.root();
                 if computed != before.root {
-                    return Err(TileArchiveError::OtherRoot { size, computed, expected: before.root });
+                    return Err(TileArchiveError::OtherRoot {
+                        size,
+                        computed,
+                        expected: before.root,
+                    });
                 }
             }
         }
@@ -414,7 +551,9 @@ impl ArchiveUpdate<'_> {
     fn keep(&mut self, file: &TileFile) -> Result<(), TileArchiveError> {
         match self.archive.read(&file.path)? {
             Some(bytes) if bytes == file.bytes => Ok(()),
-            Some(_) => Err(TileArchiveError::Differs { file: file.path.clone() }),
+            Some(_) => Err(TileArchiveError::Differs {
+                file: file.path.clone(),
+            }),
             None => {
                 self.archive.write(&file.path, &file.bytes)?;
                 self.written.push(file.path.clone());
@@ -429,7 +568,8 @@ struct ArchiveChecker<'a> {
     archive: &'a TileArchive,
     unseen: BTreeSet<String>,
     files: u64,
-    /// The first tile that does not match the entries, and the bundle or file that it was computed from.
+    /// The first tile that does not match the entries, and the bundle or file that it was computed
+    /// from.
     altered: Option<(String, String)>,
     missing: Option<String>,
 }
@@ -445,14 +585,16 @@ impl ArchiveChecker<'_> {
         match self.see(&computed.path)? {
             None => _ = self.missing.get_or_insert(computed.path.clone()),
             Some(bytes) if bytes != computed.bytes => {
-                self.altered.get_or_insert((computed.path.clone(), made_of.to_owned()));
+                self.altered
+                    .get_or_insert((computed.path.clone(), made_of.to_owned()));
             }
             Some(_) => (),
         }
         Ok(())
     }
 
-    /// With the right root every entry is right, so that a tile which differs was altered; else the entries were.
+    /// With the right root every entry is right, so that a tile which differs was altered; else the
+    /// entries were.
     fn finding(self, computed: LogHash, expected: LogHash) -> ArchiveFinding {
         match (self.altered, self.missing, self.unseen.into_iter().next()) {
             (Some((tile, _)), ..) if computed == expected => ArchiveFinding::Altered(tile),

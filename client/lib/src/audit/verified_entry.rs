@@ -1,9 +1,10 @@
-//! Entries with inclusion proofs: an entry is accepted only under a checkpoint that the policy trusts.
+//! Entries with inclusion proofs: an entry is accepted only under a checkpoint that the policy
+//! trusts.
 
 use proofline_proto::v1::{self, entry_core::Body};
 use proofline_verifier::{
-    EntryError, EntryIndex, LogEntry, LogHash, Outcome, Policy, Refusal as _, TreeError, TreeSize, TrustError, VerifiedCheckpoint,
-    parse_path,
+    EntryError, EntryIndex, LogEntry, LogHash, Outcome, Policy, Refusal as _, TreeError, TreeSize,
+    TrustError, VerifiedCheckpoint, parse_path,
 };
 use thiserror::Error;
 
@@ -52,7 +53,10 @@ pub enum ProofError {
     #[error("the proof is malformed: {0}")]
     Path(#[from] TreeError),
     /// The returned entry is not in the checkpoint's tree.
-    #[error("NOT IN THE LOG: entry {index} as {node} gave it is not in the tree of {size} entries: {source}")]
+    #[error(
+        "NOT IN THE LOG: entry {index} as {node} gave it is not in the tree of {size} entries: \
+         {source}"
+    )]
     NotIncluded {
         /// The node's endpoint.
         node: String,
@@ -64,7 +68,10 @@ pub enum ProofError {
         source: TreeError,
     },
     /// The entry is not the command that was acknowledged with its index.
-    #[error("NOT IN THE LOG: {node} acknowledged the command as entry {index}, and entry {index} is something else")]
+    #[error(
+        "NOT IN THE LOG: {node} acknowledged the command as entry {index}, and entry {index} is \
+         something else"
+    )]
     OtherEntry {
         /// The node's endpoint.
         node: String,
@@ -100,20 +107,26 @@ pub struct ProvenEntry {
 }
 
 impl Client {
-    /// Fetches an entry and proves that it is in the log; waits a little for one that was committed just now.
+    /// Fetches an entry and proves that it is in the log; waits a little for one that was committed
+    /// just now.
     ///
     /// # Errors
     /// [`ProofError`].
-    pub async fn proven_entry(&self, policy: &Policy, index: EntryIndex) -> Result<ProvenEntry, ProofError> {
+    pub async fn proven_entry(
+        &self,
+        policy: &Policy,
+        index: EntryIndex,
+    ) -> Result<ProvenEntry, ProofError> {
         let exact = self.entry(index).await?;
         self.prove(policy, index, exact).await
     }
 
-    /// Proves that a command is in the log at the index that a node acknowledged. Until then the acknowledgement is unverified: a lying
-    /// node could send one and do nothing.
+    /// Proves that a command is in the log at the index that a node acknowledged. Until then the
+    /// acknowledgement is unverified: a lying node could send one and do nothing.
     ///
     /// # Errors
-    /// [`ProofError`]; [`ProofError::OtherEntry`] and [`ProofError::NotIncluded`] are proof that a node lied.
+    /// [`ProofError`]; [`ProofError::OtherEntry`] and [`ProofError::NotIncluded`] are proof that a
+    /// node lied.
     pub async fn prove_command(
         &self,
         policy: &Policy,
@@ -121,15 +134,22 @@ impl Client {
         committed: &CommandReceipt,
     ) -> Result<ProvenEntry, ProofError> {
         let index = committed.index;
-        // Not every caller who may submit commands may read entries, so the response to a command includes its entry.
+        // Not every caller who may submit commands may read entries, so the response to a command
+        // includes its entry.
         let exact = match &committed.entry {
             Some(exact) => exact.clone(),
-            None => self.entry(index).await.map_err(|error| unread(index, error))?,
+            None => self
+                .entry(index)
+                .await
+                .map_err(|error| unread(index, error))?,
         };
         let proven = self.prove(policy, index, exact).await?;
         match &proven.entry.body {
             Body::Command(found) if found == command => Ok(proven),
-            _ => Err(ProofError::OtherEntry { node: self.link().endpoint().to_owned(), index }),
+            _ => Err(ProofError::OtherEntry {
+                node: self.link().endpoint().to_owned(),
+                index,
+            }),
         }
     }
 
@@ -137,26 +157,58 @@ impl Client {
     ///
     /// # Errors
     /// [`ProofError`].
-    pub async fn prove(&self, policy: &Policy, index: EntryIndex, exact: Vec<u8>) -> Result<ProvenEntry, ProofError> {
-        let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
+    pub async fn prove(
+        &self,
+        policy: &Policy,
+        index: EntryIndex,
+        exact: Vec<u8>,
+    ) -> Result<ProvenEntry, ProofError> {
+        let call = |link: Link| async move {
+            link.audit_api()
+                .get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 })
+                .await
+        };
         let log = self.of_entry(index).await?;
-        let v1::GetInclusionProofResponse { log_path, checkpoint: note, .. } = log.published(call).await?;
+        let v1::GetInclusionProofResponse {
+            log_path,
+            checkpoint: note,
+            ..
+        } = log.published(call).await?;
         let node = || log.link().endpoint().to_owned();
-        let checkpoint = self.trusted(policy, &note).await.map_err(|source| ProofError::Untrusted { node: node(), source })?;
-        checkpoint.verify_inclusion(&exact, index, &parse_path::<LogHash>(&log_path)?).map_err(|source| ProofError::NotIncluded {
+        let checkpoint =
+            self.trusted(policy, &note)
+                .await
+                .map_err(|source| ProofError::Untrusted {
+                    node: node(),
+                    source,
+                })?;
+        checkpoint
+            .verify_inclusion(&exact, index, &parse_path::<LogHash>(&log_path)?)
+            .map_err(|source| ProofError::NotIncluded {
+                node: node(),
+                index,
+                size: checkpoint.size.within_log(),
+                source,
+            })?;
+        let entry = LogEntry::parse_at(&exact, index).map_err(|source| ProofError::Entry {
             node: node(),
             index,
-            size: checkpoint.size.within_log(),
             source,
         })?;
-        let entry = LogEntry::parse_at(&exact, index).map_err(|source| ProofError::Entry { node: node(), index, source })?;
-        Ok(ProvenEntry { exact, entry, checkpoint, note })
+        Ok(ProvenEntry {
+            exact,
+            entry,
+            checkpoint,
+            note,
+        })
     }
 }
 
 fn unread(index: EntryIndex, error: CallError) -> ProofError {
     match error {
-        CallError::Refused(refusal) if refusal.is_denial() => ProofError::NotAllowed { index, refusal },
+        CallError::Refused(refusal) if refusal.is_denial() => {
+            ProofError::NotAllowed { index, refusal }
+        }
         CallError::Refused(_) | CallError::GaveUp { .. } => error.into(),
     }
 }
@@ -171,12 +223,33 @@ mod tests {
     #[test]
     fn what_a_certificate_may_not_read_is_neither_proven_nor_refuted() {
         let refusal = |code, reason| {
-            CallError::Refused(Refusal { code, reason, message: String::new(), values: Default::default(), retry_after: None })
+            CallError::Refused(Refusal {
+                code,
+                reason,
+                message: String::new(),
+                values: Default::default(),
+                retry_after: None,
+            })
         };
-        let denied = unread(EntryIndex(4), refusal(Code::PermissionDenied, Reason::LacksRole));
-        assert!(matches!(&denied, ProofError::NotAllowed { index: EntryIndex(4), .. }), "{denied}");
+        let denied = unread(
+            EntryIndex(4),
+            refusal(Code::PermissionDenied, Reason::LacksRole),
+        );
+        assert!(
+            matches!(
+                &denied,
+                ProofError::NotAllowed {
+                    index: EntryIndex(4),
+                    ..
+                }
+            ),
+            "{denied}"
+        );
         assert_eq!(denied.outcome(), Outcome::NotChecked);
-        let missing = unread(EntryIndex(4), refusal(Code::OutOfRange, Reason::BeyondCheckpoint));
+        let missing = unread(
+            EntryIndex(4),
+            refusal(Code::OutOfRange, Reason::BeyondCheckpoint),
+        );
         assert!(matches!(missing, ProofError::Call(_)), "{missing}");
     }
 }

@@ -1,7 +1,10 @@
 //! Reads a range of one log, verifying every entry before it is returned.
 
 use proofline_proto::{logs, v1};
-use proofline_verifier::{Checkpoint, EntryIndex, Frontier, LogHash, TreeHash as _, TreeHead, TreeSize, parse_path, verify_consistency};
+use proofline_verifier::{
+    Checkpoint, EntryIndex, Frontier, LogHash, TreeHash as _, TreeHead, TreeSize, parse_path,
+    verify_consistency,
+};
 
 use crate::{
     audit::{
@@ -11,7 +14,8 @@ use crate::{
     connection::client::{Client, Link},
 };
 
-/// Reads from an entry up to a trusted checkpoint of the same log. One consistency proof covers each run of entries.
+/// Reads from an entry up to a trusted checkpoint of the same log. One consistency proof covers
+/// each run of entries.
 #[derive(Debug)]
 pub struct ProvenReader {
     client: Client,
@@ -26,43 +30,82 @@ impl ProvenReader {
     #[must_use]
     pub fn new(client: &Client, from: EntryIndex, trusted: Checkpoint) -> Self {
         let client = client.of_log(logs::log_of(trusted.size.0));
-        let entries = EntryReader::new(client.clone(), from, ReadMode::Until(EntryIndex(trusted.size.0)));
-        Self { client, entries, trusted, tree: None }
+        let entries = EntryReader::new(
+            client.clone(),
+            from,
+            ReadMode::Until(EntryIndex(trusted.size.0)),
+        );
+        Self {
+            client,
+            entries,
+            trusted,
+            tree: None,
+        }
     }
 
-    /// Returns the next entries, or `None` when the node has no more. After an error, begin again with a new reader.
+    /// Returns the next entries, or `None` when the node has no more. After an error, begin again
+    /// with a new reader.
     ///
     /// # Errors
     /// [`ProofError`] when no node responds, or the entries do not match the checkpoint.
     pub async fn next(&mut self) -> Result<Option<EntryRun>, ProofError> {
-        let Some(run) = self.entries.next().await? else { return Ok(None) };
+        let Some(run) = self.entries.next().await? else {
+            return Ok(None);
+        };
         let mut tree = match self.tree.take() {
             Some(tree) => tree,
             None => self.tree_before(run.first).await?,
         };
-        run.entries.iter().for_each(|entry| tree.push(LogHash::leaf(entry)));
-        let path = self.path_from(run.first.0 + run.entries.len() as u64).await?;
+        run.entries
+            .iter()
+            .for_each(|entry| tree.push(LogHash::leaf(entry)));
+        let path = self
+            .path_from(run.first.0 + run.entries.len() as u64)
+            .await?;
         let trusted = self.trusted.head();
-        verify_consistency(TreeHead { size: tree.size(), root: tree.root() }, trusted, &path).map_err(|source| {
-            ProofError::NotIncluded { node: self.client.link().endpoint().to_owned(), index: run.first, size: trusted.size, source }
+        verify_consistency(
+            TreeHead {
+                size: tree.size(),
+                root: tree.root(),
+            },
+            trusted,
+            &path,
+        )
+        .map_err(|source| ProofError::NotIncluded {
+            node: self.client.link().endpoint().to_owned(),
+            index: run.first,
+            size: trusted.size,
+            source,
         })?;
         self.tree = Some(tree);
         Ok(Some(run))
     }
 
     async fn tree_before(&self, index: EntryIndex) -> Result<Frontier<LogHash>, ProofError> {
-        let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
+        let call = |link: Link| async move {
+            link.audit_api()
+                .get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 })
+                .await
+        };
         let proof = self.client.published(call).await?;
         let size = TreeSize(logs::note_size(&proof.checkpoint).unwrap_or_default());
-        Ok(Frontier::before(self.trusted.size.leaf_of(index.0), size.within_log(), &parse_path(&proof.log_path)?)?)
+        Ok(Frontier::before(
+            self.trusted.size.leaf_of(index.0),
+            size.within_log(),
+            &parse_path(&proof.log_path)?,
+        )?)
     }
 
     async fn path_from(&self, first_size: u64) -> Result<Vec<LogHash>, ProofError> {
-        let request = v1::GetConsistencyProofRequest { first_size, second_size: self.trusted.size.0 };
+        let request = v1::GetConsistencyProofRequest {
+            first_size,
+            second_size: self.trusted.size.0,
+        };
         if request.first_size >= request.second_size {
             return Ok(Vec::new());
         }
-        let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
+        let call =
+            |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
         Ok(parse_path(&self.client.published(call).await?.path)?)
     }
 }

@@ -25,7 +25,8 @@ use crate::{
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
-/// A certificate is due for renewal when it expires within this window, or when this fraction of its lifetime remains.
+/// A certificate is due for renewal when it expires within this window, or when this fraction of
+/// its lifetime remains.
 const RENEWAL_WINDOW: Duration = Duration::from_hours(30 * 24);
 const RENEWAL_DIVISOR: u64 = 3;
 
@@ -53,7 +54,10 @@ pub enum RenewalError {
         path: PathBuf,
     },
     /// The certificate file also contains a key, which would be overwritten.
-    #[error("{path} also has other content, such as a key, so the new certificate was not written: move that into another file")]
+    #[error(
+        "{path} also has other content, such as a key, so the new certificate was not written: \
+         move that into another file"
+    )]
     HoldsMore {
         /// The file.
         path: PathBuf,
@@ -92,16 +96,27 @@ impl OwnCertificate {
     /// # Errors
     /// [`RenewalError::File`] and [`RenewalError::Unusable`].
     pub fn read(path: &Path) -> Result<Self, RenewalError> {
-        let pem = fs::read(path).map_err(|source| RenewalError::File { path: path.to_owned(), source })?;
-        let unusable = || RenewalError::Unusable { path: path.to_owned() };
-        Self::of(&CertificateDer::from_pem_slice(&pem).map_err(|_| unusable())?).ok_or_else(unusable)
+        let pem = fs::read(path).map_err(|source| RenewalError::File {
+            path: path.to_owned(),
+            source,
+        })?;
+        let unusable = || RenewalError::Unusable {
+            path: path.to_owned(),
+        };
+        Self::of(&CertificateDer::from_pem_slice(&pem).map_err(|_| unusable())?)
+            .ok_or_else(unusable)
     }
 
     fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
         let names = parsed.subject_alternative_name().ok()?;
-        let names = names.iter().flat_map(|names| &names.value.general_names).map(ToString::to_string).collect();
-        let second = |time: x509_parser::time::ASN1Time| u64::try_from(time.timestamp()).unwrap_or_default();
+        let names = names
+            .iter()
+            .flat_map(|names| &names.value.general_names)
+            .map(ToString::to_string)
+            .collect();
+        let second =
+            |time: x509_parser::time::ASN1Time| u64::try_from(time.timestamp()).unwrap_or_default();
         let validity = parsed.validity();
         Some(Self {
             not_before_unix_s: second(validity.not_before),
@@ -118,20 +133,30 @@ impl OwnCertificate {
         Duration::from_secs(self.not_after_unix_s.saturating_sub(now))
     }
 
-    /// Returns whether renewal is due: within 30 days of expiry, or in the last third of the lifetime.
+    /// Returns whether renewal is due: within 30 days of expiry, or in the last third of the
+    /// lifetime.
     #[must_use]
     pub fn is_due(&self) -> bool {
-        let life = Duration::from_secs(self.not_after_unix_s.saturating_sub(self.not_before_unix_s));
+        let life =
+            Duration::from_secs(self.not_after_unix_s.saturating_sub(self.not_before_unix_s));
         self.left() < RENEWAL_WINDOW || self.left().as_secs() < life.as_secs() / RENEWAL_DIVISOR
     }
 
-    /// Replaces the certificate with a chain that has the same key and names, expires later, and verifies under the roots. Returns the new
-    /// expiry, or `None` if the chain expires no later. Blocks on disk I/O.
-    pub(crate) fn replace(&self, files: &TlsFiles, pem: &[u8]) -> Result<Option<u64>, RenewalError> {
+    /// Replaces the certificate with a chain that has the same key and names, expires later, and
+    /// verifies under the roots. Returns the new expiry, or `None` if the chain expires no later.
+    /// Blocks on disk I/O.
+    pub(crate) fn replace(
+        &self,
+        files: &TlsFiles,
+        pem: &[u8],
+    ) -> Result<Option<u64>, RenewalError> {
         let not_ours = |reason: String| RenewalError::NotOurs { reason };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let chain = chain.map_err(|error| not_ours(error.to_string()))?;
-        let given = chain.first().and_then(Self::of).ok_or_else(|| not_ours("it is not a certificate".to_owned()))?;
+        let given = chain
+            .first()
+            .and_then(Self::of)
+            .ok_or_else(|| not_ours("it is not a certificate".to_owned()))?;
         if given.key != self.key {
             return Err(not_ours("it is for another key".to_owned()));
         }
@@ -143,7 +168,10 @@ impl OwnCertificate {
         }
         check(&files.roots, &chain).map_err(not_ours)?;
         let path = &files.certificate;
-        let failed = |source| RenewalError::File { path: path.clone(), source };
+        let failed = |source| RenewalError::File {
+            path: path.clone(),
+            source,
+        };
         if holds_more(&fs::read(path).map_err(failed)?) {
             return Err(RenewalError::HoldsMore { path: path.clone() });
         }
@@ -155,12 +183,18 @@ impl OwnCertificate {
 fn check(roots_file: &Path, chain: &[CertificateDer<'_>]) -> Result<(), String> {
     let roots = roots(roots_file).map_err(|error| error.to_string())?;
     let provider = Arc::new(ring::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().map_err(|error| error.to_string())?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+        .build()
+        .map_err(|error| error.to_string())?;
     let (leaf, intermediates) = chain.split_first().ok_or("it is empty")?;
-    verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).map(drop).map_err(|error| error.to_string())
+    verifier
+        .verify_client_cert(leaf, intermediates, UnixTime::now())
+        .map(drop)
+        .map_err(|error| error.to_string())
 }
 
-/// Returns whether a file contains more than certificates, such as a key that must not be overwritten.
+/// Returns whether a file contains more than certificates, such as a key that must not be
+/// overwritten.
 fn holds_more(pem: &[u8]) -> bool {
     let text = String::from_utf8_lossy(pem);
     text.matches("-----BEGIN ").count() > text.matches(BEGIN).count()
@@ -169,8 +203,14 @@ fn holds_more(pem: &[u8]) -> bool {
 /// Returns only the certificates of a PEM file, without any key.
 pub(crate) fn certificates_alone(pem: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(pem);
-    let bodies = text.split(BEGIN).skip(1).filter_map(|behind| behind.split_once(END));
-    bodies.map(|(body, _)| format!("{BEGIN}{body}{END}\n")).collect::<String>().into_bytes()
+    let bodies = text
+        .split(BEGIN)
+        .skip(1)
+        .filter_map(|behind| behind.split_once(END));
+    bodies
+        .map(|(body, _)| format!("{BEGIN}{body}{END}\n"))
+        .collect::<String>()
+        .into_bytes()
 }
 
 /// A client's TLS files, and the time of the next renewal check. Shared by clones of the client.
@@ -184,18 +224,32 @@ pub(crate) struct RenewalSchedule {
 
 impl RenewalSchedule {
     pub(crate) fn of(files: &TlsFiles) -> Self {
-        Self { files: files.clone(), since: Instant::now(), next: AtomicU64::new(0) }
+        Self {
+            files: files.clone(),
+            since: Instant::now(),
+            next: AtomicU64::new(0),
+        }
     }
 
     /// Returns `true` to at most one caller an hour in the whole process.
     pub(crate) fn is_time(&self) -> bool {
-        let (now, next) = (self.since.elapsed().as_secs(), self.next.load(Ordering::Relaxed));
+        let (now, next) = (
+            self.since.elapsed().as_secs(),
+            self.next.load(Ordering::Relaxed),
+        );
         let later = now.saturating_add(CHECK_INTERVAL.as_secs());
-        if now < next || self.next.compare_exchange(next, later, Ordering::Relaxed, Ordering::Relaxed).is_err() {
+        if now < next
+            || self
+                .next
+                .compare_exchange(next, later, Ordering::Relaxed, Ordering::Relaxed)
+                .is_err()
+        {
             return false;
         }
         let mut looked = LAST_CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_time = looked.get(&self.files.certificate).is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
+        let is_time = looked
+            .get(&self.files.certificate)
+            .is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
         if is_time {
             looked.insert(self.files.certificate.clone(), Instant::now());
         }
@@ -209,22 +263,42 @@ mod tests {
 
     fn lasting(from: i64, to: i64) -> OwnCertificate {
         let now = clock::since_epoch().as_secs().cast_signed();
-        let (not_before_unix_s, not_after_unix_s) = ((now + from * 86_400).cast_unsigned(), (now + to * 86_400).cast_unsigned());
-        OwnCertificate { not_before_unix_s, not_after_unix_s, key: [0; 32], names: BTreeSet::new() }
+        let (not_before_unix_s, not_after_unix_s) = (
+            (now + from * 86_400).cast_unsigned(),
+            (now + to * 86_400).cast_unsigned(),
+        );
+        OwnCertificate {
+            not_before_unix_s,
+            not_after_unix_s,
+            key: [0; 32],
+            names: BTreeSet::new(),
+        }
     }
 
     #[test]
     fn a_later_certificate_is_looked_for_in_the_last_month_or_the_last_third() {
-        for (from, to, is_due) in [(-10, 80, false), (-61, 29, true), (-100, 265, false), (-265, 100, true), (-90, -1, true)] {
+        for (from, to, is_due) in [
+            (-10, 80, false),
+            (-61, 29, true),
+            (-100, 265, false),
+            (-265, 100, true),
+            (-90, -1, true),
+        ] {
             assert_eq!(lasting(from, to).is_due(), is_due, "{from} {to}");
         }
     }
 
     #[test]
     fn a_key_beside_a_certificate_is_seen_and_stays_behind() {
-        let (certificate, key) = (format!("{BEGIN}\nAAAA\n{END}\n"), "-----BEGIN PRIVATE KEY-----\nBBBB\n-----END PRIVATE KEY-----\n");
+        let (certificate, key) = (
+            format!("{BEGIN}\nAAAA\n{END}\n"),
+            "-----BEGIN PRIVATE KEY-----\nBBBB\n-----END PRIVATE KEY-----\n",
+        );
         let both = format!("{certificate}{key}{certificate}");
         assert!(holds_more(both.as_bytes()) && !holds_more(certificate.as_bytes()));
-        assert_eq!(certificates_alone(both.as_bytes()), certificate.repeat(2).into_bytes());
+        assert_eq!(
+            certificates_alone(both.as_bytes()),
+            certificate.repeat(2).into_bytes()
+        );
     }
 }

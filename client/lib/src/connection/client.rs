@@ -14,7 +14,9 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::v1::{audit_client::AuditClient, control_client::ControlClient, ingest_client::IngestClient};
+use proofline_proto::v1::{
+    audit_client::AuditClient, control_client::ControlClient, ingest_client::IngestClient,
+};
 use tokio::{task::JoinSet, time::Instant};
 use tonic::{Response, Status, transport::Channel};
 
@@ -54,26 +56,40 @@ struct SharedState {
     current: Arc<AtomicUsize>,
     member_checks: member_discovery::MemberChecks,
     logs: Arc<KnownLogsCache>,
-    /// When the last survey of the nodes began. Held during a survey, so that many calls wait for one.
+    /// When the last survey of the nodes began. Held during a survey, so that many calls wait for
+    /// one.
     surveyed: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Client {
-    /// Creates a client for every endpoint of a profile. Connections are opened on first use. It then follows the members, as
-    /// [`Self::learn_members`] describes.
+    /// Creates a client for every endpoint of a profile. Connections are opened on first use. It
+    /// then follows the members, as [`Self::learn_members`] describes.
     ///
     /// # Errors
     /// [`TlsError`] when the certificate files cannot be used.
     pub fn connect(profile: &Profile, retry: RetryPolicy) -> Result<Self, TlsError> {
-        // Each endpoint gets a share of the timeout, so that one that hangs leaves time for the others.
-        let share = retry.within / u32::try_from(profile.endpoints.len()).unwrap_or(u32::MAX).max(1);
+        // Each endpoint gets a share of the timeout, so that one that hangs leaves time for the
+        // others.
+        let share = retry.within
+            / u32::try_from(profile.endpoints.len())
+                .unwrap_or(u32::MAX)
+                .max(1);
         let mut logs = KnownLogsCache::open(&profile.origin, &profile.path);
         // A collector needs no policy, so an unreadable one is not an error here.
-        let policy = profile.policy.is_file().then(|| profile.load_policy().ok()).flatten();
-        logs.of_policy = policy.and_then(|policy| policy.newest_log(&profile.origin)).unwrap_or(0);
+        let policy = profile
+            .policy
+            .is_file()
+            .then(|| profile.load_policy().ok())
+            .flatten();
+        logs.of_policy = policy
+            .and_then(|policy| policy.newest_log(&profile.origin))
+            .unwrap_or(0);
         let logs = Arc::new(logs);
         let topology = Topology::open(profile, share, Arc::clone(&logs))?;
-        let (links, current) = (Arc::new(topology.links(&link::Selection::default())), Arc::<AtomicUsize>::default());
+        let (links, current) = (
+            Arc::new(topology.links(&link::Selection::default())),
+            Arc::<AtomicUsize>::default(),
+        );
         let ledger = SharedState {
             profile_path: profile.path.clone(),
             topology,
@@ -82,28 +98,49 @@ impl Client {
             logs,
             surveyed: tokio::sync::Mutex::default(),
         };
-        let renewal = profile.tls.as_ref().map(|files| Arc::new(RenewalSchedule::of(files)));
-        Ok(Self { links, current, retry, listener: None, renewal, ledger: Arc::new(ledger), is_pinned: false, followed: None })
+        let renewal = profile
+            .tls
+            .as_ref()
+            .map(|files| Arc::new(RenewalSchedule::of(files)));
+        Ok(Self {
+            links,
+            current,
+            retry,
+            listener: None,
+            renewal,
+            ledger: Arc::new(ledger),
+            is_pinned: false,
+            followed: None,
+        })
     }
 
-    /// Returns a client that follows changes of nodes by proof when it verifies a checkpoint under this profile's trust policy.
+    /// Returns a client that follows changes of nodes by proof when it verifies a checkpoint under
+    /// this profile's trust policy.
     #[must_use]
     pub fn following_node_changes(self, policy: Arc<FollowedPolicy>) -> Self {
-        Self { followed: Some(policy), ..self }
+        Self {
+            followed: Some(policy),
+            ..self
+        }
     }
 
     pub(crate) fn followed_policy(&self) -> Option<&FollowedPolicy> {
         self.followed.as_deref()
     }
 
-    /// Returns a client that invokes a callback once for each call without a response after three seconds, even if the node is waiting by
-    /// design. The call continues. Readers that follow the log and calls to a single node ([`Self::pinned`]) are not reported.
+    /// Returns a client that invokes a callback once for each call without a response after three
+    /// seconds, even if the node is waiting by design. The call continues. Readers that follow the
+    /// log and calls to a single node ([`Self::pinned`]) are not reported.
     #[must_use]
     pub fn telling_slow(self, on_slow: impl Fn(SlowCall) + Send + Sync + 'static) -> Self {
-        Self { listener: Some(SlowCallListener::new(on_slow)), ..self }
+        Self {
+            listener: Some(SlowCallListener::new(on_slow)),
+            ..self
+        }
     }
 
-    /// Returns a client for a single node, by its index in the profile, or `None` if the index is out of range.
+    /// Returns a client for a single node, by its index in the profile, or `None` if the index is
+    /// out of range.
     #[must_use]
     pub fn pinned(&self, index: usize) -> Option<Self> {
         self.links().get(index).map(|link| self.pinned_to(link))
@@ -116,13 +153,23 @@ impl Client {
 
     fn pinned_to(&self, link: &Link) -> Self {
         let links = LinkList::fixed(link.at(0, &self.link().selection)).into();
-        Self { links, current: Arc::default(), listener: None, is_pinned: true, ..self.clone() }
+        Self {
+            links,
+            current: Arc::default(),
+            listener: None,
+            is_pinned: true,
+            ..self.clone()
+        }
     }
 
     /// Makes a node the preferred one, by its [`Link::endpoint`]. An unknown endpoint is ignored.
     #[must_use]
     pub fn asking_first(self, endpoint: &str) -> Self {
-        if let Some(link) = self.current_links().iter().find(|link| link.endpoint() == endpoint) {
+        if let Some(link) = self
+            .current_links()
+            .iter()
+            .find(|link| link.endpoint() == endpoint)
+        {
             self.current.store(link.index, Ordering::Relaxed);
         }
         self
@@ -131,12 +178,18 @@ impl Client {
     /// Returns a client with a different retry policy.
     #[must_use]
     pub fn with_retry(&self, retry: RetryPolicy) -> Self {
-        Self { retry, ..self.clone() }
+        Self {
+            retry,
+            ..self.clone()
+        }
     }
 
     /// Returns a client that does not report slow calls.
     pub(crate) fn quiet(&self) -> Self {
-        Self { listener: None, ..self.clone() }
+        Self {
+            listener: None,
+            ..self.clone()
+        }
     }
 
     /// Returns the file of the profile that the client was created from.
@@ -153,12 +206,16 @@ impl Client {
 
     /// Returns the nodes of the profile, in its order, whether or not they are still members.
     #[must_use]
-    #[expect(clippy::misnamed_getters, reason = "the field also holds the nodes that were learned")]
+    #[expect(
+        clippy::misnamed_getters,
+        reason = "the field also holds the nodes that were learned"
+    )]
     pub fn links(&self) -> &[Link] {
         &self.links.configured
     }
 
-    /// Returns the nodes that calls go to: the members among those of the profile, then those that were learned.
+    /// Returns the nodes that calls go to: the members among those of the profile, then those that
+    /// were learned.
     #[must_use]
     pub fn current_links(&self) -> &[Link] {
         self.links.newest(&self.ledger.topology)
@@ -169,7 +226,11 @@ impl Client {
     pub fn link(&self) -> &Link {
         let links = self.current_links();
         let index = self.current.load(Ordering::Relaxed) % links.len().max(1);
-        #[expect(clippy::indexing_slicing, reason = "a profile has at least one endpoint, and the place is taken modulo their number")]
+        #[expect(
+            clippy::indexing_slicing,
+            reason = "a profile has at least one endpoint, and the place is taken modulo their \
+                      number"
+        )]
         &links[index]
     }
 
@@ -215,8 +276,8 @@ impl Client {
         self.link().control()
     }
 
-    /// Retries a call until a node responds or the retry policy's timeout passes. Backs off between attempts, and fails over to the next
-    /// node after each node-specific fault.
+    /// Retries a call until a node responds or the retry policy's timeout passes. Backs off between
+    /// attempts, and fails over to the next node after each node-specific fault.
     ///
     /// Use it only for idempotent requests. Every request except `ChangeMembership` is idempotent.
     ///
@@ -248,21 +309,34 @@ impl Client {
         }
     }
 
-    /// Sends a hedged request: calls one node, and one more each time `hedge_delay` passes without a response. The first definite response
-    /// wins, so a hanging node costs only that delay.
+    /// Sends a hedged request: calls one node, and one more each time `hedge_delay` passes without
+    /// a response. The first definite response wins, so a hanging node costs only that delay.
     ///
     /// # Errors
     /// [`CallError`].
-    pub(crate) async fn call_hedged<T, F, Fut>(&self, within: Duration, hedge_delay: Duration, mut call: F) -> Result<T, CallError>
+    pub(crate) async fn call_hedged<T, F, Fut>(
+        &self,
+        within: Duration,
+        hedge_delay: Duration,
+        mut call: F,
+    ) -> Result<T, CallError>
     where
         T: Send + 'static,
         F: FnMut(Link) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>> + Send + 'static,
     {
         let until = Instant::now() + within;
-        let mut attempts = RetryState::begin(RetryPolicy { within, attempt: within }, self.current_links().len(), None);
+        let mut attempts = RetryState::begin(
+            RetryPolicy {
+                within,
+                attempt: within,
+            },
+            self.current_links().len(),
+            None,
+        );
         let mut last = (self.link().endpoint.clone(), Fault::TimedOut(within));
-        let (mut in_flight, mut next, mut last_called) = (JoinSet::new(), Instant::now(), None::<Link>);
+        let (mut in_flight, mut next, mut last_called) =
+            (JoinSet::new(), Instant::now(), None::<Link>);
         loop {
             tokio::select! {
                 biased;
@@ -322,21 +396,32 @@ impl Client {
 
     /// Creates the retry state for one call.
     pub(crate) fn attempts(&self) -> RetryState {
-        RetryState::begin(self.retry, self.current_links().len(), self.listener.as_ref()).of_ended_log(self.ended_log())
+        RetryState::begin(
+            self.retry,
+            self.current_links().len(),
+            self.listener.as_ref(),
+        )
+        .of_ended_log(self.ended_log())
     }
 
     /// Creates the retry state for a call that is not reported when it is slow.
     pub(crate) fn unmonitored_attempts(&self) -> RetryState {
-        RetryState::begin(self.retry, self.current_links().len(), None).of_ended_log(self.ended_log())
+        RetryState::begin(self.retry, self.current_links().len(), None)
+            .of_ended_log(self.ended_log())
     }
 
-    /// Fails over to the next node, if the fault is node-specific and no other call has done so already.
+    /// Fails over to the next node, if the fault is node-specific and no other call has done so
+    /// already.
     pub(crate) fn fail_over(&self, link: &Link, fault: &Fault) {
         if fault.is_node_specific() {
             let count = self.current_links().len().max(1);
-            let next = |current: usize| (current % count == link.index).then_some((link.index + 1) % count);
+            let next = |current: usize| {
+                (current % count == link.index).then_some((link.index + 1) % count)
+            };
             // Failure means that another call has failed over already.
-            let _ = self.current.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            let _ = self
+                .current
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
             self.learn_members_in_background();
         }
     }
@@ -350,7 +435,10 @@ async fn reached(time: Instant) {
 }
 
 /// Waits for a response, with a timeout.
-pub(crate) async fn with_timeout<T>(within: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Fault> {
+pub(crate) async fn with_timeout<T>(
+    within: Duration,
+    answer: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Fault> {
     match tokio::time::timeout(within, answer).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(status)) => Err(Fault::of(&status)),

@@ -23,10 +23,15 @@ pub enum Fault {
 
 impl Fault {
     pub(crate) fn of(status: &Status) -> Self {
-        if is_transport_error(status) { Self::Connection(root_cause(status)) } else { Self::Refused(Refusal::of(status)) }
+        if is_transport_error(status) {
+            Self::Connection(root_cause(status))
+        } else {
+            Self::Refused(Refusal::of(status))
+        }
     }
 
-    /// Returns whether an attempt with this status had no effect: a node said so, or none was reached.
+    /// Returns whether an attempt with this status had no effect: a node said so, or none was
+    /// reached.
     pub(crate) fn is_without_effect(status: &Status) -> bool {
         match Self::of(status) {
             Self::Refused(refusal) => refusal.is_without_effect(),

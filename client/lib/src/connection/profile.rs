@@ -52,7 +52,9 @@ pub enum ProfileError {
     #[error("endpoint {0:?} is not http://HOST:PORT or https://HOST:PORT")]
     Endpoint(String),
     /// An endpoint without TLS is not on this machine.
-    #[error("endpoint {0:?} has no TLS: use https://, because http:// is for loopback addresses only")]
+    #[error(
+        "endpoint {0:?} has no TLS: use https://, because http:// is for loopback addresses only"
+    )]
     PlaintextBeyondLoopback(String),
     /// An endpoint with TLS, and no `[tls]` table.
     #[error("endpoint {0:?} needs a [tls] table with roots, certificate and key")]
@@ -67,7 +69,8 @@ pub enum ProfileError {
     },
 }
 
-/// PEM files for mutual TLS. They are reread for every connection, so replacing them needs no restart.
+/// PEM files for mutual TLS. They are reread for every connection, so replacing them needs no
+/// restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// Root certificates for verifying the nodes.
@@ -100,11 +103,18 @@ impl Endpoint {
     pub fn parse(text: &str) -> Result<Self, ProfileError> {
         let malformed = || ProfileError::Endpoint(text.to_owned());
         let uri: Uri = text.parse().map_err(|_| malformed())?;
-        let is_bare = matches!(uri.path(), "" | "/") && uri.query().is_none() && uri.port_u16().is_some();
+        let is_bare =
+            matches!(uri.path(), "" | "/") && uri.query().is_none() && uri.port_u16().is_some();
         let host = uri.host().filter(|_| is_bare).ok_or_else(malformed)?;
         match uri.scheme_str() {
-            Some("https") => Ok(Self { channel: ChannelKind::Tls, uri }),
-            Some("http") if is_loopback(host) => Ok(Self { channel: ChannelKind::Plaintext, uri }),
+            Some("https") => Ok(Self {
+                channel: ChannelKind::Tls,
+                uri,
+            }),
+            Some("http") if is_loopback(host) => Ok(Self {
+                channel: ChannelKind::Plaintext,
+                uri,
+            }),
             Some("http") => Err(ProfileError::PlaintextBeyondLoopback(text.to_owned())),
             Some(_) | None => Err(malformed()),
         }
@@ -128,17 +138,25 @@ impl Endpoint {
 impl std::fmt::Display for Endpoint {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let scheme = self.uri.scheme_str().unwrap_or_default();
-        let authority = self.uri.authority().map(http::uri::Authority::as_str).unwrap_or_default();
+        let authority = self
+            .uri
+            .authority()
+            .map(http::uri::Authority::as_str)
+            .unwrap_or_default();
         write!(out, "{scheme}://{authority}")
     }
 }
 
 fn is_loopback(host: &str) -> bool {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
-    host == "localhost" || bare.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    host == "localhost"
+        || bare
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback())
 }
 
-/// A client's configuration for one ledger. Paths are absolute, or relative to the profile's directory.
+/// A client's configuration for one ledger. Paths are absolute, or relative to the profile's
+/// directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     /// The file that it was read from.
@@ -188,9 +206,11 @@ struct ProfileFile {
     /// Servers of ended logs that the nodes no longer keep.
     #[serde(default)]
     logs: Vec<LogTable>,
-    /// The directory with each tenant's `pseudonym.key` and `digest.key`. Default: `tenant-keys` beside the profile.
+    /// The directory with each tenant's `pseudonym.key` and `digest.key`. Default: `tenant-keys`
+    /// beside the profile.
     tenant_keys: Option<PathBuf>,
-    /// The collector that owns the profile: `id`, the signing `key`, and optionally `tenant` and `vantage`.
+    /// The collector that owns the profile: `id`, the signing `key`, and optionally `tenant` and
+    /// `vantage`.
     #[serde(default, rename = "collector")]
     _collector: IgnoredAny,
     /// The operator that owns the profile: `id` and the signing `key`.
@@ -211,19 +231,40 @@ struct TlsTable {
 
 impl ProfileFile {
     fn read(path: &Path) -> Result<Self, ProfileError> {
-        let text = fs::read_to_string(path).map_err(|source| ProfileError::Unreadable { path: path.to_owned(), source })?;
-        toml::from_str(&text).map_err(|source| ProfileError::Form { path: path.to_owned(), source })
+        let text = fs::read_to_string(path).map_err(|source| ProfileError::Unreadable {
+            path: path.to_owned(),
+            source,
+        })?;
+        toml::from_str(&text).map_err(|source| ProfileError::Form {
+            path: path.to_owned(),
+            source,
+        })
     }
 
     fn ended_logs(&self) -> Result<Vec<EndedLog>, ProfileError> {
-        self.logs.iter().map(|log| Ok(EndedLog { number: log.number, endpoints: parse_endpoints(&log.endpoints)? })).collect()
+        self.logs
+            .iter()
+            .map(|log| {
+                Ok(EndedLog {
+                    number: log.number,
+                    endpoints: parse_endpoints(&log.endpoints)?,
+                })
+            })
+            .collect()
     }
 }
 
 /// Returns the directory of the tenants' keys for the profile in a file.
 pub(crate) fn tenant_keys_directory(profile: &Path) -> Result<PathBuf, ProfileError> {
-    let named = if profile.is_file() { ProfileFile::read(profile)?.tenant_keys } else { None };
-    Ok(profile.parent().unwrap_or(Path::new("")).join(named.unwrap_or_else(|| "tenant-keys".into())))
+    let named = if profile.is_file() {
+        ProfileFile::read(profile)?.tenant_keys
+    } else {
+        None
+    };
+    Ok(profile
+        .parent()
+        .unwrap_or(Path::new(""))
+        .join(named.unwrap_or_else(|| "tenant-keys".into())))
 }
 
 fn parse_endpoints(texts: &[String]) -> Result<Vec<Endpoint>, ProfileError> {
@@ -240,31 +281,62 @@ impl Profile {
         let ended = written.ended_logs()?;
         let beside = |file: PathBuf| path.parent().unwrap_or(Path::new("")).join(file);
         let endpoints = parse_endpoints(&written.endpoints)?;
-        let tls = written.tls.map(|tls| TlsFiles { roots: beside(tls.roots), certificate: beside(tls.certificate), key: beside(tls.key) });
+        let tls = written.tls.map(|tls| TlsFiles {
+            roots: beside(tls.roots),
+            certificate: beside(tls.certificate),
+            key: beside(tls.key),
+        });
         if endpoints.is_empty() {
-            return Err(ProfileError::NoEndpoint { path: path.to_owned() });
+            return Err(ProfileError::NoEndpoint {
+                path: path.to_owned(),
+            });
         }
-        let mut all = endpoints.iter().chain(ended.iter().flat_map(|log| &log.endpoints));
+        let mut all = endpoints
+            .iter()
+            .chain(ended.iter().flat_map(|log| &log.endpoints));
         if let (None, Some(endpoint)) = (&tls, all.find(|it| it.channel == ChannelKind::Tls)) {
             return Err(ProfileError::TlsMissing(endpoint.to_string()));
         }
-        Ok(Self { path: path.to_owned(), origin: written.origin, endpoints, policy: beside(written.policy), tls })
+        Ok(Self {
+            path: path.to_owned(),
+            origin: written.origin,
+            endpoints,
+            policy: beside(written.policy),
+            tls,
+        })
     }
 
-    /// Returns whether its clients learn members: only if it is what its file says, and that does not forbid it.
+    /// Returns whether its clients learn members: only if it is what its file says, and that does
+    /// not forbid it.
     pub(crate) fn discovers(&self) -> bool {
-        let written = self.path.is_file().then(|| ProfileFile::read(&self.path).ok()).flatten();
-        written.is_some_and(|it| it.discover != Some(false) && parse_endpoints(&it.endpoints).is_ok_and(|all| all == self.endpoints))
+        let written = self
+            .path
+            .is_file()
+            .then(|| ProfileFile::read(&self.path).ok())
+            .flatten();
+        written.is_some_and(|it| {
+            it.discover != Some(false)
+                && parse_endpoints(&it.endpoints).is_ok_and(|all| all == self.endpoints)
+        })
     }
 
-    /// Returns the profile with the endpoint of one node alone: `HOST:PORT` or `HOST` of it, or its whole text.
+    /// Returns the profile with the endpoint of one node alone: `HOST:PORT` or `HOST` of it, or its
+    /// whole text.
     ///
     /// # Errors
     /// [`ProfileError::OtherNode`].
     pub fn only(&self, node: &str) -> Result<Self, ProfileError> {
-        let endpoints: Vec<Endpoint> = self.endpoints.iter().filter(|endpoint| endpoint.is_of(node)).cloned().collect();
+        let endpoints: Vec<Endpoint> = self
+            .endpoints
+            .iter()
+            .filter(|endpoint| endpoint.is_of(node))
+            .cloned()
+            .collect();
         if endpoints.len() == 1 {
-            return Ok(Self { endpoints, ..self.clone() });
+            return Ok(Self {
+                endpoints,
+                ..self.clone()
+            });
         }
         Err(ProfileError::OtherNode {
             path: self.path.clone(),
@@ -274,12 +346,17 @@ impl Profile {
         })
     }
 
-    /// Reads the `[[logs]]` tables from the profile's file. Returns none if its path is not a regular file.
+    /// Reads the `[[logs]]` tables from the profile's file. Returns none if its path is not a
+    /// regular file.
     ///
     /// # Errors
     /// [`ProfileError`].
     pub fn ended_logs(&self) -> Result<Vec<EndedLog>, ProfileError> {
-        if self.path.is_file() { ProfileFile::read(&self.path)?.ended_logs() } else { Ok(Vec::new()) }
+        if self.path.is_file() {
+            ProfileFile::read(&self.path)?.ended_logs()
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     /// Reads the trust policy that the profile names.
@@ -287,8 +364,14 @@ impl Profile {
     /// # Errors
     /// [`ProfileError::Unreadable`] and [`ProfileError::Policy`].
     pub fn load_policy(&self) -> Result<Policy, ProfileError> {
-        let bytes = fs::read(&self.policy).map_err(|source| ProfileError::Unreadable { path: self.policy.clone(), source })?;
-        Policy::parse(&bytes).map_err(|source| ProfileError::Policy { path: self.policy.clone(), source })
+        let bytes = fs::read(&self.policy).map_err(|source| ProfileError::Unreadable {
+            path: self.policy.clone(),
+            source,
+        })?;
+        Policy::parse(&bytes).map_err(|source| ProfileError::Policy {
+            path: self.policy.clone(),
+            source,
+        })
     }
 }
 
@@ -305,36 +388,58 @@ mod tests {
 
     #[test]
     fn files_are_found_beside_the_profile() {
-        let profile = load(
-            "origin = \"ledger.example/agents\"\nendpoints = [\"https://node.example:7443\"]\npolicy = \"policy.txt\"\n\
-             [tls]\nroots = \"/etc/roots.pem\"\ncertificate = \"me.pem\"\nkey = \"me.key.pem\"\n",
-        )
-        .unwrap();
+        let profile =
+            load("origin = \"ledger.example/agents\"\nendpoints = [\"https://node.example:7443\"]\npolicy = \"policy.txt\"\n\
+             [tls]\nroots = \"/etc/roots.pem\"\ncertificate = \"me.pem\"\nkey = \"me.key.pem\"\n").unwrap();
         let directory = profile.path.parent().unwrap();
         assert_eq!(profile.policy, directory.join("policy.txt"));
         let tls = profile.tls.unwrap();
-        assert_eq!((tls.roots, tls.certificate), (PathBuf::from("/etc/roots.pem"), directory.join("me.pem")));
+        assert_eq!(
+            (tls.roots, tls.certificate),
+            (PathBuf::from("/etc/roots.pem"), directory.join("me.pem"))
+        );
     }
 
     #[test]
     fn an_unknown_key_is_an_error() {
-        let found = load("origin = \"a\"\nendpoints = [\"http://127.0.0.1:1\"]\npolicy = \"p\"\npolcy = \"q\"\n");
+        let found = load(
+            "origin = \"a\"\nendpoints = [\"http://127.0.0.1:1\"]\npolicy = \"p\"\npolcy = \"q\"\n",
+        );
         assert!(matches!(found, Err(ProfileError::Form { .. })));
     }
 
     #[test]
     fn plaintext_is_for_loopback_only() {
-        for allowed in ["http://127.0.0.1:80", "http://[::1]:80", "http://localhost:80"] {
+        for allowed in [
+            "http://127.0.0.1:80",
+            "http://[::1]:80",
+            "http://localhost:80",
+        ] {
             assert!(Endpoint::parse(allowed).is_ok(), "{allowed}");
         }
-        assert!(matches!(Endpoint::parse("http://10.0.0.1:80"), Err(ProfileError::PlaintextBeyondLoopback(_))));
-        assert!(matches!(Endpoint::parse("http://localhost.example:80"), Err(ProfileError::PlaintextBeyondLoopback(_))));
+        assert!(matches!(
+            Endpoint::parse("http://10.0.0.1:80"),
+            Err(ProfileError::PlaintextBeyondLoopback(_))
+        ));
+        assert!(matches!(
+            Endpoint::parse("http://localhost.example:80"),
+            Err(ProfileError::PlaintextBeyondLoopback(_))
+        ));
     }
 
     #[test]
     fn an_endpoint_has_a_port_and_nothing_behind_it() {
-        for text in ["https://node.example", "https://node.example:1/path", "ftp://node.example:1", "node.example:1", ""] {
-            assert!(matches!(Endpoint::parse(text), Err(ProfileError::Endpoint(_))), "{text}");
+        for text in [
+            "https://node.example",
+            "https://node.example:1/path",
+            "ftp://node.example:1",
+            "node.example:1",
+            "",
+        ] {
+            assert!(
+                matches!(Endpoint::parse(text), Err(ProfileError::Endpoint(_))),
+                "{text}"
+            );
         }
     }
 
@@ -343,17 +448,29 @@ mod tests {
         let profile =
             load("origin = \"a\"\nendpoints = [\"http://localhost:1\", \"http://127.0.0.1:2\", \"http://127.0.0.1:3\"]\npolicy = \"p\"\n")
                 .unwrap();
-        for (node, picked) in [("localhost", 0), ("127.0.0.1:2", 1), ("http://127.0.0.1:3", 2)] {
-            assert_eq!(profile.only(node).unwrap().endpoints, [profile.endpoints[picked].clone()], "{node}");
+        for (node, picked) in [
+            ("localhost", 0),
+            ("127.0.0.1:2", 1),
+            ("http://127.0.0.1:3", 2),
+        ] {
+            assert_eq!(
+                profile.only(node).unwrap().endpoints,
+                [profile.endpoints[picked].clone()],
+                "{node}"
+            );
         }
         for (node, fit) in [("127.0.0.1", 2), ("node-4", 0)] {
-            assert!(matches!(profile.only(node), Err(ProfileError::OtherNode { count, .. }) if count == fit), "{node}");
+            assert!(
+                matches!(profile.only(node), Err(ProfileError::OtherNode { count, .. }) if count == fit),
+                "{node}"
+            );
         }
     }
 
     #[test]
     fn https_needs_a_certificate() {
-        let found = load("origin = \"a\"\nendpoints = [\"https://node.example:1\"]\npolicy = \"p\"\n");
+        let found =
+            load("origin = \"a\"\nendpoints = [\"https://node.example:1\"]\npolicy = \"p\"\n");
         assert!(matches!(found, Err(ProfileError::TlsMissing(_))));
     }
 }

@@ -29,10 +29,14 @@ impl Refusal {
             code: status.code(),
             reason: info.map_or(Reason::Unnamed, |info| Reason::parse(&info.reason)),
             message: match (status.code(), status.message()) {
-                (Code::Unimplemented, "") => "the node runs a release that does not know this request: upgrade the nodes first".to_owned(),
+                (Code::Unimplemented, "") => "the node runs a release that does not know this \
+                                              request: upgrade the nodes first"
+                    .to_owned(),
                 (_, message) => message.to_owned(),
             },
-            values: info.map(|info| info.metadata.clone().into_iter().collect()).unwrap_or_default(),
+            values: info
+                .map(|info| info.metadata.clone().into_iter().collect())
+                .unwrap_or_default(),
             retry_after: details.retry_info().and_then(|info| info.retry_delay),
         }
     }
@@ -43,7 +47,8 @@ impl Refusal {
         self.values.get(name)?.parse().ok()
     }
 
-    /// Returns whether a retry may succeed. Retrying a batch or a command is always safe: both are idempotent.
+    /// Returns whether a retry may succeed. Retrying a batch or a command is always safe: both are
+    /// idempotent.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self.code {
@@ -62,12 +67,28 @@ impl Refusal {
     #[must_use]
     pub fn is_without_effect(&self) -> bool {
         match self.reason {
-            Reason::FateUnknown | Reason::LeaderContradicted | Reason::StoreFault | Reason::RaftStopped => false,
+            Reason::FateUnknown
+            | Reason::LeaderContradicted
+            | Reason::StoreFault
+            | Reason::RaftStopped => false,
             // The status may not have come from a node.
             Reason::Unnamed => {
-                matches!(self.code, Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented)
+                matches!(
+                    self.code,
+                    Code::InvalidArgument
+                        | Code::PermissionDenied
+                        | Code::Unauthenticated
+                        | Code::Unimplemented
+                )
             }
-            _ => !matches!(self.code, Code::Internal | Code::DataLoss | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled),
+            _ => !matches!(
+                self.code,
+                Code::Internal
+                    | Code::DataLoss
+                    | Code::Unknown
+                    | Code::DeadlineExceeded
+                    | Code::Cancelled
+            ),
         }
     }
 

@@ -15,7 +15,8 @@ const BACKOFF_MIN: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A successor log starts within moments, and every writer waits for it.
 const BACKOFF_WHILE_ENDING: Duration = Duration::from_millis(100);
-/// The backoff is at most the elapsed time divided by this, so an election that ends during a backoff is noticed with little delay.
+/// The backoff is at most the elapsed time divided by this, so an election that ends during a
+/// backoff is noticed with little delay.
 const BACKOFF_DIVISOR: u32 = 4;
 
 /// The timeouts that limit retries.
@@ -29,7 +30,10 @@ pub struct RetryPolicy {
 
 impl Default for RetryPolicy {
     fn default() -> Self {
-        Self { within: Duration::from_secs(30), attempt: Duration::from_secs(10) }
+        Self {
+            within: Duration::from_secs(30),
+            attempt: Duration::from_secs(10),
+        }
     }
 }
 
@@ -90,25 +94,48 @@ pub(crate) struct RetryState {
 }
 
 impl RetryState {
-    pub(crate) fn begin(policy: RetryPolicy, nodes: usize, listener: Option<&SlowCallListener>) -> Self {
+    pub(crate) fn begin(
+        policy: RetryPolicy,
+        nodes: usize,
+        listener: Option<&SlowCallListener>,
+    ) -> Self {
         let watch = listener.and_then(|listener| SlowCallTimer::begin(listener, policy.within));
-        Self { policy, nodes, since: Instant::now(), made: 0, unreached: 0, watch, ended: None }
+        Self {
+            policy,
+            nodes,
+            since: Instant::now(),
+            made: 0,
+            unreached: 0,
+            watch,
+            ended: None,
+        }
     }
 
     /// Gives up as soon as every endpoint lacks this ended log: retrying cannot help.
     pub(crate) fn of_ended_log(self, log: Option<u32>) -> Self {
-        Self { ended: log.map(|log| (log, BTreeSet::new())), ..self }
+        Self {
+            ended: log.map(|log| (log, BTreeSet::new())),
+            ..self
+        }
     }
 
     /// Sleeps until the next attempt, or returns the final error.
-    pub(crate) async fn back_off(&mut self, endpoint: &impl fmt::Display, fault: Fault) -> Result<(), CallError> {
+    pub(crate) async fn back_off(
+        &mut self,
+        endpoint: &impl fmt::Display,
+        fault: Fault,
+    ) -> Result<(), CallError> {
         tokio::time::sleep(self.next_backoff(endpoint, fault)?).await;
         Ok(())
     }
 
-    /// Returns the backoff before the next attempt, or the final error. An unreachable node causes no backoff while another node is
-    /// untried.
-    pub(crate) fn next_backoff(&mut self, endpoint: &impl fmt::Display, fault: Fault) -> Result<Duration, CallError> {
+    /// Returns the backoff before the next attempt, or the final error. An unreachable node causes
+    /// no backoff while another node is untried.
+    pub(crate) fn next_backoff(
+        &mut self,
+        endpoint: &impl fmt::Display,
+        fault: Fault,
+    ) -> Result<Duration, CallError> {
         self.made += 1;
         if let Some(watch) = &self.watch {
             watch.record_fault(endpoint.to_string(), fault.clone());
@@ -132,8 +159,14 @@ impl RetryState {
             tracing::debug!(%endpoint, %fault, attempt = self.made, "failing over to another node");
             return Ok(Duration::ZERO);
         }
-        let longest = if fault.is(Reason::LogEnding) { BACKOFF_WHILE_ENDING } else { BACKOFF_MAX };
-        let backoff = jittered_backoff(waited).min(longest).max(fault.retry_after().unwrap_or_default());
+        let longest = if fault.is(Reason::LogEnding) {
+            BACKOFF_WHILE_ENDING
+        } else {
+            BACKOFF_MAX
+        };
+        let backoff = jittered_backoff(waited)
+            .min(longest)
+            .max(fault.retry_after().unwrap_or_default());
         if waited + backoff >= self.policy.within {
             return Err(self.gave_up(endpoint, fault));
         }
@@ -142,18 +175,31 @@ impl RetryState {
     }
 
     pub(crate) fn gave_up(&self, endpoint: &impl fmt::Display, last: Fault) -> CallError {
-        CallError::GaveUp { within: self.since.elapsed(), attempts: self.made, endpoint: endpoint.to_string(), last: Box::new(last) }
+        CallError::GaveUp {
+            within: self.since.elapsed(),
+            attempts: self.made,
+            endpoint: endpoint.to_string(),
+            last: Box::new(last),
+        }
     }
 
-    /// Returns whether the fault is specific to one node, and other nodes are still untried in this round.
+    /// Returns whether the fault is specific to one node, and other nodes are still untried in this
+    /// round.
     fn has_untried_node(&mut self, fault: &Fault) -> bool {
-        let is_unreached = matches!(fault, Fault::Connection(_)) || fault.is(Reason::LogNotHere) || fault.is(Reason::LogEnded);
-        self.unreached = if is_unreached && self.unreached + 1 < self.nodes { self.unreached + 1 } else { 0 };
+        let is_unreached = matches!(fault, Fault::Connection(_))
+            || fault.is(Reason::LogNotHere)
+            || fault.is(Reason::LogEnded);
+        self.unreached = if is_unreached && self.unreached + 1 < self.nodes {
+            self.unreached + 1
+        } else {
+            0
+        };
         self.unreached > 0
     }
 }
 
-/// Returns a backoff that grows with the elapsed time. Half of it is random jitter, so that clients do not retry in step.
+/// Returns a backoff that grows with the elapsed time. Half of it is random jitter, so that clients
+/// do not retry in step.
 fn jittered_backoff(waited: Duration) -> Duration {
     let pause = (waited / BACKOFF_DIVISOR).clamp(BACKOFF_MIN, BACKOFF_MAX);
     // Without randomness, the backoff merely loses its jitter.
@@ -169,9 +215,18 @@ mod tests {
 
     #[test]
     fn a_pause_is_a_part_of_the_time_waited_within_its_limits() {
-        for (waited, most) in [(0, 25), (100, 25), (1_000, 250), (4_000, 1_000), (60_000, 2_000)] {
+        for (waited, most) in [
+            (0, 25),
+            (100, 25),
+            (1_000, 250),
+            (4_000, 1_000),
+            (60_000, 2_000),
+        ] {
             let pause = jittered_backoff(Duration::from_millis(waited));
-            assert!(pause.as_millis() <= most && pause.as_millis() >= most / 2 - 1, "{waited}: {pause:?}");
+            assert!(
+                pause.as_millis() <= most && pause.as_millis() >= most / 2 - 1,
+                "{waited}: {pause:?}"
+            );
         }
     }
 
@@ -179,7 +234,9 @@ mod tests {
     fn nodes_that_cannot_be_reached_are_passed_over_until_each_was_asked() {
         let unreached = || Fault::Connection("refused".to_owned());
         let mut attempts = RetryState::begin(RetryPolicy::default(), 3, None);
-        let passed_over: Vec<bool> = (0..6).map(|_| attempts.has_untried_node(&unreached())).collect();
+        let passed_over: Vec<bool> = (0..6)
+            .map(|_| attempts.has_untried_node(&unreached()))
+            .collect();
         assert_eq!(passed_over, [true, true, false, true, true, false]);
         assert!(!attempts.has_untried_node(&Fault::TimedOut(Duration::from_secs(1))));
         assert!(!RetryState::begin(RetryPolicy::default(), 1, None).has_untried_node(&unreached()));
@@ -189,43 +246,84 @@ mod tests {
     fn a_refusal_with_details_is_no_broken_connection() {
         let status = Status::unavailable("no leader");
         assert!(matches!(Fault::of(&status), Fault::Refused(refusal) if refusal.is_retryable()));
-        assert!(matches!(Fault::of(&Status::unknown("h2 protocol error")), Fault::Connection(_)));
+        assert!(matches!(
+            Fault::of(&Status::unknown("h2 protocol error")),
+            Fault::Connection(_)
+        ));
     }
 
     #[test]
     fn a_leader_whose_clock_is_not_trusted_is_left_for_another_node_and_asked_again() {
-        let details = tonic_types::ErrorDetails::with_error_info("CLOCK_NOT_TRUSTED", "proofline", std::collections::HashMap::new());
-        let status = <Status as tonic_types::StatusExt>::with_error_details(Code::Unavailable, "the clock is off", details);
+        let details = tonic_types::ErrorDetails::with_error_info(
+            "CLOCK_NOT_TRUSTED",
+            "proofline",
+            std::collections::HashMap::new(),
+        );
+        let status = <Status as tonic_types::StatusExt>::with_error_details(
+            Code::Unavailable,
+            "the clock is off",
+            details,
+        );
         let fault = Fault::of(&status);
         assert!(fault.is_retryable() && fault.is_node_specific());
-        assert!(matches!(fault, Fault::Refused(refusal) if refusal.reason == crate::Reason::ClockNotTrusted));
+        assert!(
+            matches!(fault, Fault::Refused(refusal) if refusal.reason == crate::Reason::ClockNotTrusted)
+        );
     }
 
     #[test]
     fn only_what_was_refused_or_never_sent_is_without_effect() {
         let refused = |code, reason: &str| {
-            let details = tonic_types::ErrorDetails::with_error_info(reason, "proofline", std::collections::HashMap::new());
+            let details = tonic_types::ErrorDetails::with_error_info(
+                reason,
+                "proofline",
+                std::collections::HashMap::new(),
+            );
             <Status as tonic_types::StatusExt>::with_error_details(code, "said by a node", details)
         };
-        assert!(Fault::is_without_effect(&refused(Code::Unavailable, "NO_LEADER")));
-        assert!(Fault::is_without_effect(&refused(Code::PermissionDenied, "OPERATOR_LACKS_ROLE")));
+        assert!(Fault::is_without_effect(&refused(
+            Code::Unavailable,
+            "NO_LEADER"
+        )));
+        assert!(Fault::is_without_effect(&refused(
+            Code::PermissionDenied,
+            "OPERATOR_LACKS_ROLE"
+        )));
         for (code, reason) in [
             (Code::Unavailable, "FATE_UNKNOWN"),
             (Code::Unavailable, "LEADER_CONTRADICTED"),
             (Code::DataLoss, "STORE_FAULT"),
             (Code::Unavailable, "NOBODY_KNOWS_THIS"),
         ] {
-            assert!(!Fault::is_without_effect(&refused(code, reason)), "{reason}");
+            assert!(
+                !Fault::is_without_effect(&refused(code, reason)),
+                "{reason}"
+            );
         }
-        assert!(!Fault::is_without_effect(&Status::unavailable("a proxy")), "no node said so");
+        assert!(
+            !Fault::is_without_effect(&Status::unavailable("a proxy")),
+            "no node said so"
+        );
         let source = |error: Box<dyn std::error::Error + Send + Sync>| Status::from_error(error);
-        assert!(!Fault::is_without_effect(&source("the connection broke with it on its way".into())));
-        assert!(Fault::is_without_effect(&source(Box::new(tonic::ConnectError("refused".into())))), "nothing was sent");
+        assert!(!Fault::is_without_effect(&source(
+            "the connection broke with it on its way".into()
+        )));
+        assert!(
+            Fault::is_without_effect(&source(Box::new(tonic::ConnectError("refused".into())))),
+            "nothing was sent"
+        );
     }
 
     #[tokio::test]
     async fn a_retry_that_would_come_too_late_is_not_waited_for() {
-        let mut attempts = RetryState::begin(RetryPolicy { within: Duration::from_secs(5), attempt: Duration::from_secs(1) }, 1, None);
+        let mut attempts = RetryState::begin(
+            RetryPolicy {
+                within: Duration::from_secs(5),
+                attempt: Duration::from_secs(1),
+            },
+            1,
+            None,
+        );
         let refusal = Refusal {
             code: Code::ResourceExhausted,
             reason: crate::Reason::QuotaExceeded,

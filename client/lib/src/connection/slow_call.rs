@@ -61,9 +61,16 @@ impl SlowCallTimer {
         let task = tokio::spawn(async move {
             tokio::time::sleep(SLOW_THRESHOLD).await;
             let last = met.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            (told.0)(SlowCall { waited: SLOW_THRESHOLD, within, last });
+            (told.0)(SlowCall {
+                waited: SLOW_THRESHOLD,
+                within,
+                last,
+            });
         });
-        Some(Self { last, task: task.abort_handle() })
+        Some(Self {
+            last,
+            task: task.abort_handle(),
+        })
     }
 
     /// Records the error of a failed attempt.
@@ -85,17 +92,33 @@ mod tests {
     use super::*;
     use crate::{CallError, Client, Endpoint, Profile, RetryPolicy};
 
-    /// Returns the slow-call reports for a call whose attempts each take `attempt`, and then succeed or fail with `UNAVAILABLE`.
-    async fn told(attempt: Duration, ends: Result<(), ()>) -> (Vec<SlowCall>, Result<(), CallError>) {
+    /// Returns the slow-call reports for a call whose attempts each take `attempt`, and then
+    /// succeed or fail with `UNAVAILABLE`.
+    async fn told(
+        attempt: Duration,
+        ends: Result<(), ()>,
+    ) -> (Vec<SlowCall>, Result<(), CallError>) {
         let endpoints = vec![Endpoint::parse("http://127.0.0.1:1").unwrap()];
-        let profile = Profile { path: "unused".into(), origin: "o".to_owned(), endpoints, policy: "unused".into(), tls: None };
-        let retry = RetryPolicy { within: Duration::from_secs(12), attempt: Duration::from_secs(10) };
+        let profile = Profile {
+            path: "unused".into(),
+            origin: "o".to_owned(),
+            endpoints,
+            policy: "unused".into(),
+            tls: None,
+        };
+        let retry = RetryPolicy {
+            within: Duration::from_secs(12),
+            attempt: Duration::from_secs(10),
+        };
         let heard = Arc::<Mutex<Vec<SlowCall>>>::default();
         let hears = Arc::clone(&heard);
-        let client = Client::connect(&profile, retry).unwrap().telling_slow(move |slow| hears.lock().unwrap().push(slow));
+        let client = Client::connect(&profile, retry)
+            .unwrap()
+            .telling_slow(move |slow| hears.lock().unwrap().push(slow));
         let called = client.call(|_| async move {
             tokio::time::sleep(attempt).await;
-            ends.map(Response::new).map_err(|()| Status::unavailable("no leader"))
+            ends.map(Response::new)
+                .map_err(|()| Status::unavailable("no leader"))
         });
         let result = called.await;
         // Well past the time at which a finished call could wrongly be reported.
@@ -108,13 +131,30 @@ mod tests {
     async fn a_call_that_takes_long_is_told_of_once_with_what_it_met() {
         let (heard, result) = told(Duration::from_millis(1), Err(())).await;
         assert!(result.is_err());
-        let [slow] = &heard[..] else { panic!("told of {} times", heard.len()) };
-        assert_eq!((slow.waited, slow.within), (SLOW_THRESHOLD, Duration::from_secs(12)));
-        assert!(slow.last.as_ref().is_some_and(|(endpoint, fault)| endpoint.contains(":1") && fault.to_string().contains("no leader")));
+        let [slow] = &heard[..] else {
+            panic!("told of {} times", heard.len())
+        };
+        assert_eq!(
+            (slow.waited, slow.within),
+            (SLOW_THRESHOLD, Duration::from_secs(12))
+        );
+        assert!(
+            slow.last
+                .as_ref()
+                .is_some_and(|(endpoint, fault)| endpoint.contains(":1")
+                    && fault.to_string().contains("no leader"))
+        );
 
         let (heard, result) = told(SLOW_THRESHOLD * 3, Ok(())).await;
         assert!(result.is_ok());
-        assert_eq!(heard.iter().map(|slow| slow.last.clone()).collect::<Vec<_>>(), [None], "nothing has failed so far");
+        assert_eq!(
+            heard
+                .iter()
+                .map(|slow| slow.last.clone())
+                .collect::<Vec<_>>(),
+            [None],
+            "nothing has failed so far"
+        );
     }
 
     #[tokio::test(start_paused = true)]

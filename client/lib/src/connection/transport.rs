@@ -27,11 +27,13 @@ use crate::connection::{
 };
 
 const ALPN: &[u8] = b"h2";
-/// Connect timeouts: the initial one (less if an endpoint's share of the call's timeout is less), the minimum, and the maximum.
+/// Connect timeouts: the initial one (less if an endpoint's share of the call's timeout is less),
+/// the minimum, and the maximum.
 const CONNECT_TIMEOUT_INITIAL: Duration = Duration::from_millis(900);
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(3);
-/// A dead connection is dropped after the keep-alive interval plus its timeout. gRPC allows no pings less than 10 s apart.
+/// A dead connection is dropped after the keep-alive interval plus its timeout. gRPC allows no
+/// pings less than 10 s apart.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Enough for a window of full batches without waiting for the receiver.
@@ -77,8 +79,8 @@ enum ConnectError {
     TimedOut(Duration),
 }
 
-/// An adaptive connect timeout. It starts short, so that a hanging node costs little while others respond, and doubles after each timeout,
-/// so that a distant or loaded node is still reached.
+/// An adaptive connect timeout. It starts short, so that a hanging node costs little while others
+/// respond, and doubles after each timeout, so that a distant or loaded node is still reached.
 #[derive(Debug)]
 struct ConnectTimeout {
     first: Duration,
@@ -89,14 +91,21 @@ struct ConnectTimeout {
 impl ConnectTimeout {
     /// `share` is one endpoint's share of the call's timeout.
     fn new(share: Duration) -> Self {
-        Self { first: share.clamp(CONNECT_TIMEOUT_MIN, CONNECT_TIMEOUT_INITIAL), consecutive_timeouts: AtomicU32::new(0) }
+        Self {
+            first: share.clamp(CONNECT_TIMEOUT_MIN, CONNECT_TIMEOUT_INITIAL),
+            consecutive_timeouts: AtomicU32::new(0),
+        }
     }
 
     fn current(&self) -> Duration {
-        Backoff::new(self.first, CONNECT_TIMEOUT_MAX).delay(self.consecutive_timeouts.load(Ordering::Relaxed))
+        Backoff::new(self.first, CONNECT_TIMEOUT_MAX)
+            .delay(self.consecutive_timeouts.load(Ordering::Relaxed))
     }
 
-    async fn wait<T>(&self, connecting: impl Future<Output = Result<T, ConnectError>>) -> Result<T, ConnectError> {
+    async fn wait<T>(
+        &self,
+        connecting: impl Future<Output = Result<T, ConnectError>>,
+    ) -> Result<T, ConnectError> {
         let within = self.current();
         match tokio::time::timeout(within, connecting).await {
             Ok(connected) => {
@@ -113,15 +122,28 @@ impl ConnectTimeout {
     }
 }
 
-/// Returns a channel to a node. It connects on first use, and reconnects after a failure. `share` is this endpoint's share of a call's
-/// timeout if all endpoints hang.
+/// Returns a channel to a node. It connects on first use, and reconnects after a failure. `share`
+/// is this endpoint's share of a call's timeout if all endpoints hang.
 ///
 /// # Errors
 /// [`TlsError`] when the files cannot be used as they are now.
-pub(crate) fn channel(endpoint: &Endpoint, tls: Option<&TlsFiles>, share: Duration) -> Result<Channel, TlsError> {
+pub(crate) fn channel(
+    endpoint: &Endpoint,
+    tls: Option<&TlsFiles>,
+    share: Duration,
+) -> Result<Channel, TlsError> {
     // The scheme is `http` for tonic in either case: the connector below does TLS itself.
-    let authority = endpoint.uri().authority().map(ToString::to_string).unwrap_or_default();
-    let uri = Uri::builder().scheme("http").authority(authority).path_and_query("/").build().unwrap_or_default();
+    let authority = endpoint
+        .uri()
+        .authority()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let uri = Uri::builder()
+        .scheme("http")
+        .authority(authority)
+        .path_and_query("/")
+        .build()
+        .unwrap_or_default();
     let settings = tonic::transport::Endpoint::from(uri)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
@@ -130,10 +152,12 @@ pub(crate) fn channel(endpoint: &Endpoint, tls: Option<&TlsFiles>, share: Durati
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     let connect_timeout = Arc::new(ConnectTimeout::new(share));
     match (endpoint.channel(), tls) {
-        (ChannelKind::Plaintext, _) => Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
-            let connect_timeout = Arc::clone(&connect_timeout);
-            async move { connect_timeout.wait(connect_plaintext(uri)).await }
-        }))),
+        (ChannelKind::Plaintext, _) => {
+            Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
+                let connect_timeout = Arc::clone(&connect_timeout);
+                async move { connect_timeout.wait(connect_plaintext(uri)).await }
+            })))
+        }
         (ChannelKind::Tls, None) => Err(TlsError::Missing(endpoint.to_string())),
         (ChannelKind::Tls, Some(files)) => {
             client_config(files)?;
@@ -154,11 +178,16 @@ async fn connect_plaintext(uri: Uri) -> Result<TokioIo<CoalescingStream<TcpStrea
     Ok(TokioIo::new(CoalescingStream(stream)))
 }
 
-async fn connect_tls(uri: Uri, files: TlsFiles) -> Result<TokioIo<CoalescingStream<TlsStream<TcpStream>>>, ConnectError> {
+async fn connect_tls(
+    uri: Uri,
+    files: TlsFiles,
+) -> Result<TokioIo<CoalescingStream<TlsStream<TcpStream>>>, ConnectError> {
     let host = host_of(&uri)?;
     let server = ServerName::try_from(host.clone()).map_err(|_| ConnectError::Host(host))?;
     let connector = TlsConnector::from(Arc::new(client_config(&files)?));
-    Ok(TokioIo::new(CoalescingStream(connector.connect(server, connect_tcp(&uri).await?).await?)))
+    Ok(TokioIo::new(CoalescingStream(
+        connector.connect(server, connect_tcp(&uri).await?).await?,
+    )))
 }
 
 async fn connect_tcp(uri: &Uri) -> Result<TcpStream, ConnectError> {
@@ -169,8 +198,13 @@ async fn connect_tcp(uri: &Uri) -> Result<TcpStream, ConnectError> {
 }
 
 fn host_of(uri: &Uri) -> Result<String, ConnectError> {
-    let host = uri.host().ok_or_else(|| ConnectError::Host(uri.to_string()))?;
-    Ok(host.trim_start_matches('[').trim_end_matches(']').to_owned())
+    let host = uri
+        .host()
+        .ok_or_else(|| ConnectError::Host(uri.to_string()))?;
+    Ok(host
+        .trim_start_matches('[')
+        .trim_end_matches(']')
+        .to_owned())
 }
 
 fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
@@ -178,7 +212,10 @@ fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
         let path = path.to_owned();
         move |source| TlsError::Refused { path, source }
     };
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|source| TlsError::Pem { path: files.key.clone(), source })?;
+    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|source| TlsError::Pem {
+        path: files.key.clone(),
+        source,
+    })?;
     let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
         .map_err(refused(&files.certificate))?
@@ -192,13 +229,21 @@ fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|source| TlsError::Pem { path: path.to_owned(), source })
+    CertificateDer::pem_file_iter(path)
+        .and_then(Iterator::collect)
+        .map_err(|source| TlsError::Pem {
+            path: path.to_owned(),
+            source,
+        })
 }
 
 pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
     let mut store = RootCertStore::empty();
     for certificate in certificates(path)? {
-        store.add(certificate).map_err(|source| TlsError::Refused { path: path.to_owned(), source })?;
+        store.add(certificate).map_err(|source| TlsError::Refused {
+            path: path.to_owned(),
+            source,
+        })?;
     }
     Ok(store)
 }
@@ -218,17 +263,32 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_node_is_waited_for_longer_each_time_it_did_not_connect() {
         let connect_timeout = ConnectTimeout::new(Duration::from_secs(10));
-        assert!(!within(&connect_timeout, 2_500).await, "0.9 s are too short");
+        assert!(
+            !within(&connect_timeout, 2_500).await,
+            "0.9 s are too short"
+        );
         assert!(!within(&connect_timeout, 2_500).await, "so are 1.8 s");
         assert!(within(&connect_timeout, 2_500).await, "3 s are not");
-        assert_eq!(connect_timeout.current(), CONNECT_TIMEOUT_INITIAL, "and then it is as at first");
+        assert_eq!(
+            connect_timeout.current(),
+            CONNECT_TIMEOUT_INITIAL,
+            "and then it is as at first"
+        );
         for _ in 0..40 {
             assert!(!within(&connect_timeout, 60_000).await);
         }
         assert_eq!(connect_timeout.current(), CONNECT_TIMEOUT_MAX);
-        let refused = connect_timeout.wait(async { Err::<(), _>(ConnectError::Host(String::new())) }).await;
+        let refused = connect_timeout
+            .wait(async { Err::<(), _>(ConnectError::Host(String::new())) })
+            .await;
         let shares = [Duration::ZERO, Duration::from_millis(700), Duration::MAX];
-        assert_eq!(shares.map(|share| ConnectTimeout::new(share).current()), [CONNECT_TIMEOUT_MIN, shares[1], CONNECT_TIMEOUT_INITIAL]);
-        assert!(refused.is_err() && connect_timeout.current() == CONNECT_TIMEOUT_MAX, "a refusal says nothing about how long it takes");
+        assert_eq!(
+            shares.map(|share| ConnectTimeout::new(share).current()),
+            [CONNECT_TIMEOUT_MIN, shares[1], CONNECT_TIMEOUT_INITIAL]
+        );
+        assert!(
+            refused.is_err() && connect_timeout.current() == CONNECT_TIMEOUT_MAX,
+            "a refusal says nothing about how long it takes"
+        );
     }
 }

@@ -29,11 +29,17 @@ impl AtomicFile {
     }
 
     fn create_with(path: &Path, mut options: OpenOptions) -> io::Result<Self> {
-        let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?.to_string_lossy();
+        let name = path
+            .file_name()
+            .ok_or(io::ErrorKind::InvalidFilename)?
+            .to_string_lossy();
         // A random name, because a crashed process may have left a temporary file.
         let beside = path.with_file_name(format!(".{name}.{:08x}.part", getrandom::u32()?));
         let file = options.write(true).create_new(true).open(&beside)?;
-        Ok(Self { file, temporary: beside })
+        Ok(Self {
+            file,
+            temporary: beside,
+        })
     }
 
     /// Moves the file to `path`, durably.
@@ -48,14 +54,20 @@ impl AtomicFile {
             }
             IfExists::Kept => self.persist_new(path)?,
         }
-        let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let directory = path
+            .parent()
+            .filter(|it| !it.as_os_str().is_empty())
+            .unwrap_or(Path::new("."));
         File::open(directory)?.sync_all()
     }
 
-    /// A hard link fails if the file exists, whereas a rename would replace it. Rename is the fallback on file systems without links.
+    /// A hard link fails if the file exists, whereas a rename would replace it. Rename is the
+    /// fallback on file systems without links.
     fn persist_new(&self, path: &Path) -> io::Result<()> {
         match fs::hard_link(&self.temporary, path) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists && !path.try_exists()? => fs::rename(&self.temporary, path),
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists && !path.try_exists()? => {
+                fs::rename(&self.temporary, path)
+            }
             linked => linked,
         }
     }
@@ -79,8 +91,8 @@ impl Drop for AtomicFile {
     }
 }
 
-/// Writes a file atomically and durably. A path that is not a regular file, such as a terminal or a pipe, is written directly, as is
-/// everything under `/dev` and `/proc`.
+/// Writes a file atomically and durably. A path that is not a regular file, such as a terminal or a
+/// pipe, is written directly, as is everything under `/dev` and `/proc`.
 ///
 /// # Errors
 /// Any I/O error; [`io::ErrorKind::AlreadyExists`] if the file exists and must be kept.
@@ -118,7 +130,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.proof");
         write_file(&path, b"first", IfExists::Kept).unwrap();
-        assert_eq!(write_file(&path, b"second", IfExists::Kept).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(
+            write_file(&path, b"second", IfExists::Kept)
+                .unwrap_err()
+                .kind(),
+            io::ErrorKind::AlreadyExists
+        );
         assert_eq!(fs::read(&path).unwrap(), b"first");
         write_file(&path, b"third", IfExists::Replaced).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"third");
@@ -126,11 +143,22 @@ mod tests {
         let link = directory.path().join("link");
         std::os::unix::fs::symlink(&path, &link).unwrap();
         write_file(&link, b"fourth", IfExists::Replaced).unwrap();
-        assert_eq!(fs::read(&path).unwrap(), b"fourth", "what the link names is written");
-        assert!(fs::symlink_metadata(&link).unwrap().is_symlink() && fs::metadata(&path).unwrap().permissions().mode() & 0o777 == 0o600);
+        assert_eq!(
+            fs::read(&path).unwrap(),
+            b"fourth",
+            "what the link names is written"
+        );
+        assert!(
+            fs::symlink_metadata(&link).unwrap().is_symlink()
+                && fs::metadata(&path).unwrap().permissions().mode() & 0o777 == 0o600
+        );
         fs::remove_file(link).unwrap();
         let begun = AtomicFile::create(&path).unwrap();
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2, "what is begun stands beside the file");
+        assert_eq!(
+            fs::read_dir(directory.path()).unwrap().count(),
+            2,
+            "what is begun stands beside the file"
+        );
         drop(begun);
         write_file(Path::new("/dev/null"), b"nobody", IfExists::Kept).unwrap();
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);

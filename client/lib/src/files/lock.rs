@@ -6,8 +6,8 @@ use std::{
     path::Path,
 };
 
-/// A file lock, released on drop. It is unlocked explicitly, because a child process that is being spawned briefly shares the open file and
-/// would keep the lock.
+/// A file lock, released on drop. It is unlocked explicitly, because a child process that is being
+/// spawned briefly shares the open file and would keep the lock.
 #[derive(Debug)]
 pub(crate) struct FileLock(File);
 
@@ -35,7 +35,11 @@ impl Drop for FileLock {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    File::options().create(true).truncate(false).write(true).open(path)
+    File::options()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(path)
 }
 
 #[cfg(test)]
@@ -51,7 +55,10 @@ mod tests {
         let locked = FileLock::try_acquire(&path).unwrap();
         // Simulates a child between fork and exec: another handle to the same open file.
         let inherited = locked.0.try_clone().unwrap();
-        assert!(matches!(FileLock::try_acquire(&path), Err(TryLockError::WouldBlock)));
+        assert!(matches!(
+            FileLock::try_acquire(&path),
+            Err(TryLockError::WouldBlock)
+        ));
         drop(locked);
         drop(FileLock::try_acquire(&path).unwrap());
         drop(inherited);

@@ -18,7 +18,12 @@ pub(crate) struct ArchiveWriter<W> {
 
 impl<W: Write> ArchiveWriter<W> {
     pub(crate) fn new(file: W) -> Self {
-        Self { file, at: 0, directory: Vec::new(), count: 0 }
+        Self {
+            file,
+            at: 0,
+            directory: Vec::new(),
+            count: 0,
+        }
     }
 
     /// Compresses and appends a member.
@@ -29,28 +34,59 @@ impl<W: Write> ArchiveWriter<W> {
         encoder.write_all(bytes)?;
         let packed = encoder.finish()?;
         let too_large = |_| io::Error::from(io::ErrorKind::FileTooLarge);
-        let (packed_bytes, unpacked_bytes) =
-            (u32::try_from(packed.len()).map_err(too_large)?, u32::try_from(bytes.len()).map_err(too_large)?);
+        let (packed_bytes, unpacked_bytes) = (
+            u32::try_from(packed.len()).map_err(too_large)?,
+            u32::try_from(bytes.len()).map_err(too_large)?,
+        );
         let at = u32::try_from(self.at).map_err(too_large)?;
         let name_bytes = u16::try_from(name.len()).map_err(too_large)?;
         let mut shared = Vec::new();
-        [20_u16, 0, DEFLATED, 0, DATE].iter().for_each(|number| shared.extend(number.to_le_bytes()));
-        [crc.sum(), packed_bytes, unpacked_bytes].iter().for_each(|number| shared.extend(number.to_le_bytes()));
-        [name_bytes, 0].iter().for_each(|number| shared.extend(number.to_le_bytes()));
+        [20_u16, 0, DEFLATED, 0, DATE]
+            .iter()
+            .for_each(|number| shared.extend(number.to_le_bytes()));
+        [crc.sum(), packed_bytes, unpacked_bytes]
+            .iter()
+            .for_each(|number| shared.extend(number.to_le_bytes()));
+        [name_bytes, 0]
+            .iter()
+            .for_each(|number| shared.extend(number.to_le_bytes()));
         let local = [b"PK\x03\x04", &shared[..], name.as_bytes(), &packed].concat();
         self.file.write_all(&local)?;
-        self.directory.extend([b"PK\x01\x02\x14\x00", &shared[..], &[0; 10], &at.to_le_bytes(), name.as_bytes()].concat());
+        self.directory.extend(
+            [
+                b"PK\x01\x02\x14\x00",
+                &shared[..],
+                &[0; 10],
+                &at.to_le_bytes(),
+                name.as_bytes(),
+            ]
+            .concat(),
+        );
         self.at += local.len() as u64;
-        self.count = self.count.checked_add(1).ok_or(io::ErrorKind::FileTooLarge)?;
+        self.count = self
+            .count
+            .checked_add(1)
+            .ok_or(io::ErrorKind::FileTooLarge)?;
         Ok(())
     }
 
     /// Writes the directory, and returns the file.
     pub(crate) fn finish(mut self) -> io::Result<W> {
         let too_large = |_| io::Error::from(io::ErrorKind::FileTooLarge);
-        let (at, size) = (u32::try_from(self.at).map_err(too_large)?, u32::try_from(self.directory.len()).map_err(too_large)?);
+        let (at, size) = (
+            u32::try_from(self.at).map_err(too_large)?,
+            u32::try_from(self.directory.len()).map_err(too_large)?,
+        );
         let count = self.count.to_le_bytes();
-        let end = [b"PK\x05\x06\0\0\0\0", &count[..], &count, &size.to_le_bytes(), &at.to_le_bytes(), &[0, 0]].concat();
+        let end = [
+            b"PK\x05\x06\0\0\0\0",
+            &count[..],
+            &count,
+            &size.to_le_bytes(),
+            &at.to_le_bytes(),
+            &[0, 0],
+        ]
+        .concat();
         self.file.write_all(&self.directory)?;
         self.file.write_all(&end)?;
         Ok(self.file)

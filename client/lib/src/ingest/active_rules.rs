@@ -1,4 +1,5 @@
-//! What a collector may know of the log: the active rules, the tool maps that were activated with them, and erasures.
+//! What a collector may know of the log: the active rules, the tool maps that were activated with
+//! them, and erasures.
 
 use proofline_proto::v1::{self, command::Action, entry_core::Body};
 use proofline_verifier::{EntryIndex, Policy};
@@ -19,14 +20,22 @@ pub struct UnprovenActivation {
 }
 
 impl Client {
-    /// Returns the rules in force, without their text if entry `known_index` activated them. Returns `None` from nodes before release
-    /// 0.3.0, which do not show rules to collectors.
+    /// Returns the rules in force, without their text if entry `known_index` activated them.
+    /// Returns `None` from nodes before release 0.3.0, which do not show rules to collectors.
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn active_rules(&self, collector_id: &str, known_index: u64) -> Result<Option<v1::GetRulesResponse>, CallError> {
+    pub async fn active_rules(
+        &self,
+        collector_id: &str,
+        known_index: u64,
+    ) -> Result<Option<v1::GetRulesResponse>, CallError> {
         let call = |link: Link| {
-            let request = v1::GetRulesRequest { activated_index: 0, collector_id: collector_id.to_owned(), known_index };
+            let request = v1::GetRulesRequest {
+                activated_index: 0,
+                collector_id: collector_id.to_owned(),
+                known_index,
+            };
             async move { link.control_api().get_rules(request).await }
         };
         match self.call(call).await {
@@ -36,29 +45,60 @@ impl Client {
         }
     }
 
-    /// Proves the activation in a response of [`Self::active_rules`], and returns the files that it lists. The stream is the node's, and
-    /// is checked against them when it is inflated.
+    /// Proves the activation in a response of [`Self::active_rules`], and returns the files that it
+    /// lists. The stream is the node's, and is checked against them when it is inflated.
     ///
     /// # Errors
     /// [`UnprovenActivation`].
-    pub async fn proven_bundle(&self, policy: &Policy, rules: v1::GetRulesResponse) -> Result<Option<v1::RuleBundle>, UnprovenActivation> {
+    pub async fn proven_bundle(
+        &self,
+        policy: &Policy,
+        rules: v1::GetRulesResponse,
+    ) -> Result<Option<v1::RuleBundle>, UnprovenActivation> {
         let index = rules.rule_set.map_or(0, |set| set.activated_index);
         let error = |cause: String| UnprovenActivation { index, cause };
-        let proven = self.prove(policy, EntryIndex(index), rules.entry).await.map_err(|cause| error(cause.to_string()))?;
-        let command = if let Body::Command(signed) = proven.entry.body { v1::Command::decode(&signed.command[..]).ok() } else { None };
-        let Some(Action::ActivateRules(activation)) = command.and_then(|command| command.action) else {
+        let proven = self
+            .prove(policy, EntryIndex(index), rules.entry)
+            .await
+            .map_err(|cause| error(cause.to_string()))?;
+        let command = if let Body::Command(signed) = proven.entry.body {
+            v1::Command::decode(&signed.command[..]).ok()
+        } else {
+            None
+        };
+        let Some(Action::ActivateRules(activation)) = command.and_then(|command| command.action)
+        else {
             return Err(error("it is another kind of entry".to_owned()));
         };
-        let deflated = rules.bundle.map(|bundle| bundle.deflated).unwrap_or_default();
-        Ok(activation.bundle.map(|signed| v1::RuleBundle { files: signed.files, part_indexes: Vec::new(), deflated }))
+        let deflated = rules
+            .bundle
+            .map(|bundle| bundle.deflated)
+            .unwrap_or_default();
+        Ok(activation.bundle.map(|signed| v1::RuleBundle {
+            files: signed.files,
+            part_indexes: Vec::new(),
+            deflated,
+        }))
     }
 
-    /// Returns the next erasures of a collector's tenant. `after` is 0, or the last response's `next_after`.
+    /// Returns the next erasures of a collector's tenant. `after` is 0, or the last response's
+    /// `next_after`.
     ///
     /// # Errors
     /// [`CallError`]. A node before release 0.3.0 returns UNIMPLEMENTED.
-    pub async fn erasures_after(&self, collector_id: &str, after: u64) -> Result<v1::ListErasuresResponse, CallError> {
-        let request = &v1::ListErasuresRequest { collector_id: collector_id.to_owned(), after };
-        self.quiet().call(|link: Link| async move { link.ingest_api().list_erasures(request.clone()).await }).await
+    pub async fn erasures_after(
+        &self,
+        collector_id: &str,
+        after: u64,
+    ) -> Result<v1::ListErasuresResponse, CallError> {
+        let request = &v1::ListErasuresRequest {
+            collector_id: collector_id.to_owned(),
+            after,
+        };
+        self.quiet()
+            .call(
+                |link: Link| async move { link.ingest_api().list_erasures(request.clone()).await },
+            )
+            .await
     }
 }

@@ -13,7 +13,8 @@ use crate::{
     privacy::PrivacyError,
 };
 
-/// An error appending events. Events already in the journal stay there, and are sent the next time the collector is used.
+/// An error appending events. Events already in the journal stay there, and are sent the next time
+/// the collector is used.
 #[derive(Debug, Error)]
 pub enum AppendError {
     /// The journal failed.
@@ -26,14 +27,18 @@ pub enum AppendError {
     #[error(transparent)]
     Call(#[from] CallError),
     /// An event is longer than an entry can hold. Nothing of this call was appended.
-    #[error("event {place} of the call has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}: move content into payloads")]
+    #[error(
+        "event {place} of the call has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}: move \
+         content into payloads"
+    )]
     EventTooLarge {
         /// Index of the event in the call, from 0.
         place: usize,
         /// Its length.
         bytes: usize,
     },
-    /// Another process opened the lane, with the same collector, lane and key but a different journal.
+    /// Another process opened the lane, with the same collector, lane and key but a different
+    /// journal.
     #[error("another process took over the lane: epoch {ours} was fenced or closed")]
     TakenOver {
         /// The epoch of this collector.
@@ -42,9 +47,11 @@ pub enum AppendError {
     /// The lane was not opened yet.
     #[error("the lane is not open")]
     NotOpen,
-    /// The ledger assigned an epoch that this journal has already used: it is a different ledger, or it lost its newest entries.
+    /// The ledger assigned an epoch that this journal has already used: it is a different ledger,
+    /// or it lost its newest entries.
     #[error(
-        "the ledger opened epoch {opened}, but this journal has epoch {known} already: the ledger lost entries, or it is another ledger"
+        "the ledger opened epoch {opened}, but this journal has epoch {known} already: the ledger \
+         lost entries, or it is another ledger"
     )]
     EpochNotNew {
         /// The epoch that the ledger assigned.
@@ -52,10 +59,12 @@ pub enum AppendError {
         /// The newest epoch in the journal.
         known: Epoch,
     },
-    /// The ledger issued receipts for batches that are not in the lane: a node acknowledged batches that it did not append. Reported once.
-    /// Events after the named batch, up to the acknowledged one, are not in the log unless another process appended them.
+    /// The ledger issued receipts for batches that are not in the lane: a node acknowledged batches
+    /// that it did not append. Reported once. Events after the named batch, up to the acknowledged
+    /// one, are not in the log unless another process appended them.
     #[error(
-        "LOST: batch {acknowledged_sequence} of epoch {acknowledged_epoch} was acknowledged, but the lane ends with batch {sequence} of epoch {epoch}"
+        "LOST: batch {acknowledged_sequence} of epoch {acknowledged_epoch} was acknowledged, but \
+         the lane ends with batch {sequence} of epoch {epoch}"
     )]
     AcknowledgedAndLost {
         /// The newest batch with a receipt.
@@ -68,7 +77,10 @@ pub enum AppendError {
         sequence: Sequence,
     },
     /// A receipt does not match the batch that was sent.
-    #[error("the ledger answered batch {expected_sequence} of epoch {expected_epoch} with a receipt for {sequence} of {epoch}")]
+    #[error(
+        "the ledger answered batch {expected_sequence} of epoch {expected_epoch} with a receipt \
+         for {sequence} of {epoch}"
+    )]
     WrongReceipt {
         /// Epoch of the batch that was sent.
         expected_epoch: u64,
@@ -100,9 +112,14 @@ impl AppendError {
             Self::Call(error) => Self::Call(error.clone()),
             Self::Lane(LaneError::Call(error)) => Self::Lane(LaneError::Call(error.clone())),
             Self::Journal(JournalError::File { path, source }) => {
-                let source =
-                    source.raw_os_error().map_or_else(|| io::Error::new(source.kind(), source.to_string()), io::Error::from_raw_os_error);
-                Self::Journal(JournalError::File { path: path.clone(), source })
+                let source = source.raw_os_error().map_or_else(
+                    || io::Error::new(source.kind(), source.to_string()),
+                    io::Error::from_raw_os_error,
+                );
+                Self::Journal(JournalError::File {
+                    path: path.clone(),
+                    source,
+                })
             }
             Self::Journal(_) => Self::Journal(JournalError::Failed),
             Self::TakenOver { ours } => Self::TakenOver { ours: *ours },
@@ -115,8 +132,14 @@ impl AppendError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Call(error) | Self::Lane(LaneError::Call(error)) => error.is_retryable(),
-            Self::Journal(_) | Self::Lane(_) | Self::EventTooLarge { .. } | Self::TakenOver { .. } | Self::NotOpen => false,
-            Self::EpochNotNew { .. } | Self::WrongReceipt { .. } | Self::AcknowledgedAndLost { .. } => false,
+            Self::Journal(_)
+            | Self::Lane(_)
+            | Self::EventTooLarge { .. }
+            | Self::TakenOver { .. }
+            | Self::NotOpen => false,
+            Self::EpochNotNew { .. }
+            | Self::WrongReceipt { .. }
+            | Self::AcknowledgedAndLost { .. } => false,
         }
     }
 }

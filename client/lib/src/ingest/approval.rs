@@ -15,12 +15,18 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 const TRANSIT_MARGIN: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Waits until one of a collector's own approval requests is resolved, and returns the state of each, in order. After `wait`, at most
-    /// 20 seconds, all of them may still be pending.
+    /// Waits until one of a collector's own approval requests is resolved, and returns the state of
+    /// each, in order. After `wait`, at most 20 seconds, all of them may still be pending.
     ///
     /// # Errors
-    /// [`CallError`]. A node of the first release returns UNIMPLEMENTED: the only way to learn the state then is to propose again.
-    pub async fn await_approvals(&self, collector_id: &str, intents: &[u64], wait: Duration) -> Result<Vec<ApprovalState>, CallError> {
+    /// [`CallError`]. A node of the first release returns UNIMPLEMENTED: the only way to learn the
+    /// state then is to propose again.
+    pub async fn await_approvals(
+        &self,
+        collector_id: &str,
+        intents: &[u64],
+        wait: Duration,
+    ) -> Result<Vec<ApprovalState>, CallError> {
         let wait = wait.min(WAIT_MAX);
         let request = v1::AwaitApprovalsRequest {
             collector_id: collector_id.to_owned(),
@@ -32,7 +38,14 @@ impl Client {
             async move { link.ingest_api().await_approvals(request).await }
         };
         let within = wait + TRANSIT_MARGIN;
-        let answer = self.quiet().with_retry(RetryPolicy { within, attempt: within }).call(call).await?;
+        let answer = self
+            .quiet()
+            .with_retry(RetryPolicy {
+                within,
+                attempt: within,
+            })
+            .call(call)
+            .await?;
         Ok(answer.states().collect())
     }
 }

@@ -1,10 +1,12 @@
 //! The collector: appends each event exactly once and returns receipts, across crashes.
 //!
-//! It owns one lane: its journal, and the position of the next batch in its chain. Invariants: every event is on disk in a signed batch
-//! before it is sent, and a chain position is never signed twice with different content. Each process starts a new epoch, which the ledger
-//! assigns, so even a journal restored from a copy never signs a position twice. The new epoch fences the earlier ones. Their
-//! unacknowledged batches are retried byte for byte, and the ledger then either has a batch or proves that it never will. Only in that case
-//! are its events signed again. A permanently refused batch is handled the same way, by leaving its epoch. Events pass the privacy filter
+//! It owns one lane: its journal, and the position of the next batch in its chain. Invariants:
+//! every event is on disk in a signed batch before it is sent, and a chain position is never signed
+//! twice with different content. Each process starts a new epoch, which the ledger assigns, so even
+//! a journal restored from a copy never signs a position twice. The new epoch fences the earlier
+//! ones. Their unacknowledged batches are retried byte for byte, and the ledger then either has a
+//! batch or proves that it never will. Only in that case are its events signed again. A permanently
+//! refused batch is handled the same way, by leaving its epoch. Events pass the privacy filter
 //! before they are signed.
 
 mod delivery;
@@ -65,7 +67,10 @@ impl AppendReport {
     /// Counts the events that the receipts cover.
     #[must_use]
     pub fn events(&self) -> usize {
-        self.receipts.iter().map(|receipt| receipt.events.len()).sum()
+        self.receipts
+            .iter()
+            .map(|receipt| receipt.events.len())
+            .sum()
     }
 
     /// Merges another report into this one.
@@ -79,7 +84,8 @@ impl AppendReport {
 /// Whether the collector may sign.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ChainState {
-    /// Not yet opened by this process, closed cleanly, or abandoned after a permanently refused batch.
+    /// Not yet opened by this process, closed cleanly, or abandoned after a permanently refused
+    /// batch.
     Unopened,
     /// Open, with the position of the next batch.
     Open(ChainPosition),
@@ -104,21 +110,28 @@ pub struct Collector {
     migration: Option<LogMigration>,
     logs_checked_at: Option<tokio::time::Instant>,
     lost_sources: usize,
-    /// The ledger's apply version is too old for a loss report. It is asked again with the next epoch.
+    /// The ledger's apply version is too old for a loss report. It is asked again with the next
+    /// epoch.
     is_loss_report_deferred: bool,
     ownership: Ownership,
-    /// Allowed intents for which a copy of the journal has logged UNKNOWN or CANCELLED, and whose callers may still report.
+    /// Allowed intents for which a copy of the journal has logged UNKNOWN or CANCELLED, and whose
+    /// callers may still report.
     given_up_elsewhere: BTreeSet<Submission>,
     privacy: Option<Privacy>,
     content: Option<ContentQueue>,
 }
 
 impl Collector {
-    /// Opens or creates the journal in `directory`. Sends nothing until there is something to append.
+    /// Opens or creates the journal in `directory`. Sends nothing until there is something to
+    /// append.
     ///
     /// # Errors
     /// [`JournalError`]; the directory belongs to one collector at a time.
-    pub fn open(client: Client, signer: LaneSigner, directory: &Path) -> Result<Self, JournalError> {
+    pub fn open(
+        client: Client,
+        signer: LaneSigner,
+        directory: &Path,
+    ) -> Result<Self, JournalError> {
         let journal = Journal::open(directory, signer.name())?;
         client.recall_logs(&directory.join(migration::LOGS));
         let since = journal.state().next_submission();
@@ -158,7 +171,11 @@ impl Collector {
     /// Counts the events in the pending batches.
     #[must_use]
     pub fn waiting_events(&self) -> usize {
-        self.journal.state().waiting().map(|(_, waiting)| waiting.batch.events.len()).sum()
+        self.journal
+            .state()
+            .waiting()
+            .map(|(_, waiting)| waiting.batch.events.len())
+            .sum()
     }
 
     /// Counts the source keys that the journal keeps for deduplication.
@@ -179,16 +196,24 @@ impl Collector {
         self.journal.state().knows(source)
     }
 
-    /// Takes the receipts that arrived before a call failed. Their events are in the log, and no other call returns them. Receipts for an
-    /// earlier process are in `earlier`.
+    /// Takes the receipts that arrived before a call failed. Their events are in the log, and no
+    /// other call returns them. Receipts for an earlier process are in `earlier`.
     pub fn take_untold(&mut self) -> AppendReport {
         if let Some(moving) = &mut self.migration {
             moving.receipts.clear();
         }
         let untold = std::mem::take(&mut self.unreported);
-        let (earlier, receipts): (Vec<_>, Vec<_>) = untold.into_iter().partition(|(submission, _)| *submission < self.since);
-        let told = |of: Vec<(Submission, v1::AppendResponse)>| of.into_iter().map(|(_, receipt)| receipt).collect();
-        AppendReport { receipts: told(receipts), earlier: told(earlier), known: 0 }
+        let (earlier, receipts): (Vec<_>, Vec<_>) = untold
+            .into_iter()
+            .partition(|(submission, _)| *submission < self.since);
+        let told = |of: Vec<(Submission, v1::AppendResponse)>| {
+            of.into_iter().map(|(_, receipt)| receipt).collect()
+        };
+        AppendReport {
+            receipts: told(receipts),
+            earlier: told(earlier),
+            known: 0,
+        }
     }
 
     /// Makes the journal usable again after a failed write, as on a full disk, and compacts it.
@@ -204,13 +229,18 @@ impl Collector {
         self.journal.repair()
     }
 
-    /// Resolves the batches that an earlier process left unacknowledged, and opens the lane. [`Self::append`] does this automatically,
-    /// except after [`AppendError::TakenOver`]: taking the lane back needs an explicit call.
+    /// Resolves the batches that an earlier process left unacknowledged, and opens the lane.
+    /// [`Self::append`] does this automatically, except after [`AppendError::TakenOver`]: taking
+    /// the lane back needs an explicit call.
     ///
     /// # Errors
     /// [`AppendError`].
     pub async fn recover(&mut self) -> Result<AppendReport, AppendError> {
-        let done = if self.migration.is_some() { self.ready().await? } else { self.reopen().await? };
+        let done = if self.migration.is_some() {
+            self.ready().await?
+        } else {
+            self.reopen().await?
+        };
         Ok(self.mark_reported(done))
     }
 
@@ -231,13 +261,26 @@ impl Collector {
             self.check_opened(&position)?;
             match self.resume_at(&position, &mut earlier).await {
                 // That log has ended meanwhile.
-                Err(AppendError::Call(CallError::Refused(_))) if self.client.known_logs().successor() != position.successor() => (),
-                done => return done.map(|()| AppendReport { earlier, ..AppendReport::default() }),
+                Err(AppendError::Call(CallError::Refused(_)))
+                    if self.client.known_logs().successor() != position.successor() =>
+                {
+                    ()
+                }
+                done => {
+                    return done.map(|()| AppendReport {
+                        earlier,
+                        ..AppendReport::default()
+                    });
+                }
             }
         }
     }
 
-    async fn resume_at(&mut self, position: &ChainPosition, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
+    async fn resume_at(
+        &mut self,
+        position: &ChainPosition,
+        receipts: &mut Vec<v1::AppendResponse>,
+    ) -> Result<(), AppendError> {
         let log = self.log();
         if position.successor() == self.journal.state().successor() {
             self.begin_epoch(position)?;
@@ -251,20 +294,28 @@ impl Collector {
         self.send_waiting(receipts).await
     }
 
-    /// Appends events and waits for all receipts. On return, they are on disk at a quorum, with final indexes.
+    /// Appends events and waits for all receipts. On return, they are on disk at a quorum, with
+    /// final indexes.
     ///
     /// # Errors
-    /// [`AppendError`]. Whatever the error, events that reached the journal will be sent, and their sources are recorded.
+    /// [`AppendError`]. Whatever the error, events that reached the journal will be sent, and their
+    /// sources are recorded.
     pub async fn append(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
         let done = self.append_all(events).await?;
         Ok(self.mark_reported(done))
     }
 
-    async fn append_all(&mut self, mut events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
+    async fn append_all(
+        &mut self,
+        mut events: Vec<SourceEvent>,
+    ) -> Result<AppendReport, AppendError> {
         let mut flushed = self.follow_for(&events).await?;
         self.filter_new(&mut events).await?;
         let (batches, known) = self.batches(events)?;
-        let mut appended = AppendReport { known, ..AppendReport::default() };
+        let mut appended = AppendReport {
+            known,
+            ..AppendReport::default()
+        };
         flushed.extend(self.flush_all().await?);
         appended.earlier = [flushed.earlier, flushed.receipts].concat();
         if batches.is_empty() {
@@ -273,28 +324,47 @@ impl Collector {
         appended.extend(self.ready().await?);
         for batch in batches {
             let submission = self.sign(batch).await?;
-            appended.receipts.extend(self.deliver_anywhere(submission).await?);
+            appended
+                .receipts
+                .extend(self.deliver_anywhere(submission).await?);
         }
         Ok(appended)
     }
 
-    /// Appends events from an ordered source as one batch. The events, exactly as signed, and the source offset after them are written to
-    /// disk atomically. After a crash, [`Self::read_to`] returns the offset to resume from.
+    /// Appends events from an ordered source as one batch. The events, exactly as signed, and the
+    /// source offset after them are written to disk atomically. After a crash, [`Self::read_to`]
+    /// returns the offset to resume from.
     ///
     /// # Errors
     /// [`AppendError`]. If the offset has changed, the events are in the journal and will be sent.
-    pub async fn append_read(&mut self, mut events: Vec<Bytes>, position: u64) -> Result<AppendReport, AppendError> {
-        if let Some((place, event)) = events.iter().enumerate().find(|(_, event)| event.len() > EVENT_BYTES_MAX) {
-            return Err(AppendError::EventTooLarge { place, bytes: event.len() });
+    pub async fn append_read(
+        &mut self,
+        mut events: Vec<Bytes>,
+        position: u64,
+    ) -> Result<AppendReport, AppendError> {
+        if let Some((place, event)) = events
+            .iter()
+            .enumerate()
+            .find(|(_, event)| event.len() > EVENT_BYTES_MAX)
+        {
+            return Err(AppendError::EventTooLarge {
+                place,
+                bytes: event.len(),
+            });
         }
         for event in &mut events {
             self.filter(event).await?;
         }
         let flushed = self.flush_all().await?;
-        let mut appended = AppendReport { earlier: [flushed.earlier, flushed.receipts].concat(), ..AppendReport::default() };
+        let mut appended = AppendReport {
+            earlier: [flushed.earlier, flushed.receipts].concat(),
+            ..AppendReport::default()
+        };
         appended.extend(self.ready().await?);
         let submission = self.sign(DraftBatch::read(events, position)).await?;
-        appended.receipts.extend(self.deliver_anywhere(submission).await?);
+        appended
+            .receipts
+            .extend(self.deliver_anywhere(submission).await?);
         Ok(self.mark_reported(appended))
     }
 
@@ -304,8 +374,8 @@ impl Collector {
         self.journal.state().read()
     }
 
-    /// Queues events without waiting for their receipts, unless the window of pending batches is full. Returns the receipts that arrived
-    /// meanwhile.
+    /// Queues events without waiting for their receipts, unless the window of pending batches is
+    /// full. Returns the receipts that arrived meanwhile.
     ///
     /// # Errors
     /// [`AppendError`], as for [`Self::append`].
@@ -314,7 +384,10 @@ impl Collector {
         Ok(self.mark_reported(done))
     }
 
-    async fn enqueue_all(&mut self, mut events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
+    async fn enqueue_all(
+        &mut self,
+        mut events: Vec<SourceEvent>,
+    ) -> Result<AppendReport, AppendError> {
         let followed = self.follow_for(&events).await?;
         self.filter_new(&mut events).await?;
         let (batches, known) = self.batches(events)?;
@@ -325,13 +398,15 @@ impl Collector {
         appended.extend(self.ready().await?);
         for batch in batches {
             self.sign(batch).await?;
-            appended.receipts.extend(self.send_with_retry(WINDOW).await?);
+            appended
+                .receipts
+                .extend(self.send_with_retry(WINDOW).await?);
         }
         Ok(appended)
     }
 
-    /// Drives the batches that [`Self::enqueue`] left in flight: sends them, reconnects a broken stream, and returns with the next receipt.
-    /// Stays pending while nothing is in flight.
+    /// Drives the batches that [`Self::enqueue`] left in flight: sends them, reconnects a broken
+    /// stream, and returns with the next receipt. Stays pending while nothing is in flight.
     ///
     /// Cancellation safe, as in `select!`: no receipt or event is lost.
     ///
@@ -342,10 +417,19 @@ impl Collector {
             let done = self.ready().await?;
             return Ok(self.mark_reported(done));
         }
-        let Some(others) = self.waiting().checked_sub(1).filter(|_| self.is_under_way()) else { return std::future::pending().await };
+        let Some(others) = self
+            .waiting()
+            .checked_sub(1)
+            .filter(|_| self.is_under_way())
+        else {
+            return std::future::pending().await;
+        };
         // Only one receipt: there must be no await between recording it and returning it.
         let receipts = self.send_with_retry(others).await?;
-        Ok(self.mark_reported(AppendReport { receipts, ..AppendReport::default() }))
+        Ok(self.mark_reported(AppendReport {
+            receipts,
+            ..AppendReport::default()
+        }))
     }
 
     /// Waits for the receipts of all pending batches, including those of an earlier process.
@@ -369,8 +453,8 @@ impl Collector {
         Ok(appended)
     }
 
-    /// Ends the epoch cleanly with a closing batch, if one was opened. Returns the receipts that arrived meanwhile. An allowed intent
-    /// without an outcome gets UNKNOWN.
+    /// Ends the epoch cleanly with a closing batch, if one was opened. Returns the receipts that
+    /// arrived meanwhile. An allowed intent without an outcome gets UNKNOWN.
     ///
     /// # Errors
     /// [`AppendError`]. An unacknowledged closing batch is retried at the next start.
@@ -386,30 +470,46 @@ impl Collector {
         Ok(appended)
     }
 
-    /// Ensures that the lane is open and that no batch is pending outside the pipeline, so that the next batch can be signed.
+    /// Ensures that the lane is open and that no batch is pending outside the pipeline, so that the
+    /// next batch can be signed.
     async fn ready(&mut self) -> Result<AppendReport, AppendError> {
-        if self.migration.is_some() || (matches!(self.chain, ChainState::Open(_)) && self.is_outdated()) {
-            return Ok(AppendReport { receipts: self.migrate().await?, ..AppendReport::default() });
+        if self.migration.is_some()
+            || (matches!(self.chain, ChainState::Open(_)) && self.is_outdated())
+        {
+            return Ok(AppendReport {
+                receipts: self.migrate().await?,
+                ..AppendReport::default()
+            });
         }
         match self.chain {
-            // The proposal's caller gave up. A retry could consume an approval for nothing, so end the epoch to learn whether the ledger
-            // has it.
+            // The proposal's caller gave up. A retry could consume an approval for nothing, so end
+            // the epoch to learn whether the ledger has it.
             ChainState::Open(_) if self.has_abandoned_proposal() => self.reopen().await,
-            ChainState::Open(_) if self.pipeline.is_some() || !self.has_backlog() => Ok(AppendReport::default()),
+            ChainState::Open(_) if self.pipeline.is_some() || !self.has_backlog() => {
+                Ok(AppendReport::default())
+            }
             ChainState::Open(_) => {
                 self.journal.sync().await?;
                 let earlier = self.catch_up().await?;
-                Ok(AppendReport { earlier, ..AppendReport::default() })
+                Ok(AppendReport {
+                    earlier,
+                    ..AppendReport::default()
+                })
             }
             ChainState::Unopened => self.reopen().await,
             ChainState::TakenOver(ours) => Err(AppendError::TakenOver { ours }),
         }
     }
 
-    /// Returns whether every pending batch was signed for the open epoch, so that a stream can send it unchanged.
+    /// Returns whether every pending batch was signed for the open epoch, so that a stream can send
+    /// it unchanged.
     fn is_under_way(&self) -> bool {
         matches!(self.chain, ChainState::Open(_))
-            && self.journal.state().waiting().all(|(_, waiting)| waiting.status == BatchStatus::Signed)
+            && self
+                .journal
+                .state()
+                .waiting()
+                .all(|(_, waiting)| waiting.status == BatchStatus::Signed)
     }
 
     /// Drops duplicates, and splits the other events into batches within the size limits.
@@ -422,7 +522,10 @@ impl Collector {
             if bytes > EVENT_BYTES_MAX {
                 return Err(AppendError::EventTooLarge { place, bytes });
             }
-            if event.source.is_some_and(|source| self.journal.state().knows(&source) || !seen.insert(source)) {
+            if event
+                .source
+                .is_some_and(|source| self.journal.state().knows(&source) || !seen.insert(source))
+            {
                 known += 1;
                 continue;
             }
@@ -443,9 +546,12 @@ impl Collector {
         Ok(receipts)
     }
 
-    /// Sends the pending batches one by one, in order, signing orphans again first. Then reports outcomes for abandoned allowed intents,
-    /// and losses.
-    async fn send_waiting(&mut self, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
+    /// Sends the pending batches one by one, in order, signing orphans again first. Then reports
+    /// outcomes for abandoned allowed intents, and losses.
+    async fn send_waiting(
+        &mut self,
+        receipts: &mut Vec<v1::AppendResponse>,
+    ) -> Result<(), AppendError> {
         loop {
             while let Some((submission, waiting)) = self.journal.state().first_waiting() {
                 let is_own = matches!(waiting.purpose, Purpose::ReportLoss(_));
@@ -466,11 +572,14 @@ impl Collector {
     }
 }
 
-/// Returns whether a refusal says that the epoch accepts no more batches. The ledger checks for a duplicate first, so this also proves that
-/// it never accepted the refused batch, and never will.
+/// Returns whether a refusal says that the epoch accepts no more batches. The ledger checks for a
+/// duplicate first, so this also proves that it never accepted the refused batch, and never will.
 fn is_epoch_over(fault: &Fault) -> bool {
     match fault {
-        Fault::Refused(refusal) => matches!(refusal.reason, crate::Reason::EpochFenced | crate::Reason::EpochClosed),
+        Fault::Refused(refusal) => matches!(
+            refusal.reason,
+            crate::Reason::EpochFenced | crate::Reason::EpochClosed
+        ),
         Fault::Connection(_) | Fault::TimedOut(_) => false,
     }
 }

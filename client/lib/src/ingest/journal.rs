@@ -1,9 +1,10 @@
 //! A collector's write-ahead journal: signed batches, their receipts, and the sources already read.
 //!
-//! The directory has two files: `lock`, held while the journal is open, and `journal`, an append-only file of checksummed records whose
-//! fold is the [`JournalState`]. Invariants: a batch and its source keys are on disk before the batch is sent, and an intent is on disk
-//! before its verdict is returned. A batch stays until its receipt, or the ledger's proof that it can no longer be accepted, is written
-//! after it. The journal makes no requests and signs nothing.
+//! The directory has two files: `lock`, held while the journal is open, and `journal`, an
+//! append-only file of checksummed records whose fold is the [`JournalState`]. Invariants: a batch
+//! and its source keys are on disk before the batch is sent, and an intent is on disk before its
+//! verdict is returned. A batch stays until its receipt, or the ledger's proof that it can no
+//! longer be accepted, is written after it. The journal makes no requests and signs nothing.
 
 mod boot;
 mod file;
@@ -25,7 +26,8 @@ use thiserror::Error;
 pub(crate) use state::{BatchStatus, JournalState, PendingBatch};
 pub use steps::SourceOffset;
 use steps::{
-    EpochRecord, HeaderRecord, LanePosition, MigrationRecord, OrphanRecord, ReceiptRecord, Record, SnapshotRecord, Step, SupersessionRecord,
+    EpochRecord, HeaderRecord, LanePosition, MigrationRecord, OrphanRecord, ReceiptRecord, Record,
+    SnapshotRecord, Step, SupersessionRecord,
 };
 pub(crate) use steps::{Purpose, Submission};
 
@@ -65,7 +67,10 @@ pub enum JournalError {
         source: io::Error,
     },
     /// Bytes that were on disk have changed. No crash does that.
-    #[error("{path} is damaged at byte {offset}: restore it, or use another lane and keep this file for examination")]
+    #[error(
+        "{path} is damaged at byte {offset}: restore it, or use another lane and keep this file \
+         for examination"
+    )]
     Damaged {
         /// The journal.
         path: PathBuf,
@@ -121,7 +126,11 @@ enum Health {
 impl Journal {
     /// Opens or creates the journal of a lane.
     pub(crate) fn open(directory: &Path, lane: &LaneName) -> Result<Self, JournalError> {
-        fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(directory).map_err(at(directory))?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(OWNER_ONLY)
+            .create(directory)
+            .map_err(at(directory))?;
         let lock = lock(directory)?;
         let path = directory.join(JOURNAL);
         // Left by a crash during compaction.
@@ -129,12 +138,30 @@ impl Journal {
         let (file, records) = file::open(&path)?;
         let mut state = JournalState::default();
         for record in records {
-            state.apply(record).map_err(|why| JournalError::Contradiction { path: path.clone(), why })?;
+            state
+                .apply(record)
+                .map_err(|why| JournalError::Contradiction {
+                    path: path.clone(),
+                    why,
+                })?;
         }
-        state.check_intents().map_err(|why| JournalError::Contradiction { path: path.clone(), why })?;
+        state
+            .check_intents()
+            .map_err(|why| JournalError::Contradiction {
+                path: path.clone(),
+                why,
+            })?;
         let bytes = file.metadata().map_err(at(&path))?.len();
         let (file, boot) = (Arc::new(file), boot::id().to_vec());
-        let mut journal = Self { directory: directory.to_owned(), file, _lock: lock, state, bytes, health: Health::Sound, boot };
+        let mut journal = Self {
+            directory: directory.to_owned(),
+            file,
+            _lock: lock,
+            state,
+            bytes,
+            health: Health::Sound,
+            boot,
+        };
         match journal.state.founded() {
             Some(found) if found != lane => {
                 return Err(JournalError::OtherLane {
@@ -162,15 +189,32 @@ impl Journal {
         self.append(Step::Opened(EpochRecord { epoch: epoch.0 }))
     }
 
-    /// Records the ledger's actual head, which is before what it acknowledged, so that the loss is reported only once.
-    pub(crate) fn lost_after(&mut self, epoch: Epoch, sequence: Sequence) -> Result<(), JournalError> {
-        let acknowledged = Some(LanePosition { epoch: epoch.0, sequence: sequence.0 });
-        self.append(Step::Kept(SnapshotRecord { acknowledged, ..SnapshotRecord::default() }))
+    /// Records the ledger's actual head, which is before what it acknowledged, so that the loss is
+    /// reported only once.
+    pub(crate) fn lost_after(
+        &mut self,
+        epoch: Epoch,
+        sequence: Sequence,
+    ) -> Result<(), JournalError> {
+        let acknowledged = Some(LanePosition {
+            epoch: epoch.0,
+            sequence: sequence.0,
+        });
+        self.append(Step::Kept(SnapshotRecord {
+            acknowledged,
+            ..SnapshotRecord::default()
+        }))
     }
 
-    /// Records that the lane continues in another log, and forgets the sources of batches beyond its head or beyond one of the `ends`.
-    /// Acknowledged batches beyond the head become a loss to report. Not synced: after a crash the migration is repeated.
-    pub(crate) fn moved(&mut self, successor: Option<&str>, head: (Epoch, Sequence), ends: Vec<u64>) -> Result<(), JournalError> {
+    /// Records that the lane continues in another log, and forgets the sources of batches beyond
+    /// its head or beyond one of the `ends`. Acknowledged batches beyond the head become a loss to
+    /// report. Not synced: after a crash the migration is repeated.
+    pub(crate) fn moved(
+        &mut self,
+        successor: Option<&str>,
+        head: (Epoch, Sequence),
+        ends: Vec<u64>,
+    ) -> Result<(), JournalError> {
         let report = |(end, (epoch, sequence)): (&u64, (Epoch, Sequence))| v1::LossReport {
             log: logs::log_of(*end),
             survived_epoch: head.0.0,
@@ -178,19 +222,40 @@ impl Journal {
             acknowledged_epoch: epoch.0,
             acknowledged_sequence: sequence.0,
         };
-        let losses = ends.first().zip(self.state.acknowledged().filter(|newest| *newest > head)).map(report).into_iter().collect();
-        let head = LanePosition { epoch: head.0.0, sequence: head.1.0 };
-        self.append(Step::Moved(MigrationRecord { successor: successor.map(str::to_owned), head, ends, losses }))
+        let losses = ends
+            .first()
+            .zip(self.state.acknowledged().filter(|newest| *newest > head))
+            .map(report)
+            .into_iter()
+            .collect();
+        let head = LanePosition {
+            epoch: head.0.0,
+            sequence: head.1.0,
+        };
+        self.append(Step::Moved(MigrationRecord {
+            successor: successor.map(str::to_owned),
+            head,
+            ends,
+            losses,
+        }))
     }
 
     /// Records that an ended log has a batch whose receipt is no longer available.
-    pub(crate) fn taken_without_receipt(&mut self, submission: Submission) -> Result<(), JournalError> {
-        self.append(Step::Acknowledged(ReceiptRecord { submission: submission.0, ..ReceiptRecord::default() }))
+    pub(crate) fn taken_without_receipt(
+        &mut self,
+        submission: Submission,
+    ) -> Result<(), JournalError> {
+        self.append(Step::Acknowledged(ReceiptRecord {
+            submission: submission.0,
+            ..ReceiptRecord::default()
+        }))
     }
 
-    /// Writes a signed batch, either new or replacing an orphaned one. [`Self::sync`] makes it durable.
+    /// Writes a signed batch, either new or replacing an orphaned one. [`Self::sync`] makes it
+    /// durable.
     ///
-    /// A crash before that leaves either nothing or the whole batch, which is then sent after the restart.
+    /// A crash before that leaves either nothing or the whole batch, which is then sent after the
+    /// restart.
     pub(crate) fn signed(
         &mut self,
         submission: Submission,
@@ -198,47 +263,73 @@ impl Journal {
         sources: &[SourceKey],
         purpose: &Purpose,
     ) -> Result<(), JournalError> {
-        let boot = if purpose.first_intent(batch.events.len()).is_some() { self.boot.clone() } else { Vec::new() };
+        let boot = if purpose.first_intent(batch.events.len()).is_some() {
+            self.boot.clone()
+        } else {
+            Vec::new()
+        };
         self.append(Step::signed(submission, batch, sources, purpose, boot))?;
         self.health = Health::Unsynced;
         Ok(())
     }
 
-    /// Writes the ledger's receipt. Not synced: after a crash the batch is retried, and gets the same receipt.
-    pub(crate) fn acknowledged(&mut self, submission: Submission, receipt: v1::AppendResponse) -> Result<(), JournalError> {
-        // If an intent has no receipt, no caller got its verdict, unless a system crash lost the receipt.
-        let of_another_run = self.state.waiting_at(submission).filter(|of| !of.boot.is_empty() && of.boot != self.boot);
+    /// Writes the ledger's receipt. Not synced: after a crash the batch is retried, and gets the
+    /// same receipt.
+    pub(crate) fn acknowledged(
+        &mut self,
+        submission: Submission,
+        receipt: v1::AppendResponse,
+    ) -> Result<(), JournalError> {
+        // If an intent has no receipt, no caller got its verdict, unless a system crash lost the
+        // receipt.
+        let of_another_run = self
+            .state
+            .waiting_at(submission)
+            .filter(|of| !of.boot.is_empty() && of.boot != self.boot);
         let told_until_unix_s = vec![1; of_another_run.map_or(0, |of| of.intents().len())];
-        self.append(Step::Acknowledged(ReceiptRecord { submission: submission.0, receipt: Some(receipt), told_until_unix_s }))?;
+        self.append(Step::Acknowledged(ReceiptRecord {
+            submission: submission.0,
+            receipt: Some(receipt),
+            told_until_unix_s,
+        }))?;
         self.compact_if_worthwhile()
     }
 
-    /// Writes the receipt of intents, before their verdicts are returned. Not synced: it survives a process crash, and
-    /// [`Self::acknowledged`] detects a reboot.
+    /// Writes the receipt of intents, before their verdicts are returned. Not synced: it survives a
+    /// process crash, and [`Self::acknowledged`] detects a reboot.
     ///
-    /// After a process crash before this write, the intent is retried and cancelled: the caller never got the verdict, and so did not act.
+    /// After a process crash before this write, the intent is retried and cancelled: the caller
+    /// never got the verdict, and so did not act.
     pub(crate) fn acknowledged_to_callers(
         &mut self,
         submission: Submission,
         receipt: v1::AppendResponse,
         told_until_unix_s: Vec<u64>,
     ) -> Result<(), JournalError> {
-        self.append(Step::Acknowledged(ReceiptRecord { submission: submission.0, receipt: Some(receipt), told_until_unix_s }))
+        self.append(Step::Acknowledged(ReceiptRecord {
+            submission: submission.0,
+            receipt: Some(receipt),
+            told_until_unix_s,
+        }))
     }
 
     /// Records durably that a batch can no longer be accepted: its events must be signed again.
     ///
     /// After a crash before that, the batch is retried and refused again.
     pub(crate) async fn orphaned(&mut self, submission: Submission) -> Result<(), JournalError> {
-        self.append(Step::Orphaned(OrphanRecord { submission: submission.0 }))?;
+        self.append(Step::Orphaned(OrphanRecord {
+            submission: submission.0,
+        }))?;
         self.health = Health::Unsynced;
         self.sync().await
     }
 
-    /// Drops an allowed intent, or an orphaned outcome, because the log has that outcome already. Not synced: the next batch is, and until
-    /// then a crash leads to the same finding again.
+    /// Drops an allowed intent, or an orphaned outcome, because the log has that outcome already.
+    /// Not synced: the next batch is, and until then a crash leads to the same finding again.
     pub(crate) fn superseded(&mut self, submission: Submission) -> Result<(), JournalError> {
-        self.append(Step::Superseded(SupersessionRecord { submission: submission.0 }))
+        self.append(Step::Superseded(SupersessionRecord {
+            submission: submission.0,
+        }))
     }
 
     fn found(&mut self, lane: &LaneName) -> Result<(), JournalError> {
@@ -254,13 +345,20 @@ impl Journal {
         let record = Record { step: Some(step) };
         let framed = file::frame(&record).map_err(at(&self.directory))?;
         // Validate before writing, so that the file is never inconsistent.
-        self.state.apply(record).map_err(|why| JournalError::Contradiction { path: self.directory.clone(), why })?;
+        self.state
+            .apply(record)
+            .map_err(|why| JournalError::Contradiction {
+                path: self.directory.clone(),
+                why,
+            })?;
         self.bytes = self.bytes.saturating_add(framed.len() as u64);
         let mut file = &*self.file;
-        file.write_all(&framed).map_err(|source| self.failed(source))
+        file.write_all(&framed)
+            .map_err(|source| self.failed(source))
     }
 
-    /// Syncs all signed and orphaned batches to disk, off the async threads. Does nothing if they are already durable.
+    /// Syncs all signed and orphaned batches to disk, off the async threads. Does nothing if they
+    /// are already durable.
     pub(crate) async fn sync(&mut self) -> Result<(), JournalError> {
         match self.health {
             Health::Sound => return Ok(()),
@@ -278,19 +376,25 @@ impl Journal {
         }
     }
 
-    /// After a failed write or sync, the file's content is unknown: nothing more is written or sent.
+    /// After a failed write or sync, the file's content is unknown: nothing more is written or
+    /// sent.
     fn failed(&mut self, source: io::Error) -> JournalError {
         self.health = Health::Failed;
-        JournalError::File { path: self.directory.join(JOURNAL), source }
+        JournalError::File {
+            path: self.directory.join(JOURNAL),
+            source,
+        }
     }
 
     pub(crate) fn compact_if_worthwhile(&mut self) -> Result<(), JournalError> {
         self.compact_from(COMPACT_FROM_BYTES)
     }
 
-    /// Makes a journal usable again after a failed write, by rewriting it from memory. Does nothing to a healthy one.
+    /// Makes a journal usable again after a failed write, by rewriting it from memory. Does nothing
+    /// to a healthy one.
     ///
-    /// Memory has every record, the failed one included, and nothing was sent that it lacks. So the result is as if that write had succeeded.
+    /// Memory has every record, the failed one included, and nothing was sent that it lacks. So the
+    /// result is as if that write had succeeded.
     pub(crate) fn repair(&mut self) -> Result<(), JournalError> {
         if self.health != Health::Failed {
             return Ok(());
@@ -305,19 +409,29 @@ impl Journal {
     }
 
     fn compact_from(&mut self, bytes: u64) -> Result<(), JournalError> {
-        if self.bytes >= bytes && self.bytes / 2 > self.state.bytes_min() { self.compact() } else { Ok(()) }
+        if self.bytes >= bytes && self.bytes / 2 > self.state.bytes_min() {
+            self.compact()
+        } else {
+            Ok(())
+        }
     }
 
     /// Writes the live state to a new file, and renames it over the journal.
     ///
-    /// A crash leaves the old journal, perhaps with an unfinished file next to it, or the new one. After an error either file may be in
-    /// place, so the journal is unusable until it is repaired.
+    /// A crash leaves the old journal, perhaps with an unfinished file next to it, or the new one.
+    /// After an error either file may be in place, so the journal is unusable until it is repaired.
     ///
-    /// It runs to completion on the calling thread: a caller that cancelled half way would keep using the replaced file.
+    /// It runs to completion on the calling thread: a caller that cancelled half way would keep
+    /// using the replaced file.
     fn compact(&mut self) -> Result<(), JournalError> {
         self.health = Health::Failed;
         let (path, fresh) = (self.directory.join(JOURNAL), self.directory.join(COMPACTED));
-        let mut file = File::options().read(true).append(true).create_new(true).open(&fresh).map_err(at(&fresh))?;
+        let mut file = File::options()
+            .read(true)
+            .append(true)
+            .create_new(true)
+            .open(&fresh)
+            .map_err(at(&fresh))?;
         for record in self.state.snapshot() {
             let framed = file::frame(&record).map_err(at(&fresh))?;
             file.write_all(&framed).map_err(at(&fresh))?;
@@ -336,7 +450,9 @@ impl Journal {
 fn lock(directory: &Path) -> Result<FileLock, JournalError> {
     let path = directory.join(LOCK);
     FileLock::try_acquire(&path).map_err(|error| match error {
-        TryLockError::WouldBlock => JournalError::InUse { path: directory.to_owned() },
+        TryLockError::WouldBlock => JournalError::InUse {
+            path: directory.to_owned(),
+        },
         TryLockError::Error(source) => JournalError::File { path, source },
     })
 }
@@ -350,12 +466,17 @@ fn remove_if_there(path: &Path) -> Result<(), JournalError> {
 
 /// Syncs a directory, so that its entries are durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), JournalError> {
-    File::open(path).and_then(|directory| directory.sync_all()).map_err(at(path))
+    File::open(path)
+        .and_then(|directory| directory.sync_all())
+        .map_err(at(path))
 }
 
 fn at(path: &Path) -> impl Fn(io::Error) -> JournalError + use<> {
     let path = path.to_owned();
-    move |source| JournalError::File { path: path.clone(), source }
+    move |source| JournalError::File {
+        path: path.clone(),
+        source,
+    }
 }
 
 #[cfg(test)]

@@ -1,11 +1,14 @@
-//! Lanes: the names in every batch, the signing key, and the position of the next batch in the chain.
+//! Lanes: the names in every batch, the signing key, and the position of the next batch in the
+//! chain.
 
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_proto::v1;
-use proofline_verifier::{BatchDigest, SignedError, batch_signed_bytes, events_root, open_lane_signed_bytes};
+use proofline_verifier::{
+    BatchDigest, SignedError, batch_signed_bytes, events_root, open_lane_signed_bytes,
+};
 use thiserror::Error;
 
 use crate::connection::{client::Client, retry::CallError};
@@ -28,7 +31,10 @@ pub enum LaneError {
     #[error(transparent)]
     Layout(#[from] SignedError),
     /// Too many events for one batch, or too many bytes of them.
-    #[error("the batch has {events} events and {bytes} bytes; the limits are {BATCH_EVENTS_MAX} events and {BATCH_BYTES_MAX} bytes")]
+    #[error(
+        "the batch has {events} events and {bytes} bytes; the limits are {BATCH_EVENTS_MAX} \
+         events and {BATCH_BYTES_MAX} bytes"
+    )]
     TooLarge {
         /// Number of events.
         events: usize,
@@ -59,7 +65,11 @@ pub struct LaneName {
 
 impl fmt::Display for LaneName {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "lane {} of collector {:?} at {}", self.lane, self.collector_id, self.origin)
+        write!(
+            out,
+            "lane {} of collector {:?} at {}",
+            self.lane, self.collector_id, self.origin
+        )
     }
 }
 
@@ -92,7 +102,8 @@ pub struct ChainPosition {
     pub sequence: Sequence,
     /// Digest of the batch before it.
     previous: [u8; DIGEST_BYTES],
-    /// Epoch and sequence of that batch, as the ledger said when it opened the lane; zeros before the first.
+    /// Epoch and sequence of that batch, as the ledger said when it opened the lane; zeros before
+    /// the first.
     last: (Epoch, Sequence),
     /// Origin of the log in which the lane was opened; `None` is the first.
     successor: Option<Arc<str>>,
@@ -105,12 +116,23 @@ impl ChainPosition {
         let last = answer.last.as_ref()?;
         let previous = last.digest.as_slice().try_into().ok()?;
         let last = (Epoch(last.epoch), Sequence(last.sequence));
-        Some(Self { epoch: Epoch(answer.epoch), sequence: Sequence(1), previous, last, successor: None })
+        Some(Self {
+            epoch: Epoch(answer.epoch),
+            sequence: Sequence(1),
+            previous,
+            last,
+            successor: None,
+        })
     }
 
     fn after(&self, signed: &BatchDigest) -> Self {
         let last = (self.epoch, self.sequence);
-        Self { sequence: Sequence(self.sequence.0.saturating_add(1)), previous: *signed.as_bytes(), last, ..self.clone() }
+        Self {
+            sequence: Sequence(self.sequence.0.saturating_add(1)),
+            previous: *signed.as_bytes(),
+            last,
+            ..self.clone()
+        }
     }
 
     pub(crate) fn successor(&self) -> Option<&str> {
@@ -120,7 +142,8 @@ impl ChainPosition {
     /// Returns whether this batch, signed for `origin`, directly precedes this position.
     pub(crate) fn follows(&self, batch: &v1::Batch, origin: &str) -> bool {
         self.last == (Epoch(batch.epoch), Sequence(batch.sequence))
-            && batch_signed_bytes(origin, &statement(batch)).is_ok_and(|signed| *BatchDigest::of(&signed).as_bytes() == self.previous)
+            && batch_signed_bytes(origin, &statement(batch))
+                .is_ok_and(|signed| *BatchDigest::of(&signed).as_bytes() == self.previous)
     }
 
     /// Returns the epoch and sequence of the preceding batch; zeros before the first.
@@ -139,7 +162,9 @@ pub struct LaneSigner {
 
 impl fmt::Debug for LaneSigner {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("LaneSigner").field("name", &self.name).finish_non_exhaustive()
+        out.debug_struct("LaneSigner")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 
@@ -153,7 +178,13 @@ impl LaneSigner {
     /// Returns the same collector's signer for another lane.
     #[must_use]
     pub fn on_lane(&self, lane: u32) -> Self {
-        Self { name: LaneName { lane, ..self.name.clone() }, key: Arc::clone(&self.key) }
+        Self {
+            name: LaneName {
+                lane,
+                ..self.name.clone()
+            },
+            key: Arc::clone(&self.key),
+        }
     }
 
     /// Returns the lane's name.
@@ -162,14 +193,22 @@ impl LaneSigner {
         &self.name
     }
 
-    /// Signs the batch at `at`, and returns it with the next position. An empty batch closes the epoch.
+    /// Signs the batch at `at`, and returns it with the next position. An empty batch closes the
+    /// epoch.
     ///
     /// # Errors
     /// [`LaneError::TooLarge`] and [`LaneError::Layout`].
-    pub fn sign(&self, at: &ChainPosition, events: Vec<Bytes>) -> Result<(v1::Batch, ChainPosition), LaneError> {
+    pub fn sign(
+        &self,
+        at: &ChainPosition,
+        events: Vec<Bytes>,
+    ) -> Result<(v1::Batch, ChainPosition), LaneError> {
         let bytes = events.iter().map(Bytes::len).sum();
         if events.len() > BATCH_EVENTS_MAX || bytes > BATCH_BYTES_MAX {
-            return Err(LaneError::TooLarge { events: events.len(), bytes });
+            return Err(LaneError::TooLarge {
+                events: events.len(),
+                bytes,
+            });
         }
         let mut batch = v1::Batch {
             public_key: self.public_key(),
@@ -181,12 +220,16 @@ impl LaneSigner {
             events,
             signature: Vec::new(),
         };
-        let signed = batch_signed_bytes(at.successor().unwrap_or(&self.name.origin), &statement(&batch))?;
+        let signed = batch_signed_bytes(
+            at.successor().unwrap_or(&self.name.origin),
+            &statement(&batch),
+        )?;
         batch.signature = self.key.sign(&signed).to_vec();
         Ok((batch, at.after(&BatchDigest::of(&signed))))
     }
 
-    /// Opens the lane in the newest log, which fences every older epoch. Retries reuse the nonce, so the request is idempotent.
+    /// Opens the lane in the newest log, which fences every older epoch. Retries reuse the nonce,
+    /// so the request is idempotent.
     ///
     /// # Errors
     /// [`LaneError`].
@@ -194,10 +237,16 @@ impl LaneSigner {
         self.open_with(client, new_nonce()?).await
     }
 
-    pub(crate) async fn open_with(&self, client: &Client, nonce: [u8; 16]) -> Result<ChainPosition, LaneError> {
+    pub(crate) async fn open_with(
+        &self,
+        client: &Client,
+        nonce: [u8; 16],
+    ) -> Result<ChainPosition, LaneError> {
         loop {
             let logs = client.known_logs();
-            let request = v1::OpenLaneRequest { open: Some(self.opening(logs.successor().unwrap_or(&self.name.origin), nonce)?) };
+            let request = v1::OpenLaneRequest {
+                open: Some(self.opening(logs.successor().unwrap_or(&self.name.origin), nonce)?),
+            };
             let call = |link: crate::Link| {
                 let request = request.clone();
                 async move { link.ingest_api().open_lane(request).await }
@@ -205,7 +254,10 @@ impl LaneSigner {
             let answer = client.call(call).await;
             if client.known_logs().successor() == logs.successor() {
                 let opened = ChainPosition::opened(&answer?).ok_or(LaneError::NoHead)?;
-                return Ok(ChainPosition { successor: logs.successor().map(Arc::from), ..opened });
+                return Ok(ChainPosition {
+                    successor: logs.successor().map(Arc::from),
+                    ..opened
+                });
             }
         }
     }
@@ -218,7 +270,10 @@ impl LaneSigner {
             nonce: nonce.to_vec(),
             signature: Vec::new(),
         };
-        open.signature = self.key.sign(&open_lane_signed_bytes(origin, &open)?).to_vec();
+        open.signature = self
+            .key
+            .sign(&open_lane_signed_bytes(origin, &open)?)
+            .to_vec();
         Ok(open)
     }
 
@@ -248,8 +303,8 @@ fn statement(batch: &v1::Batch) -> v1::BatchStatement {
     }
 }
 
-/// A lane whose chain is only in memory, for load generators and tests. Unacknowledged batches are lost with the process; use
-/// [`crate::Collector`] for events that matter.
+/// A lane whose chain is only in memory, for load generators and tests. Unacknowledged batches are
+/// lost with the process; use [`crate::Collector`] for events that matter.
 #[derive(Debug)]
 pub struct VolatileLane {
     signer: LaneSigner,

@@ -28,7 +28,10 @@ pub struct LaneCursor {
 
 impl LaneCursor {
     /// Before the first batch of the first log.
-    pub const START: Self = Self { log: 0, batch: (Epoch(0), Sequence(0)) };
+    pub const START: Self = Self {
+        log: 0,
+        batch: (Epoch(0), Sequence(0)),
+    };
 }
 
 /// Pages through the events of one lane.
@@ -41,16 +44,26 @@ pub struct LaneEventReader {
 }
 
 impl Client {
-    /// Returns the epoch and sequence of a lane's newest batch, as far as the responding node has applied the log; zeros before the first.
+    /// Returns the epoch and sequence of a lane's newest batch, as far as the responding node has
+    /// applied the log; zeros before the first.
     ///
     /// # Errors
     /// [`CallError`].
     pub async fn newest_batch(&self, lane: &LaneName) -> Result<(Epoch, Sequence), CallError> {
         let call = |link: Link| {
-            let request = v1::GetCollectorHeadRequest { collector_id: lane.collector_id.clone(), lane: lane.lane };
+            let request = v1::GetCollectorHeadRequest {
+                collector_id: lane.collector_id.clone(),
+                lane: lane.lane,
+            };
             async move { link.ingest_api().get_collector_head(request).await }
         };
-        Ok(self.call(call).await?.last.map_or(LaneCursor::START.batch, |last| (Epoch(last.epoch), Sequence(last.sequence))))
+        Ok(self
+            .call(call)
+            .await?
+            .last
+            .map_or(LaneCursor::START.batch, |last| {
+                (Epoch(last.epoch), Sequence(last.sequence))
+            }))
     }
 }
 
@@ -58,18 +71,32 @@ impl LaneEventReader {
     /// Begins after `cursor`.
     #[must_use]
     pub fn new(client: &Client, lane: &LaneName, cursor: LaneCursor) -> Self {
-        Self { client: client.clone(), lane: lane.clone(), cursor, last_batch: cursor.batch }
+        Self {
+            client: client.clone(),
+            lane: lane.clone(),
+            cursor,
+            last_batch: cursor.batch,
+        }
     }
 
-    /// Returns the next page, which may be empty, or `None` at the end of what the responding node has applied.
+    /// Returns the next page, which may be empty, or `None` at the end of what the responding node
+    /// has applied.
     ///
     /// # Errors
     /// [`CallError`]. Nodes of release 0.2.0 and earlier refuse with the code UNIMPLEMENTED.
     pub async fn next_page(&mut self) -> Result<Option<Vec<v1::LaneEvent>>, CallError> {
-        let LaneCursor { log, batch: (epoch, sequence) } = self.cursor;
+        let LaneCursor {
+            log,
+            batch: (epoch, sequence),
+        } = self.cursor;
         let call = |link: Link| {
             let (collector_id, lane) = (self.lane.collector_id.clone(), self.lane.lane);
-            let request = v1::ListLaneEventsRequest { collector_id, lane, after_epoch: epoch.0, after_sequence: sequence.0 };
+            let request = v1::ListLaneEventsRequest {
+                collector_id,
+                lane,
+                after_epoch: epoch.0,
+                after_sequence: sequence.0,
+            };
             async move { link.browse_api().list_lane_events(request).await }
         };
         let page = self.client.of_log(log).call(call).await?;
@@ -79,38 +106,59 @@ impl LaneEventReader {
                 self.cursor.batch = self.last_batch;
             }
             // After a loss a successor may use epochs again, so each log is read from its start.
-            None if log < self.client.newest_log() => self.cursor = LaneCursor { log: log + 1, ..LaneCursor::START },
+            None if log < self.client.newest_log() => {
+                self.cursor = LaneCursor {
+                    log: log + 1,
+                    ..LaneCursor::START
+                }
+            }
             None => return Ok(None),
         }
         Ok(Some(page.events))
     }
 
-    /// Like [`Self::next_page`], but returns `None` only once the batch `last` was read: it waits for a lagging node.
+    /// Like [`Self::next_page`], but returns `None` only once the batch `last` was read: it waits
+    /// for a lagging node.
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn next_page_until(&mut self, last: (Epoch, Sequence)) -> Result<Option<Vec<v1::LaneEvent>>, CallError> {
+    pub async fn next_page_until(
+        &mut self,
+        last: (Epoch, Sequence),
+    ) -> Result<Option<Vec<v1::LaneEvent>>, CallError> {
         let (began, within, mut attempts) = (Instant::now(), self.client.retry().within, 0);
         let mut is_applied = false;
         loop {
             attempts += 1;
             let page = self.next_page().await?;
-            // A batch that the node has applied and does not list is in a log before the first cursor.
+            // A batch that the node has applied and does not list is in a log before the first
+            // cursor.
             if page.is_some() || self.last_batch >= last || is_applied {
                 return Ok(page);
             }
             is_applied = self.client.newest_batch(&self.lane).await? >= last;
             if began.elapsed() >= within {
-                let last = Box::new(Fault::Connection(format!("the node does not list batch {} of epoch {}", last.1, last.0)));
-                return Err(CallError::GaveUp { within, attempts, endpoint: self.client.link().endpoint().to_owned(), last });
+                let last = Box::new(Fault::Connection(format!(
+                    "the node does not list batch {} of epoch {}",
+                    last.1, last.0
+                )));
+                return Err(CallError::GaveUp {
+                    within,
+                    attempts,
+                    endpoint: self.client.link().endpoint().to_owned(),
+                    last,
+                });
             }
             sleep(CATCH_UP_PAUSE).await;
         }
     }
 
-    /// Returns whether an error means that the list is unavailable: the node is too old, or no server has the ended log.
+    /// Returns whether an error means that the list is unavailable: the node is too old, or no
+    /// server has the ended log.
     #[must_use]
     pub fn is_unlistable(error: &CallError) -> bool {
-        error.refusal().is_some_and(|refusal| refusal.code == Code::Unimplemented || refusal.reason == Reason::LogNotHere)
+        error.refusal().is_some_and(|refusal| {
+            refusal.code == Code::Unimplemented || refusal.reason == Reason::LogNotHere
+        })
     }
 }

@@ -50,11 +50,13 @@ pub enum PayloadRead {
         /// The entry that erased it.
         by: EntryIndex,
     },
-    /// The ledger does not have it: it expired, was dropped by its collector, or was never uploaded.
+    /// The ledger does not have it: it expired, was dropped by its collector, or was never
+    /// uploaded.
     NotHeld(Reason),
 }
 
-/// Computes the commitment to a payload, for use in an event. The salt must be random, and be kept with the content.
+/// Computes the commitment to a payload, for use in an event. The salt must be random, and be kept
+/// with the content.
 #[must_use]
 pub fn commit_to(name: &str, media_type: &str, salt: &[u8; 32], content: &[u8]) -> v1::Commitment {
     v1::Commitment {
@@ -73,8 +75,12 @@ impl Client {
     /// On return: more than half of the voters have it on their disks.
     ///
     /// # Errors
-    /// [`CallError`]; a payload that does not fit its commitment is refused with [`Reason::WrongPayload`].
-    pub async fn put_payload(&self, request: v1::PutPayloadRequest) -> Result<v1::PutPayloadResponse, CallError> {
+    /// [`CallError`]; a payload that does not fit its commitment is refused with
+    /// [`Reason::WrongPayload`].
+    pub async fn put_payload(
+        &self,
+        request: v1::PutPayloadRequest,
+    ) -> Result<v1::PutPayloadResponse, CallError> {
         let call = |link: Link| {
             let request = request.clone();
             async move { link.payloads_api().put_payload(request).await }
@@ -82,28 +88,45 @@ impl Client {
         self.call(call).await
     }
 
-    /// Reads a payload and verifies it against the commitment in a verified entry. The ledger records the access.
+    /// Reads a payload and verifies it against the commitment in a verified entry. The ledger
+    /// records the access.
     ///
     /// # Errors
     /// [`PayloadError`].
-    pub async fn payload(&self, index: EntryIndex, commitment: &v1::Commitment, purpose: &str) -> Result<PayloadRead, PayloadError> {
-        let request = v1::GetPayloadRequest { index: index.0, digest: commitment.digest.clone(), purpose: purpose.to_owned() };
+    pub async fn payload(
+        &self,
+        index: EntryIndex,
+        commitment: &v1::Commitment,
+        purpose: &str,
+    ) -> Result<PayloadRead, PayloadError> {
+        let request = v1::GetPayloadRequest {
+            index: index.0,
+            digest: commitment.digest.clone(),
+            purpose: purpose.to_owned(),
+        };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.payloads_api().get_payload(request).await }
         };
         let error = match self.call(call).await {
             Ok(v1::GetPayloadResponse { salt, content, .. }) => {
-                verify_payload(commitment, &salt, &content).map_err(|source| PayloadError::Wrong { index, source })?;
+                verify_payload(commitment, &salt, &content)
+                    .map_err(|source| PayloadError::Wrong { index, source })?;
                 return Ok(PayloadRead::Given { salt, content });
             }
             Err(error) => error,
         };
-        let CallError::Refused(refusal) = &error else { return Err(error.into()) };
+        let CallError::Refused(refusal) = &error else {
+            return Err(error.into());
+        };
         match (refusal.reason, refusal.number("entry")) {
             (Reason::PayloadErased, Some(by)) => Ok(PayloadRead::Erased { by: EntryIndex(by) }),
-            (Reason::PayloadNotUploaded, _) if DroppedPayload::of(commitment).is_some() => Ok(PayloadRead::NotHeld(Reason::PayloadDropped)),
-            (reason @ (Reason::PayloadNotUploaded | Reason::PayloadExpired), _) => Ok(PayloadRead::NotHeld(reason)),
+            (Reason::PayloadNotUploaded, _) if DroppedPayload::of(commitment).is_some() => {
+                Ok(PayloadRead::NotHeld(Reason::PayloadDropped))
+            }
+            (reason @ (Reason::PayloadNotUploaded | Reason::PayloadExpired), _) => {
+                Ok(PayloadRead::NotHeld(reason))
+            }
             _ => Err(error.into()),
         }
     }
@@ -112,7 +135,10 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn erasure(&self, request: v1::GetErasureRequest) -> Result<v1::GetErasureResponse, CallError> {
+    pub async fn erasure(
+        &self,
+        request: v1::GetErasureRequest,
+    ) -> Result<v1::GetErasureResponse, CallError> {
         let call = |link: Link| {
             let request = request.clone();
             async move { link.payloads_api().get_erasure(request).await }
@@ -125,7 +151,9 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn retention(&self, tenant_id: &str) -> Result<v1::RetentionReport, CallError> {
-        let request = v1::GetRetentionRequest { tenant_id: tenant_id.to_owned() };
+        let request = v1::GetRetentionRequest {
+            tenant_id: tenant_id.to_owned(),
+        };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.payloads_api().get_retention(request).await }
@@ -137,7 +165,13 @@ impl Client {
 /// Returns the refusal of one payload of a batch; `None` for success.
 pub(crate) fn refusal_of(status: v1::PayloadStatus) -> Option<Refusal> {
     let code = Code::from(status.code);
-    (code != Code::Ok).then(|| Refusal::of(&Status::with_details(code, status.message, status.details.into())))
+    (code != Code::Ok).then(|| {
+        Refusal::of(&Status::with_details(
+            code,
+            status.message,
+            status.details.into(),
+        ))
+    })
 }
 
 /// Returns whether the node runs a release without the called method.

@@ -35,11 +35,15 @@ pub enum ProposeError {
     /// Every lane is waiting for the ledger, or is in use by another process. Nothing was sent.
     #[error("no lane was free within {} ms", .0.as_millis())]
     NoLaneFree(Duration),
-    /// The proposal timed out. If the ledger later allows the action, the outcome CANCELLED is reported.
+    /// The proposal timed out. If the ledger later allows the action, the outcome CANCELLED is
+    /// reported.
     #[error("no verdict within {} ms", .0.as_millis())]
     Late(Duration),
     /// No intent with this id waits for an outcome here.
-    #[error("no action with this id waits for an outcome: it was reported already, or its time is over and the outcome is UNKNOWN")]
+    #[error(
+        "no action with this id waits for an outcome: it was reported already, or its time is \
+         over and the outcome is UNKNOWN"
+    )]
     NotAllowed,
     /// The ledger refused the batch, or could not be reached, or the journal failed.
     #[error(transparent)]
@@ -67,7 +71,8 @@ impl ProposeError {
     }
 }
 
-/// An action that an agent wants to take. It may be proposed repeatedly: each attempt is a separate event.
+/// An action that an agent wants to take. It may be proposed repeatedly: each attempt is a separate
+/// event.
 #[derive(Clone, Debug)]
 pub struct Proposal {
     event: v1::Event,
@@ -103,7 +108,8 @@ impl std::fmt::Debug for ExactArguments {
 }
 
 impl Proposal {
-    /// Creates a proposal from an intent event. Its id and observation time are set when it is proposed.
+    /// Creates a proposal from an intent event. Its id and observation time are set when it is
+    /// proposed.
     ///
     /// # Errors
     /// [`ProposeError::NotAnIntent`].
@@ -124,9 +130,10 @@ impl Proposal {
         })
     }
 
-    /// Binds the action to the exact JSON text of its arguments: an approval covers nothing else. The privacy filter keys their
-    /// digest and redacts them, as [`ContentPolicy::bind_arguments`] describes. They are stored as a payload if the call needs approval, and
-    /// with a [`ContentQueue`] for every call. That needs an initiator, who may have them erased.
+    /// Binds the action to the exact JSON text of its arguments: an approval covers nothing else.
+    /// The privacy filter keys their digest and redacts them, as [`ContentPolicy::bind_arguments`]
+    /// describes. They are stored as a payload if the call needs approval, and with a
+    /// [`ContentQueue`] for every call. That needs an initiator, who may have them erased.
     ///
     /// # Errors
     /// [`ProposeError::NoRandomness`].
@@ -134,8 +141,14 @@ impl Proposal {
         if let Some(Body::ActionIntent(intent)) = &mut self.event.body {
             intent.action_digest = Sha256::digest(text).to_vec();
         }
-        let initiator = self.event.attribution.as_ref().and_then(|by| by.initiator.as_ref());
-        if text.len() <= PAYLOAD_BYTES_MAX && initiator.is_some_and(|initiator| !initiator.subject.is_empty()) {
+        let initiator = self
+            .event
+            .attribution
+            .as_ref()
+            .and_then(|by| by.initiator.as_ref());
+        if text.len() <= PAYLOAD_BYTES_MAX
+            && initiator.is_some_and(|initiator| !initiator.subject.is_empty())
+        {
             let mut salt = [0; 32];
             getrandom::fill(&mut salt).map_err(ProposeError::NoRandomness)?;
             let content = Content::verbatim(ARGUMENTS, "application/json", salt, text.into());
@@ -143,51 +156,89 @@ impl Proposal {
             self.event.payloads.push(content.commitment.clone());
             self.arguments = Some(content);
         }
-        Ok(Self { exact_arguments: Some(ExactArguments(text.to_owned())), ..self })
+        Ok(Self {
+            exact_arguments: Some(ExactArguments(text.to_owned())),
+            ..self
+        })
     }
 
-    /// For a caller that has applied [`Privacy::filter`] and [`ContentPolicy::bind_arguments`] itself, and passes what the latter returned.
+    /// For a caller that has applied [`Privacy::filter`] and [`ContentPolicy::bind_arguments`]
+    /// itself, and passes what the latter returned.
     #[must_use]
     pub fn filtered(self, arguments: Option<Content>) -> Self {
-        Self { exact_arguments: None, arguments, needs_filter: false, ..self }
+        Self {
+            exact_arguments: None,
+            arguments,
+            needs_filter: false,
+            ..self
+        }
     }
 
     /// Says whose share of the [`ContentQueue`] the arguments use, and when they are stored.
     #[must_use]
     pub fn stored_for(self, caller: &str, storage: ArgumentStorage) -> Self {
-        Self { caller: caller.to_owned(), storage, ..self }
+        Self {
+            caller: caller.to_owned(),
+            storage,
+            ..self
+        }
     }
 
-    /// Sets the timeout for a verdict; the default is three seconds. Losing the leader costs more than one second.
+    /// Sets the timeout for a verdict; the default is three seconds. Losing the leader costs more
+    /// than one second.
     #[must_use]
     pub fn within(self, within: Duration) -> Self {
         Self { within, ..self }
     }
 
-    /// Sets how long to wait for a required approval, after which the action is proposed again. Only a [`crate::Proposer`] waits.
+    /// Sets how long to wait for a required approval, after which the action is proposed again.
+    /// Only a [`crate::Proposer`] waits.
     #[must_use]
     pub fn waiting_for_approval(self, timeout: Duration) -> Self {
-        Self { approval_timeout: timeout, ..self }
+        Self {
+            approval_timeout: timeout,
+            ..self
+        }
     }
 
-    /// Lets another process report the outcome, with [`crate::Collector::report_on`]. After this timeout the outcome is UNKNOWN.
+    /// Lets another process report the outcome, with [`crate::Collector::report_on`]. After this
+    /// timeout the outcome is UNKNOWN.
     #[must_use]
     pub fn reported_elsewhere(self, within: Duration) -> Self {
-        Self { outcome_timeout: within, ..self }
+        Self {
+            outcome_timeout: within,
+            ..self
+        }
     }
 
     /// Applies the privacy filter, within the proposal's timeout.
-    pub(crate) async fn filter(&self, privacy: Option<&Privacy>, collector_id: &str) -> Result<Self, ProposeError> {
+    pub(crate) async fn filter(
+        &self,
+        privacy: Option<&Privacy>,
+        collector_id: &str,
+    ) -> Result<Self, ProposeError> {
         let mut filtered = self.clone();
-        let Some(privacy) = privacy else { return Ok(filtered) };
+        let Some(privacy) = privacy else {
+            return Ok(filtered);
+        };
         if self.needs_filter {
-            privacy.filter(&mut filtered.event).map_err(AppendError::from)?;
+            privacy
+                .filter(&mut filtered.event)
+                .map_err(AppendError::from)?;
         }
         if let Some(ExactArguments(text)) = filtered.exact_arguments.take() {
-            filtered.arguments = Some(ContentPolicy::new(privacy.clone()).bind_arguments(&mut filtered.event, &text)?);
+            filtered.arguments = Some(
+                ContentPolicy::new(privacy.clone()).bind_arguments(&mut filtered.event, &text)?,
+            );
         }
-        let naming = tokio::time::timeout(self.within, privacy.filter_names(collector_id, &mut filtered.event));
-        Box::pin(naming).await.map_err(|_| ProposeError::Late(self.within))?.map_err(AppendError::from)?;
+        let naming = tokio::time::timeout(
+            self.within,
+            privacy.filter_names(collector_id, &mut filtered.event),
+        );
+        Box::pin(naming)
+            .await
+            .map_err(|_| ProposeError::Late(self.within))?
+            .map_err(AppendError::from)?;
         Ok(filtered)
     }
 
@@ -198,26 +249,31 @@ impl Proposal {
     /// Returns the event for a new attempt, and queues the arguments for its entry.
     pub(crate) fn attempt(&self, queue: Option<&ContentQueue>) -> v1::Event {
         let mut event = observed_now(self.event.clone());
-        if let (Some(queue), Some(arguments), ArgumentStorage::Always) = (queue, &self.arguments, self.storage) {
+        if let (Some(queue), Some(arguments), ArgumentStorage::Always) =
+            (queue, &self.arguments, self.storage)
+        {
             queue.attach(&self.caller, &mut event, arguments.clone());
         }
         event
     }
 }
 
-/// The ledger's verdict on a proposal. **Only `Allowed` lets the action run.** `P` is the handle for reporting its outcome.
+/// The ledger's verdict on a proposal. **Only `Allowed` lets the action run.** `P` is the handle
+/// for reporting its outcome.
 #[derive(Debug)]
 #[must_use = "an action that was allowed needs an outcome, any other must not go on"]
 pub enum ProposalResult<P> {
     /// The action may run, once.
     Allowed(P),
-    /// A rule forbids it, or the session, the agent or something else that the event names is contained.
+    /// A rule forbids it, or the session, the agent or something else that the event names is
+    /// contained.
     Denied(ProposalDecision),
     /// This exact action needs an approval. Propose it again afterwards.
     ApprovalNeeded(ProposalDecision),
     /// The person must authenticate again. Propose the action again afterwards.
     StepUpNeeded(ProposalDecision),
-    /// The event is malformed, outside the collector's scope, or inconsistent with its session: a caller error.
+    /// The event is malformed, outside the collector's scope, or inconsistent with its session: a
+    /// caller error.
     Rejected(ProposalDecision),
 }
 
@@ -261,5 +317,9 @@ impl<P> ProposalResult<P> {
 /// Gives an event a new id and the current observation time.
 pub(crate) fn observed_now(event: v1::Event) -> v1::Event {
     let observed_unix_ns = clock::now_unix_ns();
-    v1::Event { event_id: uuid::Uuid::now_v7().as_bytes().to_vec(), observed_unix_ns, ..event }
+    v1::Event {
+        event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
+        observed_unix_ns,
+        ..event
+    }
 }

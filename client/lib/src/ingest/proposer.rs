@@ -1,8 +1,9 @@
 //! Runs many proposals concurrently.
 //!
-//! It holds a pool of one collector's lanes, each with its own journal in a directory. The proposals and outcomes that arrive while a lane
-//! waits for the ledger share its next batch: one signature and one fsync. Invariant: an allowed intent gets its outcome on the same lane,
-//! and the intent is on disk before anything else is signed there.
+//! It holds a pool of one collector's lanes, each with its own journal in a directory. The
+//! proposals and outcomes that arrive while a lane waits for the ledger share its next batch: one
+//! signature and one fsync. Invariant: an allowed intent gets its outcome on the same lane, and the
+//! intent is on disk before anything else is signed there.
 
 mod lane;
 mod queue;
@@ -36,13 +37,17 @@ use crate::{
     privacy::Privacy,
 };
 
-/// Retry policy for calls other than proposals: short, so that a lane can soon accept an outcome while no node responds.
-const RETRY: RetryPolicy = RetryPolicy { within: Duration::from_secs(6), attempt: Duration::from_secs(2) };
+/// Retry policy for calls other than proposals: short, so that a lane can soon accept an outcome
+/// while no node responds.
+const RETRY: RetryPolicy = RetryPolicy {
+    within: Duration::from_secs(6),
+    attempt: Duration::from_secs(2),
+};
 /// Timeout for uploading a call's arguments before the caller learns that it needs an approval.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Requests verdicts on actions before they run, using several lanes of one collector. Concurrent proposals and outcomes share batches,
-/// and a lone caller waits for no other. Cheap to clone.
+/// Requests verdicts on actions before they run, using several lanes of one collector. Concurrent
+/// proposals and outcomes share batches, and a lone caller waits for no other. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Proposer(Arc<LanePool>);
 
@@ -59,19 +64,26 @@ struct LanePool {
 }
 
 impl Proposer {
-    /// Acquires up to `lanes` free lanes of a collector, from the highest down. Each has a journal in `directory`, and belongs to one
-    /// process at a time. Lane 0 is reserved for appends. Any backlog that earlier processes left on a free lane is delivered.
+    /// Acquires up to `lanes` free lanes of a collector, from the highest down. Each has a journal
+    /// in `directory`, and belongs to one process at a time. Lane 0 is reserved for appends. Any
+    /// backlog that earlier processes left on a free lane is delivered.
     ///
     /// Must be called within a Tokio runtime.
     ///
     /// # Errors
     /// [`ProposeError::NoLaneFree`], or that of a journal.
-    pub fn open(client: &Client, signer: &LaneSigner, directory: &Path, lanes: usize) -> Result<Self, ProposeError> {
+    pub fn open(
+        client: &Client,
+        signer: &LaneSigner,
+        directory: &Path,
+        lanes: usize,
+    ) -> Result<Self, ProposeError> {
         Self::open_with(client, signer, directory, lanes, |collector| collector)
     }
 
-    /// Like [`Self::open`], and passes each lane's collector through `configure`: for [`Collector::with_content`],
-    /// [`Collector::with_privacy`] or [`Collector::without_privacy_filter`].
+    /// Like [`Self::open`], and passes each lane's collector through `configure`: for
+    /// [`Collector::with_content`], [`Collector::with_privacy`] or
+    /// [`Collector::without_privacy_filter`].
     ///
     /// # Errors
     /// As for [`Self::open`].
@@ -89,8 +101,9 @@ impl Proposer {
         .map(|(proposer, _)| proposer)
     }
 
-    /// Like [`Self::open`], for the only process that uses `directory`: it resumes the intents that it had yet to report on
-    /// ([`Proposal::reported_elsewhere`]) when it ended. Returns these intents with their permits.
+    /// Like [`Self::open`], for the only process that uses `directory`: it resumes the intents that
+    /// it had yet to report on ([`Proposal::reported_elsewhere`]) when it ended. Returns these
+    /// intents with their permits.
     ///
     /// # Errors
     /// As for [`Self::open`].
@@ -106,9 +119,10 @@ impl Proposer {
         })
     }
 
-    /// As [`Self::resume`], for a process that must first make sure that `directory` is no stale copy: no lane is opened until
-    /// `is_granted` is true. It also returns the intents whose time for a report is over, since the caller may have stored their outcomes.
-    /// `configure` is as for [`Self::open_with`].
+    /// As [`Self::resume`], for a process that must first make sure that `directory` is no stale
+    /// copy: no lane is opened until `is_granted` is true. It also returns the intents whose time
+    /// for a report is over, since the caller may have stored their outcomes. `configure` is as for
+    /// [`Self::open_with`].
     ///
     /// # Errors
     /// As for [`Self::open`].
@@ -126,7 +140,8 @@ impl Proposer {
         })
     }
 
-    /// Opens lanes. `adopt` returns a lane with the intents that this process is to report on, or `None` to leave it alone.
+    /// Opens lanes. `adopt` returns a lane with the intents that this process is to report on, or
+    /// `None` to leave it alone.
     fn take(
         client: &Client,
         signer: &LaneSigner,
@@ -149,8 +164,11 @@ impl Proposer {
                 Err(JournalError::InUse { .. }) => continue,
                 Err(error) => return Err(AppendError::from(error).into()),
             };
-            let Some((collector, left)) = adopt(collector) else { continue };
-            (privacy, has_content_queue) = (collector.privacy().cloned(), collector.content().is_some());
+            let Some((collector, left)) = adopt(collector) else {
+                continue;
+            };
+            (privacy, has_content_queue) =
+                (collector.privacy().cloned(), collector.content().is_some());
             if has_enough && left.is_empty() && !collector.has_backlog() {
                 unused.push((signer.on_lane(number), path));
                 continue;
@@ -166,27 +184,53 @@ impl Proposer {
         }
         taken.deliver_backlogs();
         let collector_id = signer.name().collector_id.clone();
-        Ok((Self(Arc::new(LanePool { client, collector_id, privacy, has_content_queue, lanes: taken, unused })), permits))
+        Ok((
+            Self(Arc::new(LanePool {
+                client,
+                collector_id,
+                privacy,
+                has_content_queue,
+                lanes: taken,
+                unused,
+            })),
+            permits,
+        ))
     }
 
-    /// Proposes an action, and returns the ledger's verdict. If an approval is required, waits for it up to the proposal's approval
-    /// timeout.
+    /// Proposes an action, and returns the ledger's verdict. If an approval is required, waits for
+    /// it up to the proposal's approval timeout.
     ///
     /// # Errors
     /// [`ProposeError`]: the action must not run. The proposal is resolved in the background.
-    pub async fn propose(&self, proposal: &Proposal) -> Result<ProposalResult<Permit>, ProposeError> {
+    pub async fn propose(
+        &self,
+        proposal: &Proposal,
+    ) -> Result<ProposalResult<Permit>, ProposeError> {
         let approval_deadline = Instant::now() + proposal.approval_timeout;
         let (mut until, mut backoff) = (Instant::now() + proposal.within, BACKOFF);
-        let proposal = &Arc::new(proposal.filter(self.0.privacy.as_ref(), &self.0.collector_id).await?);
+        let proposal = &Arc::new(
+            proposal
+                .filter(self.0.privacy.as_ref(), &self.0.collector_id)
+                .await?,
+        );
         loop {
-            let proposed = self.0.lanes.request_verdict(Arc::clone(proposal), until).await?;
+            let proposed = self
+                .0
+                .lanes
+                .request_verdict(Arc::clone(proposal), until)
+                .await?;
             let ProposalResult::ApprovalNeeded(decided) = &proposed else {
                 return Ok(proposed.map(|permit| permit.handed_to_caller(proposal)));
             };
-            if !self.0.wait_for_approval(decided, proposal, approval_deadline, &mut backoff).await {
+            if !self
+                .0
+                .wait_for_approval(decided, proposal, approval_deadline, &mut backoff)
+                .await
+            {
                 return Ok(proposed);
             }
-            // An approval is valid once, so the attempt that consumes it gets all the remaining time.
+            // An approval is valid once, so the attempt that consumes it gets all the remaining
+            // time.
             until = approval_deadline.max(Instant::now() + proposal.within);
         }
     }
@@ -194,16 +238,28 @@ impl Proposer {
     /// Returns how many outcomes were reported and are not in the log yet.
     #[must_use]
     pub fn waiting_outcomes(&self) -> u64 {
-        self.0.lanes.all().iter().map(|lane| lane.waiting_outcomes.load(Ordering::SeqCst)).sum()
+        self.0
+            .lanes
+            .all()
+            .iter()
+            .map(|lane| lane.waiting_outcomes.load(Ordering::SeqCst))
+            .sum()
     }
 
-    /// Calls [`Collector::report_losses`] for every lane with a journal in the directory. A busy lane does that by itself.
+    /// Calls [`Collector::report_losses`] for every lane with a journal in the directory. A busy
+    /// lane does that by itself.
     ///
     /// # Errors
     /// [`AppendError`], from the first lane that fails. The next call continues with it.
     pub async fn report_losses(&self) -> Result<(), AppendError> {
         for lane in self.0.lanes.all() {
-            if let Some(collector) = lane.collector.try_lock().ok().as_deref_mut().and_then(Option::as_mut) {
+            if let Some(collector) = lane
+                .collector
+                .try_lock()
+                .ok()
+                .as_deref_mut()
+                .and_then(Option::as_mut)
+            {
                 collector.report_losses().await?;
             }
         }
@@ -220,10 +276,12 @@ impl Proposer {
         Ok(())
     }
 
-    /// Closes every lane cleanly, once its in-flight batches are in the log. Allowed intents without an outcome get UNKNOWN.
+    /// Closes every lane cleanly, once its in-flight batches are in the log. Allowed intents
+    /// without an outcome get UNKNOWN.
     ///
     /// # Errors
-    /// [`AppendError`], from the first lane that could not be closed: its journal keeps the backlog for the next process.
+    /// [`AppendError`], from the first lane that could not be closed: its journal keeps the backlog
+    /// for the next process.
     pub async fn close(self) -> Result<(), AppendError> {
         let mut closing = JoinSet::new();
         for lane in self.0.lanes.all() {
@@ -238,10 +296,18 @@ impl Proposer {
 }
 
 impl LanePool {
-    /// Uploads the call's arguments for the approver, and waits for the decision. Returns whether to propose again.
-    async fn wait_for_approval(&self, decided: &ProposalDecision, proposal: &Proposal, until: Instant, backoff: &mut Backoff) -> bool {
+    /// Uploads the call's arguments for the approver, and waits for the decision. Returns whether
+    /// to propose again.
+    async fn wait_for_approval(
+        &self,
+        decided: &ProposalDecision,
+        proposal: &Proposal,
+        until: Instant,
+        backoff: &mut Backoff,
+    ) -> bool {
         if decided.receipt.action_digest.is_empty() {
-            // An action without known arguments, or in a session without an initiator, cannot be approved.
+            // An action without known arguments, or in a session without an initiator, cannot be
+            // approved.
             return false;
         }
         let mut are_kept = self.has_content_queue;
@@ -251,8 +317,14 @@ impl LanePool {
             if left.is_zero() {
                 return false;
             }
-            match self.client.await_approvals(&self.collector_id, &[decided.index], left).await {
-                Ok(states) if states.iter().any(|state| *state != ApprovalState::Waiting) => return true,
+            match self
+                .client
+                .await_approvals(&self.collector_id, &[decided.index], left)
+                .await
+            {
+                Ok(states) if states.iter().any(|state| *state != ApprovalState::Waiting) => {
+                    return true;
+                }
                 Ok(_) | Err(CallError::GaveUp { .. }) => {}
                 // A node of the first release.
                 Err(CallError::Refused(_)) => {
@@ -263,10 +335,12 @@ impl LanePool {
         }
     }
 
-    /// Returns whether the upload succeeded or failed permanently: arguments without an initiator are not stored, and the store may be
-    /// full.
+    /// Returns whether the upload succeeded or failed permanently: arguments without an initiator
+    /// are not stored, and the store may be full.
     async fn upload_arguments(&self, index: u64, proposal: &Proposal) -> bool {
-        let Some(arguments) = &proposal.arguments else { return true };
+        let Some(arguments) = &proposal.arguments else {
+            return true;
+        };
         let request = v1::PutPayloadRequest {
             collector_id: self.collector_id.clone(),
             index,
@@ -274,7 +348,10 @@ impl LanePool {
             salt: arguments.salt.to_vec(),
             content: arguments.bytes.clone(),
         };
-        let client = self.client.with_retry(RetryPolicy { within: UPLOAD_TIMEOUT, attempt: UPLOAD_TIMEOUT });
+        let client = self.client.with_retry(RetryPolicy {
+            within: UPLOAD_TIMEOUT,
+            attempt: UPLOAD_TIMEOUT,
+        });
         match client.put_payload(request).await {
             Ok(_) => true,
             Err(error) => {

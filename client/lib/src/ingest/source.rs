@@ -4,19 +4,23 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// An idempotency key: identifies the source item that an event was made from. The journal keeps it for its whole lifetime.
+/// An idempotency key: identifies the source item that an event was made from. The journal keeps it
+/// for its whole lifetime.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SourceKey([u8; Self::BYTES]);
 
 impl SourceKey {
     pub(crate) const BYTES: usize = 32;
 
-    /// Derives a key from the parts that identify an item in its source; `kind` separates different kinds of sources.
+    /// Derives a key from the parts that identify an item in its source; `kind` separates different
+    /// kinds of sources.
     #[must_use]
     pub fn of(kind: &str, parts: &[&[u8]]) -> Self {
         let mut hasher = blake3::Hasher::new_derive_key("proofline/v1 source key");
         for part in [kind.as_bytes()].iter().chain(parts) {
-            hasher.update(&(part.len() as u64).to_be_bytes()).update(part);
+            hasher
+                .update(&(part.len() as u64).to_be_bytes())
+                .update(part);
         }
         Self(hasher.finalize().into())
     }
@@ -49,12 +53,18 @@ impl SourceEvent {
     /// Wraps an event without a source key.
     #[must_use]
     pub fn once(event: &proofline_proto::v1::Event) -> Self {
-        Self { event: prost::Message::encode_to_vec(event).into(), source: None }
+        Self {
+            event: prost::Message::encode_to_vec(event).into(),
+            source: None,
+        }
     }
 
     /// Wraps an event from a source that may be read again.
     #[must_use]
     pub fn read_from(source: SourceKey, event: &proofline_proto::v1::Event) -> Self {
-        Self { source: Some(source), ..Self::once(event) }
+        Self {
+            source: Some(source),
+            ..Self::once(event)
+        }
     }
 }

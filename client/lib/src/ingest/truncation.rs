@@ -1,7 +1,8 @@
 //! The size limits of an event, and how to shorten one that exceeds them.
 //!
-//! The ledger keeps nothing of an oversized event. If no caller can be asked to send less, the event is truncated instead, so that padding
-//! cannot make a report vanish. Every cut is marked inline, which needs no field that older logs lack. Ids are never cut.
+//! The ledger keeps nothing of an oversized event. If no caller can be asked to send less, the
+//! event is truncated instead, so that padding cannot make a report vanish. Every cut is marked
+//! inline, which needs no field that older logs lack. Ids are never cut.
 
 use std::{collections::BTreeSet, fmt, sync::LazyLock};
 
@@ -19,20 +20,53 @@ const LIST_MAX: usize = 64;
 /// Maximum length of an id. No step cuts a text shorter than this.
 const ID_BYTES_MAX: usize = 256;
 
-/// Tried in order until the event fits. Resources and their tags decide verdicts, so they are cut last. The last step leaves less than
-/// 50 KB of any event with at most 16 payloads.
+/// Tried in order until the event fits. Resources and their tags decide verdicts, so they are cut
+/// last. The last step leaves less than 50 KB of any event with at most 16 payloads.
 const STEPS: [Budget; 6] = [
-    Budget { text_bytes: 4_096, values: LIST_MAX, tags: LIST_MAX, resources: LIST_MAX },
-    Budget { text_bytes: 1_024, values: LIST_MAX, tags: LIST_MAX, resources: LIST_MAX },
-    Budget { text_bytes: ID_BYTES_MAX, values: LIST_MAX, tags: LIST_MAX, resources: LIST_MAX },
-    Budget { text_bytes: ID_BYTES_MAX, values: 2, tags: LIST_MAX, resources: LIST_MAX },
-    Budget { text_bytes: ID_BYTES_MAX, values: 2, tags: LIST_MAX, resources: 16 },
-    Budget { text_bytes: ID_BYTES_MAX, values: 2, tags: 8, resources: 4 },
+    Budget {
+        text_bytes: 4_096,
+        values: LIST_MAX,
+        tags: LIST_MAX,
+        resources: LIST_MAX,
+    },
+    Budget {
+        text_bytes: 1_024,
+        values: LIST_MAX,
+        tags: LIST_MAX,
+        resources: LIST_MAX,
+    },
+    Budget {
+        text_bytes: ID_BYTES_MAX,
+        values: LIST_MAX,
+        tags: LIST_MAX,
+        resources: LIST_MAX,
+    },
+    Budget {
+        text_bytes: ID_BYTES_MAX,
+        values: 2,
+        tags: LIST_MAX,
+        resources: LIST_MAX,
+    },
+    Budget {
+        text_bytes: ID_BYTES_MAX,
+        values: 2,
+        tags: LIST_MAX,
+        resources: 16,
+    },
+    Budget {
+        text_bytes: ID_BYTES_MAX,
+        values: 2,
+        tags: 8,
+        resources: 4,
+    },
 ];
 
 /// Walking the protobuf descriptor also covers fields that are added later.
-static EVENT: LazyLock<Option<MessageDescriptor>> =
-    LazyLock::new(|| DescriptorPool::decode(proofline_proto::DESCRIPTORS).ok()?.get_message_by_name("proofline.v1.Event"));
+static EVENT: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
+    DescriptorPool::decode(proofline_proto::DESCRIPTORS)
+        .ok()?
+        .get_message_by_name("proofline.v1.Event")
+});
 
 /// A limit of the ledger that an event exceeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,8 +86,14 @@ pub enum ExceededLimit {
 impl fmt::Display for ExceededLimit {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Bytes(bytes) => write!(out, "the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}"),
-            Self::Values { field, count } => write!(out, "`{field}` has {count} values, and the limit is {LIST_MAX}"),
+            Self::Bytes(bytes) => write!(
+                out,
+                "the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}"
+            ),
+            Self::Values { field, count } => write!(
+                out,
+                "`{field}` has {count} values, and the limit is {LIST_MAX}"
+            ),
         }
     }
 }
@@ -63,21 +103,29 @@ impl fmt::Display for ExceededLimit {
 pub fn exceeded_limit(event: &v1::Event) -> Option<ExceededLimit> {
     match event.encoded_len() {
         bytes if bytes > EVENT_BYTES_MAX => Some(ExceededLimit::Bytes(bytes)),
-        _ => long_list(&reflect(event)?).map(|(field, count)| ExceededLimit::Values { field, count }),
+        _ => {
+            long_list(&reflect(event)?).map(|(field, count)| ExceededLimit::Values { field, count })
+        }
     }
 }
 
-/// Shortens an event until it is within the size limits. One that is within them is returned unchanged.
+/// Shortens an event until it is within the size limits. One that is within them is returned
+/// unchanged.
 ///
-/// A text that was cut ends with `[cut from N bytes]`, and a list with the value `[cut: N more]`. In a list of resources that value
-/// has the highest classification and environment of those that it replaces, their tags, and the system `[cut]`.
+/// A text that was cut ends with `[cut from N bytes]`, and a list with the value `[cut: N more]`.
+/// In a list of resources that value has the highest classification and environment of those that
+/// it replaces, their tags, and the system `[cut]`.
 #[must_use]
 pub fn truncate_event(event: v1::Event) -> v1::Event {
     if exceeded_limit(&event).is_none() {
         return event;
     }
-    let mut shorter = STEPS.iter().filter_map(|budget| budget.apply(event.clone()));
-    shorter.find(|event| event.encoded_len() <= EVENT_BYTES_MAX).unwrap_or(event)
+    let mut shorter = STEPS
+        .iter()
+        .filter_map(|budget| budget.apply(event.clone()));
+    shorter
+        .find(|event| event.encoded_len() <= EVENT_BYTES_MAX)
+        .unwrap_or(event)
 }
 
 fn reflect(event: &v1::Event) -> Option<DynamicMessage> {
@@ -90,7 +138,10 @@ fn long_list(message: &DynamicMessage) -> Option<(String, usize)> {
         if values.len() > LIST_MAX {
             return Some((field.name().to_owned(), values.len()));
         }
-        let (path, count) = values.iter().filter_map(Value::as_message).find_map(long_list)?;
+        let (path, count) = values
+            .iter()
+            .filter_map(Value::as_message)
+            .find_map(long_list)?;
         Some((format!("{}.{path}", field.name()), count))
     })
 }
@@ -113,19 +164,29 @@ impl Budget {
 
     fn cut_message_lists(&self, event: &mut v1::Event) {
         if let Some(session) = &mut event.session {
-            cut_list(&mut session.aliases, self.values, |rest| v1::Alias { value: more(&rest), ..Default::default() });
+            cut_list(&mut session.aliases, self.values, |rest| v1::Alias {
+                value: more(&rest),
+                ..Default::default()
+            });
         }
         if let Some(attribution) = &mut event.attribution {
-            let hop =
-                |rest: Vec<_>| v1::DelegationHop { proof: v1::HopProof::Asserted.into(), scopes: vec![more(&rest)], ..Default::default() };
+            let hop = |rest: Vec<_>| v1::DelegationHop {
+                proof: v1::HopProof::Asserted.into(),
+                scopes: vec![more(&rest)],
+                ..Default::default()
+            };
             cut_list(&mut attribution.delegation, self.values, hop);
         }
         if let Some(provenance) = &mut event.provenance {
             cut_list(&mut provenance.targets, self.values, merge_origins);
         }
         match &mut event.body {
-            Some(Body::ActionIntent(intent)) => cut_list(&mut intent.resources, self.resources, merge_resources),
-            Some(Body::ActionOutcome(outcome)) => cut_list(&mut outcome.accesses, self.resources, merge_accesses),
+            Some(Body::ActionIntent(intent)) => {
+                cut_list(&mut intent.resources, self.resources, merge_resources)
+            }
+            Some(Body::ActionOutcome(outcome)) => {
+                cut_list(&mut outcome.accesses, self.resources, merge_accesses)
+            }
             _ => {}
         }
     }
@@ -135,7 +196,15 @@ impl Budget {
             if let Value::List(values) = value
                 && matches!(values.first(), Some(Value::String(_)))
             {
-                cut_list(values, if field.name() == "tags" { self.tags } else { self.values }, |rest| Value::String(more(&rest)));
+                cut_list(
+                    values,
+                    if field.name() == "tags" {
+                        self.tags
+                    } else {
+                        self.values
+                    },
+                    |rest| Value::String(more(&rest)),
+                );
             }
             self.cut_value(value);
         }
@@ -151,7 +220,12 @@ impl Budget {
             }
             Value::Bytes(bytes) if bytes.len() > self.text_bytes => {
                 let mark = mark(bytes.len());
-                *bytes = [&bytes.slice(..self.text_bytes - mark.len()), mark.as_bytes()].concat().into();
+                *bytes = [
+                    &bytes.slice(..self.text_bytes - mark.len()),
+                    mark.as_bytes(),
+                ]
+                .concat()
+                .into();
             }
             Value::List(values) => values.iter_mut().for_each(|value| self.cut_value(value)),
             Value::Message(message) => self.cut_fields(message),
@@ -175,11 +249,21 @@ fn more<T>(rest: &[T]) -> String {
 /// An untrusted target stays one.
 fn merge_origins(rest: Vec<v1::TargetOrigin>) -> v1::TargetOrigin {
     let argument = more(&rest);
-    v1::TargetOrigin { argument, ..rest.into_iter().min_by_key(|target| target.origin().is_trusted()).unwrap_or_default() }
+    v1::TargetOrigin {
+        argument,
+        ..rest
+            .into_iter()
+            .min_by_key(|target| target.origin().is_trusted())
+            .unwrap_or_default()
+    }
 }
 
 fn merge_resources(rest: Vec<v1::Resource>) -> v1::Resource {
-    let mut merged = v1::Resource { uri: more(&rest), system: cut::SYSTEM.to_owned(), ..Default::default() };
+    let mut merged = v1::Resource {
+        uri: more(&rest),
+        system: cut::SYSTEM.to_owned(),
+        ..Default::default()
+    };
     let mut tags = BTreeSet::new();
     for resource in rest {
         merged.classification = merged.classification.max(resource.classification);
@@ -194,16 +278,31 @@ fn merge_resources(rest: Vec<v1::Resource>) -> v1::Resource {
 
 fn merge_accesses(rest: Vec<v1::DataAccess>) -> v1::DataAccess {
     // Later verdicts depend on what a session has read, so a read that succeeded must not be lost.
-    let weight =
-        |access: &&v1::DataAccess| (access.status() == v1::OutcomeStatus::Succeeded, access.verb() == v1::ActionVerb::ResourceRead);
-    let (verb, status) = rest.iter().max_by_key(weight).map_or((0, 0), |access| (access.verb, access.status));
+    let weight = |access: &&v1::DataAccess| {
+        (
+            access.status() == v1::OutcomeStatus::Succeeded,
+            access.verb() == v1::ActionVerb::ResourceRead,
+        )
+    };
+    let (verb, status) = rest
+        .iter()
+        .max_by_key(weight)
+        .map_or((0, 0), |access| (access.verb, access.status));
     v1::DataAccess {
         verb,
         status,
-        records: rest.iter().fold(0, |sum, access| access.records.saturating_add(sum)),
-        size_bytes: rest.iter().fold(0, |sum, access| access.size_bytes.saturating_add(sum)),
+        records: rest
+            .iter()
+            .fold(0, |sum, access| access.records.saturating_add(sum)),
+        size_bytes: rest
+            .iter()
+            .fold(0, |sum, access| access.size_bytes.saturating_add(sum)),
         document_ids: Vec::new(),
-        resource: Some(merge_resources(rest.into_iter().map(|access| access.resource.unwrap_or_default()).collect())),
+        resource: Some(merge_resources(
+            rest.into_iter()
+                .map(|access| access.resource.unwrap_or_default())
+                .collect(),
+        )),
     }
 }
 

@@ -46,7 +46,8 @@ pub struct KeyFile {
     pub path: PathBuf,
     /// Whether it exists.
     pub exists: bool,
-    /// Whether it is in the directory that the tenant's programs share, and not in the program's own.
+    /// Whether it is in the directory that the tenant's programs share, and not in the program's
+    /// own.
     pub is_shared: bool,
     /// The fingerprints of its keys, the current one first.
     pub fingerprints: Vec<String>,
@@ -56,13 +57,22 @@ impl TenantKeys {
     /// Uses the directory that a profile names in `tenant_keys`, or else `tenant-keys` beside it.
     #[must_use]
     pub fn of_profile(profile: &Path) -> Self {
-        Self { profile: profile.to_owned(), own_directory: None, older_files: Vec::new() }
+        Self {
+            profile: profile.to_owned(),
+            own_directory: None,
+            older_files: Vec::new(),
+        }
     }
 
-    /// Adds a program's own directory. Its `pseudonym.key` is the current key unless there is a shared one.
+    /// Adds a program's own directory. Its `pseudonym.key` is the current key unless there is a
+    /// shared one.
     #[must_use]
     pub fn with_own_directory(self, directory: &Path) -> Self {
-        Self { own_directory: Some(directory.to_owned()), ..self }.with_older_file(&directory.join(PSEUDONYM_FILE))
+        Self {
+            own_directory: Some(directory.to_owned()),
+            ..self
+        }
+        .with_older_file(&directory.join(PSEUDONYM_FILE))
     }
 
     /// Adds a file with pseudonym keys, which need not exist.
@@ -79,14 +89,42 @@ impl TenantKeys {
     pub fn read_file(path: &Path) -> Result<Vec<PseudonymKey>, PrivacyError> {
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => return Ok(Vec::new()),
-            Err(source) => return Err(PrivacyError::KeyFile { path: path.to_owned(), source }),
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                ) =>
+            {
+                return Ok(Vec::new());
+            }
+            Err(source) => {
+                return Err(PrivacyError::KeyFile {
+                    path: path.to_owned(),
+                    source,
+                });
+            }
         };
-        let malformed = |line| PrivacyError::KeyForm { path: path.to_owned(), line };
-        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
-        let parse = |(number, line)| hex::decode(line).ok().and_then(|key| key.try_into().ok()).ok_or_else(|| malformed(number));
-        let keys = lines.map(|line| parse(line).map(PseudonymKey::new)).collect::<Result<Vec<_>, _>>()?;
-        if keys.is_empty() { Err(malformed(1)) } else { Ok(keys) }
+        let malformed = |line| PrivacyError::KeyForm {
+            path: path.to_owned(),
+            line,
+        };
+        let lines = (1..)
+            .zip(text.trim_start_matches('\u{feff}').lines().map(str::trim))
+            .filter(|(_, line)| !line.is_empty());
+        let parse = |(number, line)| {
+            hex::decode(line)
+                .ok()
+                .and_then(|key| key.try_into().ok())
+                .ok_or_else(|| malformed(number))
+        };
+        let keys = lines
+            .map(|line| parse(line).map(PseudonymKey::new))
+            .collect::<Result<Vec<_>, _>>()?;
+        if keys.is_empty() {
+            Err(malformed(1))
+        } else {
+            Ok(keys)
+        }
     }
 
     /// Creates a file with one new key, unless it exists, and returns the file's first key.
@@ -95,10 +133,21 @@ impl TenantKeys {
     /// [`PrivacyError::KeyFile`] and [`PrivacyError::KeyForm`].
     pub fn create_file(path: &Path) -> Result<PseudonymKey, PrivacyError> {
         match random_key().and_then(|key| write(path, &[key], IfExists::Kept)) {
-            Err(source) if source.kind() != io::ErrorKind::AlreadyExists => Err(PrivacyError::KeyFile { path: path.to_owned(), source }),
+            Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
+                Err(PrivacyError::KeyFile {
+                    path: path.to_owned(),
+                    source,
+                })
+            }
             // Of two programs that create a key at once, both use the one that was written first.
             Ok(()) | Err(_) => {
-                Self::read_file(path)?.into_iter().next().ok_or_else(|| PrivacyError::KeyForm { path: path.to_owned(), line: 1 })
+                Self::read_file(path)?
+                    .into_iter()
+                    .next()
+                    .ok_or_else(|| PrivacyError::KeyForm {
+                        path: path.to_owned(),
+                        line: 1,
+                    })
             }
         }
     }
@@ -121,7 +170,11 @@ impl TenantKeys {
     /// [`PrivacyError`] if a file cannot be read or written.
     pub fn ensure_pseudonym_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, PrivacyError> {
         let keys = self.pseudonym_keys(tenant)?;
-        if keys.is_empty() { Ok(vec![self.create(tenant, PSEUDONYM_FILE)?]) } else { Ok(keys) }
+        if keys.is_empty() {
+            Ok(vec![self.create(tenant, PSEUDONYM_FILE)?])
+        } else {
+            Ok(keys)
+        }
     }
 
     /// Returns a tenant's digest key, if there is one.
@@ -142,18 +195,25 @@ impl TenantKeys {
     /// # Errors
     /// [`PrivacyError`] if a file cannot be read or written.
     pub fn ensure_digest_key(&self, tenant: &str) -> Result<[u8; 32], PrivacyError> {
-        self.digest_key(tenant)?.map_or_else(|| Ok(*self.create(tenant, DIGEST_FILE)?.as_bytes()), Ok)
+        self.digest_key(tenant)?
+            .map_or_else(|| Ok(*self.create(tenant, DIGEST_FILE)?.as_bytes()), Ok)
     }
 
-    /// Writes all of a tenant's pseudonym keys to the shared file, followed by `older`. The current key stays current.
+    /// Writes all of a tenant's pseudonym keys to the shared file, followed by `older`. The current
+    /// key stays current.
     ///
     /// # Errors
     /// [`PrivacyError`] if a file cannot be read or written.
-    pub fn add_pseudonym_keys(&self, tenant: &str, older: Vec<PseudonymKey>) -> Result<(), PrivacyError> {
+    pub fn add_pseudonym_keys(
+        &self,
+        tenant: &str,
+        older: Vec<PseudonymKey>,
+    ) -> Result<(), PrivacyError> {
         let mut keys = self.pseudonym_keys(tenant)?;
         add_new(&mut keys, older);
         let path = self.shared_file(tenant, PSEUDONYM_FILE)?;
-        write(&path, &keys, IfExists::Replaced).map_err(|source| PrivacyError::KeyFile { path, source })
+        write(&path, &keys, IfExists::Replaced)
+            .map_err(|source| PrivacyError::KeyFile { path, source })
     }
 
     /// Makes a new key the current pseudonym key. The others stay in the shared file.
@@ -161,8 +221,12 @@ impl TenantKeys {
     /// # Errors
     /// [`PrivacyError`] if a file cannot be read or written.
     pub fn rotate_pseudonym_key(&self, tenant: &str) -> Result<(), PrivacyError> {
-        let (path, older) = (self.shared_file(tenant, PSEUDONYM_FILE)?, self.pseudonym_keys(tenant)?);
-        let written = random_key().and_then(|key| write(&path, &[vec![key], older].concat(), IfExists::Replaced));
+        let (path, older) = (
+            self.shared_file(tenant, PSEUDONYM_FILE)?,
+            self.pseudonym_keys(tenant)?,
+        );
+        let written = random_key()
+            .and_then(|key| write(&path, &[vec![key], older].concat(), IfExists::Replaced));
         written.map_err(|source| PrivacyError::KeyFile { path, source })
     }
 
@@ -175,26 +239,48 @@ impl TenantKeys {
             let shared = self.shared_file(tenant, name)?;
             let mut files = Vec::new();
             for path in paths {
-                let fingerprints: Vec<String> = Self::read_file(&path)?.iter().map(PseudonymKey::fingerprint).collect();
-                files.extend((!fingerprints.is_empty()).then(|| KeyFile { is_shared: path == shared, path, exists: true, fingerprints }));
+                let fingerprints: Vec<String> = Self::read_file(&path)?
+                    .iter()
+                    .map(PseudonymKey::fingerprint)
+                    .collect();
+                files.extend((!fingerprints.is_empty()).then(|| KeyFile {
+                    is_shared: path == shared,
+                    path,
+                    exists: true,
+                    fingerprints,
+                }));
             }
             let mut files = files.into_iter();
-            let missing = KeyFile { path: shared, exists: false, is_shared: true, fingerprints: Vec::new() };
+            let missing = KeyFile {
+                path: shared,
+                exists: false,
+                is_shared: true,
+                fingerprints: Vec::new(),
+            };
             Ok::<_, PrivacyError>((files.next().unwrap_or(missing), files.collect()))
         };
         let (pseudonym, older) = existing(PSEUDONYM_FILE, self.pseudonym_files(tenant)?)?;
-        Ok(KeyReport { pseudonym, older, digest: existing(DIGEST_FILE, self.files(tenant, DIGEST_FILE)?)?.0 })
+        Ok(KeyReport {
+            pseudonym,
+            older,
+            digest: existing(DIGEST_FILE, self.files(tenant, DIGEST_FILE)?)?.0,
+        })
     }
 
     /// Creates a key in the first directory that is writable.
     fn create(&self, tenant: &str, name: &str) -> Result<PseudonymKey, PrivacyError> {
         use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
         let mut paths = self.files(tenant, name)?;
-        let last = paths.pop().map_or_else(|| self.shared_file(tenant, name), Ok)?;
+        let last = paths
+            .pop()
+            .map_or_else(|| self.shared_file(tenant, name), Ok)?;
         for path in paths {
             match Self::create_file(&path) {
                 Err(PrivacyError::KeyFile { source, .. })
-                    if matches!(source.kind(), PermissionDenied | ReadOnlyFilesystem | NotADirectory) => {}
+                    if matches!(
+                        source.kind(),
+                        PermissionDenied | ReadOnlyFilesystem | NotADirectory
+                    ) => {}
                 created => return created,
             }
         }
@@ -202,20 +288,32 @@ impl TenantKeys {
     }
 
     fn pseudonym_files(&self, tenant: &str) -> Result<Vec<PathBuf>, PrivacyError> {
-        Ok([self.files(tenant, PSEUDONYM_FILE)?, self.older_files.clone()].concat())
+        Ok([
+            self.files(tenant, PSEUDONYM_FILE)?,
+            self.older_files.clone(),
+        ]
+        .concat())
     }
 
-    /// Returns the shared file, and then the program's own. A profile that was built in memory has no directory to share.
+    /// Returns the shared file, and then the program's own. A profile that was built in memory has
+    /// no directory to share.
     fn files(&self, tenant: &str, name: &str) -> Result<Vec<PathBuf>, PrivacyError> {
-        let own = self.own_directory.as_ref().map(|own| own.join("tenant-keys").join(directory_name(tenant)).join(name));
-        let shared = (self.profile.is_file() || own.is_none()).then(|| self.shared_file(tenant, name)).transpose()?;
+        let own = self.own_directory.as_ref().map(|own| {
+            own.join("tenant-keys")
+                .join(directory_name(tenant))
+                .join(name)
+        });
+        let shared = (self.profile.is_file() || own.is_none())
+            .then(|| self.shared_file(tenant, name))
+            .transpose()?;
         let mut files: Vec<PathBuf> = shared.into_iter().chain(own).collect();
         files.dedup();
         Ok(files)
     }
 
     fn shared_file(&self, tenant: &str, name: &str) -> Result<PathBuf, PrivacyError> {
-        let directory = tenant_keys_directory(&self.profile).map_err(|error| PrivacyError::Profile(Box::new(error)))?;
+        let directory = tenant_keys_directory(&self.profile)
+            .map_err(|error| PrivacyError::Profile(Box::new(error)))?;
         Ok(directory.join(directory_name(tenant)).join(name))
     }
 }
@@ -230,15 +328,21 @@ fn add_new(keys: &mut Vec<PseudonymKey>, more: Vec<PseudonymKey>) {
 
 /// A tenant id may contain `/` or be `..`, so such characters are percent-encoded.
 fn directory_name(tenant: &str) -> String {
-    tenant.bytes().enumerate().fold(String::new(), |mut name, (position, byte)| {
-        if byte.is_ascii_alphanumeric() || b"-_".contains(&byte) || (byte == b'.' && position > 0) {
-            name.push(char::from(byte));
-        } else {
-            // Writing to a string cannot fail.
-            let _ = write!(name, "%{byte:02X}");
-        }
-        name
-    })
+    tenant
+        .bytes()
+        .enumerate()
+        .fold(String::new(), |mut name, (position, byte)| {
+            if byte.is_ascii_alphanumeric()
+                || b"-_".contains(&byte)
+                || (byte == b'.' && position > 0)
+            {
+                name.push(char::from(byte));
+            } else {
+                // Writing to a string cannot fail.
+                let _ = write!(name, "%{byte:02X}");
+            }
+            name
+        })
 }
 
 fn random_key() -> io::Result<PseudonymKey> {
@@ -249,7 +353,10 @@ fn random_key() -> io::Result<PseudonymKey> {
 
 fn write(path: &Path, keys: &[PseudonymKey], existing: IfExists) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let lines: String = keys.iter().map(|key| hex::encode(key.as_bytes()) + "\n").collect();
+    let lines: String = keys
+        .iter()
+        .map(|key| hex::encode(key.as_bytes()) + "\n")
+        .collect();
     write_secret_file(path, lines.as_bytes(), existing)
 }
 
@@ -261,7 +368,11 @@ mod tests {
 
     fn keys_in(directory: &Path, more: &str) -> TenantKeys {
         let profile = directory.join("profile.toml");
-        fs::write(&profile, format!("origin = 'o'\nendpoints = []\npolicy = 'p'\n{more}")).unwrap();
+        fs::write(
+            &profile,
+            format!("origin = 'o'\nendpoints = []\npolicy = 'p'\n{more}"),
+        )
+        .unwrap();
         TenantKeys::of_profile(&profile).with_own_directory(&directory.join("own"))
     }
 
@@ -269,12 +380,27 @@ mod tests {
     fn keys_are_created_once_for_their_owner_alone_and_inside_the_directory() {
         let directory = tempfile::tempdir().unwrap();
         let keys = keys_in(directory.path(), "tenant_keys = 'shared'");
-        assert!(!keys.report("../a").unwrap().pseudonym.exists && !directory.path().join("shared").exists());
-        let created = (keys.ensure_pseudonym_keys("../a").unwrap(), keys.ensure_digest_key("../a").unwrap());
-        assert_eq!((keys.ensure_pseudonym_keys("../a").unwrap(), keys.ensure_digest_key("../a").unwrap()), created);
+        assert!(
+            !keys.report("../a").unwrap().pseudonym.exists
+                && !directory.path().join("shared").exists()
+        );
+        let created = (
+            keys.ensure_pseudonym_keys("../a").unwrap(),
+            keys.ensure_digest_key("../a").unwrap(),
+        );
+        assert_eq!(
+            (
+                keys.ensure_pseudonym_keys("../a").unwrap(),
+                keys.ensure_digest_key("../a").unwrap()
+            ),
+            created
+        );
         assert_ne!(keys.ensure_pseudonym_keys("b").unwrap(), created.0);
         let file = directory.path().join("shared/%2E.%2Fa/digest.key");
-        assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            fs::metadata(file).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
     }
 
     #[test]
@@ -282,12 +408,23 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (keys, older) = (keys_in(directory.path(), ""), PseudonymKey::new([7; 32]));
         fs::create_dir(directory.path().join("own")).unwrap();
-        fs::write(directory.path().join("own/pseudonym.key"), format!("\u{feff}{}\r\n", hex::encode([7; 32]))).unwrap();
-        assert_eq!(keys.ensure_pseudonym_keys("acme").unwrap(), std::slice::from_ref(&older));
+        fs::write(
+            directory.path().join("own/pseudonym.key"),
+            format!("\u{feff}{}\r\n", hex::encode([7; 32])),
+        )
+        .unwrap();
+        assert_eq!(
+            keys.ensure_pseudonym_keys("acme").unwrap(),
+            std::slice::from_ref(&older)
+        );
         assert!(!directory.path().join("tenant-keys").exists());
         keys.rotate_pseudonym_key("acme").unwrap();
         let rotated = keys.pseudonym_keys("acme").unwrap();
-        assert!(rotated.len() == 2 && rotated[1] == older && keys.report("acme").unwrap().pseudonym.is_shared);
+        assert!(
+            rotated.len() == 2
+                && rotated[1] == older
+                && keys.report("acme").unwrap().pseudonym.is_shared
+        );
     }
 
     #[test]
@@ -295,7 +432,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let keys = keys_in(directory.path(), "tenant_keys = 'profile.toml/keys'");
         keys.ensure_digest_key("acme").unwrap();
-        assert_eq!(keys.report("acme").unwrap().digest.path, directory.path().join("own/tenant-keys/acme/digest.key"));
+        assert_eq!(
+            keys.report("acme").unwrap().digest.path,
+            directory.path().join("own/tenant-keys/acme/digest.key")
+        );
     }
 
     #[test]
@@ -303,9 +443,18 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let keys = keys_in(directory.path(), "");
         keys.ensure_pseudonym_keys("acme").unwrap();
-        for (text, line) in [(String::new(), 1), (format!("{}\nabc", hex::encode([7; 32])), 2)] {
-            fs::write(directory.path().join("tenant-keys/acme/pseudonym.key"), text).unwrap();
-            assert!(matches!(keys.ensure_pseudonym_keys("acme"), Err(PrivacyError::KeyForm { line: found, .. }) if found == line));
+        for (text, line) in [
+            (String::new(), 1),
+            (format!("{}\nabc", hex::encode([7; 32])), 2),
+        ] {
+            fs::write(
+                directory.path().join("tenant-keys/acme/pseudonym.key"),
+                text,
+            )
+            .unwrap();
+            assert!(
+                matches!(keys.ensure_pseudonym_keys("acme"), Err(PrivacyError::KeyForm { line: found, .. }) if found == line)
+            );
         }
     }
 }

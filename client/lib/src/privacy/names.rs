@@ -1,7 +1,8 @@
 //! Filters the names that bind a session: session ids and the initiator.
 //!
-//! The ledger rejects an event whose initiator is not its session's, and a renamed session would lose its history and its containments.
-//! So a session keeps the spelling under which the ledger knows it, and only a new one gets the current pseudonym.
+//! The ledger rejects an event whose initiator is not its session's, and a renamed session would
+//! lose its history and its containments. So a session keeps the spelling under which the ledger
+//! knows it, and only a new one gets the current pseudonym.
 
 use std::collections::HashMap;
 
@@ -46,14 +47,23 @@ impl BindingCache {
 }
 
 impl Privacy {
-    /// Filters the session ids and the initiator of an event that has passed [`Self::filter`], and returns whether it changed.
-    /// It asks the ledger only if one of them needs filtering, and then once for each session. After an error the event is unchanged.
+    /// Filters the session ids and the initiator of an event that has passed [`Self::filter`], and
+    /// returns whether it changed. It asks the ledger only if one of them needs filtering, and then
+    /// once for each session. After an error the event is unchanged.
     ///
     /// # Errors
     /// [`PrivacyError`] if the key cannot be read or written, or the ledger does not respond.
-    pub async fn filter_names(&self, collector_id: &str, event: &mut v1::Event) -> Result<bool, PrivacyError> {
-        let initiator = event.attribution.as_ref().and_then(|it| it.initiator.clone());
-        let initiator = initiator.filter(|it| self.would_change(&it.issuer) || self.would_change(&it.subject));
+    pub async fn filter_names(
+        &self,
+        collector_id: &str,
+        event: &mut v1::Event,
+    ) -> Result<bool, PrivacyError> {
+        let initiator = event
+            .attribution
+            .as_ref()
+            .and_then(|it| it.initiator.clone());
+        let initiator =
+            initiator.filter(|it| self.would_change(&it.issuer) || self.would_change(&it.subject));
         if initiator.is_none() && !session_ids(event).any(|id| self.would_change(id)) {
             return Ok(false);
         }
@@ -63,7 +73,11 @@ impl Privacy {
         }
         if let Some(initiator) = initiator {
             let bound = match &filtered.session {
-                Some(session) => self.binding(collector_id, tenant, &session.session_id).await?.initiator,
+                Some(session) => {
+                    self.binding(collector_id, tenant, &session.session_id)
+                        .await?
+                        .initiator
+                }
                 None => None,
             };
             self.filter_initiator(&mut filtered, &initiator, bound.as_ref())?;
@@ -73,7 +87,12 @@ impl Privacy {
         Ok(is_changed)
     }
 
-    async fn session_id(&self, collector_id: &str, tenant: &str, id: &str) -> Result<String, PrivacyError> {
+    async fn session_id(
+        &self,
+        collector_id: &str,
+        tenant: &str,
+        id: &str,
+    ) -> Result<String, PrivacyError> {
         let spellings = self.spellings(tenant, "", id)?;
         for spelling in spellings.all() {
             if self.binding(collector_id, tenant, spelling).await?.is_known {
@@ -83,23 +102,42 @@ impl Privacy {
         Ok(spellings.current().to_owned())
     }
 
-    fn filter_initiator(&self, event: &mut v1::Event, given: &v1::Principal, bound: Option<&v1::Principal>) -> Result<(), PrivacyError> {
+    fn filter_initiator(
+        &self,
+        event: &mut v1::Event,
+        given: &v1::Principal,
+        bound: Option<&v1::Principal>,
+    ) -> Result<(), PrivacyError> {
         let issuer = match bound.filter(|bound| bound.issuer == given.issuer) {
             Some(bound) => bound.issuer.clone(),
             None => self.pseudonym(&event.tenant_id, &given.issuer)?,
         };
         if given.kind() != v1::PrincipalKind::Agent && self.would_change(&given.subject) {
             let spellings = self.spellings(&event.tenant_id, &given.issuer, &given.subject)?;
-            let kept = bound.and_then(|bound| spellings.all().find(|spelling| *spelling == bound.subject));
-            rename_initiator(event, spellings.current(), kept.unwrap_or(spellings.current()));
+            let kept =
+                bound.and_then(|bound| spellings.all().find(|spelling| *spelling == bound.subject));
+            rename_initiator(
+                event,
+                spellings.current(),
+                kept.unwrap_or(spellings.current()),
+            );
         }
-        if let Some(initiator) = event.attribution.as_mut().and_then(|it| it.initiator.as_mut()) {
+        if let Some(initiator) = event
+            .attribution
+            .as_mut()
+            .and_then(|it| it.initiator.as_mut())
+        {
             initiator.issuer = issuer;
         }
         Ok(())
     }
 
-    async fn binding(&self, collector_id: &str, tenant: &str, session_id: &str) -> Result<SessionBinding, PrivacyError> {
+    async fn binding(
+        &self,
+        collector_id: &str,
+        tenant: &str,
+        session_id: &str,
+    ) -> Result<SessionBinding, PrivacyError> {
         let key = (tenant.to_owned(), session_id.to_owned());
         if let Some(binding) = self.cache().bindings.get(&key) {
             return Ok(binding);
@@ -110,18 +148,45 @@ impl Privacy {
     }
 
     /// Nodes before release 0.3.0 cannot say, so there every session counts as new.
-    async fn fetch_binding(&self, collector_id: &str, tenant: &str, session_id: &str) -> Result<SessionBinding, PrivacyError> {
-        let (collector_id, tenant_id, session_id) = (collector_id.to_owned(), tenant.to_owned(), session_id.to_owned());
-        let request = &v1::GetSessionBindingRequest { collector_id, tenant_id, session_id };
-        match self.client.call(|link: Link| async move { link.ingest_api().get_session_binding(request.clone()).await }).await {
-            Ok(response) => Ok(SessionBinding { is_known: response.known, initiator: response.initiator }),
+    async fn fetch_binding(
+        &self,
+        collector_id: &str,
+        tenant: &str,
+        session_id: &str,
+    ) -> Result<SessionBinding, PrivacyError> {
+        let (collector_id, tenant_id, session_id) = (
+            collector_id.to_owned(),
+            tenant.to_owned(),
+            session_id.to_owned(),
+        );
+        let request = &v1::GetSessionBindingRequest {
+            collector_id,
+            tenant_id,
+            session_id,
+        };
+        match self
+            .client
+            .call(|link: Link| async move {
+                link.ingest_api().get_session_binding(request.clone()).await
+            })
+            .await
+        {
+            Ok(response) => Ok(SessionBinding {
+                is_known: response.known,
+                initiator: response.initiator,
+            }),
             // The ledger rejects the event of another tenant, or with an invalid id, and says why.
-            Err(CallError::Refused(refusal)) if is_without_binding(refusal.code) => Ok(SessionBinding::default()),
+            Err(CallError::Refused(refusal)) if is_without_binding(refusal.code) => {
+                Ok(SessionBinding::default())
+            }
             Err(error) => Err(error.into()),
         }
     }
 }
 
 fn is_without_binding(code: Code) -> bool {
-    matches!(code, Code::Unimplemented | Code::PermissionDenied | Code::InvalidArgument)
+    matches!(
+        code,
+        Code::Unimplemented | Code::PermissionDenied | Code::InvalidArgument
+    )
 }

@@ -11,7 +11,8 @@ pub struct Spellings {
 }
 
 impl Spellings {
-    /// Returns the spellings of an id, such as a subject or a session id. `keys` start with the current one.
+    /// Returns the spellings of an id, such as a subject or a session id. `keys` start with the
+    /// current one.
     #[must_use]
     pub fn of_id(redactor: &Redactor, keys: &[PseudonymKey], id: &str) -> Self {
         Self::of(redactor, keys, id, |filter| filter.id(id).into_owned())
@@ -20,11 +21,21 @@ impl Spellings {
     /// Returns the spellings of any other text, such as a resource's URI.
     #[must_use]
     pub fn of_text(redactor: &Redactor, keys: &[PseudonymKey], text: &str) -> Self {
-        Self::of(redactor, keys, text, |filter| filter.text(text).into_owned())
+        Self::of(redactor, keys, text, |filter| {
+            filter.text(text).into_owned()
+        })
     }
 
-    fn of(redactor: &Redactor, keys: &[PseudonymKey], clear: &str, spell: impl Fn(&EventFilter) -> String) -> Self {
-        let mut spellings = Self { clear: clear.to_owned(), pseudonymous: Vec::new() };
+    fn of(
+        redactor: &Redactor,
+        keys: &[PseudonymKey],
+        clear: &str,
+        spell: impl Fn(&EventFilter) -> String,
+    ) -> Self {
+        let mut spellings = Self {
+            clear: clear.to_owned(),
+            pseudonymous: Vec::new(),
+        };
         for key in keys {
             let filter = EventFilter::new(redactor, key.clone());
             spellings.add(spell(&filter));
@@ -62,7 +73,10 @@ impl Spellings {
 
     /// Returns every spelling: the current one first, and the clear one last.
     pub fn all(&self) -> impl Iterator<Item = &str> {
-        self.pseudonymous.iter().chain([&self.clear]).map(String::as_str)
+        self.pseudonymous
+            .iter()
+            .chain([&self.clear])
+            .map(String::as_str)
     }
 
     fn add(&mut self, spelling: String) {

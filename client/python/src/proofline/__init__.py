@@ -1,7 +1,19 @@
 """Ask before a tool runs, and record what an agent does, through a Proofline relay."""
 
 from ._guard import guarded
-from ._relay import Answer, ApprovalNeeded, Denied, NoAnswer, NotAllowed, Permit, Relay, SignInNeeded, ask, lost, record
+from ._relay import (
+    Answer,
+    ApprovalNeeded,
+    Denied,
+    NoAnswer,
+    NotAllowed,
+    Permit,
+    Relay,
+    SignInNeeded,
+    ask,
+    lost,
+    record,
+)
 from ._session import carry, session, using_prompt
 
 __all__ = [

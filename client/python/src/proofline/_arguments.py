@@ -1,4 +1,6 @@
-"""The arguments that a tool really runs with: those of the call, and the defaults of those that it omits."""
+"""The arguments that a tool really runs with: those of the call, and the defaults of
+those that it omits.
+"""
 
 from __future__ import annotations
 
@@ -14,37 +16,71 @@ import uuid
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-# Names the arguments that are defaults. A relay judges them like any other, and only the mock reads this header.
+# Names the arguments that are defaults. A relay judges them like any other, and only
+# the mock reads this header.
 DEFAULTS_HEADER = "Proofline-Defaults"
 
 CARRIED_PREFIX = "bound."
 
 _RECEIVERS = ("self", "cls")
 _BY_KEYWORD = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
-_DATA = (str, int, float, decimal.Decimal, enum.Enum, datetime.date, datetime.time, uuid.UUID, pathlib.PurePath)
-# What frameworks pass to a tool beside the model's arguments. It holds the whole conversation, and often secrets.
-_INJECTED = {("langgraph", "ToolRuntime"), ("langgraph", "Runtime"), ("agents", "RunContextWrapper")}
+_DATA = (
+    str,
+    int,
+    float,
+    decimal.Decimal,
+    enum.Enum,
+    datetime.date,
+    datetime.time,
+    uuid.UUID,
+    pathlib.PurePath,
+)
+# What frameworks pass to a tool beside the model's arguments. It holds the whole
+# conversation, and often secrets.
+_INJECTED = {
+    ("langgraph", "ToolRuntime"),
+    ("langgraph", "Runtime"),
+    ("agents", "RunContextWrapper"),
+}
 
 
 class Arguments(dict[str, Any]):
-    """A call's arguments with their defaults. `defaults` names those that the caller omitted.
+    """A call's arguments with their defaults.
 
-    An approval also binds `hidden`, which rules do not see: the object of a method, and defaults that are no data.
-    And it binds `preset`, of which they see a preview: the arguments of a `functools.partial`.
+    `defaults` names those that the caller omitted.
+
+    An approval also binds `hidden`, which rules do not see: the object of a method, and
+    defaults that are no data. And it binds `preset`, of which they see a preview: the
+    arguments of a `functools.partial`.
     """
 
     def __init__(
-        self, given: Mapping[str, Any], defaults: Mapping[str, Any], hidden: Mapping[str, Any] | None = None
+        self,
+        given: Mapping[str, Any],
+        defaults: Mapping[str, Any],
+        hidden: Mapping[str, Any] | None = None,
     ) -> None:
-        omitted = {name: value for name, value in defaults.items() if name not in given and _has_state(value)}
-        applied = {name: value for name, value in omitted.items() if _is_readable_data(value)}
+        omitted = {
+            name: value
+            for name, value in defaults.items()
+            if name not in given and _has_state(value)
+        }
+        applied = {
+            name: value for name, value in omitted.items() if _is_readable_data(value)
+        }
         super().__init__({**given, **applied})
         self.defaults = list(applied)
-        self.hidden = {**{name: value for name, value in omitted.items() if name not in applied}, **(hidden or {})}
+        self.hidden = {
+            **{name: value for name, value in omitted.items() if name not in applied},
+            **(hidden or {}),
+        }
         self.preset: dict[str, Any] = {}
 
     def add_carried(self, function: Callable[..., Any]) -> None:
-        """Add the values that a callable brings to each call. One whose name is taken gets a prefix."""
+        """Add the values that a callable brings to each call.
+
+        One whose name is taken gets a prefix.
+        """
         for own_name, value in carried(function):
             name = own_name
             while name in self or name in self.hidden or name in self.preset:
@@ -53,10 +89,14 @@ class Arguments(dict[str, Any]):
 
 
 def carried(function: Any) -> Iterator[tuple[str, Any]]:
-    """Yield the values that a callable passes beside those of its signature, through any decorators."""
+    """Yield the values that a callable passes beside those of its signature, through
+    any decorators.
+    """
     if isinstance(function, functools.partial):
         inner = inspect.signature(function.func)
-        for name, value in inner.bind_partial(*function.args, **function.keywords).arguments.items():
+        for name, value in inner.bind_partial(
+            *function.args, **function.keywords
+        ).arguments.items():
             parameter = inner.parameters[name]
             # The signature has these, as defaults.
             is_default = name in function.keywords and parameter.kind in _BY_KEYWORD
@@ -65,7 +105,9 @@ def carried(function: Any) -> Iterator[tuple[str, Any]]:
             elif not is_default and not _is_injected(parameter, value):
                 yield name, value
         yield from carried(function.func)
-    elif isinstance(function, (types.MethodType, types.BuiltinMethodType, types.MethodWrapperType)):
+    elif isinstance(
+        function, (types.MethodType, types.BuiltinMethodType, types.MethodWrapperType)
+    ):
         if not isinstance(function.__self__, (types.ModuleType, type(None))):
             yield "self", function.__self__
     elif isinstance(function, (types.FunctionType, functools._lru_cache_wrapper)):
@@ -83,14 +125,19 @@ def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
     hidden: dict[str, Any] = {}
     for name, parameter in bound.signature.parameters.items():
         if name not in bound.arguments:
-            defaults[name] = None if _is_injected(parameter, parameter.default) else parameter.default
+            defaults[name] = (
+                None
+                if _is_injected(parameter, parameter.default)
+                else parameter.default
+            )
             continue
         value = bound.arguments[name]
         if parameter.kind is inspect.Parameter.VAR_POSITIONAL:
             named[name] = list(value)
         elif parameter.kind is inspect.Parameter.VAR_KEYWORD:
             keywords = value
-            # A keyword may repeat the name of a positional-only parameter, and must not hide it.
+            # A keyword may repeat the name of a positional-only parameter, and must not
+            # hide it.
             if not value.keys().isdisjoint([*named, *defaults, *hidden]):
                 keywords = {name: value}
                 # This tells the call from one with a keyword of that name.
@@ -103,16 +150,28 @@ def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
 
 
 def with_schema_defaults(arguments: Any, properties: Mapping[str, Any]) -> Any:
-    """Return a model's arguments with the defaults in the `properties` of a JSON Schema."""
+    """Return a model's arguments with the defaults in the `properties` of a JSON
+    Schema.
+    """
     if not isinstance(arguments, Mapping):
         return arguments
-    schemas = {name: schema for name, schema in properties.items() if isinstance(schema, Mapping)}
-    return Arguments(arguments, {name: schema.get("default") for name, schema in schemas.items()})
+    schemas = {
+        name: schema
+        for name, schema in properties.items()
+        if isinstance(schema, Mapping)
+    }
+    return Arguments(
+        arguments, {name: schema.get("default") for name, schema in schemas.items()}
+    )
 
 
 def _has_state(default: Any) -> bool:
     """A bare sentinel, like `None`, only says that the argument is omitted."""
-    return default is not None and default is not inspect.Parameter.empty and type(default) is not object
+    return (
+        default is not None
+        and default is not inspect.Parameter.empty
+        and type(default) is not object
+    )
 
 
 def _is_readable_data(default: Any) -> bool:
@@ -123,7 +182,9 @@ def _is_readable_data(default: Any) -> bool:
 
 
 def _is_data(default: Any) -> bool:
-    """`None`, a sentinel or a client object is no value to judge, and its text may differ in each process."""
+    """`None`, a sentinel or a client object is no value to judge, and its text may
+    differ in each process.
+    """
     if isinstance(default, Mapping):
         return all(item is None or _is_data(item) for item in default.values())
     if isinstance(default, (list, tuple, set, frozenset)):
@@ -131,11 +192,19 @@ def _is_data(default: Any) -> bool:
     if isinstance(default, type):
         return False
     if dataclasses.is_dataclass(default):
-        return _is_data([getattr(default, field.name) for field in dataclasses.fields(default)])
+        return _is_data(
+            [getattr(default, field.name) for field in dataclasses.fields(default)]
+        )
     return isinstance(default, _DATA) or hasattr(default, "model_dump")
 
 
 def _is_injected(parameter: inspect.Parameter, value: Any) -> bool:
-    if getattr(parameter.annotation, "__name__", parameter.annotation) == "RunnableConfig":
+    if (
+        getattr(parameter.annotation, "__name__", parameter.annotation)
+        == "RunnableConfig"
+    ):
         return True
-    return any((str(kind.__module__).partition(".")[0], kind.__name__) in _INJECTED for kind in type(value).__mro__)
+    return any(
+        (str(kind.__module__).partition(".")[0], kind.__name__) in _INJECTED
+        for kind in type(value).__mro__
+    )

@@ -14,13 +14,19 @@ from ._relay import NoAnswer, Permit, Relay, Request, shared
 from ._session import current, resolve, with_default_prompt
 from ._team import Team
 
-# The agent whose tool is running. An agent that starts within that tool is its sub-agent.
-calling_agent: ContextVar[str | None] = ContextVar("proofline_calling_agent", default=None)
+# The agent whose tool is running. An agent that starts within that tool is its
+# sub-agent.
+calling_agent: ContextVar[str | None] = ContextVar(
+    "proofline_calling_agent", default=None
+)
 
 
 @dataclass(frozen=True)
 class HandOff:
-    """One agent passes the conversation to another. `caller` is the agent within whose tool that happens."""
+    """One agent passes the conversation to another.
+
+    `caller` is the agent within whose tool that happens.
+    """
 
     source: str
     target: str
@@ -29,7 +35,10 @@ class HandOff:
 
 @dataclass(frozen=True)
 class Call:
-    """A tool call as a framework tells of it. `told` is the framework's own object, for functions of the program."""
+    """A tool call as a framework tells of it.
+
+    `told` is the framework's own object, for functions of the program.
+    """
 
     tool: str
     arguments: Any
@@ -57,20 +66,36 @@ class Asking:
         """Ask about a call, as `Relay.ask` does."""
         relay, context = self.relay or shared(), self._conversation(call)
         request = Request(
-            call.tool, call.arguments, call.server, call.call_id, self.wait_s, self.timeout_s, encoding=self.encoding
+            call.tool,
+            call.arguments,
+            call.server,
+            call.call_id,
+            self.wait_s,
+            self.timeout_s,
+            encoding=self.encoding,
         )
-        # A function may return a text that an agent wrote, so its prompt is not that of the whole conversation.
-        own = parse_members(prompt=self.prompt(call.told) if callable(self.prompt) else None)
+        # A function may return a text that an agent wrote, so its prompt is not that of
+        # the whole conversation.
+        own = parse_members(
+            prompt=self.prompt(call.told) if callable(self.prompt) else None
+        )
         if not (self.name_agents and call.agent):
             return relay._authorize(with_default_prompt(context.updated(own)), request)
         team = Team.of(relay, context.id)
-        context = with_default_prompt(team.join(context, call.agent, calling_agent.get()).updated(own))
+        context = with_default_prompt(
+            team.join(context, call.agent, calling_agent.get()).updated(own)
+        )
         try:
             return relay._authorize(context, request)
         except NoAnswer as refused:
-            if context.outer is None or context.parent is None or "session_mismatch" not in refused.answer.message:
+            if (
+                context.outer is None
+                or context.parent is None
+                or "session_mismatch" not in refused.answer.message
+            ):
                 raise
-        # Telemetry or another process began this session, and a parent cannot be named later. The spawn links the two.
+        # Telemetry or another process began this session, and a parent cannot be named
+        # later. The spawn links the two.
         permit = relay._authorize(replace(context, parent=None, prompt=None), request)
         team.bound_elsewhere.add(call.agent)
         return permit
@@ -81,26 +106,50 @@ class Asking:
         return is_constant and bool(self.session or current())
 
     def hand_off(self, hand_off: HandOff, next_call: Call | None = None) -> None:
-        """Record a hand-off, which starts its target's session. Needs the next call unless `knows_session`."""
-        relay, conversation = self.relay or shared(), self._conversation(next_call or Call("", None, None))
+        """Record a hand-off, which starts its target's session.
+
+        Needs the next call unless `knows_session`.
+        """
+        relay, conversation = (
+            self.relay or shared(),
+            self._conversation(next_call or Call("", None, None)),
+        )
         team = Team.of(relay, conversation.id)
         source = team.join(conversation, hand_off.source, hand_off.caller)
         target = team.join(conversation, hand_off.target, hand_off.source)
-        body = {"to": {"kind": "agent", "subject": hand_off.target}, "to_session_id": target.id}
-        # After a hand-back the target is not below the source, and has had its opening events.
+        body = {
+            "to": {"kind": "agent", "subject": hand_off.target},
+            "to_session_id": target.id,
+        }
+        # After a hand-back the target is not below the source, and has had its opening
+        # events.
         deepest = target if target.find(source.id) else source
-        relay._record_event(deepest, {**source.members_after_opening(), "handed_off": body})
+        relay._record_event(
+            deepest, {**source.members_after_opening(), "handed_off": body}
+        )
 
     def differences(self, other: Asking) -> list[str]:
         """Return the options by which two guards would record a call differently."""
         names = ("session", "subject", "prompt", "name_agents")
-        found = [name for name in names if not _is_same(getattr(self, name), getattr(other, name))]
-        relays = {relay and (relay._address, relay._token) for relay in (self.relay, other.relay)}
+        found = [
+            name
+            for name in names
+            if not _is_same(getattr(self, name), getattr(other, name))
+        ]
+        relays = {
+            relay and (relay._address, relay._token)
+            for relay in (self.relay, other.relay)
+        }
         return found if len(relays) == 1 else [*found, "relay"]
 
     def _conversation(self, call: Call) -> Context:
-        given = parse_members(subject=_of(self.subject, call), prompt=None if callable(self.prompt) else self.prompt)
-        return resolve(_of(self.session, call) or None, given, call.conversation or None)
+        given = parse_members(
+            subject=_of(self.subject, call),
+            prompt=None if callable(self.prompt) else self.prompt,
+        )
+        return resolve(
+            _of(self.session, call) or None, given, call.conversation or None
+        )
 
 
 def _of(given: str | Callable[[Any], str] | None, call: Call) -> str | None:
@@ -108,7 +157,10 @@ def _of(given: str | Callable[[Any], str] | None, call: Call) -> str | None:
 
 
 def _is_same(one: Any, other: Any) -> bool:
-    """A `lambda` is a new object each time that its line runs. It does the same if it has captured the same values."""
+    """A `lambda` is a new object each time that its line runs.
+
+    It does the same if it has captured the same values.
+    """
     if not (isinstance(one, FunctionType) and isinstance(other, FunctionType)):
         return bool(one == other)
     parts = ("__code__", "__closure__", "__defaults__", "__kwdefaults__")

@@ -13,7 +13,8 @@ from ._json import encodable
 
 Id = Union[str, int, uuid.UUID]
 Credential = Union[str, Mapping[str, Any]]
-# The relay's address, the kind of event, the session that it is about, and its parent or its prompt's digest.
+# The relay's address, the kind of event, the session that it is about, and its parent
+# or its prompt's digest.
 OpeningKey = tuple[str, str, str, str]
 
 
@@ -25,13 +26,21 @@ class Openings:
     namespace: uuid.UUID = field(default_factory=uuid.uuid4)
 
     def with_id(self, event: dict[str, Any]) -> dict[str, Any]:
-        """Give equal events the same id, so that the relay records one if parallel calls each send it."""
-        return {"id": str(uuid.uuid5(self.namespace, json.dumps(event, sort_keys=True))), **event}
+        """Give equal events the same id, so that the relay records one if parallel
+        calls each send it.
+        """
+        return {
+            "id": str(uuid.uuid5(self.namespace, json.dumps(event, sort_keys=True))),
+            **event,
+        }
 
 
 @dataclass(frozen=True)
 class Context:
-    """What is sent with each request of a session. `outer` is the parent's context, if this process has it."""
+    """What is sent with each request of a session.
+
+    `outer` is the parent's context, if this process has it.
+    """
 
     id: str
     subject: str | None = None
@@ -44,7 +53,10 @@ class Context:
     openings: Openings = field(default_factory=Openings)
 
     def members(self) -> dict[str, Any]:
-        """Return the members that are set, by their names in the relay's API. Older relays refuse unknown ones."""
+        """Return the members that are set, by their names in the relay's API.
+
+        Older relays refuse unknown ones.
+        """
         members = {
             "session": self.id,
             "parent_session": self.parent or None,
@@ -56,7 +68,9 @@ class Context:
         return {name: value for name, value in members.items() if value is not None}
 
     def members_after_opening(self) -> dict[str, Any]:
-        """Return the members of an event that must be accepted also if the session began with another parent."""
+        """Return the members of an event that must be accepted also if the session
+        began with another parent.
+        """
         return (self if self.outer is None else replace(self, parent=None)).members()
 
     def lineage(self) -> Iterator[Context]:
@@ -71,9 +85,15 @@ class Context:
         return next((context for context in self.lineage() if context.id == id), None)
 
     def child(self, id: str, given: Mapping[str, Any]) -> Context:
-        """Return the context of a sub-agent, which inherits all that is not given, except the prompt."""
-        self._check_same("subject", given, 'For another person\'s run, open a session with parent=""')
-        return replace(replace(self, id=id, parent=self.id, prompt=None, outer=self), **given)
+        """Return the context of a sub-agent, which inherits all that is not given,
+        except the prompt.
+        """
+        self._check_same(
+            "subject", given, 'For another person\'s run, open a session with parent=""'
+        )
+        return replace(
+            replace(self, id=id, parent=self.id, prompt=None, outer=self), **given
+        )
 
     def updated(self, given: Mapping[str, Any]) -> Context:
         """Return the same session with another prompt, purpose or credential."""
@@ -87,33 +107,59 @@ class Context:
         return (relay, "intent_declared", self.id, digest)
 
     def pending_openings(self, relay: str) -> dict[OpeningKey, dict[str, Any]]:
-        """Return the prompts and spawns that a relay needs before a request of this session, from the root down."""
+        """Return the prompts and spawns that a relay needs before a request of this
+        session, from the root down.
+        """
         events: dict[OpeningKey, dict[str, Any]] = {}
         for context in reversed(list(self.lineage())):
             due: dict[OpeningKey, dict[str, Any]] = {}
             if context.outer is not None:
-                # Only with its parent's record of the spawn does what a child reads count for the parent.
-                spawn = {"child_session_id": context.id, "child_agent_id": context.agent or ""}
+                # Only with its parent's record of the spawn does what a child reads
+                # count for the parent.
+                spawn = {
+                    "child_session_id": context.id,
+                    "child_agent_id": context.agent or "",
+                }
                 key = (relay, "sub_agent_spawned", context.id, context.outer.id)
-                due[key] = {**context.outer.members_after_opening(), "sub_agent_spawned": spawn}
-            # A call waits for its own session's events. So with this one, it waits for all that are queued before it.
+                due[key] = {
+                    **context.outer.members_after_opening(),
+                    "sub_agent_spawned": spawn,
+                }
+            # A call waits for its own session's events. So with this one, it waits for
+            # all that are queued before it.
             if context.outer is not None or context.prompt:
-                intent = {"declared_purpose": context.purpose} if context.purpose else {}
+                intent = (
+                    {"declared_purpose": context.purpose} if context.purpose else {}
+                )
                 prompt = {"prompt": context.prompt} if context.prompt else {}
-                due[context.prompt_key(relay)] = {**context.members(), **prompt, "intent_declared": intent}
+                due[context.prompt_key(relay)] = {
+                    **context.members(),
+                    **prompt,
+                    "intent_declared": intent,
+                }
             openings = context.openings
-            events.update({key: openings.with_id(event) for key, event in due.items() if key not in openings.accepted})
+            events.update(
+                {
+                    key: openings.with_id(event)
+                    for key, event in due.items()
+                    if key not in openings.accepted
+                }
+            )
         return events
 
     def note_accepted(self, keys: set[OpeningKey]) -> None:
         """Remember that a relay has these opening events."""
         for context in self.lineage():
-            context.openings.accepted.update(key for key in keys if key[2] == context.id)
+            context.openings.accepted.update(
+                key for key in keys if key[2] == context.id
+            )
 
     def _check_same(self, name: str, given: Mapping[str, Any], advice: str) -> None:
         own = getattr(self, name)
         if own is not None and given.get(name, own) != own:
-            raise ValueError(f"the session {self.id!r} has the {name} {own!r}, not {given[name]!r}. {advice}")
+            raise ValueError(
+                f"the session {self.id!r} has the {name} {own!r}, not {given[name]!r}. {advice}"
+            )
 
 
 def parse_id(name: str, value: object) -> str:
@@ -121,7 +167,9 @@ def parse_id(name: str, value: object) -> str:
     if isinstance(value, str):
         return value
     if isinstance(value, bool) or not isinstance(value, (int, uuid.UUID)):
-        raise TypeError(f"the {name} must be a string, an integer or a UUID, not {type(value).__name__}")
+        raise TypeError(
+            f"the {name} must be a string, an integer or a UUID, not {type(value).__name__}"
+        )
     return str(value)
 
 
@@ -139,5 +187,7 @@ def parse_members(**given: object) -> dict[str, Any]:
             members[name] = encodable(value)
         else:
             expected = "its id or a mapping" if name == "credential" else "a string"
-            raise TypeError(f"the {name} must be {expected}, not {type(value).__name__}")
+            raise TypeError(
+                f"the {name} must be {expected}, not {type(value).__name__}"
+            )
     return members

@@ -1,7 +1,9 @@
-"""Digests the whole state of a value, so that two different values never share an approval.
+"""Digests the whole state of a value, so that two different values never share an
+approval.
 
-Equal values have the same digest in every process. Only the libraries in `_TRUSTED` are asked to describe their own
-values: the pickling hooks of other classes may leave state out, or run a query.
+Equal values have the same digest in every process. Only the libraries in `_TRUSTED` are
+asked to describe their own values: the pickling hooks of other classes may leave state
+out, or run a query.
 """
 
 from __future__ import annotations
@@ -21,7 +23,18 @@ BYTES_MAX = 64 * 1024 * 1024
 
 _SCALARS = (type(None), bool, float, complex)
 _TRUSTED = {
-    *("array", "builtins", "collections", "_collections", "datetime", "decimal", "pathlib", "re", "types", "zoneinfo"),
+    *(
+        "array",
+        "builtins",
+        "collections",
+        "_collections",
+        "datetime",
+        "decimal",
+        "pathlib",
+        "re",
+        "types",
+        "zoneinfo",
+    ),
     *("dateutil", "numpy", "pandas", "pydantic_core", "pytz"),
 }
 _POINTER_BYTES = struct.calcsize("P")
@@ -29,7 +42,9 @@ _PICKLE_PROTOCOL = 4
 
 
 def digest(value: Any) -> str | None:
-    """Return the digest of a value, or `None` if a part of it cannot be read, as of a connection or a closure."""
+    """Return the digest of a value, or `None` if a part of it cannot be read, as of a
+    connection or a closure.
+    """
     try:
         return _Digester().digest(value).hex()
     except Exception:
@@ -58,7 +73,9 @@ class _Digester:
         if id(value) in self._done:
             return self._done[id(value)][1]
         if id(value) in self._open:
-            return _hash("cycle", b"%d" % self._anchors.setdefault(id(value), len(self._anchors)))
+            return _hash(
+                "cycle", b"%d" % self._anchors.setdefault(id(value), len(self._anchors))
+            )
 
         self._open.add(id(value))
         found = _hash(_name(kind), self._content(value))
@@ -66,7 +83,8 @@ class _Digester:
 
         if id(value) in self._anchors:
             found = _hash(f"anchor {self._anchors[id(value)]}", found)
-        # Whether equal texts are one object is up to the interpreter, and must not decide what is too large.
+        # Whether equal texts are one object is up to the interpreter, and must not
+        # decide what is too large.
         if kind is not str:
             self._done[id(value)] = (value, found)
         return found
@@ -76,14 +94,20 @@ class _Digester:
         if kind in (str, bytes, bytearray):
             self._spend(size=len(value))
             # This tells a surrogate pair from the character that it stands for.
-            return bytes(value.encode("utf-8", "surrogatepass") if kind is str else value)
+            return bytes(
+                value.encode("utf-8", "surrogatepass") if kind is str else value
+            )
         if kind in (list, tuple, set, frozenset):
             self._spend(values=len(value))
             items = [self.digest(item) for item in value]
             return b"".join(items if kind in (list, tuple) else sorted(items))
         if kind in (dict, types.MappingProxyType):
             self._spend(values=len(value))
-            return b"".join(sorted(self.digest(key) + self.digest(item) for key, item in value.items()))
+            return b"".join(
+                sorted(
+                    self.digest(key) + self.digest(item) for key, item in value.items()
+                )
+            )
 
         # Reading the state of an array copies it.
         if _name(kind) == "numpy:ndarray" and value.nbytes > BYTES_MAX:
@@ -91,7 +115,9 @@ class _Digester:
         return self.digest(_state(value))
 
     def _spend(self, values: int = 0, size: int = 0) -> None:
-        """Count the parts of a value before reading them, so that a long list is refused at once."""
+        """Count the parts of a value before reading them, so that a long list is
+        refused at once.
+        """
         self._values += values
         self._bytes += size
         if self._values > VALUES_MAX or self._bytes > BYTES_MAX:
@@ -122,16 +148,26 @@ def _state(value: Any) -> Any:
 
 def attributes(value: Any) -> dict[str, Any]:
     """Return the `__dict__` of an object without running its code."""
-    return dict(object.__getattribute__(value, "__dict__")) if type(value).__dictoffset__ else {}
+    return (
+        dict(object.__getattribute__(value, "__dict__"))
+        if type(value).__dictoffset__
+        else {}
+    )
 
 
 def slot_attributes(value: Any) -> dict[str, Any]:
     """Return the slots of an object that are set, without running its code."""
-    return {slot.__name__: item for slot in _slots(type(value)) for item in _slot_value(slot, value)}
+    return {
+        slot.__name__: item
+        for slot in _slots(type(value))
+        for item in _slot_value(slot, value)
+    }
 
 
 def class_attributes(kind: type) -> dict[str, Any]:
-    """Return the data that a class and its ancestors hold, without their code and the interpreter's bookkeeping."""
+    """Return the data that a class and its ancestors hold, without their code and the
+    interpreter's bookkeeping.
+    """
     if issubclass(kind, enum.Enum):
         return {}
     return {
@@ -139,13 +175,19 @@ def class_attributes(kind: type) -> dict[str, Any]:
         for ancestor in reversed(kind.__mro__)
         if not _is_trusted(ancestor)
         for name, item in vars(ancestor).items()
-        if not (name.startswith("__") and name.endswith("__")) and name != "_abc_impl" and not _is_code(type(item))
+        if not (name.startswith("__") and name.endswith("__"))
+        and name != "_abc_impl"
+        and not _is_code(type(item))
     }
 
 
 def _is_code(kind: type) -> bool:
-    """A descriptor that can be set may keep the values of its instances, unless it is one of Python's own."""
-    return hasattr(kind, "__get__") and (_is_trusted(kind) or not hasattr(kind, "__set__"))
+    """A descriptor that can be set may keep the values of its instances, unless it is
+    one of Python's own.
+    """
+    return hasattr(kind, "__get__") and (
+        _is_trusted(kind) or not hasattr(kind, "__set__")
+    )
 
 
 def _base_state(base: Any, value: Any) -> Any:
@@ -165,7 +207,10 @@ def _reduced(kind: Any, value: Any) -> Any:
     reduced: Any
     if kind in copyreg.dispatch_table:
         reduced = copyreg.dispatch_table[kind](value)
-    elif kind.__reduce_ex__ is object.__reduce_ex__ and kind.__reduce__ is not object.__reduce__:
+    elif (
+        kind.__reduce_ex__ is object.__reduce_ex__
+        and kind.__reduce__ is not object.__reduce__
+    ):
         reduced = kind.__reduce__(value)
     else:
         reduced = kind.__reduce_ex__(value, _PICKLE_PROTOCOL)
@@ -175,13 +220,22 @@ def _reduced(kind: Any, value: Any) -> Any:
     constructor, arguments, *rest = reduced
     items = [list(iterator or ()) for iterator in rest[1:3]]
     # The class is known, and may be a local one.
-    return _name(constructor), [part for part in arguments if part is not type(value)], rest[:1], items
+    return (
+        _name(constructor),
+        [part for part in arguments if part is not type(value)],
+        rest[:1],
+        items,
+    )
 
 
 def _slots(kind: type) -> Iterator[types.MemberDescriptorType]:
     for ancestor in kind.__mro__:
         if "__slots__" in vars(ancestor) and not _is_trusted(ancestor):
-            yield from (slot for slot in vars(ancestor).values() if isinstance(slot, types.MemberDescriptorType))
+            yield from (
+                slot
+                for slot in vars(ancestor).values()
+                if isinstance(slot, types.MemberDescriptorType)
+            )
 
 
 def _slot_value(slot: types.MemberDescriptorType, value: Any) -> tuple[Any, ...]:
@@ -192,11 +246,17 @@ def _slot_value(slot: types.MemberDescriptorType, value: Any) -> tuple[Any, ...]
 
 
 def _size_in_python(kind: type, base: type, slots: int) -> int:
-    """Return the size of a subclass that adds only slots, a `__dict__` and weak references."""
-    has_dict = kind.__dictoffset__ > 0 or bool(kind.__itemsize__ and kind.__dictoffset__)
+    """Return the size of a subclass that adds only slots, a `__dict__` and weak
+    references.
+    """
+    has_dict = kind.__dictoffset__ > 0 or bool(
+        kind.__itemsize__ and kind.__dictoffset__
+    )
     adds_dict = has_dict and not base.__dictoffset__
     adds_weak_references = kind.__weakrefoffset__ > 0 and not base.__weakrefoffset__
-    return base.__basicsize__ + _POINTER_BYTES * (slots + adds_dict + adds_weak_references)
+    return base.__basicsize__ + _POINTER_BYTES * (
+        slots + adds_dict + adds_weak_references
+    )
 
 
 def _global_name(value: Any) -> str:

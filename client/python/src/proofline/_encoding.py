@@ -1,4 +1,6 @@
-"""Encodes the arguments of a call twice: as JSON for rules and approvers, and as a digest of what JSON loses."""
+"""Encodes the arguments of a call twice: as JSON for rules and approvers, and as a
+digest of what JSON loses.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,9 @@ _SURROGATE = re.compile("[\ud800-\udfff]")
 
 @dataclass(frozen=True)
 class Encoding:
-    """The developer's choices: the parameters to leave out, and the functions that encode others."""
+    """The developer's choices: the parameters to leave out, and the functions that
+    encode others.
+    """
 
     exclude: Collection[str] = ()
     encode: Encoders = field(default_factory=dict)
@@ -39,7 +43,9 @@ class Encoding:
         return cls(tuple(exclude), dict(encode or {}))
 
     def apply(self, arguments: Any) -> EncodedArguments:
-        has_names = type(arguments) in (dict, Arguments) and all(map(_is_plain_text, arguments))
+        has_names = type(arguments) in (dict, Arguments) and all(
+            map(_is_plain_text, arguments)
+        )
         shown = arguments if has_names else {WHOLE: arguments}
         hidden = arguments.hidden if type(arguments) is Arguments else {}
         preset = arguments.preset if type(arguments) is Arguments else {}
@@ -53,18 +59,24 @@ class Encoding:
             if name not in shown and name not in self.encode:
                 digests[name] = digest(value)
                 if name in preset:
-                    rendered[name], digests[name] = _render_preset(name, value, digests[name])
+                    rendered[name], digests[name] = _render_preset(
+                        name, value, digests[name]
+                    )
             elif _is_plain_json(value):
                 rendered[name] = encodable(value)
             else:
                 rendered[name], digests[name] = _render(value, digest(value))
 
-        return EncodedArguments(rendered if has_names else rendered.get(WHOLE, {}), digests)
+        return EncodedArguments(
+            rendered if has_names else rendered.get(WHOLE, {}), digests
+        )
 
 
 @dataclass(frozen=True)
 class EncodedArguments:
-    """`digests` has the parameters that are not plain JSON, with `None` for each that cannot be encoded."""
+    """`digests` has the parameters that are not plain JSON, with `None` for each that
+    cannot be encoded.
+    """
 
     rendered: Any
     digests: dict[str, str | None]
@@ -77,21 +89,41 @@ class EncodedArguments:
         """Return the members of an authorization request."""
         if self.incomplete:
             return {"arguments": self.rendered, "arguments_incomplete": True}
-        return {"arguments": self.rendered, "arguments_digest": digest(self.digests) if self.digests else None}
+        return {
+            "arguments": self.rendered,
+            "arguments_digest": digest(self.digests) if self.digests else None,
+        }
 
     def for_older_relay(self) -> dict[str, Any]:
-        """Return arguments that hold their own digest. Incomplete ones get one that no other call has."""
-        named = self.rendered if isinstance(self.rendered, dict) else {WHOLE: self.rendered}
-        return {**named, "$digest": uuid.uuid4().hex if self.incomplete else digest([self.digests, named])}
+        """Return arguments that hold their own digest.
+
+        Incomplete ones get one that no other call has.
+        """
+        named = (
+            self.rendered if isinstance(self.rendered, dict) else {WHOLE: self.rendered}
+        )
+        return {
+            **named,
+            "$digest": uuid.uuid4().hex
+            if self.incomplete
+            else digest([self.digests, named]),
+        }
 
     def changed_in(self, later: EncodedArguments) -> list[str]:
         """Return the parameters that have another value in `later`."""
         before, after = self._by_name(), later._by_name()
-        return [name for name in {**before, **after} if before.get(name) != after.get(name)]
+        return [
+            name for name in {**before, **after} if before.get(name) != after.get(name)
+        ]
 
     def _by_name(self) -> dict[str, Any]:
-        named = self.rendered if isinstance(self.rendered, dict) else {WHOLE: self.rendered}
-        return {**{name: json.dumps(value) for name, value in named.items()}, **self.digests}
+        named = (
+            self.rendered if isinstance(self.rendered, dict) else {WHOLE: self.rendered}
+        )
+        return {
+            **{name: json.dumps(value) for name, value in named.items()},
+            **self.digests,
+        }
 
 
 def _is_plain_json(value: Any) -> bool:
@@ -106,10 +138,15 @@ def _is_plain_json(value: Any) -> bool:
 def _is_plain(value: Any, ancestors: tuple[int, ...]) -> bool:
     kind = type(value)
     if kind in (list, dict):
-        if id(value) in ancestors or (kind is dict and not all(map(_is_plain_text, value))):
+        if id(value) in ancestors or (
+            kind is dict and not all(map(_is_plain_text, value))
+        ):
             return False
         within = (*ancestors, id(value))
-        return all(_is_plain(item, within) for item in (value.values() if kind is dict else value))
+        return all(
+            _is_plain(item, within)
+            for item in (value.values() if kind is dict else value)
+        )
     if kind is int:
         return value in _EXACT_INTEGERS
     if kind is float:
@@ -122,7 +159,9 @@ def _is_plain_text(value: Any) -> bool:
 
 
 def _render(value: Any, found: str | None) -> tuple[Any, str | None]:
-    """Return the JSON form of a value, and its digest unless a part of it raises when it is read."""
+    """Return the JSON form of a value, and its digest unless a part of it raises when
+    it is read.
+    """
     unreadable = []
 
     def on_error(part: Any) -> str:

@@ -1,4 +1,6 @@
-"""Reports the outcome of a generator when it ends, with the items that it yielded as its result."""
+"""Reports the outcome of a generator when it ends, with the items that it yielded as
+its result.
+"""
 
 from __future__ import annotations
 
@@ -27,13 +29,16 @@ class _Items:
         outcome: dict[str, Any] = {"status": "succeeded", "result": self._first}
         if self._count > ITEMS_MAX:
             outcome["records"] = self._count
-        # A consumer that stops early has read what it got, and a cancelled call would not count as a read.
+        # A consumer that stops early has read what it got, and a cancelled call would
+        # not count as a read.
         if isinstance(error, GeneratorExit):
             return outcome if self._count else {"status": "cancelled"}
         return outcome if error is None else {**outcome, **failed(error)}
 
 
-def reporting(permit: Permit, generator: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+def reporting(
+    permit: Permit, generator: Generator[Any, Any, Any]
+) -> Generator[Any, Any, Any]:
     """Return a generator that delegates to another, as `yield from` does."""
 
     def delegate() -> Generator[Any, Any, Any]:
@@ -68,7 +73,11 @@ def reporting(permit: Permit, generator: Generator[Any, Any, Any]) -> Generator[
 async def reporting_async(
     ask: Callable[[], Permit], start: Callable[[], AsyncGenerator[Any, Any]]
 ) -> AsyncGenerator[Any, Any]:
-    """Like `reporting`. It asks when the first item is awaited, so that asking does not block the event loop."""
+    """Like `reporting`.
+
+    It asks when the first item is awaited, so that asking does not block the event
+    loop.
+    """
     permit, items = await aside(ask), _Items()
     try:
         generator = start()

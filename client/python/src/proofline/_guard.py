@@ -26,24 +26,39 @@ def guarded(
     relay: Relay | None = None,
     **options: Any,
 ) -> Callable[[Function], Function]:
-    """Ask before each call of a function, and report what came of it. Also for `async` functions and generators.
+    """Ask before each call of a function, and report what came of it.
 
-    `session` is the agent's run, or a function that returns it, and so is `prompt`. By default they are those of the
-    `proofline.session` around each call. `tool` is the function's name unless it is given. Other options are those of
-    `ask`.
+    Also for `async` functions and generators.
+
+    `session` is the agent's run, or a function that returns it, and so is `prompt`. By
+    default they are those of the `proofline.session` around each call. `tool` is the
+    function's name unless it is given. Other options are those of `ask`.
     """
 
     def guard(function: Function) -> Function:
         signature = inspect.signature(function)
         name = tool or function.__name__
-        _check_names(function, signature, Encoding.of(options.get("exclude", ()), options.get("encode")))
+        _check_names(
+            function,
+            signature,
+            Encoding.of(options.get("exclude", ()), options.get("encode")),
+        )
 
-        def asking(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Permit]:
+        def asking(
+            args: tuple[Any, ...], kwargs: dict[str, Any]
+        ) -> Callable[[], Permit]:
             arguments = bound_arguments(signature.bind(*args, **kwargs))
             arguments.add_carried(function)
             run = session() if callable(session) else session
             asked = prompt() if callable(prompt) else prompt
-            return functools.partial((relay or shared()).ask, name, arguments, session=run, prompt=asked, **options)
+            return functools.partial(
+                (relay or shared()).ask,
+                name,
+                arguments,
+                session=run,
+                prompt=asked,
+                **options,
+            )
 
         def ask_now(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Permit:
             return asking(args, kwargs)()
@@ -80,15 +95,25 @@ def guarded(
 
         if inspect.isasyncgenfunction(function):
             return cast(Function, asynchronous_generator)
-        return cast(Function, asynchronous if inspect.iscoroutinefunction(function) else synchronous)
+        return cast(
+            Function,
+            asynchronous if inspect.iscoroutinefunction(function) else synchronous,
+        )
 
     return guard
 
 
-def _check_names(function: Callable[..., Any], signature: inspect.Signature, encoding: Encoding) -> None:
-    if any(parameter.kind is inspect.Parameter.VAR_KEYWORD for parameter in signature.parameters.values()):
+def _check_names(
+    function: Callable[..., Any], signature: inspect.Signature, encoding: Encoding
+) -> None:
+    if any(
+        parameter.kind is inspect.Parameter.VAR_KEYWORD
+        for parameter in signature.parameters.values()
+    ):
         return
     known = {*signature.parameters, *(name for name, _ in carried(function))}
     for name in (*encoding.exclude, *encoding.encode):
         if name.rpartition(CARRIED_PREFIX)[2] not in known:
-            raise TypeError(f"`exclude` or `encode` names {name!r}, which is no parameter of the function")
+            raise TypeError(
+                f"`exclude` or `encode` names {name!r}, which is no parameter of the function"
+            )

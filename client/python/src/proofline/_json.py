@@ -12,13 +12,19 @@ from typing import Any
 CYCLE = "<cycle>"
 
 
-def encodable(value: Any, convert: Callable[[Any], Any] = str, on_error: Callable[[Any], Any] | None = None) -> Any:
+def encodable(
+    value: Any,
+    convert: Callable[[Any], Any] = str,
+    on_error: Callable[[Any], Any] | None = None,
+) -> Any:
     """Return a value as JSON can hold it. Models and data classes become objects.
 
-    `convert` gives the JSON form of anything unknown, and `on_error` that of a part that raises when it is read.
+    `convert` gives the JSON form of anything unknown, and `on_error` that of a part
+    that raises when it is read.
     """
     ancestors: dict[int, Any] = {}
-    # What holds a cycle is written once: there are too many paths through objects that all refer to each other.
+    # What holds a cycle is written once: there are too many paths through objects that
+    # all refer to each other.
     cyclic: dict[int, Any] = {}
 
     def visit(part: Any) -> Any:
@@ -37,19 +43,29 @@ def encodable(value: Any, convert: Callable[[Any], Any] = str, on_error: Callabl
             del ancestors[id(part)]
 
     def form(plain: Any) -> Any:
-        if plain is None or isinstance(plain, (str, int)) or (isinstance(plain, float) and math.isfinite(plain)):
+        if (
+            plain is None
+            or isinstance(plain, (str, int))
+            or (isinstance(plain, float) and math.isfinite(plain))
+        ):
             return plain
         if isinstance(plain, Mapping):
             return {_key(key): visit(item) for key, item in plain.items()}
         if isinstance(plain, (list, tuple)):
             return [visit(item) for item in plain]
-        return plain.isoformat() if isinstance(plain, (datetime.date, datetime.time)) else convert(plain)
+        return (
+            plain.isoformat()
+            if isinstance(plain, (datetime.date, datetime.time))
+            else convert(plain)
+        )
 
     return visit(value)
 
 
 def encodable_result(value: Any) -> Any:
-    """The tool has run, so its outcome is reported whatever its result does when it is read."""
+    """The tool has run, so its outcome is reported whatever its result does when it is
+    read.
+    """
     try:
         return encodable(value)
     except Exception as error:
@@ -70,7 +86,9 @@ def _unwrapped(value: Any) -> Any:
 
 def _is_model(value: Any) -> bool:
     try:
-        return callable(getattr(value, "model_dump", None)) and not isinstance(value, type)
+        return callable(getattr(value, "model_dump", None)) and not isinstance(
+            value, type
+        )
     except Exception:
         # A `__getattr__` that looks names up in a dictionary raises `KeyError`.
         return False

@@ -14,8 +14,12 @@ from ._relay import Permit
 Result = TypeVar("Result")
 
 
-async def aside(function: Callable[..., Result], /, *args: Any, **kwargs: Any) -> Result:
-    """Run what waits for the relay in a thread of its own: approvals take minutes, and the loop has few threads."""
+async def aside(
+    function: Callable[..., Result], /, *args: Any, **kwargs: Any
+) -> Result:
+    """Run what waits for the relay in a thread of its own: approvals take minutes, and
+    the loop has few threads.
+    """
     thread = ThreadPoolExecutor(1, "proofline")
     call = functools.partial(contextvars.copy_context().run, function, *args, **kwargs)
     try:

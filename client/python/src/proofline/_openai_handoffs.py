@@ -19,7 +19,8 @@ class _Deferred:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
-# By the `id` of a run's usage counter: the one object that the contexts of its hooks and of its tools share.
+# By the `id` of a run's usage counter: the one object that the contexts of its hooks
+# and of its tools share.
 _deferred: dict[int, _Deferred] = {}
 
 
@@ -43,7 +44,8 @@ class HandOffHooks(AgentHooks):
         if self.asking.knows_session():
             await aside(self.asking.hand_off, hand_off)
         else:
-            # A hook is not told the run's `group_id`, and the program's functions expect the context of a tool.
+            # A hook is not told the run's `group_id`, and the program's functions
+            # expect the context of a tool.
             key = id(context.usage)
             if key not in _deferred:
                 weakref.finalize(context.usage, _deferred.pop, key)
@@ -52,7 +54,10 @@ class HandOffHooks(AgentHooks):
 
 
 async def record_deferred(asking: Asking, call: Call) -> None:
-    """Record the hand-offs that waited for this call. Parallel calls of the run wait until that is done."""
+    """Record the hand-offs that waited for this call.
+
+    Parallel calls of the run wait until that is done.
+    """
     deferred = _deferred.get(id(call.told.usage))
     if deferred is not None and (deferred.hand_offs or deferred.lock.locked()):
         async with deferred.lock:

@@ -1,4 +1,6 @@
-"""The relay's JSON API: one connection for each request, over loopback or a Unix socket."""
+"""The relay's JSON API: one connection for each request, over loopback or a Unix
+socket.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +62,11 @@ class NoAnswer(NotAllowed):
     """There is no verdict: the relay or the ledger is away, or the question was wrong."""
 
 
-REFUSALS: dict[str, type[NotAllowed]] = {"deny": Denied, "require_approval": ApprovalNeeded, "step_up": SignInNeeded}
+REFUSALS: dict[str, type[NotAllowed]] = {
+    "deny": Denied,
+    "require_approval": ApprovalNeeded,
+    "step_up": SignInNeeded,
+}
 
 
 @dataclass(frozen=True)
@@ -97,7 +103,11 @@ class Answer:
         """Says why the call was stopped, and what to do instead."""
         if not self.explanation:
             return self.message
-        return self.explanation if self.verdict == "deny" else f"{self.explanation} {self.message}"
+        return (
+            self.explanation
+            if self.verdict == "deny"
+            else f"{self.explanation} {self.message}"
+        )
 
     def refusal(self) -> NotAllowed:
         return REFUSALS.get(self.verdict, NoAnswer)(self)
@@ -157,20 +167,38 @@ class Relay:
         exclude: Collection[str] = (),
         encode: Encoders | None = None,
     ) -> Permit:
-        """Ask whether a tool may be called. Returns only with a yes; `wait_s` waits for an approval that is needed.
+        """Ask whether a tool may be called.
 
-        The session and its context are those of the enclosing `proofline.session`, unless they are given. `call_id` is
-        the id that the agent gave the call: hooks and telemetry name the same one.
+        Returns only with a yes; `wait_s` waits for an approval that is needed.
 
-        An approval binds the whole value of each argument. A call with one that cannot be encoded, such as a
-        connection, never runs on an approval: name it in `exclude`, or give `encode` a function under its name.
+        The session and its context are those of the enclosing `proofline.session`,
+        unless they are given. `call_id` is the id that the agent gave the call: hooks
+        and telemetry name the same one.
+
+        An approval binds the whole value of each argument. A call with one that cannot
+        be encoded, such as a connection, never runs on an approval: name it in
+        `exclude`, or give `encode` a function under its name.
 
         Raises NotAllowed: Denied, ApprovalNeeded, SignInNeeded or NoAnswer.
         """
         given = parse_members(
-            subject=subject, agent=agent, purpose=purpose, credential=credential, parent=parent_session, prompt=prompt
+            subject=subject,
+            agent=agent,
+            purpose=purpose,
+            credential=credential,
+            parent=parent_session,
+            prompt=prompt,
         )
-        request = Request(tool, arguments, server, call_id, wait_s, timeout_s, id, Encoding.of(exclude, encode))
+        request = Request(
+            tool,
+            arguments,
+            server,
+            call_id,
+            wait_s,
+            timeout_s,
+            id,
+            Encoding.of(exclude, encode),
+        )
         return self._authorize(with_default_prompt(resolve(session, given)), request)
 
     def _authorize(self, context: Context, request: Request) -> Permit:
@@ -188,16 +216,33 @@ class Relay:
         }
         body = {name: value for name, value in question.items() if value is not None}
         # A session without a parent needs no event first: the request has its prompt.
-        if context.outer is not None and (problem := self._record(context, [])) is not None:
+        if (
+            context.outer is not None
+            and (problem := self._record(context, [])) is not None
+        ):
             message = f"the start of the session {context.id!r} was not recorded: {problem.get('message')}"
             raise NoAnswer(Answer(id, False, str(problem.get("error", "")), message))
-        defaults = request.arguments.defaults if isinstance(request.arguments, Arguments) else []
+        defaults = (
+            request.arguments.defaults
+            if isinstance(request.arguments, Arguments)
+            else []
+        )
         defaults = [name for name in defaults if name not in request.encoding.exclude]
         headers = {DEFAULTS_HEADER: json.dumps(defaults)} if defaults else {}
         answer = self._answer(id, "/v1/ask", body, timeout_s, headers)
-        if answer.verdict == "invalid" and any(f"unknown field `{name}`" in answer.message for name in NEW_MEMBERS):
-            body = {name: value for name, value in body.items() if name not in NEW_MEMBERS}
-            answer = self._answer(id, "/v1/ask", {**body, "arguments": arguments.for_older_relay()}, timeout_s, headers)
+        if answer.verdict == "invalid" and any(
+            f"unknown field `{name}`" in answer.message for name in NEW_MEMBERS
+        ):
+            body = {
+                name: value for name, value in body.items() if name not in NEW_MEMBERS
+            }
+            answer = self._answer(
+                id,
+                "/v1/ask",
+                {**body, "arguments": arguments.for_older_relay()},
+                timeout_s,
+                headers,
+            )
 
         if answer.go or answer.verdict in REFUSALS:
             context.note_accepted({context.prompt_key(self._address)})
@@ -207,7 +252,9 @@ class Relay:
             raise answer.refusal()
         return Permit(self, answer)
 
-    def _await_approval(self, answer: Answer, request: Request, arguments: EncodedArguments) -> Answer:
+    def _await_approval(
+        self, answer: Answer, request: Request, arguments: EncodedArguments
+    ) -> Answer:
         if arguments.incomplete:
             message = (
                 f"{', '.join(answer.rules) or 'the ledger'} requires an approval, which cannot cover this call: the "
@@ -217,14 +264,27 @@ class Relay:
             return replace(answer, message=message)
 
         id, until = answer.id, time.monotonic() + request.wait_s
-        while answer.verdict == "require_approval" and (left := until - time.monotonic()) > 0:
+        while (
+            answer.verdict == "require_approval"
+            and (left := until - time.monotonic()) > 0
+        ):
             wait = max(1, min(round(left), 60))
-            answer = self._answer(id, f"/v1/ask/{id}?wait_s={wait}", None, wait + request.timeout_s + GRACE_S, {})
+            answer = self._answer(
+                id,
+                f"/v1/ask/{id}?wait_s={wait}",
+                None,
+                wait + request.timeout_s + GRACE_S,
+                {},
+            )
 
-        if answer.go and (changed := arguments.changed_in(request.encoding.apply(request.arguments))):
+        if answer.go and (
+            changed := arguments.changed_in(request.encoding.apply(request.arguments))
+        ):
             self.report(id, {"status": "cancelled"})
             message = f"the value of {_listed(changed)} changed while the call waited for its approval: ask again"
-            return replace(answer, go=False, verdict="require_approval", message=message)
+            return replace(
+                answer, go=False, verdict="require_approval", message=message
+            )
         return answer
 
     def record(  # noqa: PLR0913 - names of the API, all but the event optional
@@ -239,17 +299,27 @@ class Relay:
         parent_session: Id | None = None,
         **named: Any,
     ) -> bool:
-        """Record what happened: one body of the contract's event, such as `{"model_call": {...}}`.
+        """Record what happened: one body of the contract's event, such as
+        `{"model_call": {...}}`.
 
-        The session and its context are as for `ask`. Never raises because of the relay. Returns whether it has the
-        event; `lost()` counts those that it has not.
+        The session and its context are as for `ask`. Never raises because of the relay.
+        Returns whether it has the event; `lost()` counts those that it has not.
         """
         given = parse_members(
-            subject=subject, agent=agent, purpose=purpose, credential=credential, parent=parent_session
+            subject=subject,
+            agent=agent,
+            purpose=purpose,
+            credential=credential,
+            parent=parent_session,
         )
         context = resolve(session, given)
         return self._record_event(
-            context, {**context.members(), **{k: v for k, v in named.items() if v is not None}, **event}
+            context,
+            {
+                **context.members(),
+                **{k: v for k, v in named.items() if v is not None},
+                **event,
+            },
         )
 
     def _record_event(self, context: Context, event: Mapping[str, Any]) -> bool:
@@ -264,33 +334,59 @@ class Relay:
         return self._lost
 
     def report(self, id: str, outcome: Mapping[str, Any]) -> bool:
-        """Say what came of a call, also of a refused one that ran anyway. Returns whether the relay has it."""
+        """Say what came of a call, also of a refused one that ran anyway.
+
+        Returns whether the relay has it.
+        """
         status, _ = self._retry("POST", f"/v1/ask/{id}/outcome", outcome)
         return status in OK
 
-    def _record(self, context: Context, events: list[dict[str, Any]]) -> dict[str, Any] | None:
-        """Send events after the session's pending opening events. Returns the relay's error, if there is one."""
+    def _record(
+        self, context: Context, events: list[dict[str, Any]]
+    ) -> dict[str, Any] | None:
+        """Send events after the session's pending opening events.
+
+        Returns the relay's error, if there is one.
+        """
         openings = context.pending_openings(self._address)
         if openings or events:
-            status, said = self._retry("POST", "/v1/events", {"events": [*openings.values(), *events]})
+            status, said = self._retry(
+                "POST", "/v1/events", {"events": [*openings.values(), *events]}
+            )
             if status not in OK:
                 return said
             context.note_accepted(set(openings))
         return None
 
     def _answer(
-        self, id: str, path: str, body: Mapping[str, Any] | None, timeout_s: float, headers: Mapping[str, str]
+        self,
+        id: str,
+        path: str,
+        body: Mapping[str, Any] | None,
+        timeout_s: float,
+        headers: Mapping[str, str],
     ) -> Answer:
         try:
-            _, said = self._call("GET" if body is None else "POST", path, body, timeout_s + GRACE_S, headers)
+            _, said = self._call(
+                "GET" if body is None else "POST",
+                path,
+                body,
+                timeout_s + GRACE_S,
+                headers,
+            )
         except (OSError, http.client.HTTPException, ValueError) as error:
             said = self._unreachable(error)
         return Answer.of(id, said)
 
     def _unreachable(self, error: Exception) -> dict[str, Any]:
-        return {"error": "relay_away", "message": f"the relay at {self._address} does not answer: {error}"}
+        return {
+            "error": "relay_away",
+            "message": f"the relay at {self._address} does not answer: {error}",
+        }
 
-    def _retry(self, method: str, path: str, body: Mapping[str, Any]) -> tuple[int, dict[str, Any]]:
+    def _retry(
+        self, method: str, path: str, body: Mapping[str, Any]
+    ) -> tuple[int, dict[str, Any]]:
         """Send the same again where that may help: an id is taken once."""
         for attempt in range(RETRIES):
             if attempt:
@@ -305,14 +401,24 @@ class Relay:
         return status, said
 
     def _call(
-        self, method: str, path: str, body: Mapping[str, Any] | None, timeout_s: float, extra: Mapping[str, str]
+        self,
+        method: str,
+        path: str,
+        body: Mapping[str, Any] | None,
+        timeout_s: float,
+        extra: Mapping[str, str],
     ) -> tuple[int, dict[str, Any]]:
         connection = self._connection(timeout_s)
         headers = {"Content-Type": "application/json", **extra}
         if self._token:
             headers["Authorization"] = f"Bearer {self._token}"
         try:
-            connection.request(method, path, None if body is None else json.dumps(body).encode(), headers)
+            connection.request(
+                method,
+                path,
+                None if body is None else json.dumps(body).encode(),
+                headers,
+            )
             response = connection.getresponse()
             said = json.loads(response.read() or b"{}")
         finally:
@@ -325,30 +431,45 @@ class Relay:
         if self._address.startswith("unix:"):
             return _UnixConnection(self._address[len("unix:") :], timeout_s)
         parts = urlsplit(self._address)
-        kinds: dict[str, type[http.client.HTTPConnection] | type[http.client.HTTPSConnection]] = {
+        kinds: dict[
+            str, type[http.client.HTTPConnection] | type[http.client.HTTPSConnection]
+        ] = {
             "http": http.client.HTTPConnection,
             "https": http.client.HTTPSConnection,
         }
         if parts.scheme not in kinds or not parts.hostname:
-            raise ValueError(f"{self._address!r} is neither http://HOST:PORT nor unix:PATH")
+            raise ValueError(
+                f"{self._address!r} is neither http://HOST:PORT nor unix:PATH"
+            )
         return kinds[parts.scheme](parts.hostname, parts.port, timeout=timeout_s)
 
 
 @dataclass
 class Permit:
-    """A call that may run, once. Use it with `with`, or call `report`; without an outcome it becomes UNKNOWN."""
+    """A call that may run, once.
+
+    Use it with `with`, or call `report`; without an outcome it becomes UNKNOWN.
+    """
 
     relay: Relay
     answer: Answer
     _began: float = field(default_factory=time.monotonic)
     _reported: bool = False
 
-    def report(self, status: str = "succeeded", result: Any = None, **outcome: Any) -> bool:
-        """Say what came of the call: succeeded, failed, cancelled, timed_out or unknown. The first report counts."""
+    def report(
+        self, status: str = "succeeded", result: Any = None, **outcome: Any
+    ) -> bool:
+        """Say what came of the call: succeeded, failed, cancelled, timed_out or
+        unknown. The first report counts.
+        """
         if self._reported:
             return False
         self._reported = True
-        said = {"status": status, "duration_ms": round((time.monotonic() - self._began) * 1000), **outcome}
+        said = {
+            "status": status,
+            "duration_ms": round((time.monotonic() - self._began) * 1000),
+            **outcome,
+        }
         if result is not None and not _is_opaque(result):
             said["result"] = encodable_result(result)
         return self.relay.report(self.answer.id, said)
@@ -357,7 +478,10 @@ class Permit:
         return self
 
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
     ) -> None:
         if kind is None:
             self.report()
@@ -377,7 +501,9 @@ def _is_opaque(value: Any) -> bool:
 
 def _token() -> str | None:
     file = os.environ.get("PROOFLINE_TOKEN_FILE")
-    return os.environ.get("PROOFLINE_TOKEN") or (Path(file).read_text().strip() if file else None)
+    return os.environ.get("PROOFLINE_TOKEN") or (
+        Path(file).read_text().strip() if file else None
+    )
 
 
 _shared: Relay | None = None
@@ -393,12 +519,16 @@ def shared() -> Relay:
         return _shared
 
 
-def ask(tool: str, arguments: Any = None, *, session: Id | None = None, **options: Any) -> Permit:
+def ask(
+    tool: str, arguments: Any = None, *, session: Id | None = None, **options: Any
+) -> Permit:
     """As `Relay.ask`, at the relay that the environment names."""
     return shared().ask(tool, arguments, session=session, **options)
 
 
-def record(event: Mapping[str, Any], *, session: Id | None = None, **named: Any) -> bool:
+def record(
+    event: Mapping[str, Any], *, session: Id | None = None, **named: Any
+) -> bool:
     """As `Relay.record`, at the relay that the environment names."""
     return shared().record(event, session=session, **named)
 

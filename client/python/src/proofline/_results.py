@@ -1,4 +1,5 @@
-"""Unwraps the results of frameworks' tools where that loses nothing: the tool maps of older relays need it.
+"""Unwraps the results of frameworks' tools where that loses nothing: the tool maps of
+older relays need it.
 
 Any other result is sent whole, and the relay reads it.
 """
@@ -15,11 +16,17 @@ MCP_RESULT_MEMBERS = {"content", "structuredContent", "isError", "resultType", "
 def parsed(text: Any) -> Any:
     """Return the object or list that a text has as JSON; anything else stays as it is."""
     value = _loaded(text)
-    return value if isinstance(value, (dict, list)) and not _resembles_mcp_result(value) else text
+    return (
+        value
+        if isinstance(value, (dict, list)) and not _resembles_mcp_result(value)
+        else text
+    )
 
 
 def unwrapped(result: Mapping[str, Any]) -> Any:
-    """Return an MCP result's structured content or texts, or all of it if it says more than these."""
+    """Return an MCP result's structured content or texts, or all of it if it says more
+    than these.
+    """
     texts, structured = texts_of(result["content"]), result.get("structuredContent")
     if result.get("isError") or texts is None or _resembles_mcp_result(structured):
         return result
@@ -30,19 +37,25 @@ def unwrapped(result: Mapping[str, Any]) -> Any:
 
 def texts_of(blocks: Any) -> list[str] | None:
     """Return the texts of a list of content blocks, unless it has anything else."""
-    if isinstance(blocks, list) and all(isinstance(it, dict) and it.get("type") == "text" for it in blocks):
+    if isinstance(blocks, list) and all(
+        isinstance(it, dict) and it.get("type") == "text" for it in blocks
+    ):
         return [block.get("text", "") for block in blocks]
     return None
 
 
 def repeats(texts: list[str], structured: Any) -> bool:
-    """Return whether texts say the same as structured content. Servers wrap what is no object as `{"result": ...}`."""
+    """Return whether texts say the same as structured content.
+
+    Servers wrap what is no object as `{"result": ...}`.
+    """
     forms = [[structured]]
     if isinstance(structured, dict) and list(structured) == ["result"]:
         value = structured["result"]
         forms += [[value], value] if isinstance(value, list) else [[value]]
     return any(
-        len(items) == len(texts) and all(item in (text, _loaded(text)) for item, text in zip(items, texts))
+        len(items) == len(texts)
+        and all(item in (text, _loaded(text)) for item, text in zip(items, texts))
         for items in forms
     )
 
@@ -55,7 +68,9 @@ def _loaded(text: Any) -> Any:
 
 
 def _resembles_mcp_result(value: Any) -> bool:
-    """The relay would unwrap such a value again, so whoever wrote it could have a read recorded as failed."""
+    """The relay would unwrap such a value again, so whoever wrote it could have a read
+    recorded as failed.
+    """
     if not isinstance(value, dict) or not value.keys() <= MCP_RESULT_MEMBERS:
         return False
     return "structuredContent" in value or isinstance(value.get("content"), list)

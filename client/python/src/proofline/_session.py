@@ -1,4 +1,7 @@
-"""The block around an agent's run, and which context a call has. Each thread and task has its own current block."""
+"""The block around an agent's run, and which context a call has.
+
+Each thread and task has its own current block.
+"""
 
 from __future__ import annotations
 
@@ -36,17 +39,24 @@ def session(  # noqa: PLR0913 - all but the id optional
     parent: Id | None = None,
     prompt: str | None = None,
 ) -> Block:
-    """Set the context of every call and event within a `with` or `async with` block, and within its tasks.
+    """Set the context of every call and event within a `with` or `async with` block,
+    and within its tasks.
 
-    `subject` is the person for whom the agent acts, and `prompt` what it was asked. `credential` is an id, or a mapping
-    such as `{"credential_id": "tok-1", "scopes": ["read"]}`.
+    `subject` is the person for whom the agent acts, and `prompt` what it was asked.
+    `credential` is an id, or a mapping such as
+    `{"credential_id": "tok-1", "scopes": ["read"]}`.
 
-    A nested block is a sub-agent: its parent is the outer session, from which it inherits all but the prompt.
-    `parent` names another parent, and `parent=""` none.
+    A nested block is a sub-agent: its parent is the outer session, from which it
+    inherits all but the prompt. `parent` names another parent, and `parent=""` none.
     """
     own_id = parse_id("session", id)
     given = parse_members(
-        subject=subject, agent=agent, purpose=purpose, credential=credential, parent=parent, prompt=prompt
+        subject=subject,
+        agent=agent,
+        purpose=purpose,
+        credential=credential,
+        parent=parent,
+        prompt=prompt,
     )
     for name, value in {"id": own_id, **given}.items():
         if not value and name not in ("parent", "prompt"):
@@ -58,9 +68,11 @@ def session(  # noqa: PLR0913 - all but the id optional
 
 @contextmanager
 def using_prompt(prompt: str) -> Iterator[None]:
-    """Set only the prompt: of the current session, or else of the calls and sessions within the block and its tasks.
+    """Set only the prompt: of the current session, or else of the calls and sessions
+    within the block and its tasks.
 
-    A new thread does not inherit it: start the thread's function with `contextvars.copy_context().run`.
+    A new thread does not inherit it: start the thread's function with
+    `contextvars.copy_context().run`.
     """
     if not isinstance(prompt, str):
         raise TypeError(f"the prompt must be a string, not {type(prompt).__name__}")
@@ -76,12 +88,18 @@ def using_prompt(prompt: str) -> Iterator[None]:
 
 
 def carry(function: Function) -> Function:
-    """Return a function that runs in the current session, in whichever thread or task it is called, also later."""
+    """Return a function that runs in the current session, in whichever thread or task
+    it is called, also later.
+    """
     context = current()
     if context is None:
-        raise ValueError("there is no session to carry: call `carry` within `proofline.session`")
+        raise ValueError(
+            "there is no session to carry: call `carry` within `proofline.session`"
+        )
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError("a generator runs in the session of its consumer: carry the function that iterates over it")
+        raise TypeError(
+            "a generator runs in the session of its consumer: carry the function that iterates over it"
+        )
 
     @functools.wraps(function)
     async def asynchronous(*args: Any, **kwargs: Any) -> Any:
@@ -93,7 +111,9 @@ def carry(function: Function) -> Function:
         with Block(lambda: context):
             return function(*args, **kwargs)
 
-    return cast(Function, asynchronous if inspect.iscoroutinefunction(function) else synchronous)
+    return cast(
+        Function, asynchronous if inspect.iscoroutinefunction(function) else synchronous
+    )
 
 
 class Block:
@@ -110,7 +130,9 @@ class Block:
 
     def __enter__(self) -> None:
         if not self._unused.acquire(blocking=False):
-            raise RuntimeError("a block can be entered once: call `proofline.session` again")
+            raise RuntimeError(
+                "a block can be entered once: call `proofline.session` again"
+            )
         self.context = self._make_context()
         self.thread = threading.current_thread()
         self._token = _current.set(self)
@@ -137,12 +159,17 @@ def current() -> Context | None:
     block = _innermost()
     if block is not None and block.has_ended:
         # A worker that one run started may be serving another by now.
-        raise ValueError(f"this task or thread has outlived the block of the session {block.context.id!r}. {CARRY}")
+        raise ValueError(
+            f"this task or thread has outlived the block of the session {block.context.id!r}. {CARRY}"
+        )
     return None if block is None else block.context
 
 
 def with_default_prompt(context: Context) -> Context:
-    """Give a context without a prompt that of `using_prompt`. Within a block, the outermost session has taken it."""
+    """Give a context without a prompt that of `using_prompt`.
+
+    Within a block, the outermost session has taken it.
+    """
     if context.prompt is not None or _innermost() is not None:
         return context
     return context.updated({"prompt": _prompt.get()})
@@ -153,13 +180,19 @@ def is_open(id: str) -> bool:
     return id in _open
 
 
-def resolve(id: Id | None, given: Mapping[str, Any], fallback: Id | None = None) -> Context:
-    """Return the context of a request. `id` and `given` are what it names, and `fallback` is a framework's own id."""
+def resolve(
+    id: Id | None, given: Mapping[str, Any], fallback: Id | None = None
+) -> Context:
+    """Return the context of a request.
+
+    `id` and `given` are what it names, and `fallback` is a framework's own id.
+    """
     if id is None:
         context = current()
         if context is not None:
             return context.updated(given)
-        # While a block is open elsewhere, this may be a thread of its run, which must not escape its context.
+        # While a block is open elsewhere, this may be a thread of its run, which must
+        # not escape its context.
         if fallback is None or _open:
             raise ValueError(
                 f"this call has no session: make it within `proofline.session`, or give `session`. {CARRY}"
@@ -170,7 +203,11 @@ def resolve(id: Id | None, given: Mapping[str, Any], fallback: Id | None = None)
         with _open_lock:
             blocks = list(_open.get(id, ()))
         return blocks[-1].context.updated(given) if blocks else Context(id, **given)
-    if "parent" not in given and (context := current()) is not None and context.find(id) is None:
+    if (
+        "parent" not in given
+        and (context := current()) is not None
+        and context.find(id) is None
+    ):
         raise ValueError(
             f"this call names the session {id!r} within the block of {context.id!r}: "
             "leave `session` out, or open a nested block"
@@ -179,13 +216,19 @@ def resolve(id: Id | None, given: Mapping[str, Any], fallback: Id | None = None)
 
 
 def _innermost() -> Block | None:
-    """Return the current block, unless this thread has it only because it was started within it.
+    """Return the current block, unless this thread has it only because it was started
+    within it.
 
-    Python 3.14 can copy a context into new threads. A pool's worker would then keep its first run's session.
+    Python 3.14 can copy a context into new threads. A pool's worker would then keep its
+    first run's session.
     """
     block, thread = _current.get(), threading.current_thread()
     initial = getattr(thread, "_context", None)
-    if block is None or block.thread is thread or not isinstance(initial, contextvars.Context):
+    if (
+        block is None
+        or block.thread is thread
+        or not isinstance(initial, contextvars.Context)
+    ):
         return block
     token = _probe.set(marker := object())
     is_initial = initial.get(_probe) is marker
@@ -194,9 +237,12 @@ def _innermost() -> Block | None:
 
 
 def _derive(id: str, given: Mapping[str, Any]) -> Context:
-    """Return the context of a session that is named within the current block, if there is one."""
+    """Return the context of a session that is named within the current block, if there
+    is one.
+    """
     block = _innermost()
-    # Code that names a parent has said where it belongs, so it may also use a block that has ended.
+    # Code that names a parent has said where it belongs, so it may also use a block
+    # that has ended.
     enclosing = block.context if block is not None and "parent" in given else current()
     if enclosing is None:
         return Context(id, **given)

@@ -1,6 +1,7 @@
 """The sessions of a conversation's named agents.
 
-They form one tree, so that what one agent has read counts for the agents that it works with.
+They form one tree, so that what one agent has read counts for the agents that it works
+with.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from ._context import Context, Openings
 from ._relay import Relay
 from ._session import is_open
 
-# For each client of a relay. A conversation that was forgotten continues as it would in another process.
+# For each client of a relay. A conversation that was forgotten continues as it would in
+# another process.
 TEAMS_MAX = 4_096
 
 _teams: WeakKeyDictionary[Relay, OrderedDict[str, Team]] = WeakKeyDictionary()
@@ -22,7 +24,10 @@ _lock = threading.Lock()
 
 
 class Team:
-    """Which agent of a conversation is whose parent. It holds names only: the context is that of each call."""
+    """Which agent of a conversation is whose parent.
+
+    It holds names only: the context is that of each call.
+    """
 
     def __init__(self) -> None:
         self._parents: dict[str, str | None] = {}
@@ -43,14 +48,20 @@ class Team:
             return team
 
     def join(self, conversation: Context, agent: str, caller: str | None) -> Context:
-        """Return the context of an agent that acts now. A new one is the child of its caller, or of the latest one."""
+        """Return the context of an agent that acts now.
+
+        A new one is the child of its caller, or of the latest one.
+        """
         with _lock:
-            self._parents.setdefault(agent, caller if caller in self._parents else self._latest)
+            self._parents.setdefault(
+                agent, caller if caller in self._parents else self._latest
+            )
             self._latest = agent
         return self._context(conversation, agent)
 
     def _context(self, conversation: Context, agent: str) -> Context:
-        # A session has one agent. What telemetry tells of a named agent is in the session of this name, too.
+        # A session has one agent. What telemetry tells of a named agent is in the
+        # session of this name, too.
         id, parent = f"{conversation.id}/{agent}", self._parents[agent]
         if parent is not None:
             context = self._context(conversation, parent).child(id, {"agent": agent})
@@ -59,5 +70,7 @@ class Team:
         else:
             context = replace(conversation, id=id, agent=agent)
         return replace(
-            context, parent=None if agent in self.bound_elsewhere else context.parent, openings=self._openings
+            context,
+            parent=None if agent in self.bound_elsewhere else context.parent,
+            openings=self._openings,
         )

@@ -1,4 +1,6 @@
-"""Middleware for the agents of LangChain, and for the tool nodes of LangGraph: it asks before each tool call."""
+"""Middleware for the agents of LangChain, and for the tool nodes of LangGraph: it asks
+before each tool call.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +21,19 @@ try:
     from langchain_core.messages import ToolMessage
     from langgraph.errors import GraphBubbleUp, ParentCommand
 except ImportError as missing:
-    raise ImportError("proofline.langchain needs LangChain 1.0 or later: pip install langchain") from missing
+    raise ImportError(
+        "proofline.langchain needs LangChain 1.0 or later: pip install langchain"
+    ) from missing
 
 
 class ProoflineMiddleware(AgentMiddleware):
-    """Asks before each tool call, and reports what came of it. A refused call does not run: the model reads why.
+    """Asks before each tool call, and reports what came of it.
 
-    Put it last in `middleware`: middleware after it could change a call that is allowed, or run it again.
-    For a graph of your own, give its `wrap_tool_call` and `awrap_tool_call` to the `ToolNode`.
+    A refused call does not run: the model reads why.
+
+    Put it last in `middleware`: middleware after it could change a call that is
+    allowed, or run it again. For a graph of your own, give its `wrap_tool_call` and
+    `awrap_tool_call` to the `ToolNode`.
     """
 
     def __init__(  # noqa: PLR0913 - all optional
@@ -43,19 +50,32 @@ class ProoflineMiddleware(AgentMiddleware):
         exclude: Collection[str] = (),
         encode: Encoders | None = None,
     ) -> None:
-        """Set how to ask. `session` is by default the enclosing `proofline.session`, or else the graph's `thread_id`.
+        """Set how to ask.
 
-        With `name_agents` each call names its agent, by the `name` of `create_agent`: the relay's configuration must
-        let the caller name it. Each agent then has a session of its own in the thread, `THREAD/NAME`. `server` is by
-        default the name that a tool's MCP server gives itself. The rest is as for `ask`.
+        `session` is by default the enclosing `proofline.session`, or else the graph's
+        `thread_id`.
+
+        With `name_agents` each call names its agent, by the `name` of `create_agent`:
+        the relay's configuration must let the caller name it. Each agent then has a
+        session of its own in the thread, `THREAD/NAME`. `server` is by default the name
+        that a tool's MCP server gives itself. The rest is as for `ask`.
         """
         super().__init__()
         self._asking = Asking(
-            session, subject, name_agents, wait_s, timeout_s, relay, prompt, Encoding.of(exclude, encode)
+            session,
+            subject,
+            name_agents,
+            wait_s,
+            timeout_s,
+            relay,
+            prompt,
+            Encoding.of(exclude, encode),
         )
         self._server = server
 
-    def wrap_tool_call(self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Any]) -> Any:
+    def wrap_tool_call(
+        self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Any]
+    ) -> Any:
         """Run a tool only if the ledger allows the call."""
         try:
             permit = self._ask(request)
@@ -71,7 +91,9 @@ class ProoflineMiddleware(AgentMiddleware):
         return result
 
     async def awrap_tool_call(
-        self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Awaitable[Any]]
+        self,
+        request: ToolCallRequest,
+        handler: Callable[[ToolCallRequest], Awaitable[Any]],
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
         try:
@@ -79,17 +101,22 @@ class ProoflineMiddleware(AgentMiddleware):
         except NotAllowed as refused:
             return _refusal(request, refused)
         with _running(request) as (observed, on_result):
-            return await reported(permit, handler(observed), on_result=on_result, on_error=_on_error)
+            return await reported(
+                permit, handler(observed), on_result=on_result, on_error=_on_error
+            )
 
     def _ask(self, request: ToolCallRequest) -> Permit:
         call, config = request.tool_call, request.runtime.config
         server = self._server(request) if callable(self._server) else self._server
-        # Only a model class applies its defaults here. A plain schema, as of an MCP server, merely claims them.
+        # Only a model class applies its defaults here. A plain schema, as of an MCP
+        # server, merely claims them.
         has_model = isinstance(getattr(request.tool, "args_schema", None), type)
         return self._asking.ask(
             Call(
                 tool=call["name"],
-                arguments=with_schema_defaults(call["args"], request.tool.args if has_model else {}),
+                arguments=with_schema_defaults(
+                    call["args"], request.tool.args if has_model else {}
+                ),
                 told=request,
                 conversation=config.get("configurable", {}).get("thread_id"),
                 agent=_agent(request),
@@ -112,25 +139,39 @@ def _mcp_server(tool: Any) -> str | None:
 
 
 @contextmanager
-def _running(request: ToolCallRequest) -> Iterator[tuple[ToolCallRequest, Callable[[Any], dict[str, Any]]]]:
+def _running(
+    request: ToolCallRequest,
+) -> Iterator[tuple[ToolCallRequest, Callable[[Any], dict[str, Any]]]]:
     """Yield the request to run, and the function that returns its outcome."""
     returned: list[Any] = []
     token = calling_agent.set(_agent(request))
     try:
-        yield request.override(tool=_observed(request.tool, returned)), functools.partial(_on_result, returned)
+        yield (
+            request.override(tool=_observed(request.tool, returned)),
+            functools.partial(_on_result, returned),
+        )
     finally:
         calling_agent.reset(token)
 
 
 def _observed(tool: Any, returned: list[Any]) -> Any:
-    """Return a copy of a tool that notes what it returns: LangChain keeps only the `str()` of a model or a date."""
+    """Return a copy of a tool that notes what it returns: LangChain keeps only the
+    `str()` of a model or a date.
+    """
     # A class with its own entry points would change its copy instead of itself.
-    entries = [getattr(type(tool), name, None) for name in ("invoke", "ainvoke", "run", "arun")]
-    if not all(entry is not None and entry.__module__.startswith("langchain_core.") for entry in entries):
+    entries = [
+        getattr(type(tool), name, None) for name in ("invoke", "ainvoke", "run", "arun")
+    ]
+    if not all(
+        entry is not None and entry.__module__.startswith("langchain_core.")
+        for entry in entries
+    ):
         return tool
 
     def note(value: Any) -> Any:
-        has_artifact = tool.response_format == "content_and_artifact" and isinstance(value, tuple)
+        has_artifact = tool.response_format == "content_and_artifact" and isinstance(
+            value, tuple
+        )
         returned.extend(value[:1] if has_artifact else [value])
         return value
 
@@ -149,24 +190,38 @@ def _observed(tool: Any, returned: list[Any]) -> Any:
 
 def _refusal(request: ToolCallRequest, refused: NotAllowed) -> ToolMessage:
     call = request.tool_call
-    return ToolMessage(str(refused), name=call["name"], tool_call_id=call["id"], status="error")
+    return ToolMessage(
+        str(refused), name=call["name"], tool_call_id=call["id"], status="error"
+    )
 
 
 def _on_result(returned: list[Any], result: Any) -> dict[str, Any]:
     """A tool that fails may also give a message that says so."""
     if not isinstance(result, ToolMessage):
         return {"status": "succeeded", "result": result}
-    content = returned[-1] if returned and not isinstance(returned[-1], ToolMessage) else result.content
+    content = (
+        returned[-1]
+        if returned and not isinstance(returned[-1], ToolMessage)
+        else result.content
+    )
     if isinstance(result.artifact, dict) and "structured_content" in result.artifact:
         # LangChain has taken an MCP result apart.
-        texts, structured = texts_of(content) or [], result.artifact["structured_content"]
+        texts, structured = (
+            texts_of(content) or [],
+            result.artifact["structured_content"],
+        )
         if len(texts) != 1 or not repeats(texts, structured):
             content = {"content": content, "structuredContent": structured}
-    return {"status": "failed" if result.status == "error" else "succeeded", "result": parsed(content)}
+    return {
+        "status": "failed" if result.status == "error" else "succeeded",
+        "result": parsed(content),
+    }
 
 
 def _on_error(error: BaseException) -> dict[str, Any]:
-    """A tool may also end by steering the graph: it hands over, or waits for a person and then runs again."""
+    """A tool may also end by steering the graph: it hands over, or waits for a person
+    and then runs again.
+    """
     if isinstance(error, ParentCommand):
         return {"status": "succeeded"}
     if isinstance(error, GraphBubbleUp):

@@ -15,8 +15,9 @@ from ._relay import Relay as Client
 class Relay:
     """Answers questions about a tool as `verdicts` says; every other tool is allowed.
 
-    `questions`, `outcomes` (by the ids of their questions) and `events` hold what came. A question has the arguments
-    that the caller gave in `arguments`, and the defaults of omitted ones, if there are any, in `defaults`.
+    `questions`, `outcomes` (by the ids of their questions) and `events` hold what came.
+    A question has the arguments that the caller gave in `arguments`, and the defaults
+    of omitted ones, if there are any, in `defaults`.
     """
 
     def __init__(self, verdicts: dict[str, str] | None = None) -> None:
@@ -30,7 +31,9 @@ class Relay:
             def do_POST(self) -> None:
                 body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 if defaults := json.loads(self.headers.get(DEFAULTS_HEADER, "[]")):
-                    body["defaults"] = {name: body["arguments"].pop(name) for name in defaults}
+                    body["defaults"] = {
+                        name: body["arguments"].pop(name) for name in defaults
+                    }
                 self._answer(*double._take(self.path, body))
 
             def do_GET(self) -> None:
@@ -64,22 +67,39 @@ class Relay:
         return 202, {"id": path.split("/")[3]}
 
     def _again(self, id: str) -> tuple[int, dict[str, Any]]:
-        tools = [question["tool"] for question in self.questions if question["id"] == id]
+        tools = [
+            question["tool"] for question in self.questions if question["id"] == id
+        ]
         if not tools:
-            return 404, {"go": False, "error": "unknown_id", "message": "nothing was asked", "retry": False}
+            return 404, {
+                "go": False,
+                "error": "unknown_id",
+                "message": "nothing was asked",
+                "retry": False,
+            }
         return 200, self._verdict(id, tools[0])
 
     def _verdict(self, id: str, tool: str) -> dict[str, Any]:
         verdict = self.verdicts.get(tool, "allow")
-        return {"id": id, "go": verdict == "allow", "verdict": verdict, "message": f"{tool}: {verdict}"}
+        return {
+            "id": id,
+            "go": verdict == "allow",
+            "verdict": verdict,
+            "message": f"{tool}: {verdict}",
+        }
 
     def __enter__(self) -> Relay:
         # It looks that often whether it is to end.
-        threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()
+        threading.Thread(
+            target=self._server.serve_forever, args=(0.01,), daemon=True
+        ).start()
         return self
 
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
     ) -> None:
         self._server.shutdown()
         self._server.server_close()

@@ -1,4 +1,7 @@
-"""Agents of the real frameworks, whose models are scripts. Nothing of them leaves the machine."""
+"""Agents of the real frameworks, whose models are scripts.
+
+Nothing of them leaves the machine.
+"""
 
 import os
 import sys

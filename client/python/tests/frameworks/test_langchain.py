@@ -32,19 +32,27 @@ class Script(FakeMessagesListChatModel):
 
 def script(*turns):
     """Return a model that calls a tool each turn, and then ends."""
-    calls = [AIMessage("", tool_calls=[{"name": name, "args": args, "id": id}]) for name, args, id in turns]
+    calls = [
+        AIMessage("", tool_calls=[{"name": name, "args": args, "id": id}])
+        for name, args, id in turns
+    ]
     return Script(responses=[*calls, AIMessage("Done.")])
 
 
 def last_tool_message(state):
-    return next(message for message in reversed(state["messages"]) if message.type == "tool")
+    return next(
+        message for message in reversed(state["messages"]) if message.type == "tool"
+    )
 
 
 async def called(agent, config):
     return await agent.ainvoke(TASK, config)
 
 
-@pytest.mark.parametrize("invoke", [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))])
+@pytest.mark.parametrize(
+    "invoke",
+    [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))],
+)
 def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, invoke):
     ran = []
 
@@ -58,14 +66,27 @@ def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, invoke):
         ran.append(table)
         return "gone"
 
-    turns = [("search", {"text": "old"}, "call-1"), ("drop", {"table": "customers"}, "call-2")]
+    turns = [
+        ("search", {"text": "old"}, "call-1"),
+        ("drop", {"table": "customers"}, "call-2"),
+    ]
     ask = ProoflineMiddleware(relay=relay.client())
-    said = last_tool_message(invoke(create_agent(script(*turns), [search, drop], middleware=[ask]), THREAD))
+    said = last_tool_message(
+        invoke(create_agent(script(*turns), [search, drop], middleware=[ask]), THREAD)
+    )
 
     assert ran == ["old"]
-    assert (said.content, said.status, said.tool_call_id) == ("drop: deny", "error", "call-2")
+    assert (said.content, said.status, said.tool_call_id) == (
+        "drop: deny",
+        "error",
+        "call-2",
+    )
     asked, denied = relay.questions
-    assert (asked["tool"], asked["arguments"], asked["session"]) == ("search", {"text": "old"}, "run-1")
+    assert (asked["tool"], asked["arguments"], asked["session"]) == (
+        "search",
+        {"text": "old"},
+        "run-1",
+    )
     assert (asked["call_id"], denied["call_id"]) == ("call-1", "call-2")
     assert "agent" not in asked
     assert list(relay.outcomes) == [asked["id"]]
@@ -82,7 +103,9 @@ def test_without_a_relay_nothing_runs():
         return "found"
 
     ask = ProoflineMiddleware(relay=Relay("http://127.0.0.1:1"))
-    agent = create_agent(script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask])
+    agent = create_agent(
+        script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask]
+    )
     assert "does not answer" in last_tool_message(agent.invoke(TASK, THREAD)).content
     assert not ran
 
@@ -94,13 +117,20 @@ def test_a_run_without_a_thread_needs_a_session(relay):
 
     def agent(**options):
         ask = ProoflineMiddleware(relay=relay.client(), **options)
-        return create_agent(script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask])
+        return create_agent(
+            script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask]
+        )
 
     with pytest.raises(ValueError, match="no session"):
         agent().invoke(TASK)
     assert not relay.questions
-    agent(session=lambda request: f"of-{request.tool_call['id']}", subject="00u1").invoke(TASK)
-    assert (relay.questions[0]["session"], relay.questions[0]["subject"]) == ("of-call-1", "00u1")
+    agent(
+        session=lambda request: f"of-{request.tool_call['id']}", subject="00u1"
+    ).invoke(TASK)
+    assert (relay.questions[0]["session"], relay.questions[0]["subject"]) == (
+        "of-call-1",
+        "00u1",
+    )
 
 
 def test_each_agent_has_a_session_where_its_name_is_given(relay):
@@ -109,16 +139,32 @@ def test_each_agent_has_a_session_where_its_name_is_given(relay):
         return "found"
 
     ask = ProoflineMiddleware(relay=relay.client(), name_agents=True)
-    reader = create_agent(script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask], name="reader")
+    reader = create_agent(
+        script(("search", {"text": "old"}, "call-1")),
+        [search],
+        middleware=[ask],
+        name="reader",
+    )
 
     def ask_reader() -> str:
         """Ask the reader."""
         return reader.invoke(TASK)["messages"][-1].content
 
-    lead = create_agent(script(("ask_reader", {}, "call-2")), [ask_reader], middleware=[ask], name="lead")
+    lead = create_agent(
+        script(("ask_reader", {}, "call-2")),
+        [ask_reader],
+        middleware=[ask],
+        name="lead",
+    )
     lead.invoke(TASK, THREAD)
-    asked = [(question["tool"], question["agent"], question["session"]) for question in relay.questions]
-    assert asked == [("ask_reader", "lead", "run-1/lead"), ("search", "reader", "run-1/reader")]
+    asked = [
+        (question["tool"], question["agent"], question["session"])
+        for question in relay.questions
+    ]
+    assert asked == [
+        ("ask_reader", "lead", "run-1/lead"),
+        ("search", "reader", "run-1/reader"),
+    ]
 
 
 def test_what_fails_or_waits_for_a_person_is_reported(relay):
@@ -136,16 +182,25 @@ def test_what_fails_or_waits_for_a_person_is_reported(relay):
 
     ask = ProoflineMiddleware(relay=relay.client())
     with pytest.raises(KeyError):
-        create_agent(script(("fail", {}, "call-1")), [fail], middleware=[ask]).invoke(TASK, THREAD)
+        create_agent(script(("fail", {}, "call-1")), [fail], middleware=[ask]).invoke(
+            TASK, THREAD
+        )
     turns = [("pay", {}, "call-2"), ("pay", {"amount": 5}, "call-3")]
-    agent = create_agent(script(*turns), [pay], middleware=[ask], checkpointer=InMemorySaver())
+    agent = create_agent(
+        script(*turns), [pay], middleware=[ask], checkpointer=InMemorySaver()
+    )
     agent.invoke(TASK, THREAD)
     assert not ran
     agent.invoke(Command(resume="yes"), THREAD)
 
     assert ran == [5]
-    outcomes = [(question["call_id"], relay.outcomes[question["id"]]) for question in relay.questions]
-    assert [(id, outcome["status"], outcome.get("error_type")) for id, outcome in outcomes] == [
+    outcomes = [
+        (question["call_id"], relay.outcomes[question["id"]])
+        for question in relay.questions
+    ]
+    assert [
+        (id, outcome["status"], outcome.get("error_type")) for id, outcome in outcomes
+    ] == [
         ("call-1", "failed", "KeyError"),
         ("call-2", "failed", None),
         ("call-3", "cancelled", "GraphInterrupt"),
@@ -163,15 +218,26 @@ def test_a_graph_of_ones_own_asks_in_its_tool_node(relay):
 
     ask = ProoflineMiddleware(relay=relay.client())
     graph = StateGraph(MessagesState)
-    graph.add_node(ToolNode([drop], wrap_tool_call=ask.wrap_tool_call, awrap_tool_call=ask.awrap_tool_call))
+    graph.add_node(
+        ToolNode(
+            [drop],
+            wrap_tool_call=ask.wrap_tool_call,
+            awrap_tool_call=ask.awrap_tool_call,
+        )
+    )
     graph.add_edge(START, "tools")
     call = {"name": "drop", "args": {"table": "customers"}, "id": "call-1"}
-    state = graph.compile().invoke({"messages": [AIMessage("", tool_calls=[call])]}, THREAD)
+    state = graph.compile().invoke(
+        {"messages": [AIMessage("", tool_calls=[call])]}, THREAD
+    )
     assert last_tool_message(state).content == "drop: deny"
     assert not ran
 
 
-@pytest.mark.parametrize("invoke", [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))])
+@pytest.mark.parametrize(
+    "invoke",
+    [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))],
+)
 def test_the_session_reaches_the_threads_of_the_graph(relay, invoke):
     def search(text: str) -> str:
         """Search."""
@@ -179,25 +245,41 @@ def test_the_session_reaches_the_threads_of_the_graph(relay, invoke):
 
     ask = ProoflineMiddleware(relay=relay.client())
     with session("night-7", subject="dana", prompt="Clean up."):
-        invoke(create_agent(script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask]), THREAD)
-    asked = [(question["session"], question["subject"], question["prompt"]) for question in relay.questions]
+        invoke(
+            create_agent(
+                script(("search", {"text": "old"}, "call-1")),
+                [search],
+                middleware=[ask],
+            ),
+            THREAD,
+        )
+    asked = [
+        (question["session"], question["subject"], question["prompt"])
+        for question in relay.questions
+    ]
     assert asked == [("night-7", "dana", "Clean up.")]
 
 
-def test_a_run_in_a_thread_without_the_session_does_not_fall_back_to_its_thread_id(relay):
+def test_a_run_in_a_thread_without_the_session_does_not_fall_back_to_its_thread_id(
+    relay,
+):
     def search(text: str) -> str:
         """Search."""
         return text
 
     def run():
         ask = ProoflineMiddleware(relay=relay.client())
-        create_agent(script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask]).invoke(TASK, THREAD)
+        create_agent(
+            script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask]
+        ).invoke(TASK, THREAD)
 
     with session("night-7", purpose="invoices"), ThreadPoolExecutor(1) as pool:
         with pytest.raises(ValueError, match="no session"):
             pool.submit(run).result()
         pool.submit(carry(run)).result()
-    assert [(question["session"], question["purpose"]) for question in relay.questions] == [("night-7", "invoices")]
+    assert [
+        (question["session"], question["purpose"]) for question in relay.questions
+    ] == [("night-7", "invoices")]
 
 
 class Customer(BaseModel):
@@ -205,7 +287,10 @@ class Customer(BaseModel):
     since: datetime.date
 
 
-@pytest.mark.parametrize("invoke", [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))])
+@pytest.mark.parametrize(
+    "invoke",
+    [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))],
+)
 def test_defaults_and_typed_results_are_sent_as_json(relay, invoke):
     def look(config: RunnableConfig, id: int = 7) -> Customer:
         """Look."""
@@ -221,30 +306,45 @@ def test_defaults_and_typed_results_are_sent_as_json(relay, invoke):
 
     thread, counter = uuid.uuid4(), Counter(name="count", description="Count.")
     model = script(("look", {}, "call-1"), ("count", {}, "call-2"))
-    agent = create_agent(model, [look, counter], middleware=[ProoflineMiddleware(relay=relay.client())])
+    agent = create_agent(
+        model, [look, counter], middleware=[ProoflineMiddleware(relay=relay.client())]
+    )
     invoke(agent, {"configurable": {"thread_id": thread}})
     assert counter.calls == 1
-    assert (relay.questions[0]["session"], relay.questions[0]["defaults"]) == (str(thread), {"id": 7})
+    assert (relay.questions[0]["session"], relay.questions[0]["defaults"]) == (
+        str(thread),
+        {"id": 7},
+    )
     results = [outcome["result"] for outcome in relay.outcomes.values()]
     assert results == [{"id": 7, "since": "2020-01-01"}, {"day": "2020-01-02"}]
 
 
 @pytest.mark.parametrize(("given", "server"), [(None, "crm"), ("own", "own")])
-def test_an_mcp_tool_names_its_server_and_reports_its_whole_result(relay, given, server):
+def test_an_mcp_tool_names_its_server_and_reports_its_whole_result(
+    relay, given, server
+):
     blocks = [{"type": "text", "text": "Ada"}]
     # As `langchain.mcp` makes it.
     tool = StructuredTool(
         name="look",
-        args_schema={"type": "object", "properties": {"amount": {"type": "integer", "default": 1}}},
+        args_schema={
+            "type": "object",
+            "properties": {"amount": {"type": "integer", "default": 1}},
+        },
         func=lambda: (blocks, {"structured_content": {"id": 7}}),
         response_format="content_and_artifact",
         metadata={"mcp": {"server": {"name": "crm"}}},
     )
     ask = ProoflineMiddleware(relay=relay.client(), server=given)
-    create_agent(script(("look", {}, "call-1")), [tool], middleware=[ask]).invoke(TASK, THREAD)
+    create_agent(script(("look", {}, "call-1")), [tool], middleware=[ask]).invoke(
+        TASK, THREAD
+    )
     (asked,) = relay.questions
     assert (asked["server"], "defaults" in asked) == (server, False)
-    assert relay.outcomes[asked["id"]]["result"] == {"content": blocks, "structuredContent": {"id": 7}}
+    assert relay.outcomes[asked["id"]]["result"] == {
+        "content": blocks,
+        "structuredContent": {"id": 7},
+    }
 
 
 def test_a_json_text_is_parsed_and_structured_content_is_not_repeated(relay):
@@ -258,10 +358,18 @@ def test_a_json_text_is_parsed_and_structured_content_is_not_repeated(relay):
         """Look."""
         return blocks, {"structured_content": {"id": 7}}
 
-    tools = [text, StructuredTool.from_function(both, response_format="content_and_artifact")]
+    tools = [
+        text,
+        StructuredTool.from_function(both, response_format="content_and_artifact"),
+    ]
     model = script(("text", {}, "call-1"), ("both", {}, "call-2"))
-    create_agent(model, tools, middleware=[ProoflineMiddleware(relay=relay.client())]).invoke(TASK, THREAD)
-    assert [outcome["result"] for outcome in relay.outcomes.values()] == [{"id": 7}, blocks]
+    create_agent(
+        model, tools, middleware=[ProoflineMiddleware(relay=relay.client())]
+    ).invoke(TASK, THREAD)
+    assert [outcome["result"] for outcome in relay.outcomes.values()] == [
+        {"id": 7},
+        blocks,
+    ]
 
 
 def test_guarded_does_not_send_what_the_framework_injects(relay):
@@ -270,30 +378,53 @@ def test_guarded_does_not_send_what_the_framework_injects(relay):
         """Search."""
         return runtime.tool_call_id
 
-    state = create_agent(script(("search", {"text": "old"}, "call-1")), [search]).invoke(TASK)
+    state = create_agent(
+        script(("search", {"text": "old"}, "call-1")), [search]
+    ).invoke(TASK)
     assert last_tool_message(state).content == "call-1"
     assert relay.questions[0]["arguments"] == {"text": "old"}
 
 
-def test_sub_agents_are_children_of_their_caller_and_their_prompts_stay_their_own(relay):
+def test_sub_agents_are_children_of_their_caller_and_their_prompts_stay_their_own(
+    relay,
+):
     def search() -> str:
         """Search."""
         return "found"
 
-    ask = ProoflineMiddleware(relay=relay.client(), name_agents=True, prompt=lambda it: it.state["messages"][0].content)
+    ask = ProoflineMiddleware(
+        relay=relay.client(),
+        name_agents=True,
+        prompt=lambda it: it.state["messages"][0].content,
+    )
 
     def delegate() -> str:
         """Ask two readers."""
         for name in ("one", "two"):
-            reader = create_agent(script(("search", {}, name)), [search], middleware=[ask], name=name)
+            reader = create_agent(
+                script(("search", {}, name)), [search], middleware=[ask], name=name
+            )
             reader.invoke({"messages": [("user", "Written by the lead.")]})
         return "done"
 
     with session("run", subject="dana", prompt="Clean up."):
-        create_agent(script(("delegate", {}, "call-1")), [delegate], middleware=[ask], name="lead").invoke(TASK)
-    asked = [(it["session"], it["parent_session"], it["subject"]) for it in relay.questions]
-    assert asked == [("run/lead", "run", "dana"), ("run/one", "run/lead", "dana"), ("run/two", "run/lead", "dana")]
-    assert [it["prompt"] for it in relay.events if it["session"] == "run" and "prompt" in it] == ["Clean up."]
+        create_agent(
+            script(("delegate", {}, "call-1")),
+            [delegate],
+            middleware=[ask],
+            name="lead",
+        ).invoke(TASK)
+    asked = [
+        (it["session"], it["parent_session"], it["subject"]) for it in relay.questions
+    ]
+    assert asked == [
+        ("run/lead", "run", "dana"),
+        ("run/one", "run/lead", "dana"),
+        ("run/two", "run/lead", "dana"),
+    ]
+    assert [
+        it["prompt"] for it in relay.events if it["session"] == "run" and "prompt" in it
+    ] == ["Clean up."]
 
 
 def test_an_argument_can_be_excluded_or_encoded(relay):
@@ -301,8 +432,15 @@ def test_an_argument_can_be_excluded_or_encoded(relay):
         """Search."""
         return text + cursor
 
-    ask = ProoflineMiddleware(relay=relay.client(), exclude=["cursor"], encode={"text": str.upper})
+    ask = ProoflineMiddleware(
+        relay=relay.client(), exclude=["cursor"], encode={"text": str.upper}
+    )
     model = script(("search", {"text": "old", "cursor": "7"}, "call-1"))
 
-    assert last_tool_message(create_agent(model, [search], middleware=[ask]).invoke(TASK, THREAD)).content == "old7"
+    assert (
+        last_tool_message(
+            create_agent(model, [search], middleware=[ask]).invoke(TASK, THREAD)
+        ).content
+        == "old7"
+    )
     assert relay.questions[0]["arguments"] == {"text": "OLD"}

@@ -1,4 +1,6 @@
-"""Guarded agents of the OpenAI Agents SDK: with tools, agents as tools, handoffs and an MCP server."""
+"""Guarded agents of the OpenAI Agents SDK: with tools, agents as tools, handoffs and an
+MCP server.
+"""
 
 import asyncio
 import contextlib
@@ -39,13 +41,19 @@ TALK = RunConfig(group_id="run-1")
 
 def script(*turns):
     """Return a model that calls a tool each turn, and then ends."""
-    calls = [[function_call(name, arguments, call_id=id)] for name, arguments, id in turns]
+    calls = [
+        [function_call(name, arguments, call_id=id)] for name, arguments, id in turns
+    ]
     return ScriptedModel([*calls, [assistant_message("Done.")]])
 
 
 def heard(model):
     """Return what the model was given back for each call."""
-    outputs = [item for item in model.last_call.input if item.get("type") == "function_call_output"]
+    outputs = [
+        item
+        for item in model.last_call.input
+        if item.get("type") == "function_call_output"
+    ]
     return {item["call_id"]: item["output"] for item in outputs}
 
 
@@ -55,7 +63,9 @@ async def streamed(agent):
         pass
 
 
-@pytest.mark.parametrize("run", [lambda it: Runner.run(it, "Clean up.", run_config=TALK), streamed])
+@pytest.mark.parametrize(
+    "run", [lambda it: Runner.run(it, "Clean up.", run_config=TALK), streamed]
+)
 def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, run):
     ran = []
 
@@ -69,15 +79,26 @@ def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, run):
         ran.append(table)
         return "gone"
 
-    model = script(("search", {"text": "old"}, "call-1"), ("drop", {"table": "customers"}, "call-2"))
-    agent = guard_agent(Agent(name="cleaner", model=model, tools=[search, drop]), relay=relay.client())
-    assert guard_agent(agent, relay=relay.client()) is agent, "guarding it twice asks once"
+    model = script(
+        ("search", {"text": "old"}, "call-1"),
+        ("drop", {"table": "customers"}, "call-2"),
+    )
+    agent = guard_agent(
+        Agent(name="cleaner", model=model, tools=[search, drop]), relay=relay.client()
+    )
+    assert guard_agent(agent, relay=relay.client()) is agent, (
+        "guarding it twice asks once"
+    )
     asyncio.run(run(agent))
 
     assert ran == ["old"]
     assert heard(model)["call-2"] == "drop: deny"
     asked, denied = relay.questions
-    assert (asked["tool"], asked["arguments"], asked["session"]) == ("search", {"text": "old"}, "run-1")
+    assert (asked["tool"], asked["arguments"], asked["session"]) == (
+        "search",
+        {"text": "old"},
+        "run-1",
+    )
     assert (asked["call_id"], denied["call_id"]) == ("call-1", "call-2")
     assert "agent" not in asked
     assert list(relay.outcomes) == [asked["id"]]
@@ -86,15 +107,28 @@ def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, run):
 
 
 @pytest.mark.parametrize(
-    "package", ["openinference.instrumentation", "opentelemetry.instrumentation.genai", "opentelemetry.instrumentation"]
+    "package",
+    [
+        "openinference.instrumentation",
+        "opentelemetry.instrumentation.genai",
+        "opentelemetry.instrumentation",
+    ],
 )
-def test_telemetry_has_the_id_of_a_call_and_shows_that_a_refused_one_failed(relay, package):
+def test_telemetry_has_the_id_of_a_call_and_shows_that_a_refused_one_failed(
+    relay, package
+):
     exporter, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
-    instrumentor = importlib.import_module(f"{package}.openai_agents").OpenAIAgentsInstrumentor()
-    tools = [function_tool(lambda: "done", name_override=name) for name in ("search", "drop")]
+    instrumentor = importlib.import_module(
+        f"{package}.openai_agents"
+    ).OpenAIAgentsInstrumentor()
+    tools = [
+        function_tool(lambda: "done", name_override=name) for name in ("search", "drop")
+    ]
     model = script(("search", {}, "call-1"), ("drop", {}, "call-2"))
-    agent = guard_agent(Agent(name="cleaner", model=model, tools=tools), relay=relay.client())
+    agent = guard_agent(
+        Agent(name="cleaner", model=model, tools=tools), relay=relay.client()
+    )
     instrumentor.instrument(tracer_provider=provider)
     try:
         Runner.run_sync(agent, "Clean up.", run_config=TALK)
@@ -103,24 +137,35 @@ def test_telemetry_has_the_id_of_a_call_and_shows_that_a_refused_one_failed(rela
         set_trace_processors([])
 
     spans = [span.attributes for span in exporter.get_finished_spans()]
-    failed = {it["gen_ai.tool.call.id"]: "error.type" in it for it in spans if "gen_ai.tool.call.id" in it}
+    failed = {
+        it["gen_ai.tool.call.id"]: "error.type" in it
+        for it in spans
+        if "gen_ai.tool.call.id" in it
+    }
     assert failed == {"call-1": False, "call-2": True}
 
 
 def test_runs_of_one_agent_keep_their_own_sessions(relay):
-    tool = function_tool(lambda person: "found", name_override="search", strict_mode=False)
+    tool = function_tool(
+        lambda person: "found", name_override="search", strict_mode=False
+    )
     agent = guard_agent(Agent(name="cleaner", tools=[tool]), relay=relay.client())
 
     async def run(person):
         async with session(f"of-{person}", subject=person):
             model = script(("search", {"person": person}, "call-1"))
-            await Runner.run(agent, "Clean up.", run_config=RunConfig(model=model, group_id="unused"))
+            await Runner.run(
+                agent, "Clean up.", run_config=RunConfig(model=model, group_id="unused")
+            )
 
     async def both():
         await asyncio.gather(run("ada"), run("bob"))
 
     asyncio.run(both())
-    asked = {it["arguments"]["person"]: (it["session"], it["subject"]) for it in relay.questions}
+    asked = {
+        it["arguments"]["person"]: (it["session"], it["subject"])
+        for it in relay.questions
+    }
     assert asked == {"ada": ("of-ada", "ada"), "bob": ("of-bob", "bob")}
 
 
@@ -133,7 +178,10 @@ def test_without_a_relay_nothing_runs():
         return "found"
 
     model = script(("search", {"text": "old"}, "call-1"))
-    agent = guard_agent(Agent(name="cleaner", model=model, tools=[search]), relay=Relay("http://127.0.0.1:1"))
+    agent = guard_agent(
+        Agent(name="cleaner", model=model, tools=[search]),
+        relay=Relay("http://127.0.0.1:1"),
+    )
     Runner.run_sync(agent, "Clean up.", run_config=TALK)
     assert "does not answer" in heard(model)["call-1"]
     assert not ran
@@ -150,12 +198,17 @@ def test_a_failure_is_reported_though_the_sdk_makes_a_text_of_it(relay):
     schema = {"type": "object", "properties": {}, "additionalProperties": False}
     broken = FunctionTool("broken", "", schema, break_off)
     model = script(("fail", {}, "call-1"), ("broken", {}, "call-2"))
-    agent = guard_agent(Agent(name="cleaner", model=model, tools=[fail, broken]), relay=relay.client())
+    agent = guard_agent(
+        Agent(name="cleaner", model=model, tools=[fail, broken]), relay=relay.client()
+    )
     with pytest.raises(Exception, match="broken"):
         Runner.run_sync(agent, "Clean up.", run_config=TALK)
     assert "error" in heard(model)["call-1"]
     outcomes = [relay.outcomes[question["id"]] for question in relay.questions]
-    assert [(it["status"], it["error_type"]) for it in outcomes] == [("failed", "KeyError"), ("failed", "OSError")]
+    assert [(it["status"], it["error_type"]) for it in outcomes] == [
+        ("failed", "KeyError"),
+        ("failed", "OSError"),
+    ]
 
 
 def test_agents_that_it_leads_to_are_guarded_too(relay):
@@ -167,7 +220,12 @@ def test_agents_that_it_leads_to_are_guarded_too(relay):
         return "gone"
 
     def dropping(name, call_id, **more):
-        return Agent(name=name, model=script(("drop", {"table": name}, call_id)), tools=[drop], **more)
+        return Agent(
+            name=name,
+            model=script(("drop", {"table": name}, call_id)),
+            tools=[drop],
+            **more,
+        )
 
     async def choose(context, arguments):
         return dropping("late", "call-5")
@@ -183,13 +241,23 @@ def test_agents_that_it_leads_to_are_guarded_too(relay):
     ]
     tools = [drop, reader.as_tool("ask_reader", "Ask.")]
     lead = Agent(
-        name="lead", model=script(*turns), tools=tools, handoffs=[handoff(known, tool_name_override="to_known")]
+        name="lead",
+        model=script(*turns),
+        tools=tools,
+        handoffs=[handoff(known, tool_name_override="to_known")],
     )
     known.handoffs.append(lead)
-    Runner.run_sync(guard_agent(lead, relay=relay.client(), name_agents=True), "Clean up.", run_config=TALK)
+    Runner.run_sync(
+        guard_agent(lead, relay=relay.client(), name_agents=True),
+        "Clean up.",
+        run_config=TALK,
+    )
 
     assert not ran
-    asked = [(question["call_id"], question["agent"], question["session"]) for question in relay.questions]
+    asked = [
+        (question["call_id"], question["agent"], question["session"])
+        for question in relay.questions
+    ]
     assert asked == [
         ("call-1", "lead", "run-1/lead"),
         ("call-2", "reader", "run-1/reader"),
@@ -219,12 +287,17 @@ class Shelf(MCPServer):
 
     async def list_tools(self, run_context=None, agent=None):
         schema = {"type": "object", "properties": {}}
-        return [Tool.model_validate({"name": name, "inputSchema": schema}) for name in ("look", "miss", "drop")]
+        return [
+            Tool.model_validate({"name": name, "inputSchema": schema})
+            for name in ("look", "miss", "drop")
+        ]
 
     async def call_tool(self, tool_name, arguments, meta=None):
         self.ran.append(tool_name)
         text = TextContent(type="text", text=json.dumps({"books": 2}))
-        return CallToolResult.model_validate({"content": [text], "isError": tool_name == "miss"})
+        return CallToolResult.model_validate(
+            {"content": [text], "isError": tool_name == "miss"}
+        )
 
     async def list_prompts(self):
         raise NotImplementedError
@@ -241,7 +314,12 @@ def test_the_tools_of_an_mcp_server_are_asked_about(relay):
         await shelf.call_tool("look", {})
         raise KeyError("books")
 
-    model = script(("look", {}, "call-1"), ("miss", {}, "call-2"), ("drop", {}, "call-3"), ("count", {}, "call-4"))
+    model = script(
+        ("look", {}, "call-1"),
+        ("miss", {}, "call-2"),
+        ("drop", {}, "call-3"),
+        ("count", {}, "call-4"),
+    )
     agent = Agent(name="reader", model=model, tools=[count], mcp_servers=[shelf])
     Runner.run_sync(guard_agent(agent, relay=relay.client()), "Read.", run_config=TALK)
 
@@ -251,7 +329,9 @@ def test_the_tools_of_an_mcp_server_are_asked_about(relay):
     assert (look["server"], look["call_id"]) == ("shelf", "call-1")
     assert relay.outcomes[look["id"]]["result"] == {"books": 2}
     assert relay.outcomes[miss["id"]]["status"] == "failed"
-    assert relay.outcomes[count["id"]]["error_type"] == "KeyError", "what a tool does with a server is not its outcome"
+    assert relay.outcomes[count["id"]]["error_type"] == "KeyError", (
+        "what a tool does with a server is not its outcome"
+    )
 
 
 def test_a_run_that_goes_on_elsewhere_is_guarded(relay):
@@ -266,11 +346,17 @@ def test_a_run_that_goes_on_elsewhere_is_guarded(relay):
         # The other agent is found by its name, without the handoff.
         payer = Agent(name="payer", model=script(*turns), tools=[drop])
         model = script(("to_payer", {}, "h-1"))
-        agent = Agent(name="lead", model=model, handoffs=[handoff(payer, tool_name_override="to_payer")])
+        agent = Agent(
+            name="lead",
+            model=model,
+            handoffs=[handoff(payer, tool_name_override="to_payer")],
+        )
         return guard_agent(agent, relay=relay.client())
 
     async def run():
-        paused = await Runner.run(lead(("drop", {"table": "old"}, "call-1")), "Clean up.", run_config=TALK)
+        paused = await Runner.run(
+            lead(("drop", {"table": "old"}, "call-1")), "Clean up.", run_config=TALK
+        )
         again = lead()
         state = await RunState.from_json(again, paused.to_state().to_json())
         state.approve(state.get_interruptions()[0])
@@ -282,7 +368,10 @@ def test_a_run_that_goes_on_elsewhere_is_guarded(relay):
 
 
 def test_what_cannot_be_asked_about_is_said_at_once():
-    shell = Agent(name="ops", tools=[WebSearchTool(), LocalShellTool(executor=lambda request: "done")])
+    shell = Agent(
+        name="ops",
+        tools=[WebSearchTool(), LocalShellTool(executor=lambda request: "done")],
+    )
     with pytest.raises(TypeError, match="'local_shell' of 'ops'"):
         guard_agent(shell)
     with pytest.raises(TypeError, match="not str"):
@@ -305,7 +394,9 @@ def test_what_is_guarded_for_one_person_is_not_shared_with_another(shared):
     }
 
     def guard(person):
-        return guard_agent(Agent(name="lead", **parts[shared]), subject=lambda context: person)
+        return guard_agent(
+            Agent(name="lead", **parts[shared]), subject=lambda context: person
+        )
 
     guard("ada")
     guard("ada")
@@ -319,21 +410,43 @@ def test_namespaces_are_servers_and_defaults_are_sent(relay):
 
     names = ("crm", "cache")
     tool = function_tool(delete, strict_mode=False)
-    tools = [it for name in names for it in tool_namespace(name=name, description=name, tools=[tool])]
-    calls = [[function_call("delete", {}, call_id=name, namespace=name)] for name in names]
-    agent = Agent(name="cleaner", model=ScriptedModel([*calls, [assistant_message("Done.")]]), tools=tools)
-    Runner.run_sync(guard_agent(agent, relay=relay.client()), "Clean up.", run_config=TALK)
-    assert [(it["server"], it["defaults"]) for it in relay.questions] == [(name, {"limit": 50}) for name in names]
+    tools = [
+        it
+        for name in names
+        for it in tool_namespace(name=name, description=name, tools=[tool])
+    ]
+    calls = [
+        [function_call("delete", {}, call_id=name, namespace=name)] for name in names
+    ]
+    agent = Agent(
+        name="cleaner",
+        model=ScriptedModel([*calls, [assistant_message("Done.")]]),
+        tools=tools,
+    )
+    Runner.run_sync(
+        guard_agent(agent, relay=relay.client()), "Clean up.", run_config=TALK
+    )
+    assert [(it["server"], it["defaults"]) for it in relay.questions] == [
+        (name, {"limit": 50}) for name in names
+    ]
 
 
 def hand_off_and_back(relay, hooks=None):
     """The lead makes no call before it hands off."""
     tools = [function_tool(look)]
-    helper = Agent(name="helper", model=script(("look", {}, "c-1"), ("transfer_to_lead", {}, "h-2")), tools=tools)
+    helper = Agent(
+        name="helper",
+        model=script(("look", {}, "c-1"), ("transfer_to_lead", {}, "h-2")),
+        tools=tools,
+    )
     model = script(("transfer_to_helper", {}, "h-1"), ("look", {}, "c-2"))
     lead = Agent(name="lead", model=model, tools=tools, handoffs=[helper], hooks=hooks)
     helper.handoffs.append(lead)
-    Runner.run_sync(guard_agent(lead, name_agents=True, relay=relay.client()), "Clean up.", run_config=TALK)
+    Runner.run_sync(
+        guard_agent(lead, name_agents=True, relay=relay.client()),
+        "Clean up.",
+        run_config=TALK,
+    )
 
 
 @pytest.mark.parametrize("root", [None, "run-1"])
@@ -352,9 +465,17 @@ def test_hand_offs_are_recorded_and_link_the_sessions(relay, root):
     assert seen == ["start", "helper", "start"]
     asked = [(it["session"], it.get("parent_session")) for it in relay.questions]
     assert asked == [("run-1/helper", "run-1/lead"), ("run-1/lead", root)]
-    hand_offs = [(it["session"], it["handed_off"]["to_session_id"]) for it in relay.events if "handed_off" in it]
+    hand_offs = [
+        (it["session"], it["handed_off"]["to_session_id"])
+        for it in relay.events
+        if "handed_off" in it
+    ]
     assert hand_offs == [("run-1/lead", "run-1/helper"), ("run-1/helper", "run-1/lead")]
-    spawned = [it["sub_agent_spawned"]["child_agent_id"] for it in relay.events if "sub_agent_spawned" in it]
+    spawned = [
+        it["sub_agent_spawned"]["child_agent_id"]
+        for it in relay.events
+        if "sub_agent_spawned" in it
+    ]
     assert spawned == (["lead", "helper"] if root else ["helper"])
 
 

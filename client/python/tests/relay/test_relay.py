@@ -1,4 +1,7 @@
-"""The package against a real relay and node. PROOFLINE_PROGRAMS names the directory with the programs."""
+"""The package against a real relay and node.
+
+PROOFLINE_PROGRAMS names the directory with the programs.
+"""
 
 import datetime
 import decimal
@@ -27,21 +30,48 @@ def run(program, *arguments):
 @pytest.fixture(scope="module", autouse=True)
 def cluster(tmp_path_factory):
     root = tmp_path_factory.mktemp("cluster")
-    alice, bob = (f"--signer={name}={root}/keys/{name}.key.pem" for name in ("alice", "bob"))
+    alice, bob = (
+        f"--signer={name}={root}/keys/{name}.key.pem" for name in ("alice", "bob")
+    )
     try:
         run("proofline-cluster", "up", "--dir", root, "--nodes", "1")
         run("proofline-cluster", "down", "--dir", root)
         config = root / "relay/relay.toml"
-        config.write_text(config.read_text().replace("tools = [", f'tools = ["{HERE / "tools.toml"}", '))
+        config.write_text(
+            config.read_text().replace(
+                "tools = [", f'tools = ["{HERE / "tools.toml"}", '
+            )
+        )
         run("proofline-cluster", "up", "--dir", root, "--nodes", "1")
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("PROOFLINE_PROFILE", f"{root}/clients/admin.toml")
             patch.setenv("PROOFLINE_TENANT", "acme")
-            patch.setenv("PROOFLINE_RELAY", f"http://{(root / 'relay/address').read_text().strip()}")
+            patch.setenv(
+                "PROOFLINE_RELAY",
+                f"http://{(root / 'relay/address').read_text().strip()}",
+            )
             patch.setenv("PROOFLINE_TOKEN", (root / "relay/token").read_text().strip())
-            run("proofline", "rules", "activate", "proofline", HERE / "rules.cedar", "--reason", "tests", alice, bob)
+            run(
+                "proofline",
+                "rules",
+                "activate",
+                "proofline",
+                HERE / "rules.cedar",
+                "--reason",
+                "tests",
+                alice,
+                bob,
+            )
             scope = ["--tool", "read_invoices", "--resource", "erp://invoices/*"]
-            run("proofline", "agent", "purpose", "declare", "monthly-invoices", *scope, alice)
+            run(
+                "proofline",
+                "agent",
+                "purpose",
+                "declare",
+                "monthly-invoices",
+                *scope,
+                alice,
+            )
             yield root
     finally:
         run("proofline-cluster", "down", "--dir", root)
@@ -54,7 +84,9 @@ def session():
 
 @pytest.fixture
 def guard(session):
-    return lambda tool, function: guarded(tool=tool, session=session, timeout_s=TIMEOUT_S, relay=Relay())(function)
+    return lambda tool, function: guarded(
+        tool=tool, session=session, timeout_s=TIMEOUT_S, relay=Relay()
+    )(function)
 
 
 def wait_for(condition):
@@ -66,9 +98,15 @@ def wait_for(condition):
 
 
 def outcomes(session):
-    entries = json.loads(run("proofline", "session", "show", session, "-o", "json"))["entries"]
+    entries = json.loads(run("proofline", "session", "show", session, "-o", "json"))[
+        "entries"
+    ]
     events = [entry["core"].get("event", {}).get("event", {}) for entry in entries]
-    return [event["action_outcome"]["status"] for event in events if "action_outcome" in event]
+    return [
+        event["action_outcome"]["status"]
+        for event in events
+        if "action_outcome" in event
+    ]
 
 
 @pytest.mark.parametrize(
@@ -77,7 +115,9 @@ def outcomes(session):
         pytest.param(lambda amount: None, {"amount": 5000}, id="named"),
         pytest.param(lambda customer, amount=5000: None, {"customer": 7}, id="default"),
         pytest.param(lambda **given: None, {"amount": 5000}, id="keywords"),
-        pytest.param(lambda amount: None, {"amount": decimal.Decimal("5000.00")}, id="decimal"),
+        pytest.param(
+            lambda amount: None, {"amount": decimal.Decimal("5000.00")}, id="decimal"
+        ),
     ],
 )
 def test_rules_see_the_amount(guard, refund, arguments):
@@ -90,7 +130,9 @@ def test_rules_see_the_amount(guard, refund, arguments):
     ("tool", "result"),
     [
         pytest.param("get_customer", {"id": 7}, id="plain"),
-        pytest.param("get_customer", {"id": 7, "since": datetime.date(2020, 1, 1)}, id="date"),
+        pytest.param(
+            "get_customer", {"id": 7, "since": datetime.date(2020, 1, 1)}, id="date"
+        ),
         pytest.param("read_inbox", {"score": float("nan")}, id="nan"),
     ],
 )
@@ -128,7 +170,15 @@ def test_an_approval_binds_what_json_does_not_show(cluster, guard):
     with pytest.raises(ApprovalNeeded) as held:
         pay(Order(10))
     signer = f"--signer=rita={cluster}/keys/rita.key.pem"
-    run("proofline", "approval", "grant", held.value.answer.index, "--reason", "a test", signer)
+    run(
+        "proofline",
+        "approval",
+        "grant",
+        held.value.answer.index,
+        "--reason",
+        "a test",
+        signer,
+    )
 
     with pytest.raises(ApprovalNeeded):
         pay(Order(99000))
@@ -138,7 +188,11 @@ def test_an_approval_binds_what_json_does_not_show(cluster, guard):
 
 
 def test_the_story_is_held_to_its_purpose():
-    story = subprocess.run([sys.executable, HERE / "../../examples/story.py"], check=True, stdout=subprocess.PIPE)
+    story = subprocess.run(
+        [sys.executable, HERE / "../../examples/story.py"],
+        check=True,
+        stdout=subprocess.PIPE,
+    )
     printed = dict(line.split(" ", 1) for line in story.stdout.decode().splitlines())
     assert printed["read_invoices"].startswith("allowed")
     assert "D04-child-outside-purpose" in printed["fetch_records"]

@@ -28,7 +28,10 @@ fn keys(object: &Value) -> BTreeSet<String> {
 fn described(schema: &str) -> BTreeSet<String> {
     let of = &contract()["components"]["schemas"][schema];
     match of["enum"].as_array() {
-        Some(words) => words.iter().map(|word| word.as_str().unwrap().to_owned()).collect(),
+        Some(words) => words
+            .iter()
+            .map(|word| word.as_str().unwrap().to_owned())
+            .collect(),
         None => keys(&of["properties"]),
     }
 }
@@ -37,29 +40,68 @@ fn described(schema: &str) -> BTreeSet<String> {
 fn taken<T: DeserializeOwned>(other: &str) -> BTreeSet<String> {
     let error = serde_json::from_str::<T>(other).err().unwrap().to_string();
     let (_, listed) = error.split_once("expected").unwrap();
-    listed.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+    listed
+        .split('`')
+        .skip(1)
+        .step_by(2)
+        .map(str::to_owned)
+        .collect()
 }
 
 async fn status(method: &Method, path: &str) -> StatusCode {
-    let (identities, mcp) = (TokenVerifier::new(&[]).unwrap(), UpstreamServers::new(&[]).unwrap());
-    let relay = Relay { callers: CallerRegistry::default(), tenants: BTreeMap::new(), identities, mcp };
-    let routes = routes(Arc::new(relay)).layer(Extension(AllowedHosts::default())).layer(Extension(RequestOrigin::Network));
-    let request = Request::builder().method(method).uri(path).header(header::HOST, "localhost").body(Body::empty()).unwrap();
+    let (identities, mcp) = (
+        TokenVerifier::new(&[]).unwrap(),
+        UpstreamServers::new(&[]).unwrap(),
+    );
+    let relay = Relay {
+        callers: CallerRegistry::default(),
+        tenants: BTreeMap::new(),
+        identities,
+        mcp,
+    };
+    let routes = routes(Arc::new(relay))
+        .layer(Extension(AllowedHosts::default()))
+        .layer(Extension(RequestOrigin::Network));
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header(header::HOST, "localhost")
+        .body(Body::empty())
+        .unwrap();
     routes.oneshot(request).await.unwrap().status()
 }
 
 #[tokio::test]
 async fn each_path_is_described_and_answers() {
     let contract = contract();
-    assert_eq!(keys(&contract["paths"]), paths().iter().map(|(path, _)| (*path).to_owned()).collect());
+    assert_eq!(
+        keys(&contract["paths"]),
+        paths().iter().map(|(path, _)| (*path).to_owned()).collect()
+    );
     for (path, methods) in contract["paths"].as_object().unwrap() {
-        for method in methods.as_object().unwrap().keys().filter(|it| *it != "parameters") {
-            let found = status(&method.to_uppercase().parse().unwrap(), &path.replace("{id}", "q-1")).await;
-            let expected = if path == "/v1/health" { StatusCode::OK } else { StatusCode::UNAUTHORIZED };
+        for method in methods
+            .as_object()
+            .unwrap()
+            .keys()
+            .filter(|it| *it != "parameters")
+        {
+            let found = status(
+                &method.to_uppercase().parse().unwrap(),
+                &path.replace("{id}", "q-1"),
+            )
+            .await;
+            let expected = if path == "/v1/health" {
+                StatusCode::OK
+            } else {
+                StatusCode::UNAUTHORIZED
+            };
             assert_eq!(found, expected, "{method} {path}");
         }
     }
-    assert_eq!(status(&Method::DELETE, "/v1/ask").await, StatusCode::NOT_FOUND);
+    assert_eq!(
+        status(&Method::DELETE, "/v1/ask").await,
+        StatusCode::NOT_FOUND
+    );
 }
 
 #[test]
@@ -71,10 +113,23 @@ fn each_member_and_word_is_described() {
     assert_eq!(taken::<SignInRequest>(other), described("SignIn"));
     assert_eq!(taken::<EventsRequest>(other), described("Events"));
     assert_eq!(taken::<ErrorCode>("\"?\""), described("Word"));
-    let listed = |of: &Value| of["enum"].as_array().unwrap().iter().map(|word| word.as_str().unwrap().to_owned()).collect();
+    let listed = |of: &Value| {
+        of["enum"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|word| word.as_str().unwrap().to_owned())
+            .collect()
+    };
     let schemas = &contract()["components"]["schemas"];
-    assert_eq!(taken::<Verdict>("\"?\""), listed(&schemas["Answer"]["properties"]["verdict"]));
-    assert_eq!(taken::<ReportedStatus>("\"?\""), listed(&schemas["Outcome"]["properties"]["status"]));
+    assert_eq!(
+        taken::<Verdict>("\"?\""),
+        listed(&schemas["Answer"]["properties"]["verdict"])
+    );
+    assert_eq!(
+        taken::<ReportedStatus>("\"?\""),
+        listed(&schemas["Outcome"]["properties"]["status"])
+    );
 
     let text = Some("x".to_owned());
     let answer = AuthorizationResponse {
@@ -83,19 +138,29 @@ fn each_member_and_word_is_described() {
         verdict: Verdict::Allow,
         message: String::new(),
         explanation: text.clone(),
-        why: vec![Finding { rule: String::new(), severity: String::new() }],
+        why: vec![Finding {
+            rule: String::new(),
+            severity: String::new(),
+        }],
         index: text.clone(),
         contained: text.clone(),
         wait: text.clone(),
         sign_in: text,
     };
-    assert_eq!(keys(&serde_json::to_value(answer).unwrap()), described("Answer"));
+    assert_eq!(
+        keys(&serde_json::to_value(answer).unwrap()),
+        described("Answer")
+    );
 }
 
 #[test]
 fn each_cause_of_a_problem_is_described() {
-    let described = &contract()["components"]["schemas"]["Health"]["properties"]["problems"]["items"]["properties"]["cause"]["enum"];
-    assert_eq!(*described, json!(crate::fault::FaultCause::ALL.map(crate::fault::FaultCause::name)));
+    let described = &contract()["components"]["schemas"]["Health"]["properties"]["problems"]["items"]
+        ["properties"]["cause"]["enum"];
+    assert_eq!(
+        *described,
+        json!(crate::fault::FaultCause::ALL.map(crate::fault::FaultCause::name))
+    );
 }
 
 #[test]
@@ -105,5 +170,10 @@ fn what_is_described_of_an_event_is_none_of_its_body() {
         "prompt": "p", "arguments": {}, "result": "r", "purpose": "p", "credential": "c", "definition": {},
     });
     assert_eq!(keys(&whole), described("Event"));
-    assert!(read::<EventReport>(whole.to_string().as_bytes()).unwrap().body.is_empty());
+    assert!(
+        read::<EventReport>(whole.to_string().as_bytes())
+            .unwrap()
+            .body
+            .is_empty()
+    );
 }

@@ -36,13 +36,32 @@ pub(super) struct IdempotencyRecord {
 
 impl IdempotencyRecord {
     pub(super) fn new(fingerprint: [u8; 32], answer: AuthorizationResponse) -> Self {
-        Self { fingerprint, answer, outcome: None, result: None, waits: None, stopped_intent: None }
+        Self {
+            fingerprint,
+            answer,
+            outcome: None,
+            result: None,
+            waits: None,
+            stopped_intent: None,
+        }
     }
 
     /// Returns the record of a call that may not run.
-    pub(super) fn stopped(pending: &PendingRequest, decision: &ProposalDecision, answer: AuthorizationResponse) -> Self {
-        let intent = v1::Event { event_id: decision.event_id.clone(), payloads: Vec::new(), provenance: None, ..pending.event.clone() };
-        Self { stopped_intent: Some(intent.encode_to_vec()), ..Self::new(pending.fingerprint, answer) }
+    pub(super) fn stopped(
+        pending: &PendingRequest,
+        decision: &ProposalDecision,
+        answer: AuthorizationResponse,
+    ) -> Self {
+        let intent = v1::Event {
+            event_id: decision.event_id.clone(),
+            payloads: Vec::new(),
+            provenance: None,
+            ..pending.event.clone()
+        };
+        Self {
+            stopped_intent: Some(intent.encode_to_vec()),
+            ..Self::new(pending.fingerprint, answer)
+        }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -51,39 +70,67 @@ impl IdempotencyRecord {
     }
 
     pub(super) fn write(&self, key: String) -> WriteOp {
-        WriteOp::PutIdempotencyRecord { key, record: self.encode(), at_s: now_s() }
+        WriteOp::PutIdempotencyRecord {
+            key,
+            record: self.encode(),
+            at_s: now_s(),
+        }
     }
 
     pub(super) fn read(records: &RelayStore, key: &str) -> Result<Option<Self>, Fault> {
-        records.idempotency_record(key)?.map(|record| serde_json::from_slice(&record).map_err(|error| unreadable(key, &error))).transpose()
+        records
+            .idempotency_record(key)?
+            .map(|record| serde_json::from_slice(&record).map_err(|error| unreadable(key, &error)))
+            .transpose()
     }
 
-    /// Checks a report on an allowed call that is completed. Repeating the same outcome is idempotent.
+    /// Checks a report on an allowed call that is completed. Repeating the same outcome is
+    /// idempotent.
     pub(super) fn check_repeated_outcome(&self, digest: &str) -> Result<(), ApiError> {
         let conflict = |error, message: &str| Err(ApiError::new(error, message));
         match &self.outcome {
             Some((known, _)) if known == digest => Ok(()),
             Some(_) => conflict(ErrorCode::AlreadyReported, "another outcome was reported"),
-            None => conflict(ErrorCode::AlreadyReported, "the time for a report is over, and the outcome is UNKNOWN"),
+            None => conflict(
+                ErrorCode::AlreadyReported,
+                "the time for a report is over, and the outcome is UNKNOWN",
+            ),
         }
     }
 }
 
-/// Returns the outcome that a caller reported for the authorization request that became `event`, and the commitment to its result.
+/// Returns the outcome that a caller reported for the authorization request that became `event`,
+/// and the commitment to its result.
 pub(crate) fn stored_outcome(
     records: &RelayStore,
     event: &v1::Event,
 ) -> Result<Option<(v1::ActionOutcome, Option<v1::Commitment>)>, Fault> {
-    let Some(key) = event.correlation.as_ref().map(|it| it.request_id.as_str()) else { return Ok(None) };
-    let Some(IdempotencyRecord { outcome: Some((_, outcome)), result, .. }) = IdempotencyRecord::read(records, key)? else {
+    let Some(key) = event.correlation.as_ref().map(|it| it.request_id.as_str()) else {
         return Ok(None);
     };
-    let result = result.map(|result| v1::Commitment::decode(result.as_slice())).transpose().map_err(|error| unreadable(key, &error))?;
-    Ok(Some((v1::ActionOutcome::decode(outcome.as_slice()).map_err(|error| unreadable(key, &error))?, result)))
+    let Some(IdempotencyRecord {
+        outcome: Some((_, outcome)),
+        result,
+        ..
+    }) = IdempotencyRecord::read(records, key)?
+    else {
+        return Ok(None);
+    };
+    let result = result
+        .map(|result| v1::Commitment::decode(result.as_slice()))
+        .transpose()
+        .map_err(|error| unreadable(key, &error))?;
+    Ok(Some((
+        v1::ActionOutcome::decode(outcome.as_slice()).map_err(|error| unreadable(key, &error))?,
+        result,
+    )))
 }
 
 pub(super) fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {
-    Fault::new(FaultCause::DiskError, format!("the stored answer to {key:?} is damaged: {error}"))
+    Fault::new(
+        FaultCause::DiskError,
+        format!("the stored answer to {key:?} is damaged: {error}"),
+    )
 }
 
 /// Digests what a caller reports.
@@ -93,6 +140,15 @@ pub(super) fn digest(report: &OutcomeReport) -> String {
         result.sort_all_objects();
         result.to_string()
     });
-    let numbers = [report.records, report.bytes_in, report.bytes_out, report.duration_ms, report.amount_minor];
-    hex::encode(Sha256::digest(format!("{:?} {:?} {numbers:?} {result:?}", report.status, report.error_type)))
+    let numbers = [
+        report.records,
+        report.bytes_in,
+        report.bytes_out,
+        report.duration_ms,
+        report.amount_minor,
+    ];
+    hex::encode(Sha256::digest(format!(
+        "{:?} {:?} {numbers:?} {result:?}",
+        report.status, report.error_type
+    )))
 }

@@ -25,14 +25,21 @@ fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse 
 }
 
 /// Builds a response that lists the decision's findings against the call.
-fn decided(id: &str, verdict: Verdict, decision: &ProposalDecision, message: String) -> AuthorizationResponse {
+fn decided(
+    id: &str,
+    verdict: Verdict,
+    decision: &ProposalDecision,
+    message: String,
+) -> AuthorizationResponse {
     let counts = |finding: &&v1::Finding| match finding.kind() {
         FindingKind::Match | FindingKind::RuleError => true,
         FindingKind::BuiltIn => finding.severity() == v1::Severity::Critical,
         FindingKind::Unspecified | FindingKind::ObserveOnly | FindingKind::Approved => false,
     };
     let findings = || decision.receipt.findings.iter().filter(counts);
-    let contained = findings().find(|it| it.containment_id != 0).map(|it| it.containment_id.to_string());
+    let contained = findings()
+        .find(|it| it.containment_id != 0)
+        .map(|it| it.containment_id.to_string());
     AuthorizationResponse {
         why: findings().map(Finding::from_proto).collect(),
         index: (decision.index > 0).then(|| decision.index.to_string()),
@@ -44,30 +51,66 @@ fn decided(id: &str, verdict: Verdict, decision: &ProposalDecision, message: Str
 fn rules(decision: &ProposalDecision) -> String {
     let why = decided("", Verdict::Deny, decision, String::new()).why;
     let rules: Vec<_> = why.into_iter().map(|it| it.rule).collect();
-    if rules.is_empty() { "the ledger".to_owned() } else { rules.join(", ") }
+    if rules.is_empty() {
+        "the ledger".to_owned()
+    } else {
+        rules.join(", ")
+    }
 }
 
 /// Adds the explanation, unless it would say no more than the message.
-pub(super) fn explained(answer: AuthorizationResponse, set: Option<&RuleSet>) -> AuthorizationResponse {
-    AuthorizationResponse { explanation: set.and_then(|set| explanation(&answer, set)), ..answer }
+pub(super) fn explained(
+    answer: AuthorizationResponse,
+    set: Option<&RuleSet>,
+) -> AuthorizationResponse {
+    AuthorizationResponse {
+        explanation: set.and_then(|set| explanation(&answer, set)),
+        ..answer
+    }
 }
 
 fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> {
     // A finding of no rule in the set is a built-in denial.
-    let findings = answer.why.iter().map(|finding| match set.rules().find(|rule| rule.id == finding.rule) {
-        Some(rule) => (finding.rule.as_str(), rule.consequence, rule.description.as_str()),
-        None => (finding.rule.as_str(), Consequence::Deny, rule_description(&finding.rule).unwrap_or_default()),
-    });
-    let with = |wanted: fn(Consequence) -> bool| findings.clone().filter(|(_, consequence, _)| wanted(*consequence)).collect::<Vec<_>>();
-    let (denying, asking) = (with(|it| it >= Consequence::Deny), with(|it| it == Consequence::RequireApproval));
+    let findings =
+        answer.why.iter().map(
+            |finding| match set.rules().find(|rule| rule.id == finding.rule) {
+                Some(rule) => (
+                    finding.rule.as_str(),
+                    rule.consequence,
+                    rule.description.as_str(),
+                ),
+                None => (
+                    finding.rule.as_str(),
+                    Consequence::Deny,
+                    rule_description(&finding.rule).unwrap_or_default(),
+                ),
+            },
+        );
+    let with = |wanted: fn(Consequence) -> bool| {
+        findings
+            .clone()
+            .filter(|(_, consequence, _)| wanted(*consequence))
+            .collect::<Vec<_>>()
+    };
+    let (denying, asking) = (
+        with(|it| it >= Consequence::Deny),
+        with(|it| it == Consequence::RequireApproval),
+    );
     let (label, deciding) = match answer.verdict {
-        Verdict::Deny if denying.is_empty() => ("Blocked, because an approver denied the call", asking),
+        Verdict::Deny if denying.is_empty() => {
+            ("Blocked, because an approver denied the call", asking)
+        }
         Verdict::Deny => ("Blocked", denying),
         Verdict::RequireApproval => ("Needs approval", asking),
         Verdict::StepUp => ("Needs a new sign-in", with(|it| it == Consequence::StepUp)),
         Verdict::Allow | Verdict::Unavailable => return None,
     };
-    if deciding.is_empty() || (deciding.len() == answer.why.len() && deciding.iter().all(|(.., description)| description.is_empty())) {
+    if deciding.is_empty()
+        || (deciding.len() == answer.why.len()
+            && deciding
+                .iter()
+                .all(|(.., description)| description.is_empty()))
+    {
         return None;
     }
     let reason = |(id, _, description): (&str, Consequence, &str)| {
@@ -78,23 +121,47 @@ fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> 
             None => format!("{description} (rule {id})."),
         }
     };
-    Some(format!("{label}: {}", deciding.into_iter().map(reason).collect::<Vec<_>>().join(" ")))
+    Some(format!(
+        "{label}: {}",
+        deciding
+            .into_iter()
+            .map(reason)
+            .collect::<Vec<_>>()
+            .join(" ")
+    ))
 }
 
 pub(super) fn allowed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
-    AuthorizationResponse { why: Vec::new(), ..decided(id, Verdict::Allow, decision, "allowed".to_owned()) }
+    AuthorizationResponse {
+        why: Vec::new(),
+        ..decided(id, Verdict::Allow, decision, "allowed".to_owned())
+    }
 }
 
 pub(super) fn denied(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
-    decided(id, Verdict::Deny, decision, format!("denied by {}", rules(decision)))
+    decided(
+        id,
+        Verdict::Deny,
+        decision,
+        format!("denied by {}", rules(decision)),
+    )
 }
 
 pub(super) fn unreadable(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
-    decided(id, Verdict::Deny, decision, "refused, because the rules cannot judge an amount or a resource of this call".to_owned())
+    decided(
+        id,
+        Verdict::Deny,
+        decision,
+        "refused, because the rules cannot judge an amount or a resource of this call".to_owned(),
+    )
 }
 
-/// Names the unreadable values of a call that may not run. They are content, so no stored response has them.
-pub(super) fn with_values(mut answer: AuthorizationResponse, values: &[UnreadableValue]) -> AuthorizationResponse {
+/// Names the unreadable values of a call that may not run. They are content, so no stored response
+/// has them.
+pub(super) fn with_values(
+    mut answer: AuthorizationResponse,
+    values: &[UnreadableValue],
+) -> AuthorizationResponse {
     if !answer.go && !values.is_empty() {
         let values: Vec<_> = values.iter().map(ToString::to_string).collect();
         for text in std::iter::once(&mut answer.message).chain(&mut answer.explanation) {
@@ -108,18 +175,39 @@ pub(super) fn approval_needed(id: &str, decision: &ProposalDecision) -> Authoriz
     let how = if decision.receipt.action_digest.is_empty() {
         "that is impossible without the complete arguments of the call: send `arguments`".to_owned()
     } else {
-        format!("a responder can grant it with `proofline approval grant {}`. Then ask again with the same id", decision.index)
+        format!(
+            "a responder can grant it with `proofline approval grant {}`. Then ask again with the \
+             same id",
+            decision.index
+        )
     };
-    let wait = Some(format!("/v1/ask/{id}?wait_s=60")).filter(|_| !decision.receipt.action_digest.is_empty());
+    let wait = Some(format!("/v1/ask/{id}?wait_s=60"))
+        .filter(|_| !decision.receipt.action_digest.is_empty());
     AuthorizationResponse {
         wait,
-        ..decided(id, Verdict::RequireApproval, decision, format!("{} requires an approval; {how}", rules(decision)))
+        ..decided(
+            id,
+            Verdict::RequireApproval,
+            decision,
+            format!("{} requires an approval; {how}", rules(decision)),
+        )
     }
 }
 
-pub(super) fn step_up(id: &str, decision: &ProposalDecision, sign_in: &str) -> AuthorizationResponse {
-    let place = if sign_in.is_empty() { String::new() } else { format!(" at {sign_in}") };
-    let message = format!("{} requires that the person signs in again{place}. Then ask again with the same id", rules(decision));
+pub(super) fn step_up(
+    id: &str,
+    decision: &ProposalDecision,
+    sign_in: &str,
+) -> AuthorizationResponse {
+    let place = if sign_in.is_empty() {
+        String::new()
+    } else {
+        format!(" at {sign_in}")
+    };
+    let message = format!(
+        "{} requires that the person signs in again{place}. Then ask again with the same id",
+        rules(decision)
+    );
     AuthorizationResponse {
         sign_in: Some(sign_in.to_owned()).filter(|it| !it.is_empty()),
         ..decided(id, Verdict::StepUp, decision, message)
@@ -127,7 +215,11 @@ pub(super) fn step_up(id: &str, decision: &ProposalDecision, sign_in: &str) -> A
 }
 
 pub(super) fn unavailable(id: &str) -> AuthorizationResponse {
-    answer(id, Verdict::Unavailable, "the ledger is unreachable, and this tool may run without a verdict".to_owned())
+    answer(
+        id,
+        Verdict::Unavailable,
+        "the ledger is unreachable, and this tool may run without a verdict".to_owned(),
+    )
 }
 
 #[cfg(test)]
@@ -142,17 +234,42 @@ mod tests {
             forbid(principal, action, resource) when { context.egress };
             @id("bare") @containment("deny") @severity("low") forbid(principal, action, resource) when { context.egress };"#,
         );
-        let why = rules.iter().map(|rule| Finding { rule: (*rule).to_owned(), severity: String::new() }).collect();
-        explanation(&AuthorizationResponse { why, ..answer("q", verdict, String::new()) }, &set.unwrap())
+        let why = rules
+            .iter()
+            .map(|rule| Finding {
+                rule: (*rule).to_owned(),
+                severity: String::new(),
+            })
+            .collect();
+        explanation(
+            &AuthorizationResponse {
+                why,
+                ..answer("q", verdict, String::new())
+            },
+            &set.unwrap(),
+        )
     }
 
     #[test]
     fn only_the_rules_that_decided_are_explained() {
         let denial = explain(Verdict::Deny, &["first", "force"]).unwrap();
-        assert_eq!(denial, "Blocked: Rewrites history (rule force). Push to a new branch instead.");
-        assert_eq!(explain(Verdict::Deny, &["bare", "first"]).unwrap(), "Blocked: rule bare.");
-        assert_eq!(explain(Verdict::RequireApproval, &["first"]).unwrap(), "Needs approval: First push (rule first).");
-        assert!(explain(Verdict::Deny, &["first"]).unwrap().contains("an approver denied"));
+        assert_eq!(
+            denial,
+            "Blocked: Rewrites history (rule force). Push to a new branch instead."
+        );
+        assert_eq!(
+            explain(Verdict::Deny, &["bare", "first"]).unwrap(),
+            "Blocked: rule bare."
+        );
+        assert_eq!(
+            explain(Verdict::RequireApproval, &["first"]).unwrap(),
+            "Needs approval: First push (rule first)."
+        );
+        assert!(
+            explain(Verdict::Deny, &["first"])
+                .unwrap()
+                .contains("an approver denied")
+        );
         assert_eq!(explain(Verdict::Deny, &["bare"]), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Reads each `[[caller]]` table by itself, so that no error elsewhere in the file decides who has access.
+//! Reads each `[[caller]]` table by itself, so that no error elsewhere in the file decides who has
+//! access.
 
 use std::path::Path;
 
@@ -28,12 +29,20 @@ impl CallerTables {
     /// Divides the text of the file at `path`.
     pub(crate) fn split(path: &Path, text: &str) -> Self {
         let mut tables = match toml::from_str::<Callers>(text) {
-            Ok(all) => Self { callers: all.caller, unreadable: Vec::new(), rest: text.to_owned() },
+            Ok(all) => Self {
+                callers: all.caller,
+                unreadable: Vec::new(),
+                rest: text.to_owned(),
+            },
             Err(_) => Self::read_separately(text),
         };
 
         let directory = path.parent().unwrap_or(Path::new(""));
-        for file in tables.callers.iter_mut().filter_map(|caller| caller.token_file.as_mut()) {
+        for file in tables
+            .callers
+            .iter_mut()
+            .filter_map(|caller| caller.token_file.as_mut())
+        {
             *file = directory.join(&*file);
         }
         tables
@@ -50,9 +59,10 @@ impl CallerTables {
             tables.rest.extend(section.matches('\n'));
             match toml::from_str::<Callers>(&section) {
                 Ok(one) => tables.callers.extend(one.caller),
-                Err(_) => tables
-                    .unreadable
-                    .push(format!("the caller at line {line} is disabled: its table cannot be read, and `proofline-relay check` says why")),
+                Err(_) => tables.unreadable.push(format!(
+                    "the caller at line {line} is disabled: its table cannot be read, and \
+                     `proofline-relay check` says why"
+                )),
             }
         }
         tables
@@ -77,8 +87,8 @@ fn sections(text: &str) -> Vec<(usize, String)> {
     sections
 }
 
-/// Returns the number of lines of a valid key with a multi-line string that starts on the first line. A string that is never closed is the
-/// fault of one line.
+/// Returns the number of lines of a valid key with a multi-line string that starts on the first
+/// line. A string that is never closed is the fault of one line.
 fn multi_line_string(lines: &[&str]) -> Option<usize> {
     let has_quotes = |line: &str| line.contains("\"\"\"") || line.contains("'''");
     if !has_quotes(lines.first()?) {
@@ -95,9 +105,13 @@ fn multi_line_string(lines: &[&str]) -> Option<usize> {
 
 /// A header with a missing bracket also counts: the fault is that caller's.
 fn is_caller(section: &str) -> bool {
-    let Some(header) = section.trim_start().strip_prefix('[') else { return false };
+    let Some(header) = section.trim_start().strip_prefix('[') else {
+        return false;
+    };
     let name = header.trim_start_matches(['[', ' ', '\t', '"', '\'']);
-    name.split(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '-')).next() == Some("caller")
+    name.split(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '-'))
+        .next()
+        == Some("caller")
 }
 
 #[cfg(test)]
@@ -108,15 +122,30 @@ mod tests {
     const HEAD: &str = "data_dir = 'data'\n[[tenant]]\nid = 'acme'\nprofile = 'p'\n";
 
     fn caller(name: &str) -> String {
-        format!("[[caller]] # A person\nname = '{name}'\ntenant = 'acme'\ntoken_file = 't'\nagents = [\n  'a',\n]\nsubjects = ['s']\n")
+        format!(
+            "[[caller]] # A person\n\
+             name = '{name}'\n\
+             tenant = 'acme'\n\
+             token_file = 't'\n\
+             agents = [\n  \
+             'a',\n\
+             ]\nsubjects = ['s']\n"
+        )
     }
 
     fn split(middle: &str) -> CallerTables {
-        CallerTables::split(Path::new("/etc/relay.toml"), &format!("{HEAD}{}{middle}{}", caller("first"), caller("last")))
+        CallerTables::split(
+            Path::new("/etc/relay.toml"),
+            &format!("{HEAD}{}{middle}{}", caller("first"), caller("last")),
+        )
     }
 
     fn names(tables: &CallerTables) -> Vec<&str> {
-        tables.callers.iter().map(|caller| caller.name.as_str()).collect()
+        tables
+            .callers
+            .iter()
+            .map(|caller| caller.name.as_str())
+            .collect()
     }
 
     #[test]
@@ -133,12 +162,21 @@ mod tests {
             let tables = split(&caller("faulty").replace(right, wrong));
 
             assert_eq!(names(&tables), ["first", "last"], "{wrong}");
-            assert_eq!(tables.callers[0].token_file.as_deref(), Some(Path::new("/etc/t")));
+            assert_eq!(
+                tables.callers[0].token_file.as_deref(),
+                Some(Path::new("/etc/t"))
+            );
             assert!(
                 matches!(&tables.unreadable[..], [message] if message.contains("line 13") && !message.contains("secret")),
                 "{tables:?}"
             );
-            assert_eq!(Config::parse(Path::new("relay.toml"), &tables.rest).unwrap().tenants.len(), 1);
+            assert_eq!(
+                Config::parse(Path::new("relay.toml"), &tables.rest)
+                    .unwrap()
+                    .tenants
+                    .len(),
+                1
+            );
         }
     }
 
@@ -147,7 +185,12 @@ mod tests {
         let tables = split("[[mcp]]\nnonsense\n");
 
         assert_eq!(names(&tables), ["first", "last"]);
-        assert!(Config::parse(Path::new("relay.toml"), &tables.rest).unwrap_err().to_string().contains("line 14"));
+        assert!(
+            Config::parse(Path::new("relay.toml"), &tables.rest)
+                .unwrap_err()
+                .to_string()
+                .contains("line 14")
+        );
     }
 
     #[test]
@@ -159,11 +202,17 @@ mod tests {
 
     #[test]
     fn a_table_in_a_comment_or_a_string_is_no_caller() {
-        let commented: String = caller("gone").lines().flat_map(|line| ["# ", line, "\n"]).collect();
+        let commented: String = caller("gone")
+            .lines()
+            .flat_map(|line| ["# ", line, "\n"])
+            .collect();
         let quoted = format!("old = \"\"\"\n{}[x]\n\"\"\"\n", caller("gone"));
 
         for removed in [commented, quoted] {
-            assert_eq!(names(&split(&format!("[[mcp]]\nnonsense\n{removed}"))), ["first", "last"]);
+            assert_eq!(
+                names(&split(&format!("[[mcp]]\nnonsense\n{removed}"))),
+                ["first", "last"]
+            );
         }
     }
 }

@@ -3,9 +3,16 @@ use super::*;
 fn event(session: &str, parent: &str, agent: &str) -> v1::Event {
     v1::Event {
         tenant_id: "acme".to_owned(),
-        session: Some(v1::SessionRef { session_id: session.to_owned(), parent_session_id: parent.to_owned(), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: session.to_owned(),
+            parent_session_id: parent.to_owned(),
+            ..Default::default()
+        }),
         attribution: Some(v1::Attribution {
-            agent: Some(v1::Agent { agent_id: agent.to_owned(), ..Default::default() }),
+            agent: Some(v1::Agent {
+                agent_id: agent.to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         }),
         ..Default::default()
@@ -13,18 +20,34 @@ fn event(session: &str, parent: &str, agent: &str) -> v1::Event {
 }
 
 fn began(containment_id: u64, kind: TargetKind, id: &str) -> v1::Containment {
-    let targets = vec![v1::Target { kind: kind.into(), tenant_id: "acme".to_owned(), id: id.to_owned() }];
-    v1::Containment { change: ContainmentChange::Began.into(), containment_id, targets, ..Default::default() }
+    let targets = vec![v1::Target {
+        kind: kind.into(),
+        tenant_id: "acme".to_owned(),
+        id: id.to_owned(),
+    }];
+    v1::Containment {
+        change: ContainmentChange::Began.into(),
+        containment_id,
+        targets,
+        ..Default::default()
+    }
 }
 
 fn free(ancestors: &[&str]) -> v1::ContainmentStatus {
     let ancestors = ancestors.iter().map(|id| (*id).to_owned()).collect();
-    v1::ContainmentStatus { ancestors, agent_id: "worker".to_owned(), ..Default::default() }
+    v1::ContainmentStatus {
+        ancestors,
+        agent_id: "worker".to_owned(),
+        ..Default::default()
+    }
 }
 
 /// The session `bad` is contained, and a node has cleared `leaf` below `top`.
 fn cleared() -> CacheState {
-    let mut state = CacheState { is_known: true, ..CacheState::default() };
+    let mut state = CacheState {
+        is_known: true,
+        ..CacheState::default()
+    };
     state.change(&began(1, TargetKind::Session, "bad"));
     state.observe(&event("leaf", "top", "worker"));
     let (generation, sessions) = state.begin_request(|_| true);
@@ -39,14 +62,21 @@ fn nothing_is_ruled_out_before_the_containments_are_read_to_the_end() {
     state.change(&began(1, TargetKind::Server, "crm"));
     assert!(!state.rules_out(&event("s", "", "worker")));
     state.is_known = true;
-    assert!(state.rules_out(&event("s", "", "worker")), "a blocked server covers no session");
+    assert!(
+        state.rules_out(&event("s", "", "worker")),
+        "a blocked server covers no session"
+    );
 }
 
 #[test]
 fn a_clearance_holds_only_for_the_session_parent_and_agent_that_the_node_knew() {
     let state = cleared();
     assert!(state.rules_out(&event("leaf", "top", "worker")));
-    for other in [event("new", "", "worker"), event("leaf", "bad", "worker"), event("leaf", "", "other")] {
+    for other in [
+        event("new", "", "worker"),
+        event("leaf", "bad", "worker"),
+        event("leaf", "", "other"),
+    ] {
         assert!(!state.rules_out(&other), "{other:?}");
     }
 }
@@ -64,8 +94,14 @@ fn a_new_containment_voids_clearances_and_the_answer_in_flight() {
 fn a_queued_spawn_of_an_ancestor_voids_the_clearance_and_the_answer_in_flight() {
     let mut state = cleared();
     let (generation, sessions) = state.begin_request(|_| true);
-    let spawn = Body::SubAgentSpawned(v1::SubAgentSpawned { child_session_id: "top".to_owned(), ..Default::default() });
-    state.observe(&v1::Event { body: Some(spawn), ..event("bad", "", "boss") });
+    let spawn = Body::SubAgentSpawned(v1::SubAgentSpawned {
+        child_session_id: "top".to_owned(),
+        ..Default::default()
+    });
+    state.observe(&v1::Event {
+        body: Some(spawn),
+        ..event("bad", "", "boss")
+    });
     assert!(!state.rules_out(&event("leaf", "", "worker")));
     state.store(generation, sessions.into_iter().zip([free(&["top"])]));
     assert!(!state.rules_out(&event("leaf", "", "worker")));
@@ -87,5 +123,9 @@ fn the_most_recently_used_sessions_are_kept() {
         state.touch("busy");
         state.touch(&number.to_string());
     }
-    assert!(state.sessions.len() <= 2 * SESSIONS_MAX && state.sessions.contains_key("busy") && !state.sessions.contains_key("0"));
+    assert!(
+        state.sessions.len() <= 2 * SESSIONS_MAX
+            && state.sessions.contains_key("busy")
+            && !state.sessions.contains_key("0")
+    );
 }

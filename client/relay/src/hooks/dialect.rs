@@ -25,7 +25,8 @@ pub(super) enum HookPhase {
     After,
 }
 
-/// The JSON input of a hook. Unknown members are ignored, because agents add them with new releases.
+/// The JSON input of a hook. Unknown members are ignored, because agents add them with new
+/// releases.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct HookInput {
     pub(super) hook_event_name: String,
@@ -76,14 +77,17 @@ impl HookInput {
         self.source == "user"
     }
 
-    /// Returns whether the agent says that no person sent the prompt. A source that is new to us is no person either.
+    /// Returns whether the agent says that no person sent the prompt. A source that is new to us is
+    /// no person either.
     pub(super) fn has_automatic_source(&self) -> bool {
         !self.source.is_null() && !matches!(self.source.as_str(), Some("user" | "sdk"))
     }
 
     /// Returns the MCP server, where the agent names it beside the tool.
     pub(super) fn server(&self) -> &str {
-        self.mcp_context.as_ref().map_or("", |of| of.server_name.as_str())
+        self.mcp_context
+            .as_ref()
+            .map_or("", |of| of.server_name.as_str())
     }
 }
 
@@ -99,7 +103,10 @@ impl From<CodingAgent> for Agent {
 
 impl CodingAgent {
     pub(super) fn named(name: &str) -> Option<Self> {
-        Self::value_variants().iter().copied().find(|agent| agent.name() == name)
+        Self::value_variants()
+            .iter()
+            .copied()
+            .find(|agent| agent.name() == name)
     }
 
     /// The name that its tool map has, too.
@@ -109,11 +116,12 @@ impl CodingAgent {
 
     pub(super) fn phase(self, event: &str) -> Option<HookPhase> {
         match (self, event) {
-            (Self::ClaudeCode | Self::Codex, "UserPromptSubmit") | (Self::GeminiCli, "BeforeAgent") => Some(HookPhase::Prompt),
+            (Self::ClaudeCode | Self::Codex, "UserPromptSubmit")
+            | (Self::GeminiCli, "BeforeAgent") => Some(HookPhase::Prompt),
             _ if Agent::from(self).blocking_events().contains(&event) => Some(HookPhase::Before),
-            (Self::ClaudeCode | Self::Codex, "PostToolUse") | (Self::ClaudeCode, "PostToolUseFailure") | (Self::GeminiCli, "AfterTool") => {
-                Some(HookPhase::After)
-            }
+            (Self::ClaudeCode | Self::Codex, "PostToolUse")
+            | (Self::ClaudeCode, "PostToolUseFailure")
+            | (Self::GeminiCli, "AfterTool") => Some(HookPhase::After),
             (Self::Codex, "SubagentStart") => Some(HookPhase::SubAgent),
             _ => None,
         }
@@ -124,21 +132,38 @@ impl CodingAgent {
         Agent::from(self).before_call()
     }
 
-    /// Returns the event before a call, if input that cannot be parsed may be of one: it names that event anywhere, or no event at all.
+    /// Returns the event before a call, if input that cannot be parsed may be of one: it names that
+    /// event anywhere, or no event at all.
     pub(super) fn blocking_event_in(self, input: &[u8]) -> Option<&'static str> {
         let input = String::from_utf8_lossy(input);
-        let values = input.split("\"hook_event_name\"").skip(1).map(|rest| rest.trim_start().strip_prefix(':')?.split('"').nth(1));
+        let values = input
+            .split("\"hook_event_name\"")
+            .skip(1)
+            .map(|rest| rest.trim_start().strip_prefix(':')?.split('"').nth(1));
         let named: Vec<_> = values.flatten().collect();
-        Agent::from(self).blocking_events().iter().copied().find(|event| named.is_empty() || named.contains(event))
+        Agent::from(self)
+            .blocking_events()
+            .iter()
+            .copied()
+            .find(|event| named.is_empty() || named.contains(event))
     }
 
     /// Returns the prompt of the later turn that a call schedules.
     pub(super) fn scheduled_prompt(self, input: &HookInput) -> Option<&str> {
-        let schedules = self == Self::ClaudeCode && matches!(input.tool_name.as_deref(), Some("CronCreate" | "ScheduleWakeup"));
-        input.tool_input.get("prompt").and_then(Value::as_str).filter(|_| schedules)
+        let schedules = self == Self::ClaudeCode
+            && matches!(
+                input.tool_name.as_deref(),
+                Some("CronCreate" | "ScheduleWakeup")
+            );
+        input
+            .tool_input
+            .get("prompt")
+            .and_then(Value::as_str)
+            .filter(|_| schedules)
     }
 
-    /// Returns the answer that stops a call. Claude Code takes only one that names the hook's own event.
+    /// Returns the answer that stops a call. Claude Code takes only one that names the hook's own
+    /// event.
     pub(super) fn denial(self, event: &str, why: &str) -> Value {
         match self {
             Self::ClaudeCode | Self::Codex => json!({
@@ -157,9 +182,16 @@ impl CodingAgent {
             Self::ClaudeCode if input.is_interrupt == Some(true) => ReportedStatus::Cancelled,
             Self::ClaudeCode => ReportedStatus::Failed,
             Self::Codex if member("isError") == Some(&Value::Bool(true)) => ReportedStatus::Failed,
-            // Of a command there is the output, without its exit code. Other tools that fail run no hook.
-            Self::Codex if input.tool_name.as_deref() == Some("Bash") && member("isError").is_none() => ReportedStatus::Unknown,
-            Self::GeminiCli if member("error").is_some() || self.exit_code(input).is_some() => ReportedStatus::Failed,
+            // Of a command there is the output, without its exit code. Other tools that fail run no
+            // hook.
+            Self::Codex
+                if input.tool_name.as_deref() == Some("Bash") && member("isError").is_none() =>
+            {
+                ReportedStatus::Unknown
+            }
+            Self::GeminiCli if member("error").is_some() || self.exit_code(input).is_some() => {
+                ReportedStatus::Failed
+            }
             Self::Codex | Self::GeminiCli => ReportedStatus::Succeeded,
         }
     }
@@ -167,13 +199,31 @@ impl CodingAgent {
     /// Returns the exit code of a command that failed.
     pub(super) fn exit_code(self, input: &HookInput) -> Option<i64> {
         let code = match (self, input.tool_name.as_deref()?) {
-            (Self::ClaudeCode, "Bash" | "PowerShell") => input.error.as_str()?.lines().next()?.strip_prefix("Exit code ")?,
+            (Self::ClaudeCode, "Bash" | "PowerShell") => input
+                .error
+                .as_str()?
+                .lines()
+                .next()?
+                .strip_prefix("Exit code ")?,
             // These lines follow the command's output.
             (Self::GeminiCli, "run_shell_command") => {
                 let is_trailer = |line: &&str| {
-                    ["</untrusted_context>", "Process Group PGID: ", "Background PIDs: ", "Signal: "].iter().any(|it| line.starts_with(it))
+                    [
+                        "</untrusted_context>",
+                        "Process Group PGID: ",
+                        "Background PIDs: ",
+                        "Signal: ",
+                    ]
+                    .iter()
+                    .any(|it| line.starts_with(it))
                 };
-                input.tool_response.get("llmContent")?.as_str()?.lines().rfind(|line| !is_trailer(line))?.strip_prefix("Exit Code: ")?
+                input
+                    .tool_response
+                    .get("llmContent")?
+                    .as_str()?
+                    .lines()
+                    .rfind(|line| !is_trailer(line))?
+                    .strip_prefix("Exit Code: ")?
             }
             _ => return None,
         };

@@ -16,7 +16,8 @@ Merge it into /etc/codex/requirements.toml, which needs no further step, and whi
 In ~/.codex/config.toml, Codex skips the hooks without a word until you trust them with /hooks.
 A file may have only one [features] table.";
 
-const GEMINI_CLI: &str = "Merge it into ~/.gemini/settings.json, or into the system's settings.json.";
+const GEMINI_CLI: &str =
+    "Merge it into ~/.gemini/settings.json, or into the system's settings.json.";
 
 /// The arguments of `proofline-relay setup`.
 #[derive(Debug, Args)]
@@ -34,26 +35,50 @@ pub struct SetupArguments {
 /// # Errors
 /// The settings would not work: there is no token, or the relay's address is none.
 pub fn setup(arguments: &SetupArguments) -> Result<()> {
-    let (agent, RemoteArguments { relay, token_file }) = (Agent::from(arguments.agent), &arguments.relay);
+    let (agent, RemoteArguments { relay, token_file }) =
+        (Agent::from(arguments.agent), &arguments.relay);
     let is_socket = relay.starts_with("unix:");
     ensure!(
         is_socket || token_file.is_some(),
-        "the hooks need the caller's token: give --token-file FILE, or let `proofline connect` make one"
+        "the hooks need the caller's token: give --token-file FILE, or let `proofline connect` \
+         make one"
     );
     RelayClient::new(&arguments.relay)?;
     let hook = match token_file {
         // It calls HTTP itself, but not over a socket.
-        Some(file) if agent == Agent::ClaudeCode && !is_socket => Hook::http(agent, relay, &Token::read(file)?),
-        _ => Hook::command(agent, &std::env::current_exe()?, relay, token_file.as_deref())?,
+        Some(file) if agent == Agent::ClaudeCode && !is_socket => {
+            Hook::http(agent, relay, &Token::read(file)?)
+        }
+        _ => Hook::command(
+            agent,
+            &std::env::current_exe()?,
+            relay,
+            token_file.as_deref(),
+        )?,
     };
-    println!("{}", Settings { agent, hook, telemetry: None }.to_text()?.trim());
+    println!(
+        "{}",
+        Settings {
+            agent,
+            hook,
+            telemetry: None
+        }
+        .to_text()?
+        .trim()
+    );
     let place = match agent {
         Agent::ClaudeCode => CLAUDE_CODE,
         Agent::Codex => CODEX,
         Agent::GeminiCli => GEMINI_CLI,
     };
-    eprintln!("\n{place}\nThen run `proofline doctor {}`: without rules in force, every call is allowed.", agent.name());
-    eprintln!("\nWhat still gets through:\n- {}", agent.limits().join("\n- "));
+    eprintln!(
+        "\n{place}\nThen run `proofline doctor {}`: without rules in force, every call is allowed.",
+        agent.name()
+    );
+    eprintln!(
+        "\nWhat still gets through:\n- {}",
+        agent.limits().join("\n- ")
+    );
     Ok(())
 }
 
@@ -63,8 +88,15 @@ mod tests {
 
     #[test]
     fn settings_without_a_token_are_refused() {
-        let relay = RemoteArguments { relay: "http://127.0.0.1:7460".to_owned(), token_file: None };
-        let error = setup(&SetupArguments { agent: CodingAgent::GeminiCli, relay }).unwrap_err();
+        let relay = RemoteArguments {
+            relay: "http://127.0.0.1:7460".to_owned(),
+            token_file: None,
+        };
+        let error = setup(&SetupArguments {
+            agent: CodingAgent::GeminiCli,
+            relay,
+        })
+        .unwrap_err();
         assert!(error.to_string().contains("--token-file"), "{error}");
     }
 }

@@ -11,9 +11,18 @@ use crate::{
     tenant::Tenant,
 };
 
-/// Reports the call a second time, now with an outcome. The ledger keeps its verdict, and its rules raise the alarm.
-pub(super) async fn record_run(root: &str, call: &JudgedCall, caller: &Caller, tenant: &Tenant) -> Result<(), Fault> {
-    let records = CallerRecords { store: &tenant.store, caller: caller.name() };
+/// Reports the call a second time, now with an outcome. The ledger keeps its verdict, and its rules
+/// raise the alarm.
+pub(super) async fn record_run(
+    root: &str,
+    call: &JudgedCall,
+    caller: &Caller,
+    tenant: &Tenant,
+) -> Result<(), Fault> {
+    let records = CallerRecords {
+        store: &tenant.store,
+        caller: caller.name(),
+    };
     if records.has_outcome(root, call.id())? {
         return Ok(());
     }
@@ -24,7 +33,15 @@ pub(super) async fn record_run(root: &str, call: &JudgedCall, caller: &Caller, t
         correlation: Some(correlation(caller, &id.to_string())),
         ..call.event.clone()
     };
-    let ran = v1::ActionOutcome { status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
+    let ran = v1::ActionOutcome {
+        status: v1::OutcomeStatus::Succeeded.into(),
+        ..Default::default()
+    };
     let outcome = outcome_event(intent.clone(), ran, Vec::new());
-    tenant.enqueue(&[intent, outcome], vec![records.note_outcome(root, call.id())]).await
+    tenant
+        .enqueue(
+            &[intent, outcome],
+            vec![records.note_outcome(root, call.id())],
+        )
+        .await
 }

@@ -1,5 +1,5 @@
-//! Forwards a person's token to the identity team's relay. People may control the machine that their agent runs on, so a local check would
-//! only be self-reported.
+//! Forwards a person's token to the identity team's relay. People may control the machine that
+//! their agent runs on, so a local check would only be self-reported.
 
 use anyhow::{Context as _, Result};
 use axum::{
@@ -25,23 +25,46 @@ pub(crate) struct IdentityTeamClient {
 
 impl IdentityTeamClient {
     pub(crate) fn new(config: &IdentityTeamConfig) -> Result<Self> {
-        let token = token(&config.token_file).with_context(|| config.token_file.display().to_string())?;
-        let address = format!("{}/v1/sign-in", secure(&config.relay)?.trim_end_matches('/'));
-        Ok(Self { http: client(&address)?, address, token })
+        let token =
+            token(&config.token_file).with_context(|| config.token_file.display().to_string())?;
+        let address = format!(
+            "{}/v1/sign-in",
+            secure(&config.relay)?.trim_end_matches('/')
+        );
+        Ok(Self {
+            http: client(&address)?,
+            address,
+            token,
+        })
     }
 
     /// Forwards a sign-in, and returns that relay's response.
-    pub(crate) async fn forward(&self, request: &SignInRequest) -> Result<Response<Body>, ApiError> {
-        let sent = self.http.post(&self.address).bearer_auth(&self.token).json(request).send().await;
+    pub(crate) async fn forward(
+        &self,
+        request: &SignInRequest,
+    ) -> Result<Response<Body>, ApiError> {
+        let sent = self
+            .http
+            .post(&self.address)
+            .bearer_auth(&self.token)
+            .json(request)
+            .send()
+            .await;
         let away = |error: reqwest::Error| {
-            let message = format!("the relay of the identity team does not answer: {}", error.without_url());
+            let message = format!(
+                "the relay of the identity team does not answer: {}",
+                error.without_url()
+            );
             ApiError::new(ErrorCode::IssuerAway, message)
         };
         let answer = sent.map_err(away)?;
         let status = answer.status();
         let mut response = Response::new(Body::from(answer.bytes().await.map_err(away)?));
         *response.status_mut() = status;
-        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
+        response.headers_mut().insert(
+            header::CONTENT_TYPE,
+            header::HeaderValue::from_static("application/json"),
+        );
         Ok(response)
     }
 }

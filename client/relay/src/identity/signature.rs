@@ -30,9 +30,16 @@ struct Header {
 
 impl<'a> SignedToken<'a> {
     pub(super) fn parse(token: &'a str) -> Result<Self, String> {
-        let parts = token.rsplit_once('.').and_then(|(message, signature)| Some((message, message.split_once('.')?, signature)));
+        let parts = token
+            .rsplit_once('.')
+            .and_then(|(message, signature)| Some((message, message.split_once('.')?, signature)));
         let (message, (header, claims), signature) = parts.ok_or("it does not have three parts")?;
-        Ok(Self { header: json(header)?, message, claims, signature })
+        Ok(Self {
+            header: json(header)?,
+            message,
+            claims,
+            signature,
+        })
     }
 
     pub(super) fn key_id(&self) -> Option<&str> {
@@ -48,8 +55,16 @@ impl<'a> SignedToken<'a> {
         if let Some(extension) = self.header.crit.first() {
             return Err(format!("it needs the extension {extension:?}"));
         }
-        let is_signed = if self.header.alg == ES512 { self.verify_es512(key).is_some() } else { self.verify_other(key)? };
-        if is_signed { Ok(()) } else { Err("its signature is wrong".to_owned()) }
+        let is_signed = if self.header.alg == ES512 {
+            self.verify_es512(key).is_some()
+        } else {
+            self.verify_other(key)?
+        };
+        if is_signed {
+            Ok(())
+        } else {
+            Err("its signature is wrong".to_owned())
+        }
     }
 
     fn verify_other(&self, key: &Jwk) -> Result<bool, String> {
@@ -57,24 +72,52 @@ impl<'a> SignedToken<'a> {
         if key.family() == AlgorithmFamily::Hmac {
             return Err("it is signed with a shared secret, which proves nothing".to_owned());
         }
+        let algorithm = self.header.alg.parse::<Algorithm>().ok().filter(|it| {
+            Validation::new_for_family(key.family())
+                .algorithms
+                .contains(it)
+        });
         let algorithm =
-            self.header.alg.parse::<Algorithm>().ok().filter(|it| Validation::new_for_family(key.family()).algorithms.contains(it));
-        let algorithm = algorithm.ok_or_else(|| format!("its key does not sign with {:?}", self.header.alg))?;
-        jsonwebtoken::crypto::verify(self.signature, self.message.as_bytes(), &key, algorithm).map_err(|error| error.to_string())
+            algorithm.ok_or_else(|| format!("its key does not sign with {:?}", self.header.alg))?;
+        jsonwebtoken::crypto::verify(self.signature, self.message.as_bytes(), &key, algorithm)
+            .map_err(|error| error.to_string())
     }
 
     fn verify_es512(&self, key: &Jwk) -> Option<()> {
-        let AlgorithmParameters::EllipticCurve(key) = &key.algorithm else { return None };
+        let AlgorithmParameters::EllipticCurve(key) = &key.algorithm else {
+            return None;
+        };
         // Some issuers leave out leading zeros.
         let coordinate = |text: &str| {
-            let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok().filter(|_| key.curve == EllipticCurve::P521)?;
-            Some([vec![0; P521_COORDINATE_BYTES.checked_sub(bytes.len())?], bytes].concat())
+            let bytes = BASE64_URL_SAFE_NO_PAD
+                .decode(text)
+                .ok()
+                .filter(|_| key.curve == EllipticCurve::P521)?;
+            Some(
+                [
+                    vec![0; P521_COORDINATE_BYTES.checked_sub(bytes.len())?],
+                    bytes,
+                ]
+                .concat(),
+            )
         };
-        let key = VerifyingKey::from_sec1_bytes(&[vec![4], coordinate(&key.x)?, coordinate(&key.y)?].concat()).ok()?;
-        key.verify(self.message.as_bytes(), &Signature::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(self.signature).ok()?).ok()?).ok()
+        let key = VerifyingKey::from_sec1_bytes(
+            &[vec![4], coordinate(&key.x)?, coordinate(&key.y)?].concat(),
+        )
+        .ok()?;
+        key.verify(
+            self.message.as_bytes(),
+            &Signature::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(self.signature).ok()?).ok()?,
+        )
+        .ok()
     }
 }
 
 fn json<T: DeserializeOwned>(part: &str) -> Result<T, String> {
-    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(part).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+    serde_json::from_slice(
+        &BASE64_URL_SAFE_NO_PAD
+            .decode(part)
+            .map_err(|error| error.to_string())?,
+    )
+    .map_err(|error| error.to_string())
 }

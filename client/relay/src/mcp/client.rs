@@ -55,7 +55,10 @@ impl McpClient {
             request.extend([
                 ("server".to_owned(), self.server.clone().into()),
                 ("tool".to_owned(), call.tool.into()),
-                ("call_id".to_owned(), text(call.meta, CLAUDE_CALL).unwrap_or_default().into()),
+                (
+                    "call_id".to_owned(),
+                    text(call.meta, CLAUDE_CALL).unwrap_or_default().into(),
+                ),
                 ("arguments".to_owned(), call.arguments.clone()),
                 ("timeout_ms".to_owned(), AUTHORIZATION_TIMEOUT_MS.into()),
             ]);
@@ -68,22 +71,38 @@ impl McpClient {
         }
     }
 
-    /// Returns the session of a request with this `_meta`. Since 2026 a connection is no conversation, so a trace comes before it.
+    /// Returns the session of a request with this `_meta`. Since 2026 a connection is no
+    /// conversation, so a trace comes before it.
     pub(super) async fn session_of(&self, meta: &Value) -> Result<String, String> {
-        let trace = trace_id(meta).filter(|_| self.session.is_none() || self.protocol.get().is_some());
-        let known = self.named_session.as_deref().or_else(|| text(meta, CODEX_SESSION));
+        let trace =
+            trace_id(meta).filter(|_| self.session.is_none() || self.protocol.get().is_some());
+        let known = self
+            .named_session
+            .as_deref()
+            .or_else(|| text(meta, CODEX_SESSION));
         if let Some(known) = known.or(self.session.as_deref().filter(|_| trace.is_none())) {
             return Ok(known.to_owned());
         }
         let own = self.ledger.identity().await?;
-        let (agent, subject) = (self.agent.as_ref().unwrap_or(&own.agent), self.subject.as_ref().unwrap_or(&own.subject));
+        let (agent, subject) = (
+            self.agent.as_ref().unwrap_or(&own.agent),
+            self.subject.as_ref().unwrap_or(&own.subject),
+        );
         match (trace, &self.ledger) {
             (None, LedgerHandle::InProcess(tenant, _)) => {
-                let owner = tenant.content.policy.keyed_digest(&tenant.id, &["mcp session", &own.caller, agent, subject]);
+                let owner = tenant
+                    .content
+                    .policy
+                    .keyed_digest(&tenant.id, &["mcp session", &own.caller, agent, subject]);
                 let owner = owner.map_err(|error| error.to_string())?;
-                tenant.mcp_sessions.current(&tenant.store, &owner).await.map_err(|fault| fault.message)
+                tenant
+                    .mcp_sessions
+                    .current(&tenant.store, &owner)
+                    .await
+                    .map_err(|fault| fault.message)
             }
-            // Anybody can name a trace, so it leads to another session for every caller, agent and person.
+            // Anybody can name a trace, so it leads to another session for every caller, agent and
+            // person.
             (trace, _) => {
                 let digest = Sha256::digest(json!([own.caller, agent, subject, trace]).to_string());
                 Ok(format!("mcp-trace-{}", hex::encode(digest.split_at(16).0)))
@@ -99,7 +118,10 @@ impl McpClient {
             ("subject", self.subject.as_deref()),
             ("purpose", self.purpose.as_deref()),
         ];
-        given.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.into()))).collect()
+        given
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?.into())))
+            .collect()
     }
 
     /// Returns a name that no other caller and no other server has.
@@ -114,20 +136,41 @@ impl McpClient {
 
     /// Returns what is the same in every round of a call.
     pub(super) fn call_digest(&self, call: &McpCall<'_>) -> String {
-        let mut exact = json!([self.agent, self.subject, self.named_session, call.method, call.tool, call.arguments]);
+        let mut exact = json!([
+            self.agent,
+            self.subject,
+            self.named_session,
+            call.method,
+            call.tool,
+            call.arguments
+        ]);
         exact.sort_all_objects();
         self.scoped(&hex::encode(Sha256::digest(exact.to_string())))
     }
 
-    /// Reads which server an answer comes from: before 2026 only the first answer says so, later each one may.
+    /// Reads which server an answer comes from: before 2026 only the first answer says so, later
+    /// each one may.
     pub(super) fn connected(&self, result: &Value) -> Option<ServerUpdate> {
         let of_each = || meta(result).get("io.modelcontextprotocol/serverInfo");
         let server = result.get("serverInfo").or_else(of_each)?;
-        let (name, version) = (text(server, "name").unwrap_or_default(), text(server, "version").unwrap_or_default());
-        let protocol = text(result, "protocolVersion").or_else(|| self.protocol.get().map(String::as_str)).unwrap_or_default();
+        let (name, version) = (
+            text(server, "name").unwrap_or_default(),
+            text(server, "version").unwrap_or_default(),
+        );
+        let protocol = text(result, "protocolVersion")
+            .or_else(|| self.protocol.get().map(String::as_str))
+            .unwrap_or_default();
         let capabilities = result.get("capabilities").and_then(Value::as_object);
-        let capabilities: Vec<&String> = capabilities.into_iter().flat_map(|it| it.keys()).collect();
-        let key = self.scoped(&json!([self.agent, self.subject, self.named_session.as_ref().or(self.session.as_ref())]).to_string());
+        let capabilities: Vec<&String> =
+            capabilities.into_iter().flat_map(|it| it.keys()).collect();
+        let key = self.scoped(
+            &json!([
+                self.agent,
+                self.subject,
+                self.named_session.as_ref().or(self.session.as_ref())
+            ])
+            .to_string(),
+        );
         let digest = Sha256::digest(json!([name, version, protocol]).to_string()).into();
         let body = json!({
             "server_id": self.server,
@@ -137,7 +180,11 @@ impl McpClient {
             "transport": self.transport,
             "capabilities": capabilities,
         });
-        Some(ServerUpdate { key, digest, event: json!({ "mcp_connected": body }) })
+        Some(ServerUpdate {
+            key,
+            digest,
+            event: json!({ "mcp_connected": body }),
+        })
     }
 
     /// Reads the definition of a tool.
@@ -146,9 +193,13 @@ impl McpClient {
         let mut exact = tool.clone();
         exact.sort_all_objects();
         let digest: [u8; 32] = Sha256::digest(exact.to_string()).into();
-        // What a server does not say of a tool, the protocol says: it may destroy something, and reach anywhere.
+        // What a server does not say of a tool, the protocol says: it may destroy something, and
+        // reach anywhere.
         let hint = |member: &str, otherwise: bool| {
-            tool.get("annotations").and_then(|it| it.get(member)).and_then(Value::as_bool).unwrap_or(otherwise)
+            tool.get("annotations")
+                .and_then(|it| it.get(member))
+                .and_then(Value::as_bool)
+                .unwrap_or(otherwise)
         };
         let is_read_only = hint("readOnlyHint", false);
         let body = json!({
@@ -163,12 +214,19 @@ impl McpClient {
             },
         });
         let key = self.scoped(&json!([self.agent, name]).to_string());
-        Some(ServerUpdate { key, digest, event: json!({ "tool_defined": body, "definition": exact }) })
+        Some(ServerUpdate {
+            key,
+            digest,
+            event: json!({ "tool_defined": body, "definition": exact }),
+        })
     }
 }
 
 /// Returns the trace id of a valid `traceparent` (W3C Trace Context).
 fn trace_id(meta: &Value) -> Option<&str> {
     let id = text(meta, "traceparent")?.split('-').nth(1)?;
-    (id.len() == 32 && id.bytes().all(|digit| digit.is_ascii_hexdigit()) && id.bytes().any(|digit| digit != b'0')).then_some(id)
+    (id.len() == 32
+        && id.bytes().all(|digit| digit.is_ascii_hexdigit())
+        && id.bytes().any(|digit| digit != b'0'))
+    .then_some(id)
 }

@@ -1,5 +1,5 @@
-//! The logic that all MCP proxies share: a client's message is forwarded or answered in the server's stead, and each call is followed
-//! through its rounds or its task to one outcome.
+//! The logic that all MCP proxies share: a client's message is forwarded or answered in the
+//! server's stead, and each call is followed through its rounds or its task to one outcome.
 
 use std::{
     collections::HashMap,
@@ -13,7 +13,10 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     client::{McpClient, ServerUpdate},
-    message::{INVALID_REQUEST, JsonRpcMessage, McpCall, MessageBatch, PARSE_ERROR, error, read, salvage_id, text},
+    message::{
+        INVALID_REQUEST, JsonRpcMessage, McpCall, MessageBatch, PARSE_ERROR, error, read,
+        salvage_id, text,
+    },
     open_calls::{Awaited, OpenCall, OpenCalls},
     outcome::{CallProgress, failure, task_outcome, unreadable},
 };
@@ -48,12 +51,24 @@ pub(super) struct CallGate {
 impl CallGate {
     /// Decides what to do with a client's message. Only calls wait for the ledger.
     pub(super) async fn decide(&self, client: &McpClient, sent: &[u8]) -> GateDecision {
-        let unreadable = |code, why| GateDecision::Unreadable(error(&salvage_id(sent).unwrap_or_default(), code, why));
-        let Some(MessageBatch { messages, is_batch }) = read(sent) else {
-            return unreadable(PARSE_ERROR, "this message cannot be read, so it was not sent to the server");
+        let unreadable = |code, why| {
+            GateDecision::Unreadable(error(&salvage_id(sent).unwrap_or_default(), code, why))
         };
-        if messages.iter().any(|it| it.is_call() && it.call().is_none()) {
-            return unreadable(INVALID_REQUEST, "a call needs an `id`, and `params` with the `name` of the tool or prompt, or the `uri`");
+        let Some(MessageBatch { messages, is_batch }) = read(sent) else {
+            return unreadable(
+                PARSE_ERROR,
+                "this message cannot be read, so it was not sent to the server",
+            );
+        };
+        if messages
+            .iter()
+            .any(|it| it.is_call() && it.call().is_none())
+        {
+            return unreadable(
+                INVALID_REQUEST,
+                "a call needs an `id`, and `params` with the `name` of the tool or prompt, or the \
+                 `uri`",
+            );
         }
         if let Some(protocol) = messages.iter().find_map(|it| it.protocol()) {
             // The first request says it for the connection.
@@ -69,36 +84,73 @@ impl CallGate {
                 Err(why) => why,
             };
             // A batch goes through whole or not at all.
-            allowed.into_iter().for_each(|(_, open)| self.report(client, open, cancelled()));
-            let requests = messages.iter().filter(|it| it.method.is_some()).filter_map(|it| Some((it, it.id.as_ref()?)));
+            allowed
+                .into_iter()
+                .for_each(|(_, open)| self.report(client, open, cancelled()));
+            let requests = messages
+                .iter()
+                .filter(|it| it.method.is_some())
+                .filter_map(|it| Some((it, it.id.as_ref()?)));
             let mut answers = requests.map(|(request, own)| match own == id {
                 true => request.refused(id, &why),
-                false => error(own, INVALID_REQUEST, "this was not sent to the server, because a call in the same batch was refused"),
+                false => error(
+                    own,
+                    INVALID_REQUEST,
+                    "this was not sent to the server, because a call in the same batch was refused",
+                ),
             });
-            return GateDecision::Respond(if is_batch { answers.collect() } else { answers.next().unwrap_or_default() });
+            return GateDecision::Respond(if is_batch {
+                answers.collect()
+            } else {
+                answers.next().unwrap_or_default()
+            });
         }
-        messages.iter().for_each(|message| self.note_request(client, message));
+        messages
+            .iter()
+            .for_each(|message| self.note_request(client, message));
         let keys = allowed.iter().map(|(key, _)| key.clone()).collect();
-        allowed.into_iter().for_each(|(key, open)| self.track(key, open));
+        allowed
+            .into_iter()
+            .for_each(|(key, open)| self.track(key, open));
         GateDecision::Forward(keys)
     }
 
-    /// Requests a verdict, once the relay has the results and definitions that the client has seen. A further round of an open call needs
-    /// none: it has the same arguments, and uses up the state that the server returned.
+    /// Requests a verdict, once the relay has the results and definitions that the client has seen.
+    /// A further round of an open call needs none: it has the same arguments, and uses up the state
+    /// that the server returned.
     ///
     /// # Errors
     /// Why the call may not run, for the model.
-    pub(super) async fn authorize(&self, client: &McpClient, call: &McpCall<'_>) -> Result<OpenCall, String> {
+    pub(super) async fn authorize(
+        &self,
+        client: &McpClient,
+        call: &McpCall<'_>,
+    ) -> Result<OpenCall, String> {
         let digest = client.call_digest(call);
-        let paused = call.round.and_then(|state| self.open().take(&Awaited::Round(digest.clone(), state.map(str::to_owned))));
+        let paused = call.round.and_then(|state| {
+            self.open()
+                .take(&Awaited::Round(digest.clone(), state.map(str::to_owned)))
+        });
         if let Some(open) = paused {
-            if client.ledger.prolong(&open.request_id, &client.server).await {
-                return Ok(OpenCall { prolonged: Instant::now(), ..open });
+            if client
+                .ledger
+                .prolong(&open.request_id, &client.server)
+                .await
+            {
+                return Ok(OpenCall {
+                    prolonged: Instant::now(),
+                    ..open
+                });
             }
             self.report(client, open, cancelled());
         }
         self.reports.wait(client.ledger.caller()).await;
-        Ok(OpenCall { request_id: client.authorize(call).await?, digest, since: Instant::now(), prolonged: Instant::now() })
+        Ok(OpenCall {
+            request_id: client.authorize(call).await?,
+            digest,
+            since: Instant::now(),
+            prolonged: Instant::now(),
+        })
     }
 
     /// Awaits the response to a call under a key.
@@ -111,9 +163,17 @@ impl CallGate {
         if let Some(id) = message.cancelled() {
             self.end(client, &client.key(id), cancelled());
         }
-        let Some((method, task)) = message.task().map(|(method, task)| (method, client.scoped(task))) else { return };
+        let Some((method, task)) = message
+            .task()
+            .map(|(method, task)| (method, client.scoped(task)))
+        else {
+            return;
+        };
         let mut open = self.open();
-        if let Some(call) = open.task(&task).filter(|call| call.prolonged.elapsed() >= PROLONG_INTERVAL) {
+        if let Some(call) = open
+            .task(&task)
+            .filter(|call| call.prolonged.elapsed() >= PROLONG_INTERVAL)
+        {
             call.prolonged = Instant::now();
             let (client, id) = (client.clone(), call.request_id.clone());
             self.spawn(async move { _ = client.ledger.prolong(&id, &client.server).await });
@@ -123,11 +183,14 @@ impl CallGate {
         }
     }
 
-    /// Inspects a server's message. Call it before the client gets the message, so that its next call is judged with it.
+    /// Inspects a server's message. Call it before the client gets the message, so that its next
+    /// call is judged with it.
     pub(super) fn on_server_message(self: &Arc<Self>, client: &McpClient, sent: &[u8]) {
         let Some(batch) = read(sent) else {
             let call = salvage_id(sent).and_then(|id| self.open().answered(&client.key(&id)));
-            return call.into_iter().for_each(|call| self.report(client, call, unreadable()));
+            return call
+                .into_iter()
+                .for_each(|call| self.report(client, call, unreadable()));
         };
         for message in batch.messages {
             match (&message.method, &message.id, &message.result) {
@@ -139,9 +202,13 @@ impl CallGate {
                 }
                 (None, Some(id), None) => {
                     let call = self.open().answered(&client.key(id));
-                    call.into_iter().for_each(|call| self.report(client, call, failure(message.error.as_ref())));
+                    call.into_iter().for_each(|call| {
+                        self.report(client, call, failure(message.error.as_ref()))
+                    });
                 }
-                (Some(_), None, _) if message.task().is_some() => self.on_task(client, &message.params),
+                (Some(_), None, _) if message.task().is_some() => {
+                    self.on_task(client, &message.params)
+                }
                 _ => {}
             }
         }
@@ -149,10 +216,14 @@ impl CallGate {
 
     /// Takes the result of a call. Returns `false` if no call awaits one under this key.
     pub(super) fn on_result(&self, client: &McpClient, key: &str, result: &Value) -> bool {
-        let Some(call) = self.open().answered(key) else { return false };
+        let Some(call) = self.open().answered(key) else {
+            return false;
+        };
         match CallProgress::of_result(result) {
             CallProgress::Ended(outcome) => self.report(client, call, outcome),
-            CallProgress::NeedsInput(state) => self.open().put(Awaited::Round(call.digest.clone(), state), call),
+            CallProgress::NeedsInput(state) => self
+                .open()
+                .put(Awaited::Round(call.digest.clone(), state), call),
             CallProgress::Task(id) => self.open().put(Awaited::Task(client.scoped(&id)), call),
         }
         true
@@ -165,9 +236,14 @@ impl CallGate {
     }
 
     fn on_task(&self, client: &McpClient, task: &Value) {
-        let Some((id, outcome)) = text(task, "taskId").and_then(|id| Some((id, task_outcome(task)?))) else { return };
+        let Some((id, outcome)) =
+            text(task, "taskId").and_then(|id| Some((id, task_outcome(task)?)))
+        else {
+            return;
+        };
         let call = self.open().take(&Awaited::Task(client.scoped(id)));
-        call.into_iter().for_each(|call| self.report(client, call, outcome.clone()));
+        call.into_iter()
+            .for_each(|call| self.report(client, call, outcome.clone()));
     }
 
     /// Reports the outcome of a call, if it still awaits its response.
@@ -178,12 +254,19 @@ impl CallGate {
         }
     }
 
-    /// Records the server and the tools that a response describes, each once until it changes. Only calls wait for this: if the relay is
-    /// unreachable, the next such response retries.
+    /// Records the server and the tools that a response describes, each once until it changes. Only
+    /// calls wait for this: if the relay is unreachable, the next such response retries.
     fn record_server_info(self: &Arc<Self>, client: &McpClient, result: &Value) {
-        let tools = result.get("tools").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        let mut news: Vec<ServerUpdate> =
-            client.connected(result).into_iter().chain(tools.iter().filter_map(|tool| client.defined(tool))).collect();
+        let tools = result
+            .get("tools")
+            .and_then(Value::as_array)
+            .map(Vec::as_slice)
+            .unwrap_or_default();
+        let mut news: Vec<ServerUpdate> = client
+            .connected(result)
+            .into_iter()
+            .chain(tools.iter().filter_map(|tool| client.defined(tool)))
+            .collect();
         let mut told = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
         if told.len() > RECORDED_MAX {
             told.clear();
@@ -193,17 +276,28 @@ impl CallGate {
         if news.is_empty() {
             return;
         }
-        let (gate, client, in_flight) = (Arc::clone(self), client.clone(), self.reports.begin(client.ledger.caller()));
+        let (gate, client, in_flight) = (
+            Arc::clone(self),
+            client.clone(),
+            self.reports.begin(client.ledger.caller()),
+        );
         self.spawn(async move {
-            let (keys, mut events): (Vec<_>, Vec<_>) = news.into_iter().map(|it| (it.key, it.event)).unzip();
+            let (keys, mut events): (Vec<_>, Vec<_>) =
+                news.into_iter().map(|it| (it.key, it.event)).unzip();
             let recording = async {
                 let context = client.context(&client.session_of(&Value::Null).await?);
-                events.iter_mut().filter_map(Value::as_object_mut).for_each(|event| event.extend(context.clone()));
+                events
+                    .iter_mut()
+                    .filter_map(Value::as_object_mut)
+                    .for_each(|event| event.extend(context.clone()));
                 client.ledger.record(&events).await
             };
             if let Err(message) = recording.await {
                 tracing::warn!("cannot record a server and its tools: {message}");
-                gate.recorded.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, _| !keys.contains(key));
+                gate.recorded
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .retain(|key, _| !keys.contains(key));
             }
             drop(in_flight);
         });
@@ -214,7 +308,10 @@ impl CallGate {
         if let Some(outcome) = outcome.as_object_mut() {
             outcome.insert("duration_ms".to_owned(), took.into());
         }
-        let (ledger, in_flight) = (client.ledger.clone(), self.reports.begin(client.ledger.caller()));
+        let (ledger, in_flight) = (
+            client.ledger.clone(),
+            self.reports.begin(client.ledger.caller()),
+        );
         self.spawn(async move {
             if let Err(message) = ledger.report(&call.request_id, outcome).await {
                 tracing::warn!("cannot record the outcome of a call: {message}");
@@ -224,17 +321,27 @@ impl CallGate {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // A connection may end together with the process: then the relay finds out at its next start.
+        // A connection may end together with the process: then the relay finds out at its next
+        // start.
         if let Ok(runtime) = Handle::try_current() {
             self.tasks.spawn_on(task, &runtime);
         }
     }
 
-    /// Shuts down with the only connection. A call between two rounds is cancelled, and others get the outcome UNKNOWN.
+    /// Shuts down with the only connection. A call between two rounds is cancelled, and others get
+    /// the outcome UNKNOWN.
     pub(super) async fn close(&self, client: &McpClient) {
         let left = self.open().take_all();
         for (awaited, call) in left {
-            self.report(client, call, if matches!(awaited, Awaited::Round(..)) { cancelled() } else { json!({ "status": "unknown" }) });
+            self.report(
+                client,
+                call,
+                if matches!(awaited, Awaited::Round(..)) {
+                    cancelled()
+                } else {
+                    json!({ "status": "unknown" })
+                },
+            );
         }
         self.tasks.close();
         self.tasks.wait().await;

@@ -1,4 +1,5 @@
-//! How a proxy reaches the ledger: in process, or from a separate process over the relay's HTTP API. Both take the same JSON.
+//! How a proxy reaches the ledger: in process, or from a separate process over the relay's HTTP
+//! API. Both take the same JSON.
 
 use std::{sync::Arc, time::Duration};
 
@@ -53,7 +54,10 @@ impl CallerIdentity {
         Self {
             vantage: tenant.vantage.as_str_name().to_owned(),
             caller: caller.name().to_owned(),
-            agent: caller.agent(None).map(|agent| agent.agent_id).unwrap_or_default(),
+            agent: caller
+                .agent(None)
+                .map(|agent| agent.agent_id)
+                .unwrap_or_default(),
             subject: caller.default_subject().unwrap_or_default().to_owned(),
         }
     }
@@ -67,7 +71,10 @@ pub(super) struct RunningCallName {
 
 impl LedgerHandle {
     pub(super) fn remote(remote: RelayClient) -> Self {
-        Self::Remote(Arc::new(RemoteRelay { remote, identity: OnceCell::new() }))
+        Self::Remote(Arc::new(RemoteRelay {
+            remote,
+            identity: OnceCell::new(),
+        }))
     }
 
     /// The caller's name; a separate process is only ever one caller.
@@ -86,11 +93,14 @@ impl LedgerHandle {
         match self {
             Self::InProcess(tenant, caller) => {
                 let request: AuthorizationRequest = from_json(request)?;
-                authorize_action(tenant, caller, request).await.map_err(error_message)
+                authorize_action(tenant, caller, request)
+                    .await
+                    .map_err(error_message)
             }
             Self::Remote(beyond) => {
                 let answer = beyond.send(Method::POST, "/mcp", &request).await?;
-                serde_json::from_slice(&answer).map_err(|error| format!("the relay's answer cannot be read: {error}"))
+                serde_json::from_slice(&answer)
+                    .map_err(|error| format!("the relay's answer cannot be read: {error}"))
             }
         }
     }
@@ -105,13 +115,25 @@ impl LedgerHandle {
     /// Gives a running call more time, and returns whether it may go on.
     pub(super) async fn prolong(&self, request_id: &str, server: &str) -> bool {
         match self {
-            Self::InProcess(tenant, caller) => tenant.prolong(request_id, caller, server).await.is_ok_and(|go| go),
+            Self::InProcess(tenant, caller) => tenant
+                .prolong(request_id, caller, server)
+                .await
+                .is_ok_and(|go| go),
             Self::Remote(beyond) => {
                 let answer = beyond
-                    .send(Method::PUT, "/mcp", &json!(RunningCallName { id: request_id.to_owned(), server: server.to_owned() }))
+                    .send(
+                        Method::PUT,
+                        "/mcp",
+                        &json!(RunningCallName {
+                            id: request_id.to_owned(),
+                            server: server.to_owned()
+                        }),
+                    )
                     .await;
-                answer
-                    .is_ok_and(|answer| serde_json::from_slice::<Value>(&answer).is_ok_and(|answer| answer.get("go") == Some(&true.into())))
+                answer.is_ok_and(|answer| {
+                    serde_json::from_slice::<Value>(&answer)
+                        .is_ok_and(|answer| answer.get("go") == Some(&true.into()))
+                })
             }
         }
     }
@@ -124,9 +146,20 @@ impl LedgerHandle {
         match self {
             Self::InProcess(tenant, caller) => {
                 let outcome: OutcomeReport = from_json(outcome)?;
-                tenant.report(request_id, caller, outcome, false).await.map(drop).map_err(error_message)
+                tenant
+                    .report(request_id, caller, outcome, false)
+                    .await
+                    .map(drop)
+                    .map_err(error_message)
             }
-            Self::Remote(beyond) => beyond.send(Method::POST, &format!("/v1/ask/{request_id}/outcome"), &outcome).await.map(drop),
+            Self::Remote(beyond) => beyond
+                .send(
+                    Method::POST,
+                    &format!("/v1/ask/{request_id}/outcome"),
+                    &outcome,
+                )
+                .await
+                .map(drop),
         }
     }
 
@@ -139,9 +172,16 @@ impl LedgerHandle {
             match self {
                 Self::InProcess(tenant, caller) => {
                     let events: Vec<EventReport> = from_json(events.into())?;
-                    tenant.record_events(&events, caller, Acknowledgement::EventsOnDisk).await.map(drop).map_err(error_message)?;
+                    tenant
+                        .record_events(&events, caller, Acknowledgement::EventsOnDisk)
+                        .await
+                        .map(drop)
+                        .map_err(error_message)?;
                 }
-                Self::Remote(beyond) => beyond.send(Method::POST, "/v1/events", &json!({ "events": events })).await.map(drop)?,
+                Self::Remote(beyond) => beyond
+                    .send(Method::POST, "/v1/events", &json!({ "events": events }))
+                    .await
+                    .map(drop)?,
             }
         }
         Ok(())
@@ -154,28 +194,37 @@ impl RemoteRelay {
         self.call(method, path, body.to_string()).await
     }
 
-    /// Also checks that the relay's vantage is self-reported: a gateway's relay would vouch for what is only the agent's own report.
+    /// Also checks that the relay's vantage is self-reported: a gateway's relay would vouch for
+    /// what is only the agent's own report.
     async fn identity(&self) -> Result<&CallerIdentity, String> {
         let fetch = async || {
             let response = self.call(Method::GET, "/mcp", String::new()).await?;
-            let found: CallerIdentity =
-                serde_json::from_slice(&response).map_err(|error| format!("the relay's response is not JSON: {error}"))?;
+            let found: CallerIdentity = serde_json::from_slice(&response)
+                .map_err(|error| format!("the relay's response is not JSON: {error}"))?;
             if found.vantage == v1::Vantage::SelfReported.as_str_name() {
                 return Ok(found);
             }
-            Err("this relay records what is observed outside of agents. A proxy on the machine of the agent needs a relay with `vantage = \"self-reported\"`"
-                .to_owned())
+            Err(
+                "this relay records what is observed outside of agents. A proxy on the machine of \
+                 the agent needs a relay with `vantage = \"self-reported\"`"
+                    .to_owned(),
+            )
         };
         self.identity.get_or_try_init(fetch).await
     }
 
     async fn call(&self, method: Method, path: &str, body: String) -> Result<Bytes, String> {
-        let (status, answer) = self.remote.call(method, path, body, REQUEST_TIMEOUT).await.map_err(|error| format!("{error:#}"))?;
+        let (status, answer) = self
+            .remote
+            .call(method, path, body, REQUEST_TIMEOUT)
+            .await
+            .map_err(|error| format!("{error:#}"))?;
         if matches!(status, StatusCode::OK | StatusCode::ACCEPTED) {
             return Ok(answer);
         }
         let problem: Value = serde_json::from_slice(&answer).unwrap_or_default();
-        Err(text(&problem, "message").map_or_else(|| format!("the relay answered {status}"), str::to_owned))
+        Err(text(&problem, "message")
+            .map_or_else(|| format!("the relay answered {status}"), str::to_owned))
     }
 }
 
@@ -185,13 +234,28 @@ pub(super) async fn authorize_action(
     caller: &Caller,
     request: AuthorizationRequest,
 ) -> Result<AuthorizationResponse, ApiError> {
-    let mut action = json!([request.session, request.agent, request.server, request.tool, request.arguments]);
+    let mut action = json!([
+        request.session,
+        request.agent,
+        request.server,
+        request.tool,
+        request.arguments
+    ]);
     if let Some(digest) = &request.arguments_digest {
         action = json!([action, digest]);
     }
     action.sort_all_objects();
     let action = format!("mcp:{}", hex::encode(Sha256::digest(action.to_string())));
-    tenant.authorize_action(AuthorizationRequest { via: "/mcp", ..request }, &action, caller).await
+    tenant
+        .authorize_action(
+            AuthorizationRequest {
+                via: "/mcp",
+                ..request
+            },
+            &action,
+            caller,
+        )
+        .await
 }
 
 fn from_json<T: DeserializeOwned>(json: Value) -> Result<T, String> {

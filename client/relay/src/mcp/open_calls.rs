@@ -1,11 +1,13 @@
-//! The calls that were allowed and have not ended: they await a response, the client's next round, or the end of their task.
+//! The calls that were allowed and have not ended: they await a response, the client's next round,
+//! or the end of their task.
 
 use std::{
     collections::HashMap,
     time::{Duration, Instant},
 };
 
-/// The relay has long since recorded the outcome of a call that was silent for this long as UNKNOWN.
+/// The relay has long since recorded the outcome of a call that was silent for this long as
+/// UNKNOWN.
 const SILENCE_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug)]
@@ -40,8 +42,13 @@ pub(super) struct OpenCalls {
 
 impl OpenCalls {
     pub(super) fn put(&mut self, awaited: Awaited, call: OpenCall) {
-        self.calls.retain(|_, calls| calls.iter().any(|call| call.prolonged.elapsed() < SILENCE_MAX));
-        self.result_requests.retain(|_, task| self.calls.contains_key(&Awaited::Task(task.clone())));
+        self.calls.retain(|_, calls| {
+            calls
+                .iter()
+                .any(|call| call.prolonged.elapsed() < SILENCE_MAX)
+        });
+        self.result_requests
+            .retain(|_, task| self.calls.contains_key(&Awaited::Task(task.clone())));
         self.calls.entry(awaited).or_default().push(call);
     }
 
@@ -55,7 +62,9 @@ impl OpenCalls {
     }
 
     pub(super) fn task(&mut self, task: &str) -> Option<&mut OpenCall> {
-        self.calls.get_mut(&Awaited::Task(task.to_owned()))?.last_mut()
+        self.calls
+            .get_mut(&Awaited::Task(task.to_owned()))?
+            .last_mut()
     }
 
     /// Notes that the response to a request will be the result of a task.
@@ -67,11 +76,17 @@ impl OpenCalls {
 
     /// Takes the call that a response belongs to.
     pub(super) fn answered(&mut self, key: &str) -> Option<OpenCall> {
-        let awaited = self.result_requests.remove(key).map_or_else(|| Awaited::Response(key.to_owned()), Awaited::Task);
+        let awaited = self
+            .result_requests
+            .remove(key)
+            .map_or_else(|| Awaited::Response(key.to_owned()), Awaited::Task);
         self.take(&awaited)
     }
 
     pub(super) fn take_all(&mut self) -> Vec<(Awaited, OpenCall)> {
-        self.calls.drain().flat_map(|(awaited, calls)| calls.into_iter().map(move |call| (awaited.clone(), call))).collect()
+        self.calls
+            .drain()
+            .flat_map(|(awaited, calls)| calls.into_iter().map(move |call| (awaited.clone(), call)))
+            .collect()
     }
 }

@@ -1,4 +1,5 @@
-//! An incremental parser of server-sent events. The proxy inspects their data without delaying the stream.
+//! An incremental parser of server-sent events. The proxy inspects their data without delaying the
+//! stream.
 
 /// A longer line is no answer that could be looked at.
 const LINE_BYTES_MAX: usize = 24 << 20;
@@ -42,7 +43,8 @@ impl SseParser {
             if !self.data.is_empty() {
                 self.data.push(b'\n');
             }
-            self.data.extend_from_slice(data.strip_prefix(b" ").unwrap_or(data));
+            self.data
+                .extend_from_slice(data.strip_prefix(b" ").unwrap_or(data));
         }
         None
     }
@@ -54,13 +56,28 @@ mod tests {
 
     #[test]
     fn events_are_found_however_they_are_cut_and_ended() {
-        let stream = ": hello\nid: 1\ndata:\n\nevent: message\ndata: {\"id\":\ndata: 1}\n\ndata: 2\n\ndata: cut";
+        let stream = ": hello\n\
+                      id: 1\n\
+                      data:\n\n\
+                      event: message\n\
+                      data: {\"id\":\n\
+                      data: 1}\n\n\
+                      data: 2\n\n\
+                      data: cut";
         for end in ["\n", "\r\n", "\r"] {
             let stream = stream.replace('\n', end);
             for size in [1, 2, 7, stream.len()] {
                 let mut events = SseParser::default();
-                let found: Vec<_> = stream.as_bytes().chunks(size).flat_map(|chunk| events.read(chunk)).collect();
-                assert_eq!(found, [b"{\"id\":\n1}".to_vec(), b"2".to_vec()], "{end:?} {size}");
+                let found: Vec<_> = stream
+                    .as_bytes()
+                    .chunks(size)
+                    .flat_map(|chunk| events.read(chunk))
+                    .collect();
+                assert_eq!(
+                    found,
+                    [b"{\"id\":\n1}".to_vec(), b"2".to_vec()],
+                    "{end:?} {size}"
+                );
                 assert!(events.is_resumable);
             }
         }

@@ -1,4 +1,5 @@
-//! `proofline-relay mcp -- COMMAND`: starts a stdio server, and proxies between it and its client line by line.
+//! `proofline-relay mcp -- COMMAND`: starts a stdio server, and proxies between it and its client
+//! line by line.
 
 use std::{
     ffi::OsString,
@@ -70,15 +71,24 @@ pub struct McpArguments {
 /// # Errors
 /// The server cannot be started, or the relay's address or token cannot be read.
 pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
-    let [program, rest @ ..] = arguments.command.as_slice() else { bail!("no server is named: proofline-relay mcp -- COMMAND") };
+    let [program, rest @ ..] = arguments.command.as_slice() else {
+        bail!("no server is named: proofline-relay mcp -- COMMAND")
+    };
     if let Some(proxy) = arguments.server_of {
         // Only the child can ask for that signal, and safe code cannot run between fork and exec.
         set_parent_process_death_signal(Some(Signal::KILL))?;
         ensure!(Pid::as_raw(getppid()) == proxy, "the proxy has ended");
-        return Err(std::process::Command::new(program).args(rest).exec()).with_context(|| format!("cannot start {}", program.display()));
+        return Err(std::process::Command::new(program).args(rest).exec())
+            .with_context(|| format!("cannot start {}", program.display()));
     }
     let remote = RelayClient::new(&arguments.relay)?;
-    let of_program = || Path::new(program).file_name().unwrap_or(program).to_string_lossy().into_owned();
+    let of_program = || {
+        Path::new(program)
+            .file_name()
+            .unwrap_or(program)
+            .to_string_lossy()
+            .into_owned()
+    };
     let connection = uuid::Uuid::now_v7().to_string();
     let by = McpClient {
         ledger: LedgerHandle::remote(remote),
@@ -92,31 +102,61 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
         connection,
         protocol: OnceLock::new(),
     };
-    let mut signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?];
+    let mut signals = [
+        signal(SignalKind::terminate())?,
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::hangup())?,
+    ];
     let mut command = Command::new("/proc/self/exe");
-    command.args(["mcp", "--server-of", &std::process::id().to_string(), "--"]).args(&arguments.command);
+    command
+        .args(["mcp", "--server-of", &std::process::id().to_string(), "--"])
+        .args(&arguments.command);
     // The token is the proxy's own.
-    command.env_remove("PROOFLINE_TOKEN").env_remove("PROOFLINE_TOKEN_FILE");
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-    let mut server = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
-    let (input, output) = server.stdin.take().zip(server.stdout.take()).context("the server has no standard streams")?;
+    command
+        .env_remove("PROOFLINE_TOKEN")
+        .env_remove("PROOFLINE_TOKEN_FILE");
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true);
+    let mut server = command
+        .spawn()
+        .with_context(|| format!("cannot start {}", program.display()))?;
+    let (input, output) = server
+        .stdin
+        .take()
+        .zip(server.stdout.take())
+        .context("the server has no standard streams")?;
 
-    let proxy = StdioProxy { gate: Arc::default(), mcp_client: by, client: Mutex::new(tokio::io::stdout()) };
-    let (terminated, pid) = (CancellationToken::new(), server.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
+    let proxy = StdioProxy {
+        gate: Arc::default(),
+        mcp_client: by,
+        client: Mutex::new(tokio::io::stdout()),
+    };
+    let (terminated, pid) = (
+        CancellationToken::new(),
+        server
+            .id()
+            .and_then(|id| Pid::from_raw(id.try_into().ok()?)),
+    );
     let passing_signals = async {
         let [terminate, interrupt, hangup] = &mut signals;
         loop {
             let received = tokio::select! { _ = terminate.recv() => Signal::TERM, _ = interrupt.recv() => Signal::INT, _ = hangup.recv() => Signal::HUP };
-            // It may have ended already. It is not reaped while this runs, so the id is still its own.
+            // It may have ended already. It is not reaped while this runs, so the id is still its
+            // own.
             let _ = pid.map(|pid| kill_process(pid, received));
             terminated.cancel();
         }
     };
     let serving = async {
-        proxy.run(lines(), input, output, terminated.cancelled()).await;
+        proxy
+            .run(lines(), input, output, terminated.cancelled())
+            .await;
         timeout(SHUTDOWN_TIMEOUT, server.wait()).await
     };
-    let ended = match tokio::select! { ended = serving => ended.ok(), () = passing_signals => None } {
+    let ended = match tokio::select! { ended = serving => ended.ok(), () = passing_signals => None }
+    {
         Some(ended) => ended?,
         None => {
             server.start_kill()?;
@@ -127,14 +167,19 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
     Ok(exit_code(ended))
 }
 
-/// Reads what the client says. The thread ends with the process: nothing else ends a read from there.
+/// Reads what the client says. The thread ends with the process: nothing else ends a read from
+/// there.
 fn lines() -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel(1);
     std::thread::spawn(move || {
         let mut client = std::io::stdin().lock();
         loop {
             let mut line = Vec::new();
-            if !client.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) || sender.blocking_send(line).is_err() {
+            if !client
+                .read_until(b'\n', &mut line)
+                .is_ok_and(|read| read > 0)
+                || sender.blocking_send(line).is_err()
+            {
                 return;
             }
         }
@@ -143,7 +188,10 @@ fn lines() -> mpsc::Receiver<Vec<u8>> {
 }
 
 fn exit_code(status: ExitStatus) -> ExitCode {
-    let code = status.code().or_else(|| status.signal().map(|signal| SIGNALLED + signal)).and_then(|code| u8::try_from(code).ok());
+    let code = status
+        .code()
+        .or_else(|| status.signal().map(|signal| SIGNALLED + signal))
+        .and_then(|code| u8::try_from(code).ok());
     code.map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
@@ -154,8 +202,15 @@ struct StdioProxy {
 }
 
 impl StdioProxy {
-    /// Passes lines on until the server ends, or until its client has gone and the server had time to end.
-    async fn run(&self, lines: mpsc::Receiver<Vec<u8>>, input: ChildStdin, output: ChildStdout, terminated: impl Future<Output = ()>) {
+    /// Passes lines on until the server ends, or until its client has gone and the server had time
+    /// to end.
+    async fn run(
+        &self,
+        lines: mpsc::Receiver<Vec<u8>>,
+        input: ChildStdin,
+        output: ChildStdout,
+        terminated: impl Future<Output = ()>,
+    ) {
         // With this future the server's input ends.
         let client = async move {
             tokio::select! { () = self.to_server(lines, input) => (), () = terminated => () }
@@ -172,7 +227,9 @@ impl StdioProxy {
         while let Some(line) = lines.recv().await {
             let passed = match self.gate.decide(&self.mcp_client, &line).await {
                 GateDecision::Forward(_) => input.write_all(&line).await,
-                GateDecision::Respond(answer) | GateDecision::Unreadable(answer) => self.write_to_client(&with_newline(&answer)).await,
+                GateDecision::Respond(answer) | GateDecision::Unreadable(answer) => {
+                    self.write_to_client(&with_newline(&answer)).await
+                }
             };
             if passed.is_err() {
                 return;
@@ -184,7 +241,10 @@ impl StdioProxy {
         let mut output = BufReader::new(output);
         loop {
             let mut line = Vec::new();
-            let is_line = output.read_until(b'\n', &mut line).await.is_ok_and(|read| read > 0);
+            let is_line = output
+                .read_until(b'\n', &mut line)
+                .await
+                .is_ok_and(|read| read > 0);
             self.gate.on_server_message(&self.mcp_client, &line);
             if !is_line || self.write_to_client(&line).await.is_err() {
                 return;

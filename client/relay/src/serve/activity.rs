@@ -1,4 +1,5 @@
-//! Tells when a connection has had no request for a while. A response that streams counts as a request until its end.
+//! Tells when a connection has had no request for a while. A response that streams counts as a
+//! request until its end.
 
 use std::time::Duration;
 
@@ -20,7 +21,11 @@ struct RequestGuard(Activity);
 
 impl Activity {
     /// The middleware that counts.
-    pub(super) async fn track(State(activity): State<Self>, request: Request, next: Next) -> Response {
+    pub(super) async fn track(
+        State(activity): State<Self>,
+        request: Request,
+        next: Next,
+    ) -> Response {
         activity.0.send_modify(|requests| *requests += 1);
         let guard = RequestGuard(activity);
 
@@ -37,9 +42,11 @@ impl Activity {
     pub(super) async fn idle_for(&self, timeout: Duration) {
         let mut requests = self.0.subscribe();
         // The sender lives as long as `self`.
-        while requests.wait_for(|requests| *requests == 0).await.is_ok() && tokio::time::timeout(timeout, requests.changed()).await.is_ok()
-        {
-        }
+        while requests.wait_for(|requests| *requests == 0).await.is_ok()
+            && tokio::time::timeout(timeout, requests.changed())
+                .await
+                .is_ok()
+        {}
     }
 }
 

@@ -3,7 +3,10 @@ use serde_json::json;
 use super::*;
 
 fn scope(subject: &str, session: &str) -> ErasureScope {
-    ErasureScope { subjects: [subject.to_owned()].into(), sessions: [session.to_owned()].into() }
+    ErasureScope {
+        subjects: [subject.to_owned()].into(),
+        sessions: [session.to_owned()].into(),
+    }
 }
 
 fn prompt(text: &str) -> MemoryItem {
@@ -11,20 +14,33 @@ fn prompt(text: &str) -> MemoryItem {
 }
 
 async fn texts(memory: &SessionMemory, tree: &str) -> Vec<String> {
-    memory.texts(tree).await.iter().flat_map(|(text, _)| text.strings().cloned()).collect()
+    memory
+        .texts(tree)
+        .await
+        .iter()
+        .flat_map(|(text, _)| text.strings().cloned())
+        .collect()
 }
 
 #[tokio::test]
 async fn the_newest_record_and_all_texts_survive_a_restart() {
     let (directory, of) = (tempfile::tempdir().unwrap(), scope("dana", "s"));
     let memory = SessionMemory::open(directory.path(), 1 << 20).unwrap();
-    for item in [prompt("one"), MemoryItem::Record("r:1".into(), json!(1)), prompt("two"), MemoryItem::Record("r:1".into(), json!(2))] {
+    for item in [
+        prompt("one"),
+        MemoryItem::Record("r:1".into(), json!(1)),
+        prompt("two"),
+        MemoryItem::Record("r:1".into(), json!(2)),
+    ] {
         memory.remember("t", &of, item);
     }
     drop(memory);
     let memory = SessionMemory::open(directory.path(), 1 << 20).unwrap();
     assert_eq!(texts(&memory, "t").await, ["one", "two"]);
-    assert_eq!(memory.records("t", &["r:1".into(), "r:2".into()]).await, [("r:1".to_owned(), json!(2))].into());
+    assert_eq!(
+        memory.records("t", &["r:1".into(), "r:2".into()]).await,
+        [("r:1".to_owned(), json!(2))].into()
+    );
     assert!(memory.records("other", &["r:1".into()]).await.is_empty());
 }
 
@@ -35,20 +51,47 @@ async fn an_erasure_takes_the_trees_of_its_subject_and_its_sessions_for_good() {
     for (tree, subject) in [("a", "dana"), ("b", "lee"), ("c", "kim")] {
         memory.remember(tree, &scope(subject, tree), prompt(tree));
     }
-    let of_subject = v1::ErasureSummary { subject: "dana".into(), ..Default::default() };
-    memory.erase(&[of_subject, v1::ErasureSummary { session_ids: vec!["b".into()], ..Default::default() }]).await.unwrap();
+    let of_subject = v1::ErasureSummary {
+        subject: "dana".into(),
+        ..Default::default()
+    };
+    memory
+        .erase(&[
+            of_subject,
+            v1::ErasureSummary {
+                session_ids: vec!["b".into()],
+                ..Default::default()
+            },
+        ])
+        .await
+        .unwrap();
     drop(memory);
     let memory = SessionMemory::open(directory.path(), 1 << 20).unwrap();
-    assert_eq!([texts(&memory, "a").await, texts(&memory, "b").await, texts(&memory, "c").await].concat(), ["c"]);
+    assert_eq!(
+        [
+            texts(&memory, "a").await,
+            texts(&memory, "b").await,
+            texts(&memory, "c").await
+        ]
+        .concat(),
+        ["c"]
+    );
 }
 
 #[tokio::test]
 async fn the_bounds_hold_and_a_loss_of_written_text_is_reported() {
     let (directory, of) = (tempfile::tempdir().unwrap(), scope("dana", "s"));
     let memory = SessionMemory::open(directory.path(), 3 << 20).unwrap();
-    let written = |bytes: usize| MemoryItem::Text(SessionText::written(&json!("x".repeat(bytes)), usize::MAX), TextSource::default());
+    let written = |bytes: usize| {
+        MemoryItem::Text(
+            SessionText::written(&json!("x".repeat(bytes)), usize::MAX),
+            TextSource::default(),
+        )
+    };
     assert!(memory.remember("old", &of, prompt("first")).was_empty);
-    let lost: Vec<_> = (0..11).map(|_| memory.remember("old", &of, written(200_000)).lost_written).collect();
+    let lost: Vec<_> = (0..11)
+        .map(|_| memory.remember("old", &of, written(200_000)).lost_written)
+        .collect();
     assert_eq!(lost.iter().position(|lost| *lost), Some(10));
     assert_eq!(texts(&memory, "old").await[0], "first");
     assert!(memory.remember("new", &of, written(1 << 20)).lost_written);

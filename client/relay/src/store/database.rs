@@ -1,5 +1,5 @@
-//! The database file. After an I/O error redb refuses every call until it is opened again, so the handle can be replaced.
-//! Opening verifies every record, and drops the damaged ones.
+//! The database file. After an I/O error redb refuses every call until it is opened again, so the
+//! handle can be replaced. Opening verifies every record, and drops the damaged ones.
 
 use std::{
     path::{Path, PathBuf},
@@ -50,7 +50,8 @@ impl Database {
         }
     }
 
-    /// Opens the file, or makes it, and returns the position of its newest event. What was not durable before is gone.
+    /// Opens the file, or makes it, and returns the position of its newest event. What was not
+    /// durable before is gone.
     pub(super) fn reopen(&self, gaps: &GapPolicy) -> Result<u64, Fault> {
         let mut handle = self.handle.write().unwrap_or_else(PoisonError::into_inner);
         // The old handle has the file's lock.
@@ -65,9 +66,11 @@ impl Database {
         let mut database = panic::contain(|| open_current(&self.path)).ok_or_else(unreadable)??;
 
         if !salvage::is_intact(&database)? {
-            let lost = panic::contain(|| salvage::rebuild(database, &self.path, gaps)).ok_or_else(unreadable)??;
+            let lost = panic::contain(|| salvage::rebuild(database, &self.path, gaps))
+                .ok_or_else(unreadable)??;
             tracing::error!(file = %self.path.display(), events = lost.events, other_records = lost.others, "damaged records are lost");
-            self.damaged.fetch_add(lost.events + lost.others, Ordering::Relaxed);
+            self.damaged
+                .fetch_add(lost.events + lost.others, Ordering::Relaxed);
             database = create(&self.path)?;
         }
 
@@ -87,24 +90,41 @@ impl Database {
         *locked(&self.backlog)
     }
 
-    /// Returns `None` for a file system without a size, such as ramfs, which reports no blocks or does not implement the call.
+    /// Returns `None` for a file system without a size, such as ramfs, which reports no blocks or
+    /// does not implement the call.
     pub(super) fn free_bytes(&self) -> Result<Option<u64>, Fault> {
         match rustix::fs::statvfs(&self.path) {
-            Ok(space) => Ok((space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))),
+            Ok(space) => {
+                Ok((space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize)))
+            }
             Err(error) if error == rustix::io::Errno::NOSYS => Ok(None),
-            Err(error) => Err(Fault::from_disk_error(&format!("cannot read the free space at {}: {error}", self.path.display()), None)),
+            Err(error) => Err(Fault::from_disk_error(
+                &format!(
+                    "cannot read the free space at {}: {error}",
+                    self.path.display()
+                ),
+                None,
+            )),
         }
     }
 
-    pub(super) fn read<T>(&self, read: impl FnOnce(&ReadTransaction) -> Result<T, redb::Error>) -> Result<T, Fault> {
+    pub(super) fn read<T>(
+        &self,
+        read: impl FnOnce(&ReadTransaction) -> Result<T, redb::Error>,
+    ) -> Result<T, Fault> {
         let handle = self.handle.read().unwrap_or_else(PoisonError::into_inner);
         let database = handle.as_ref().ok_or_else(|| self.closed())?;
         let transaction = database.begin_read().map_err(redb::Error::from);
-        transaction.and_then(|transaction| read(&transaction)).map_err(|error| self.fail(&error))
+        transaction
+            .and_then(|transaction| read(&transaction))
+            .map_err(|error| self.fail(&error))
     }
 
     /// Runs one transaction, in which `write` keeps the backlog up to date.
-    pub(super) fn write(&self, write: impl FnOnce(&mut WriteTransaction, &mut Backlog) -> Result<(), redb::Error>) -> Result<(), Fault> {
+    pub(super) fn write(
+        &self,
+        write: impl FnOnce(&mut WriteTransaction, &mut Backlog) -> Result<(), redb::Error>,
+    ) -> Result<(), Fault> {
         let handle = self.handle.read().unwrap_or_else(PoisonError::into_inner);
         let database = handle.as_ref().ok_or_else(|| self.closed())?;
         let mut backlog = self.backlog();
@@ -121,11 +141,21 @@ impl Database {
     /// Gives the file's free pages back to the file system.
     pub(super) fn compact(&self) -> Result<(), Fault> {
         let mut handle = self.handle.write().unwrap_or_else(PoisonError::into_inner);
-        handle.as_mut().ok_or_else(|| self.closed())?.compact(CompactionMode::Balanced).map(drop).map_err(|error| self.fail(&error.into()))
+        handle
+            .as_mut()
+            .ok_or_else(|| self.closed())?
+            .compact(CompactionMode::Balanced)
+            .map(drop)
+            .map_err(|error| self.fail(&error.into()))
     }
 
     fn closed(&self) -> Fault {
-        self.failure().unwrap_or_else(|| Fault::new(FaultCause::DiskError, format!("{} is not open", self.path.display())))
+        self.failure().unwrap_or_else(|| {
+            Fault::new(
+                FaultCause::DiskError,
+                format!("{} is not open", self.path.display()),
+            )
+        })
     }
 
     fn fail(&self, error: &redb::Error) -> Fault {
@@ -134,7 +164,11 @@ impl Database {
             // That says only that another call failed, whose error is the cause.
             (redb::Error::PreviousIo, Some(first)) => first.clone(),
             _ => {
-                let kind = if let redb::Error::Io(error) = error { Some(error.kind()) } else { None };
+                let kind = if let redb::Error::Io(error) = error {
+                    Some(error.kind())
+                } else {
+                    None
+                };
                 Fault::from_disk_error(&format_args!("{}: {error}", self.path.display()), kind)
             }
         };

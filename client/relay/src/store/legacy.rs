@@ -1,9 +1,12 @@
-//! Upgrades the stores of earlier releases: that of 0.2.0 is copied into the layout of 0.3.0, which then gets checksums.
+//! Upgrades the stores of earlier releases: that of 0.2.0 is copied into the layout of 0.3.0, which
+//! then gets checksums.
 
 use std::{fs, path::Path};
 
 use anyhow::Result;
-use redb::{ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _, WriteTransaction};
+use redb::{
+    ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _, WriteTransaction,
+};
 
 use super::table::{self, WriteTable, create};
 
@@ -30,15 +33,25 @@ pub(crate) enum StoreRow {
     },
 }
 
-/// Writes the rows that `convert` returns to `to`. Returns `false`, and does nothing, if `from` is missing or needs no upgrade.
-pub(crate) fn copy_legacy_store(from: &Path, to: &Path, convert: impl Fn(StoreRow) -> Result<Vec<StoreRow>>) -> Result<bool> {
+/// Writes the rows that `convert` returns to `to`. Returns `false`, and does nothing, if `from` is
+/// missing or needs no upgrade.
+pub(crate) fn copy_legacy_store(
+    from: &Path,
+    to: &Path,
+    convert: impl Fn(StoreRow) -> Result<Vec<StoreRow>>,
+) -> Result<bool> {
     if !from.try_exists()? {
         return Ok(false);
     }
     // The store reports a file that is too damaged to be opened.
-    let Some(old) = proofline_daemon::panic::contain(|| create(from)).transpose()? else { return Ok(false) };
+    let Some(old) = proofline_daemon::panic::contain(|| create(from)).transpose()? else {
+        return Ok(false);
+    };
     let read = old.begin_read()?;
-    let tables: Vec<_> = read.list_tables()?.map(|table| table.name().to_owned()).collect();
+    let tables: Vec<_> = read
+        .list_tables()?
+        .map(|table| table.name().to_owned())
+        .collect();
     if tables.is_empty() || tables.iter().any(|name| name == SEALED.name()) {
         return Ok(false);
     }
@@ -50,18 +63,26 @@ pub(crate) fn copy_legacy_store(from: &Path, to: &Path, convert: impl Fn(StoreRo
     write.open_table(SEALED)?;
     {
         let (mut events, mut documents) = (write.open_table(EVENTS)?, write.open_table(DOCUMENTS)?);
-        let (mut records, mut ages) = (write.open_table(IDEMPOTENCY_RECORDS)?, write.open_table(AGES)?);
+        let (mut records, mut ages) = (
+            write.open_table(IDEMPOTENCY_RECORDS)?,
+            write.open_table(AGES)?,
+        );
         for row in read.open_table(AGES)?.iter()? {
             ages.insert(row?.0.value(), ())?;
         }
         let mut copy = |row| -> Result<()> {
             for row in convert(row)? {
                 match row {
-                    StoreRow::Event(position, event) => drop(events.insert(position, event.as_slice())?),
-                    StoreRow::Document(number, document) => drop(documents.insert(number, document.as_slice())?),
+                    StoreRow::Event(position, event) => {
+                        drop(events.insert(position, event.as_slice())?)
+                    }
+                    StoreRow::Document(number, document) => {
+                        drop(documents.insert(number, document.as_slice())?)
+                    }
                     StoreRow::IdempotencyRecord { key, record, at_s } => {
                         records.insert(key.as_str(), record.as_slice())?;
-                        at_s.map(|at_s| ages.insert((at_s, key.as_str()), ())).transpose()?;
+                        at_s.map(|at_s| ages.insert((at_s, key.as_str()), ()))
+                            .transpose()?;
                     }
                 }
             }
@@ -73,11 +94,18 @@ pub(crate) fn copy_legacy_store(from: &Path, to: &Path, convert: impl Fn(StoreRo
         }
         for row in read.open_table(DOCUMENTS)?.iter()? {
             let (number, document) = row?;
-            copy(StoreRow::Document(number.value(), document.value().to_vec()))?;
+            copy(StoreRow::Document(
+                number.value(),
+                document.value().to_vec(),
+            ))?;
         }
         for row in read.open_table(IDEMPOTENCY_RECORDS)?.iter()? {
             let (key, record) = row?;
-            copy(StoreRow::IdempotencyRecord { key: key.value().to_owned(), record: record.value().to_vec(), at_s: None })?;
+            copy(StoreRow::IdempotencyRecord {
+                key: key.value().to_owned(),
+                record: record.value().to_vec(),
+                at_s: None,
+            })?;
         }
     }
     for table in [MARKS, WATCHES] {
@@ -91,21 +119,37 @@ pub(crate) fn copy_legacy_store(from: &Path, to: &Path, convert: impl Fn(StoreRo
     Ok(true)
 }
 
-/// Moves the rows of release 0.3.0 into the current tables, in one transaction. A new file gets these tables empty.
+/// Moves the rows of release 0.3.0 into the current tables, in one transaction. A new file gets
+/// these tables empty.
 pub(super) fn add_checksums(database: &redb::Database) -> Result<(), redb::Error> {
-    if database.begin_read()?.list_tables()?.any(|found| found.name() == table::EVENTS.name()) {
+    if database
+        .begin_read()?
+        .list_tables()?
+        .any(|found| found.name() == table::EVENTS.name())
+    {
         return Ok(());
     }
 
     let write = database.begin_write()?;
     for (old, new) in [(EVENTS, table::EVENTS), (DOCUMENTS, table::DOCUMENTS)] {
-        move_rows(&write, old, new, |number, value| (number.to_be_bytes().to_vec(), value.to_vec()))?;
+        move_rows(&write, old, new, |number, value| {
+            (number.to_be_bytes().to_vec(), value.to_vec())
+        })?;
     }
     for (old, new) in [(MARKS, table::MARKS), (WATCHES, table::WATCHES)] {
-        move_rows(&write, old, new, |key, value| (key.to_vec(), value.to_vec()))?;
+        move_rows(&write, old, new, |key, value| {
+            (key.to_vec(), value.to_vec())
+        })?;
     }
-    move_rows(&write, IDEMPOTENCY_RECORDS, table::IDEMPOTENCY_RECORDS, |key, record| (key.as_bytes().to_vec(), record.to_vec()))?;
-    move_rows(&write, AGES, table::AGES, |(at_s, key), ()| (table::age_key(at_s, key), Vec::new()))?;
+    move_rows(
+        &write,
+        IDEMPOTENCY_RECORDS,
+        table::IDEMPOTENCY_RECORDS,
+        |key, record| (key.as_bytes().to_vec(), record.to_vec()),
+    )?;
+    move_rows(&write, AGES, table::AGES, |(at_s, key), ()| {
+        (table::age_key(at_s, key), Vec::new())
+    })?;
 
     exclude_older_releases(&write)?;
     Ok(write.commit()?)

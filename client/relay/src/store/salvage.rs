@@ -1,7 +1,8 @@
-//! Finds damage in the database file, and replaces such a file by one with all of its intact records.
+//! Finds damage in the database file, and replaces such a file by one with all of its intact
+//! records.
 //!
-//! redb trusts its pages, so damage to their structure can hide records or make it panic. A scan in each direction reaches what lies before
-//! and after a bad page.
+//! redb trusts its pages, so damage to their structure can hide records or make it panic. A scan in
+//! each direction reaches what lies before and after a bad page.
 
 use std::{
     fs::{self, File},
@@ -11,7 +12,9 @@ use std::{
 use proofline_daemon::panic;
 use proofline_proto::{clock, v1};
 use prost::Message as _;
-use redb::{ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _, TableHandle as _};
+use redb::{
+    ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _, TableHandle as _,
+};
 
 use super::{
     legacy,
@@ -19,7 +22,8 @@ use super::{
 };
 use crate::queued_event::QueuedEvent;
 
-/// More events than a page holds. Only the table's stored length says how many are lost at its ends, and that may be the damage.
+/// More events than a page holds. Only the table's stored length says how many are lost at its
+/// ends, and that may be the damage.
 const GAPS_AT_THE_END_MAX: u64 = 128;
 
 /// How lost events are reported in the log.
@@ -39,8 +43,14 @@ impl GapPolicy {
             observed_unix_ns: clock::now_unix_ns(),
             tenant_id: self.tenant_id.clone(),
             vantage: self.vantage.into(),
-            attribution: Some(v1::Attribution { unattributed: v1::UnattributedReason::SystemInternal.into(), ..Default::default() }),
-            body: Some(v1::event::Body::Heartbeat(v1::Heartbeat { events_since_last: 0, dropped_since_last: 1 })),
+            attribution: Some(v1::Attribution {
+                unattributed: v1::UnattributedReason::SystemInternal.into(),
+                ..Default::default()
+            }),
+            body: Some(v1::event::Body::Heartbeat(v1::Heartbeat {
+                events_since_last: 0,
+                dropped_since_last: 1,
+            })),
             ..Default::default()
         };
         QueuedEvent::new(&event).encode_to_vec()
@@ -77,8 +87,13 @@ pub(super) fn is_intact(database: &redb::Database) -> Result<bool, redb::Error> 
     }
 }
 
-/// Copies the intact records into a new file, which then replaces the damaged one. An interrupted run leaves that as it was.
-pub(super) fn rebuild(damaged: redb::Database, path: &Path, gaps: &GapPolicy) -> Result<LostRecords, redb::Error> {
+/// Copies the intact records into a new file, which then replaces the damaged one. An interrupted
+/// run leaves that as it was.
+pub(super) fn rebuild(
+    damaged: redb::Database,
+    path: &Path,
+    gaps: &GapPolicy,
+) -> Result<LostRecords, redb::Error> {
     let staged = path.with_extension("rebuilt");
     if staged.try_exists()? {
         fs::remove_file(&staged)?;
@@ -108,13 +123,21 @@ pub(super) fn rebuild(damaged: redb::Database, path: &Path, gaps: &GapPolicy) ->
 }
 
 /// Returns how many records of the table are lost.
-fn copy_intact(damaged: &redb::Database, definition: Definition, copy: &mut WriteTable<'_>) -> Result<u64, redb::Error> {
+fn copy_intact(
+    damaged: &redb::Database,
+    definition: Definition,
+    copy: &mut WriteTable<'_>,
+) -> Result<u64, redb::Error> {
     let table = ReadTable::open(&damaged.begin_read()?, definition)?;
     let expected = table.raw.len()?;
 
     let mut copy_rows = |rows: &mut dyn Iterator<Item = Result<Row, redb::Error>>| {
         // A bad page may repeat its error, or lead in a circle.
-        for row in rows.take(usize::try_from(expected).unwrap_or(usize::MAX).saturating_add(u16::MAX.into())) {
+        for row in rows.take(
+            usize::try_from(expected)
+                .unwrap_or(usize::MAX)
+                .saturating_add(u16::MAX.into()),
+        ) {
             match row {
                 Ok((key, value)) => copy.insert(&key, &value)?,
                 Err(error) if is_damage(&error) => (),
@@ -126,20 +149,37 @@ fn copy_intact(damaged: &redb::Database, definition: Definition, copy: &mut Writ
     let forward = panic::contain(|| copy_rows(&mut table.rows(ALL)?));
     let backward = panic::contain(|| copy_rows(&mut table.rows(ALL)?.rev()));
 
-    if let Some(error) = [forward, backward].into_iter().flatten().filter_map(Result::err).find(|error| !is_damage(error)) {
+    if let Some(error) = [forward, backward]
+        .into_iter()
+        .flatten()
+        .filter_map(Result::err)
+        .find(|error| !is_damage(error))
+    {
         return Err(error);
     }
     Ok(expected.saturating_sub(copy.raw.len()?))
 }
 
-/// Puts an event that reports the loss in the place of each lost one, so that the others keep their positions. Returns how many.
+/// Puts an event that reports the loss in the place of each lost one, so that the others keep their
+/// positions. Returns how many.
 fn fill_gaps(events: &mut WriteTable<'_>, lost: u64, gaps: &GapPolicy) -> Result<u64, redb::Error> {
-    let positions = events.rows(ALL)?.map(|row| number(&row?.0)).collect::<Result<Vec<_>, _>>()?;
-    let holes = positions.iter().zip(positions.iter().skip(1)).flat_map(|(one, next)| one + 1..*next);
-    let end = positions.last().map_or(gaps.read_to, |last| gaps.read_to.max(*last));
+    let positions = events
+        .rows(ALL)?
+        .map(|row| number(&row?.0))
+        .collect::<Result<Vec<_>, _>>()?;
+    let holes = positions
+        .iter()
+        .zip(positions.iter().skip(1))
+        .flat_map(|(one, next)| one + 1..*next);
+    let end = positions
+        .last()
+        .map_or(gaps.read_to, |last| gaps.read_to.max(*last));
 
     let mut filled = 0;
-    for (position, _) in holes.chain(end + 1..=end + GAPS_AT_THE_END_MAX).zip(0..lost) {
+    for (position, _) in holes
+        .chain(end + 1..=end + GAPS_AT_THE_END_MAX)
+        .zip(0..lost)
+    {
         events.insert(&position.to_be_bytes(), &gaps.event())?;
         filled += 1;
     }

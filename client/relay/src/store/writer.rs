@@ -1,4 +1,5 @@
-//! The thread that writes the database, opens it again after a failure, and compacts it when the disk is nearly full.
+//! The thread that writes the database, opens it again after a failure, and compacts it when the
+//! disk is nearly full.
 
 use std::{
     ops::Bound,
@@ -36,16 +37,29 @@ pub(super) struct StoreWriter {
     database: Arc<Database>,
     newest: watch::Sender<u64>,
     gaps: GapPolicy,
-    /// The greatest [`WriteOp::Settled`] so far. Every commit applies it, since a failure rolls back the ones that were not durable.
+    /// The greatest [`WriteOp::Settled`] so far. Every commit applies it, since a failure rolls
+    /// back the ones that were not durable.
     settled: u64,
     reopened: Option<Instant>,
-    /// From when on to compact on a full disk. `None`: no event has waited since the last compaction, so the file has no pages to free.
+    /// From when on to compact on a full disk. `None`: no event has waited since the last
+    /// compaction, so the file has no pages to free.
     compact_from: Option<Instant>,
 }
 
 impl StoreWriter {
-    pub(super) fn new(database: Arc<Database>, newest: watch::Sender<u64>, gaps: GapPolicy) -> Self {
-        Self { database, newest, gaps, settled: 0, reopened: None, compact_from: Some(Instant::now()) }
+    pub(super) fn new(
+        database: Arc<Database>,
+        newest: watch::Sender<u64>,
+        gaps: GapPolicy,
+    ) -> Self {
+        Self {
+            database,
+            newest,
+            gaps,
+            settled: 0,
+            reopened: None,
+            compact_from: Some(Instant::now()),
+        }
     }
 
     pub(super) fn run(mut self, mut queue: mpsc::Receiver<WriteRequest>) {
@@ -68,8 +82,13 @@ impl StoreWriter {
     }
 
     fn recover(&mut self) -> Result<(), Fault> {
-        let Some(failure) = self.database.failure() else { return Ok(()) };
-        if self.reopened.is_some_and(|at| at.elapsed() < REOPEN_INTERVAL) {
+        let Some(failure) = self.database.failure() else {
+            return Ok(());
+        };
+        if self
+            .reopened
+            .is_some_and(|at| at.elapsed() < REOPEN_INTERVAL)
+        {
             return Err(failure);
         }
         self.gaps.read_to = self.gaps.read_to.max(self.settled);
@@ -88,7 +107,12 @@ impl StoreWriter {
                 transaction.set_durability(Durability::None)?;
             }
             let writes = orders.iter().flat_map(|order| &order.writes);
-            apply(transaction, writes.chain([&WriteOp::Settled(self.settled)]), &mut newest, backlog)
+            apply(
+                transaction,
+                writes.chain([&WriteOp::Settled(self.settled)]),
+                &mut newest,
+                backlog,
+            )
         });
         committed.inspect_err(|fault| tracing::error!(%fault, "a write failed"))?;
         self.announce(newest);
@@ -96,10 +120,12 @@ impl StoreWriter {
     }
 
     fn announce(&self, position: u64) {
-        self.newest.send_if_modified(|newest| std::mem::replace(newest, position.max(*newest)) < position);
+        self.newest
+            .send_if_modified(|newest| std::mem::replace(newest, position.max(*newest)) < position);
     }
 
-    /// If the queue itself filled the disk, the file keeps that space after delivery, and nobody else would free it.
+    /// If the queue itself filled the disk, the file keeps that space after delivery, and nobody
+    /// else would free it.
     fn shrink_if_needed(&mut self) {
         if self.database.backlog().events > 0 {
             self.compact_from.get_or_insert_with(Instant::now);
@@ -121,7 +147,8 @@ fn apply<'a>(
     backlog: &mut Backlog,
 ) -> Result<(), redb::Error> {
     let open = |definition| WriteTable::open(transaction, definition);
-    let (mut events, mut records, mut ages) = (open(EVENTS)?, open(IDEMPOTENCY_RECORDS)?, open(AGES)?);
+    let (mut events, mut records, mut ages) =
+        (open(EVENTS)?, open(IDEMPOTENCY_RECORDS)?, open(AGES)?);
     let (mut documents, mut marks, mut watches) = (open(DOCUMENTS)?, open(MARKS)?, open(WATCHES)?);
 
     for write in writes {
@@ -132,7 +159,13 @@ fn apply<'a>(
                 backlog.events += 1;
                 backlog.bytes += event.len() as u64;
                 events.insert(&newest.to_be_bytes(), event)?;
-                if let WriteOp::EventOnce { key, fingerprint, at_s, .. } = write {
+                if let WriteOp::EventOnce {
+                    key,
+                    fingerprint,
+                    at_s,
+                    ..
+                } = write
+                {
                     records.insert(key.as_bytes(), fingerprint)?;
                     ages.insert(&age_key(*at_s, key), &[])?;
                 }
@@ -142,22 +175,37 @@ fn apply<'a>(
                 ages.insert(&age_key(*at_s, key), &[])?;
             }
             WriteOp::Settled(last) | WriteOp::Delivered(last) => {
-                let first = if matches!(write, WriteOp::Delivered(_)) { *last } else { 0 };
-                let (count, bytes) = events.remove_range(&first.to_be_bytes(), &last.to_be_bytes())?;
-                *backlog = Backlog { events: backlog.events.saturating_sub(count), bytes: backlog.bytes.saturating_sub(bytes) };
+                let first = if matches!(write, WriteOp::Delivered(_)) {
+                    *last
+                } else {
+                    0
+                };
+                let (count, bytes) =
+                    events.remove_range(&first.to_be_bytes(), &last.to_be_bytes())?;
+                *backlog = Backlog {
+                    events: backlog.events.saturating_sub(count),
+                    bytes: backlog.bytes.saturating_sub(bytes),
+                };
             }
             WriteOp::Document(number, document) => {
                 backlog.bytes += document.len() as u64;
                 documents.insert(&number.to_be_bytes(), document)?;
             }
-            WriteOp::RemoveDocument(number) => backlog.bytes = backlog.bytes.saturating_sub(documents.remove(&number.to_be_bytes())?),
+            WriteOp::RemoveDocument(number) => {
+                backlog.bytes = backlog
+                    .bytes
+                    .saturating_sub(documents.remove(&number.to_be_bytes())?)
+            }
             WriteOp::Mark(key, value) => marks.insert(key, value)?,
             WriteOp::Watch(key, Some(value)) => watches.insert(key, value)?,
             WriteOp::Watch(key, None) => drop(watches.remove(key)?),
             WriteOp::Unmark(from, to) => drop(marks.remove_range(from, to)?),
             WriteOp::ExpireBefore(before_s) => {
                 let end = before_s.to_be_bytes();
-                let old: Vec<_> = ages.rows((Bound::Unbounded, Bound::Excluded(&end)))?.take(EXPIRY_BATCH_MAX).collect::<Result<_, _>>()?;
+                let old: Vec<_> = ages
+                    .rows((Bound::Unbounded, Bound::Excluded(&end)))?
+                    .take(EXPIRY_BATCH_MAX)
+                    .collect::<Result<_, _>>()?;
                 for (key, _) in old {
                     ages.remove(&key)?;
                     records.remove(key.get(end.len()..).unwrap_or_default())?;

@@ -1,4 +1,5 @@
-//! Telemetry documents on disk. They hold prompts and secrets as they arrived, so each is encrypted under a key that is destroyed with it.
+//! Telemetry documents on disk. They hold prompts and secrets as they arrived, so each is encrypted
+//! under a key that is destroyed with it.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -10,7 +11,9 @@ use std::{
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use proofline_client::{RecordId, SealedStore, SealingKey};
-use proofline_traces::{DocumentError, ExporterId, InputPosition, ParsedDocument, Span, read_json, read_protobuf};
+use proofline_traces::{
+    DocumentError, ExporterId, InputPosition, ParsedDocument, Span, read_json, read_protobuf,
+};
 use prost::Message as _;
 
 use crate::{
@@ -70,13 +73,29 @@ impl SpooledDocument {
     }
 
     /// Reads the spans whose agents the caller may name, and who sent them.
-    pub(super) fn read(&self) -> Result<(Vec<Span>, BTreeSet<ExporterId>, RejectedRecords), DocumentError> {
-        let ParsedDocument { spans, troubles, instances, .. } = match self.is_json {
-            true => read_json(&String::from_utf8_lossy(&self.body), InputPosition::default())?,
+    pub(super) fn read(
+        &self,
+    ) -> Result<(Vec<Span>, BTreeSet<ExporterId>, RejectedRecords), DocumentError> {
+        let ParsedDocument {
+            spans,
+            troubles,
+            instances,
+            ..
+        } = match self.is_json {
+            true => read_json(
+                &String::from_utf8_lossy(&self.body),
+                InputPosition::default(),
+            )?,
             false => read_protobuf(&self.body, InputPosition::default())?,
         };
-        let why = troubles.first().map(|it| format!("{}: {}", it.span, it.fault)).unwrap_or_default();
-        let mut refused = RejectedRecords { count: troubles.len() as u64, why };
+        let why = troubles
+            .first()
+            .map(|it| format!("{}: {}", it.span, it.fault))
+            .unwrap_or_default();
+        let mut refused = RejectedRecords {
+            count: troubles.len() as u64,
+            why,
+        };
         let is_own = |mut span: Span| {
             if self.agent.is_some() {
                 span.forget_service();
@@ -85,10 +104,16 @@ impl SpooledDocument {
         };
         let may_say = |span: &Span| {
             let acts_as_own = self.agent.is_some() && span.sub_agent().is_some();
-            let foreign = span.agent().filter(|agent| !acts_as_own && !has(&self.agents, agent));
+            let foreign = span
+                .agent()
+                .filter(|agent| !acts_as_own && !has(&self.agents, agent));
             if let Some(agent) = &foreign {
                 refused.count += 1;
-                refused.why = format!("caller {:?} may not name the agent {agent:?}: `agents` in the relay's configuration", self.caller);
+                refused.why = format!(
+                    "caller {:?} may not name the agent {agent:?}: `agents` in the relay's \
+                     configuration",
+                    self.caller
+                );
             }
             foreign.is_none()
         };
@@ -107,20 +132,29 @@ pub(crate) struct DocumentKeys {
 impl DocumentKeys {
     pub(crate) fn open(directory: &Path) -> Result<Self> {
         let (mut keys, mut unused) = (HashMap::new(), Vec::new());
-        let found = |id, number: Option<u64>, key: Vec<u8>| match number.zip(SealingKey::from_bytes(&key)) {
-            Some((number, key)) => unused.extend(keys.insert(number, (id, key)).map(|(earlier, _)| earlier)),
+        let found = |id, number: Option<u64>, key: Vec<u8>| match number
+            .zip(SealingKey::from_bytes(&key))
+        {
+            Some((number, key)) => {
+                unused.extend(keys.insert(number, (id, key)).map(|(earlier, _)| earlier))
+            }
             None => unused.push(id),
         };
-        let store = SealedStore::open(directory, found).with_context(|| format!("cannot open {}", directory.display()))?;
+        let store = SealedStore::open(directory, found)
+            .with_context(|| format!("cannot open {}", directory.display()))?;
         unused.into_iter().for_each(|id| store.remove(id));
-        Ok(Self { store, keys: Mutex::new(keys) })
+        Ok(Self {
+            store,
+            keys: Mutex::new(keys),
+        })
     }
 
     pub(crate) fn damaged_records(&self) -> u64 {
         self.store.damaged_records()
     }
 
-    /// Encrypts a document, and returns its row. [`Self::sync`] must follow before the row is written.
+    /// Encrypts a document, and returns its row. [`Self::sync`] must follow before the row is
+    /// written.
     pub(super) fn seal(&self, number: u64, document: &SpooledDocument) -> io::Result<Vec<u8>> {
         let mut body = document.body.to_vec();
         let key = SealingKey::seal(&mut body)?;
@@ -128,12 +162,19 @@ impl DocumentKeys {
         if let Some((earlier, _)) = self.keys().insert(number, (id, key)) {
             self.store.remove(earlier);
         }
-        Ok(SpooledDocument { body: body.into(), ..document.clone() }.encode_to_vec())
+        Ok(SpooledDocument {
+            body: body.into(),
+            ..document.clone()
+        }
+        .encode_to_vec())
     }
 
     /// Encrypts the row of a document that release 0.2.0 wrote.
     pub(crate) fn seal_legacy(&self, number: u64, row: &[u8]) -> Result<Vec<u8>> {
-        Ok(self.seal(number, &SpooledDocument::decode(row).context("a document of telemetry is damaged")?)?)
+        Ok(self.seal(
+            number,
+            &SpooledDocument::decode(row).context("a document of telemetry is damaged")?,
+        )?)
     }
 
     /// Makes all keys durable.
@@ -151,8 +192,14 @@ impl DocumentKeys {
     /// Decrypts the row of a document; `None` if its key is gone.
     pub(super) fn unseal(&self, number: u64, row: &[u8]) -> Result<Option<SpooledDocument>> {
         let sealed = SpooledDocument::decode(row).context("a document of telemetry is damaged")?;
-        let body = self.keys().get(&number).and_then(|(_, key)| key.open(sealed.body.to_vec()));
-        Ok(body.map(|body| SpooledDocument { body: body.into(), ..sealed }))
+        let body = self
+            .keys()
+            .get(&number)
+            .and_then(|(_, key)| key.open(sealed.body.to_vec()));
+        Ok(body.map(|body| SpooledDocument {
+            body: body.into(),
+            ..sealed
+        }))
     }
 
     pub(super) fn destroy(&self, number: u64) {
@@ -163,7 +210,9 @@ impl DocumentKeys {
 
     /// Destroys the keys that a crash left without a document.
     pub(super) fn retain(&self, numbers: &BTreeSet<u64>) {
-        self.keys().extract_if(|number, _| !numbers.contains(number)).for_each(|(_, (id, _))| self.store.remove(id));
+        self.keys()
+            .extract_if(|number, _| !numbers.contains(number))
+            .for_each(|(_, (id, _))| self.store.remove(id));
     }
 
     fn keys(&self) -> MutexGuard<'_, HashMap<u64, (RecordId, SealingKey)>> {

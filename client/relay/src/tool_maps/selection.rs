@@ -1,4 +1,5 @@
-//! Which maps are in use: the configured list, which may change, and the map of the agent whose hook is calling.
+//! Which maps are in use: the configured list, which may change, and the map of the agent whose
+//! hook is calling.
 
 use std::{
     collections::HashMap,
@@ -22,8 +23,15 @@ pub(super) struct Selection {
 
 impl Selection {
     pub(super) fn read(names: &[String]) -> Result<Self> {
-        let configured = names.iter().map(|name| read_map(name)).collect::<Result<_>>()?;
-        Ok(Self { names: names.to_vec(), configured, of_agents: HashMap::new() })
+        let configured = names
+            .iter()
+            .map(|name| read_map(name))
+            .collect::<Result<_>>()?;
+        Ok(Self {
+            names: names.to_vec(),
+            configured,
+            of_agents: HashMap::new(),
+        })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -31,7 +39,9 @@ impl Selection {
     }
 
     fn has(&self, name: &str) -> bool {
-        self.names.iter().any(|given| given.strip_prefix(LOG_PREFIX).unwrap_or(given) == name)
+        self.names
+            .iter()
+            .any(|given| given.strip_prefix(LOG_PREFIX).unwrap_or(given) == name)
     }
 }
 
@@ -40,9 +50,12 @@ impl ToolMaps {
         self.selection().has(name)
     }
 
-    /// Returns the maps for a caller's request. Without its agent's map, every call of a hook would look harmless.
+    /// Returns the maps for a caller's request. Without its agent's map, every call of a hook would
+    /// look harmless.
     pub(crate) fn for_caller(&self, caller: &Caller) -> Result<Arc<ActiveMaps>, ApiError> {
-        let Some(name) = caller.hook_map() else { return Ok(self.active()) };
+        let Some(name) = caller.hook_map() else {
+            return Ok(self.active());
+        };
         let mut selection = self.selection();
         if selection.has(name) {
             return Ok(self.active());
@@ -53,8 +66,14 @@ impl ToolMaps {
             let configured = [vec![read_map(name)?], selection.configured.clone()].concat();
             ActiveMaps::select(&configured, &LoggedMaps::cached(&self.store)?)
         };
-        let maps = select().map_err(|error| ApiError::unreachable(format!("no verdict without the tool map {name:?}: {error:#}")))?;
-        Ok(Arc::clone(selection.of_agents.entry(name).or_insert(Arc::new(maps))))
+        let maps = select().map_err(|error| {
+            ApiError::unreachable(format!(
+                "no verdict without the tool map {name:?}: {error:#}"
+            ))
+        })?;
+        Ok(Arc::clone(
+            selection.of_agents.entry(name).or_insert(Arc::new(maps)),
+        ))
     }
 
     /// Takes over a changed list of maps. After an error the earlier list stays.
@@ -83,6 +102,8 @@ impl ToolMaps {
     }
 
     pub(super) fn selection(&self) -> MutexGuard<'_, Selection> {
-        self.selection.lock().unwrap_or_else(PoisonError::into_inner)
+        self.selection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }

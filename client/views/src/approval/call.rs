@@ -23,7 +23,8 @@ use crate::{connection::Connection, json::Decimal};
 /// Recorded in the log with the reader's identity.
 pub(super) const PURPOSE: &str = "an action that waits for an approval";
 const NOT_READ: &str = "this list did not read the arguments: `proofline approval show` does";
-const NOT_KEPT: &str = "nobody can see what this call does: the collector did not keep its arguments";
+const NOT_KEPT: &str =
+    "nobody can see what this call does: the collector did not keep its arguments";
 
 /// The call that an approval would allow.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -68,22 +69,33 @@ pub enum CallArguments {
 
 /// Embeds arguments that are JSON as JSON, and any others as a string.
 fn as_json<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)).serialize(serializer)
+    serde_json::from_str(text)
+        .unwrap_or_else(|_| Value::from(text))
+        .serialize(serializer)
 }
 
 impl PendingCall {
     /// Reads the call with its arguments. The log records the read.
     pub(super) async fn read(request: &v1::Approval, connection: &Connection) -> Result<Self> {
         let named = Self::named(request)?;
-        let Some(intent) = &request.intent else { return Ok(named) };
-        let Some(commitment) = request.payloads.iter().find(|it| it.name == ARGUMENTS) else { return Ok(named) };
-        let found = connection.client.payload(EntryIndex(request.intent_index), commitment, PURPOSE).await;
+        let Some(intent) = &request.intent else {
+            return Ok(named);
+        };
+        let Some(commitment) = request.payloads.iter().find(|it| it.name == ARGUMENTS) else {
+            return Ok(named);
+        };
+        let found = connection
+            .client
+            .payload(EntryIndex(request.intent_index), commitment, PURPOSE)
+            .await;
         let why = match found {
             Ok(PayloadRead::Given { salt, content })
-                if let Some(preimage) = preimage(commitment, &salt, &content, &intent.action_digest) =>
+                if let Some(preimage) =
+                    preimage(commitment, &salt, &content, &intent.action_digest) =>
             {
                 let shown = ContentText::new(ContentKind::Arguments, Some(intent), &content);
-                let arguments = CallArguments::Verified(String::from_utf8_lossy(&content).into_owned());
+                let arguments =
+                    CallArguments::Verified(String::from_utf8_lossy(&content).into_owned());
                 return Ok(Self {
                     arguments,
                     arguments_cut_from_bytes: shown.cut_from_bytes.map(Decimal),
@@ -92,9 +104,13 @@ impl PendingCall {
                     ..named
                 });
             }
-            Ok(PayloadRead::Given { .. }) => "the kept arguments are not those that the approval would cover".to_owned(),
+            Ok(PayloadRead::Given { .. }) => {
+                "the kept arguments are not those that the approval would cover".to_owned()
+            }
             Ok(PayloadRead::Erased { by }) => format!("{NOT_KEPT}: entry {} erased them", by.0),
-            Ok(PayloadRead::NotHeld(Reason::PayloadExpired)) => "nobody can see what this call does: its arguments have expired".to_owned(),
+            Ok(PayloadRead::NotHeld(Reason::PayloadExpired)) => {
+                "nobody can see what this call does: its arguments have expired".to_owned()
+            }
             Ok(PayloadRead::NotHeld(_)) => match DroppedPayload::of(commitment) {
                 Some(dropped) => format!("{NOT_KEPT}: {}", describe::dropped(dropped)),
                 None => NOT_KEPT.to_owned(),
@@ -105,29 +121,59 @@ impl PendingCall {
     }
 
     fn without_arguments(tool: String, why: String) -> Self {
-        Self { tool, arguments: CallArguments::Unavailable(why), arguments_cut_from_bytes: None, shown: None, preimage: None }
+        Self {
+            tool,
+            arguments: CallArguments::Unavailable(why),
+            arguments_cut_from_bytes: None,
+            shown: None,
+            preimage: None,
+        }
     }
 
     /// Warns that an approval covers more than the approver can read.
     pub fn warning(&self) -> Option<String> {
         let bytes = describe::grouped(self.arguments_cut_from_bytes?.0);
-        Some(format!("only the beginning of the arguments is shown; an approval covers all {bytes} bytes"))
+        Some(format!(
+            "only the beginning of the arguments is shown; an approval covers all {bytes} bytes"
+        ))
     }
 
     /// Builds the call from the list entry alone, without arguments.
     pub(super) fn named(request: &v1::Approval) -> Result<Self> {
         let Some(intent) = &request.intent else {
-            return Ok(Self::without_arguments("?".to_owned(), "the node runs an older release, which does not show the call".to_owned()));
+            return Ok(Self::without_arguments(
+                "?".to_owned(),
+                "the node runs an older release, which does not show the call".to_owned(),
+            ));
         };
-        let digest = approval_digest(&request.tenant_id, &request.session_id, &request.agent_id, intent);
+        let digest = approval_digest(
+            &request.tenant_id,
+            &request.session_id,
+            &request.agent_id,
+            intent,
+        );
         if digest.0.as_slice() != request.action_digest {
-            bail!("the node shows another action for entry {} than the approval would cover", request.intent_index);
+            bail!(
+                "the node shows another action for entry {} than the approval would cover",
+                request.intent_index
+            );
         }
         let tool = intent.tool.clone().unwrap_or_default();
-        let name = if tool.name.is_empty() { intent.verb().as_str_name().to_ascii_lowercase() } else { tool.name };
-        let tool = if tool.server_id.is_empty() { name } else { format!("{name} of {}", tool.server_id) };
+        let name = if tool.name.is_empty() {
+            intent.verb().as_str_name().to_ascii_lowercase()
+        } else {
+            tool.name
+        };
+        let tool = if tool.server_id.is_empty() {
+            name
+        } else {
+            format!("{name} of {}", tool.server_id)
+        };
         let has_arguments = request.payloads.iter().any(|it| it.name == ARGUMENTS);
-        Ok(Self::without_arguments(tool, if has_arguments { NOT_READ } else { NOT_KEPT }.to_owned()))
+        Ok(Self::without_arguments(
+            tool,
+            if has_arguments { NOT_READ } else { NOT_KEPT }.to_owned(),
+        ))
     }
 
     /// Formats the call in one line of at most `characters`.
@@ -144,29 +190,55 @@ impl PendingCall {
 impl fmt::Display for PendingCall {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(&self.tool)?;
-        self.shown.iter().flat_map(ContentText::caveats).try_for_each(|caveat| write!(out, " ({caveat})"))?;
-        match (&self.arguments, self.shown.as_ref().filter(|shown| shown.is_command)) {
-            (CallArguments::Verified(_), Some(command)) => {
-                command.other_arguments.iter().try_fold(write!(out, " $ {}", command.text)?, |(), json| write!(out, "  (with {json})"))
-            }
+        self.shown
+            .iter()
+            .flat_map(ContentText::caveats)
+            .try_for_each(|caveat| write!(out, " ({caveat})"))?;
+        match (
+            &self.arguments,
+            self.shown.as_ref().filter(|shown| shown.is_command),
+        ) {
+            (CallArguments::Verified(_), Some(command)) => command
+                .other_arguments
+                .iter()
+                .try_fold(write!(out, " $ {}", command.text)?, |(), json| {
+                    write!(out, "  (with {json})")
+                }),
             (CallArguments::Verified(text), None) => write!(out, " {text}"),
             (CallArguments::Unavailable(why), _) => write!(out, " ({why})"),
         }
     }
 }
 
-/// Returns how an intent's digest binds content that matches its commitment, if it does. Either the digest is that of the commitment, whose
-/// salt is derived from the exact arguments, or it is the SHA-256 of the content: verbatim, or as JSON with sorted keys and no spaces.
-fn preimage(commitment: &v1::Commitment, salt: &[u8], content: &[u8], digest: &[u8]) -> Option<ArgumentsPreimage> {
+/// Returns how an intent's digest binds content that matches its commitment, if it does. Either the
+/// digest is that of the commitment, whose salt is derived from the exact arguments, or it is the
+/// SHA-256 of the content: verbatim, or as JSON with sorted keys and no spaces.
+fn preimage(
+    commitment: &v1::Commitment,
+    salt: &[u8],
+    content: &[u8],
+    digest: &[u8],
+) -> Option<ArgumentsPreimage> {
     if commitment.digest == digest {
-        return Some(ArgumentsPreimage { content: content.to_vec(), salt: Some(salt.to_vec()) });
+        return Some(ArgumentsPreimage {
+            content: content.to_vec(),
+            salt: Some(salt.to_vec()),
+        });
     }
-    let sorted = serde_json::from_slice::<Value>(content).ok().map(|mut json| {
-        json.sort_all_objects();
-        json.to_string().into_bytes()
-    });
-    let content = [content.to_vec()].into_iter().chain(sorted).find(|text| Sha256::digest(text).as_slice() == digest)?;
-    Some(ArgumentsPreimage { content, salt: None })
+    let sorted = serde_json::from_slice::<Value>(content)
+        .ok()
+        .map(|mut json| {
+            json.sort_all_objects();
+            json.to_string().into_bytes()
+        });
+    let content = [content.to_vec()]
+        .into_iter()
+        .chain(sorted)
+        .find(|text| Sha256::digest(text).as_slice() == digest)?;
+    Some(ArgumentsPreimage {
+        content,
+        salt: None,
+    })
 }
 
 #[cfg(test)]
@@ -174,7 +246,13 @@ mod tests {
     use super::*;
 
     fn asked(tool: &str) -> v1::Approval {
-        let intent = v1::ActionIntent { tool: Some(v1::Tool { name: tool.to_owned(), ..Default::default() }), ..Default::default() };
+        let intent = v1::ActionIntent {
+            tool: Some(v1::Tool {
+                name: tool.to_owned(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
         let digest = approval_digest("acme", "s", "a", &intent).0.to_vec();
         v1::Approval {
             tenant_id: "acme".to_owned(),
@@ -189,19 +267,33 @@ mod tests {
     #[test]
     fn another_action_than_the_approval_binds_is_not_shown() {
         let mut of = asked("refund");
-        assert!(PendingCall::named(&of).unwrap().to_string().starts_with("refund (nobody can see"));
+        assert!(
+            PendingCall::named(&of)
+                .unwrap()
+                .to_string()
+                .starts_with("refund (nobody can see")
+        );
         of.intent.as_mut().unwrap().amount_minor = 7;
         assert!(PendingCall::named(&of).is_err());
     }
 
     #[test]
     fn arguments_are_those_of_the_digest_however_they_were_spaced() {
-        let is_bound = |commitment, content: &[u8], digest: &[u8]| preimage(commitment, &[], content, digest).is_some();
-        let other = v1::Commitment { digest: vec![7; 32], ..Default::default() };
+        let is_bound = |commitment, content: &[u8], digest: &[u8]| {
+            preimage(commitment, &[], content, digest).is_some()
+        };
+        let other = v1::Commitment {
+            digest: vec![7; 32],
+            ..Default::default()
+        };
         assert!(is_bound(&other, b"[REDACTED:password]", &other.digest));
         let digest = Sha256::digest(br#"{"a":1,"b":{"c":2,"d":3}}"#);
         assert!(is_bound(&other, br#"{"a":1,"b":{"c":2,"d":3}}"#, &digest));
-        assert!(is_bound(&other, b"{ \"b\": {\"d\": 3, \"c\": 2},\n \"a\": 1 }", &digest));
+        assert!(is_bound(
+            &other,
+            b"{ \"b\": {\"d\": 3, \"c\": 2},\n \"a\": 1 }",
+            &digest
+        ));
         assert!(!is_bound(&other, br#"{"a":1,"b":{"c":2,"d":4}}"#, &digest));
         assert!(!is_bound(&other, b"{", &digest));
     }
@@ -212,6 +304,9 @@ mod tests {
             arguments: CallArguments::Verified("{}".to_owned()),
             ..PendingCall::without_arguments("söng".to_owned(), String::new())
         };
-        assert_eq!((call.truncated(3), call.truncated(20)), ("sön…".to_owned(), "söng {}".to_owned()));
+        assert_eq!(
+            (call.truncated(3), call.truncated(20)),
+            ("sön…".to_owned(), "söng {}".to_owned())
+        );
     }
 }

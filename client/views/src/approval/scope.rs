@@ -23,27 +23,59 @@ pub struct ApprovalScope {
 
 impl ApprovalScope {
     /// Returns `None` if the approval is for its own call only.
-    pub(super) async fn read(request: &v1::Approval, tool: &str, connection: &Connection) -> Result<Option<Self>> {
-        if request.intent.iter().all(|intent| intent.resources.is_empty()) {
+    pub(super) async fn read(
+        request: &v1::Approval,
+        tool: &str,
+        connection: &Connection,
+    ) -> Result<Option<Self>> {
+        if request
+            .intent
+            .iter()
+            .all(|intent| intent.resources.is_empty())
+        {
             return Ok(None);
         }
         let active = rules::activated(None, connection).await?.value;
-        Ok(active.parse()?.and_then(|set| Self::of(request, tool, &set, active.apply_version)))
+        Ok(active
+            .parse()?
+            .and_then(|set| Self::of(request, tool, &set, active.apply_version)))
     }
 
     fn of(request: &v1::Approval, tool: &str, set: &RuleSet, version: u32) -> Option<Self> {
         let intent = request.intent.as_ref()?;
-        let (resources, tool, until): (Vec<_>, _, _) = if version >= 3 && set.reads("approval_covers") {
+        let (resources, tool, until): (Vec<_>, _, _) = if version >= 3
+            && set.reads("approval_covers")
+        {
             let until = describe::time(request.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS));
-            (approval_scope(intent).collect(), Some(tool.to_owned()), Some(until))
+            (
+                approval_scope(intent).collect(),
+                Some(tool.to_owned()),
+                Some(until),
+            )
         } else {
             let has = |resource: &v1::Resource, tag: &str| resource.tags.iter().any(|it| it == tag);
             // Rules from before that fact also ask only once for what is tagged `confirm`.
-            let is_opened = |it: &&v1::Resource| has(it, "ask-first") && !(has(it, "confirm") && set.reads("approval_covers"));
-            (intent.resources.iter().filter(is_opened).filter(|_| set.reads("first_seen_resource")).collect(), None, None)
+            let is_opened = |it: &&v1::Resource| {
+                has(it, "ask-first") && !(has(it, "confirm") && set.reads("approval_covers"))
+            };
+            (
+                intent
+                    .resources
+                    .iter()
+                    .filter(is_opened)
+                    .filter(|_| set.reads("first_seen_resource"))
+                    .collect(),
+                None,
+                None,
+            )
         };
         let resources: Vec<_> = resources.into_iter().map(|it| it.uri.clone()).collect();
-        (!resources.is_empty()).then(|| Self { agent_id: request.agent_id.clone(), tool, resources, until })
+        (!resources.is_empty()).then(|| Self {
+            agent_id: request.agent_id.clone(),
+            tool,
+            resources,
+            until,
+        })
     }
 }
 
@@ -51,8 +83,15 @@ impl ApprovalScope {
 impl fmt::Display for ApprovalScope {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (agent, tool) = (&self.agent_id, self.tool.as_deref().unwrap_or("any tool"));
-        let end = self.until.as_ref().map_or_else(|| "with no end".to_owned(), |until| format!("until {until}"));
-        write!(out, "Approving also allows later calls of {tool} by agent {agent}, in any session, {end}, on:")
+        let end = self.until.as_ref().map_or_else(
+            || "with no end".to_owned(),
+            |until| format!("until {until}"),
+        );
+        write!(
+            out,
+            "Approving also allows later calls of {tool} by agent {agent}, in any session, {end}, \
+             on:"
+        )
     }
 }
 
@@ -67,12 +106,32 @@ mod tests {
             tags: tags.iter().map(|it| (*it).to_owned()).collect(),
             ..Default::default()
         };
-        let resources = vec![resource("shell", &[]), resource("push", &["ask-first"]), resource("reset", &["ask-first", "confirm"])];
-        let request = v1::Approval { intent: Some(v1::ActionIntent { resources, ..Default::default() }), ..Default::default() };
+        let resources = vec![
+            resource("shell", &[]),
+            resource("push", &["ask-first"]),
+            resource("reset", &["ask-first", "confirm"]),
+        ];
+        let request = v1::Approval {
+            intent: Some(v1::ActionIntent {
+                resources,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
         let set = RuleSet::parse(include_str!("../../../rules/coding-agents.cedar")).unwrap();
-        let [before, after] = [2, 3].map(|version| ApprovalScope::of(&request, "Bash", &set, version).unwrap());
-        assert_eq!([&before.resources, &after.resources], [&["push"], &["push"]]);
-        assert!(before.to_string().contains("any tool") && before.to_string().contains("with no end"), "{before}");
-        assert!(after.to_string().contains("of Bash") && after.to_string().contains("until 1970-01-31"), "{after}");
+        let [before, after] =
+            [2, 3].map(|version| ApprovalScope::of(&request, "Bash", &set, version).unwrap());
+        assert_eq!(
+            [&before.resources, &after.resources],
+            [&["push"], &["push"]]
+        );
+        assert!(
+            before.to_string().contains("any tool") && before.to_string().contains("with no end"),
+            "{before}"
+        );
+        assert!(
+            after.to_string().contains("of Bash") && after.to_string().contains("until 1970-01-31"),
+            "{after}"
+        );
     }
 }

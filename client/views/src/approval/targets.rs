@@ -29,26 +29,44 @@ pub struct PendingTarget {
 }
 
 impl PendingTarget {
-    /// Returns the untrusted targets of a request, with their values if those can be read. The log records the read.
+    /// Returns the untrusted targets of a request, with their values if those can be read. The log
+    /// records the read.
     pub(super) async fn read(request: &v1::Approval, connection: &Connection) -> Vec<Self> {
         let mut values: Vec<UntrustedTarget> = Vec::new();
-        if let Some(commitment) = request.payloads.iter().find(|it| it.name == UNTRUSTED_TARGETS)
-            && let Ok(PayloadRead::Given { content, .. }) =
-                connection.client.payload(EntryIndex(request.intent_index), commitment, PURPOSE).await
+        if let Some(commitment) = request
+            .payloads
+            .iter()
+            .find(|it| it.name == UNTRUSTED_TARGETS)
+            && let Ok(PayloadRead::Given { content, .. }) = connection
+                .client
+                .payload(EntryIndex(request.intent_index), commitment, PURPOSE)
+                .await
         {
             values = serde_json::from_slice(&content).unwrap_or_default();
         }
-        let flagged = request.provenance.iter().flat_map(|it| &it.targets).filter(|target| !target.origin().is_trusted());
+        let flagged = request
+            .provenance
+            .iter()
+            .flat_map(|it| &it.targets)
+            .filter(|target| !target.origin().is_trusted());
         let target = |(position, flags): (usize, &v1::TargetOrigin)| {
             let found = values.get(position);
             let source = found.and_then(|it| it.source.as_ref());
             Self {
                 argument: flags.argument.clone(),
-                origin: flags.origin().as_str_name().trim_start_matches("VALUE_ORIGIN_").to_ascii_lowercase(),
+                origin: flags
+                    .origin()
+                    .as_str_name()
+                    .trim_start_matches("VALUE_ORIGIN_")
+                    .to_ascii_lowercase(),
                 value: found.map(|it| it.value.clone()),
-                source_tool: source.map(|it| it.tool.clone()).filter(|tool| !tool.is_empty()),
+                source_tool: source
+                    .map(|it| it.tool.clone())
+                    .filter(|tool| !tool.is_empty()),
                 source_index: source.and_then(|it| it.index).map(Decimal),
-                excerpt: source.map(|it| it.excerpt.clone()).filter(|excerpt| !excerpt.is_empty()),
+                excerpt: source
+                    .map(|it| it.excerpt.clone())
+                    .filter(|excerpt| !excerpt.is_empty()),
             }
         };
         flagged.enumerate().map(target).collect()
@@ -65,8 +83,11 @@ impl fmt::Display for PendingTarget {
         match (self.origin.as_str(), &self.source_tool) {
             ("untrusted_text", Some(tool)) => write!(out, " comes from text that {tool} returned")?,
             ("untrusted_text", None) => out.write_str(" comes from untrusted text")?,
-            _ => out.write_str(" is in no prompt and no trusted result that the collector remembers")?,
+            _ => out
+                .write_str(" is in no prompt and no trusted result that the collector remembers")?,
         }
-        self.source_index.map_or(Ok(()), |index| write!(out, ", in the call of entry {index}"))
+        self.source_index.map_or(Ok(()), |index| {
+            write!(out, ", in the call of entry {index}")
+        })
     }
 }

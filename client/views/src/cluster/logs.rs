@@ -66,16 +66,29 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
     let responses = list_logs_on_all_nodes(connection).await;
     let summary = |log: &v1::LogSummary| {
         // A lost machine that came back has the log, but not its end.
-        let is_same = |its: &v1::LogSummary| its.here && its.origin == log.origin && its.end.is_some() == log.end.is_some();
-        let serving = responses.iter().filter(|(_, response)| response.logs.iter().any(is_same));
+        let is_same = |its: &v1::LogSummary| {
+            its.here && its.origin == log.origin && its.end.is_some() == log.end.is_some()
+        };
+        let serving = responses
+            .iter()
+            .filter(|(_, response)| response.logs.iter().any(is_same));
         let ended = log.end.as_ref().and_then(|end| {
             let order = end.end_log()?;
             Some(LogEnd {
                 entries: logs::within(end.size).into(),
                 reason: order.reason,
-                signed_by: end.order.iter().flat_map(|order| &order.signatures).map(|by| by.operator_id.clone()).collect(),
+                signed_by: end
+                    .order
+                    .iter()
+                    .flat_map(|order| &order.signatures)
+                    .map(|by| by.operator_id.clone())
+                    .collect(),
                 after_loss: order.loss.is_some(),
-                lost_entries: order.loss.as_ref().map_or(0, |loss| loss.lost().end - loss.size).into(),
+                lost_entries: order
+                    .loss
+                    .as_ref()
+                    .map_or(0, |loss| loss.lost().end - loss.size)
+                    .into(),
                 misdated: end.misdated.map(Proto),
                 loss: order.loss.map(|loss| *loss),
             })
@@ -90,7 +103,9 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
     };
     Ok(connection.reported(LogList {
         logs: all.iter().map(summary).collect::<Result<_>>()?,
-        unconfirmed: responses.iter().any(|(_, response)| response.unconfirmed && response.logs.len() == all.len()),
+        unconfirmed: responses
+            .iter()
+            .any(|(_, response)| response.unconfirmed && response.logs.len() == all.len()),
         // Release 0.2.0 prints this value, so it keeps the old command name.
         not_proven: vec!["this list is the word of the nodes; `proofline node policy` verifies it"],
     }))
@@ -113,14 +128,31 @@ async fn list_logs(link: Link) -> Result<tonic::Response<v1::ListLogsResponse>, 
 /// Calls every node and server of ended logs once, and returns the responses by endpoint.
 async fn list_logs_on_all_nodes(connection: &Connection) -> Vec<(String, v1::ListLogsResponse)> {
     let client = connection.with_short_timeout().client;
-    let mut links: Vec<_> = (0..=client.newest_log()).flat_map(|log| client.of_log(log).current_links().to_vec()).collect();
+    let mut links: Vec<_> = (0..=client.newest_log())
+        .flat_map(|log| client.of_log(log).current_links().to_vec())
+        .collect();
     links.sort_by(|one, other| one.endpoint().cmp(other.endpoint()));
     links.dedup_by(|one, other| one.endpoint() == other.endpoint());
     let within = client.retry().within;
     let ask = |link: Link| async move {
-        Some((link.endpoint().to_owned(), tokio::time::timeout(within, list_logs(link)).await.ok()?.ok()?.into_inner()))
+        Some((
+            link.endpoint().to_owned(),
+            tokio::time::timeout(within, list_logs(link))
+                .await
+                .ok()?
+                .ok()?
+                .into_inner(),
+        ))
     };
-    let mut answers: Vec<_> = links.into_iter().map(ask).collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect();
+    let mut answers: Vec<_> = links
+        .into_iter()
+        .map(ask)
+        .collect::<JoinSet<_>>()
+        .join_all()
+        .await
+        .into_iter()
+        .flatten()
+        .collect();
     answers.sort_by(|one, other| one.0.cmp(&other.0));
     answers
 }

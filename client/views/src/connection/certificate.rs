@@ -1,4 +1,5 @@
-//! Renews the profile's certificate, and learns the members: a command exits before the client would do so in the background.
+//! Renews the profile's certificate, and learns the members: a command exits before the client
+//! would do so in the background.
 
 use std::time::Duration;
 
@@ -15,7 +16,10 @@ const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
 impl Connection {
     /// Does what a long-running client does in the background. Call it before the process ends.
     pub async fn finish(&self) {
-        drop(tokio::join!(tokio::time::timeout(MEMBERS_TIMEOUT, self.client.learn_members_if_due()), self.renew_certificate_if_due()));
+        drop(tokio::join!(
+            tokio::time::timeout(MEMBERS_TIMEOUT, self.client.learn_members_if_due()),
+            self.renew_certificate_if_due()
+        ));
     }
 
     /// Fetches a newer certificate if the current one expires soon, and warns if no node has one.
@@ -32,9 +36,18 @@ impl Connection {
             Ok(Err(error)) => format!("a newer one could not be fetched: {error}"),
             Err(_) => "no node answered in time whether there is a newer one".to_owned(),
         };
-        if let Some(left) = present().as_ref().map(OwnCertificate::left).filter(|left| *left < WARNING_PERIOD) {
-            let told = format!("the certificate of this profile {}, and {reason}", ends_in(left.as_secs()));
-            self.warn(&format!("{told}; ask the keeper of the root keys to renew it"));
+        if let Some(left) = present()
+            .as_ref()
+            .map(OwnCertificate::left)
+            .filter(|left| *left < WARNING_PERIOD)
+        {
+            let told = format!(
+                "the certificate of this profile {}, and {reason}",
+                ends_in(left.as_secs())
+            );
+            self.warn(&format!(
+                "{told}; ask the keeper of the root keys to renew it"
+            ));
         }
     }
 }

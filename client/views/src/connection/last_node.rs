@@ -1,4 +1,5 @@
-//! Caches the last node that responded, next to the profile, so that not every command waits for an unreachable one.
+//! Caches the last node that responded, next to the profile, so that not every command waits for an
+//! unreachable one.
 
 use std::{
     fs,
@@ -8,7 +9,8 @@ use std::{
 
 use proofline_client::Client;
 
-/// Lifetime of the cache. After it the profile's first node, which may be the nearest, is tried again.
+/// Lifetime of the cache. After it the profile's first node, which may be the nearest, is tried
+/// again.
 const CACHE_TTL: Duration = Duration::from_mins(10);
 
 /// Writes the cache when dropped.
@@ -23,14 +25,26 @@ impl LastNodeCache {
     /// Makes the client try the cached node first.
     pub(super) fn begin(client: Client, profile: &Path) -> (Client, Self) {
         let file = profile.with_extension("node");
-        let age = fs::metadata(&file).and_then(|of| of.modified()).ok().and_then(|at| at.elapsed().ok());
-        let last = age.filter(|age| *age < CACHE_TTL).and_then(|_| fs::read_to_string(&file).ok());
+        let age = fs::metadata(&file)
+            .and_then(|of| of.modified())
+            .ok()
+            .and_then(|at| at.elapsed().ok());
+        let last = age
+            .filter(|age| *age < CACHE_TTL)
+            .and_then(|_| fs::read_to_string(&file).ok());
         let client = match last {
             Some(endpoint) => client.asking_first(endpoint.trim()),
             None => client,
         };
         let began_with = client.link().endpoint().to_owned();
-        (client.clone(), Self { client, began_with, file })
+        (
+            client.clone(),
+            Self {
+                client,
+                began_with,
+                file,
+            },
+        )
     }
 }
 

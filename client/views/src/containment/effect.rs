@@ -1,4 +1,5 @@
-//! What happened after a containment began: verdicts, denied actions that ran anyway, and outlet deliveries.
+//! What happened after a containment began: verdicts, denied actions that ran anyway, and outlet
+//! deliveries.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::list::Containment;
-use crate::{basis::WithBasis, connection::Connection, describe, entry::DecodedEntry, json::Decimal};
+use crate::{
+    basis::WithBasis, connection::Connection, describe, entry::DecodedEntry, json::Decimal,
+};
 
 const PAGE_SIZE: u32 = 50;
 
@@ -78,7 +81,8 @@ pub struct EffectReport {
     pub effect: ContainmentEffect,
     /// The entries that followed the containment.
     pub entries: Vec<EffectEntry>,
-    /// For a credential: the sessions that reported using it, and are not stopped. Absent if that is not known.
+    /// For a credential: the sessions that reported using it, and are not stopped. Absent if that
+    /// is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub continuing_sessions: Option<Vec<String>>,
 }
@@ -86,8 +90,14 @@ pub struct EffectReport {
 impl EffectReport {
     pub async fn load(id: u64, tenant: &str, connection: &Connection) -> Result<WithBasis<Self>> {
         let mut entries = Vec::new();
-        let effect = ContainmentEffect::default().update(id, tenant, connection, |entry| entries.push(entry)).await?;
-        Ok(effect.map(|effect| Self { effect, entries, continuing_sessions: None }))
+        let effect = ContainmentEffect::default()
+            .update(id, tenant, connection, |entry| entries.push(entry))
+            .await?;
+        Ok(effect.map(|effect| Self {
+            effect,
+            entries,
+            continuing_sessions: None,
+        }))
     }
 }
 
@@ -103,12 +113,19 @@ impl ContainmentEffect {
         loop {
             let after_index = self.cursor;
             let call = |link: Link| {
-                let request =
-                    v1::AfterContainmentRequest { tenant_id: tenant.to_owned(), containment_id: id, after_index, page_size: PAGE_SIZE };
+                let request = v1::AfterContainmentRequest {
+                    tenant_id: tenant.to_owned(),
+                    containment_id: id,
+                    after_index,
+                    page_size: PAGE_SIZE,
+                };
                 async move { link.control_api().after_containment(request).await }
             };
             let page = connection.client.call(call).await?;
-            (self.containment, self.rejected_unknown) = (page.containment.unwrap_or_default().into(), page.rejected_unknown);
+            (self.containment, self.rejected_unknown) = (
+                page.containment.unwrap_or_default().into(),
+                page.rejected_unknown,
+            );
             for entry in page.entries {
                 each(self.add(entry)?);
             }
@@ -125,29 +142,52 @@ impl ContainmentEffect {
     }
 
     fn add(&mut self, after: v1::AfterEntry) -> Result<EffectEntry> {
-        let (entry, index, delay_ns) = (DecodedEntry::new(&after.entry)?, Decimal(after.index), Decimal(after.delay_ns));
+        let (entry, index, delay_ns) = (
+            DecodedEntry::new(&after.entry)?,
+            Decimal(after.index),
+            Decimal(after.delay_ns),
+        );
         self.cursor = after.index;
         match (entry.body(), entry.verdict()) {
             (Some(Body::Event(_)), Some(verdict)) => {
-                self.verdicts.entry(describe::verdict(verdict)).or_default().0 += 1;
+                self.verdicts
+                    .entry(describe::verdict(verdict))
+                    .or_default()
+                    .0 += 1;
                 self.last_event = Some(LastEvent { index, delay_ns });
-                self.allowed.extend((verdict == v1::Verdict::Allow).then_some(index));
+                self.allowed
+                    .extend((verdict == v1::Verdict::Allow).then_some(index));
             }
             (Some(Body::Rejection(_)), _) => self.rejected.push(index),
             (Some(Body::OutletDelivery(it)), _) => {
-                let attempt = DeliveryAttempt { delivery: it.clone(), delay_ns: after.delay_ns };
-                self.deliveries.insert((it.entry_index, it.ordinal, it.outlet_id.clone()), attempt);
+                let attempt = DeliveryAttempt {
+                    delivery: it.clone(),
+                    delay_ns: after.delay_ns,
+                };
+                self.deliveries
+                    .insert((it.entry_index, it.ordinal, it.outlet_id.clone()), attempt);
             }
             _ => {}
         }
-        let carried_out =
-            after.carried_out.map(|it| BlockedAction { index, intent_index: it.intent_index.into(), tool: it.tool, resource: it.resource });
+        let carried_out = after.carried_out.map(|it| BlockedAction {
+            index,
+            intent_index: it.intent_index.into(),
+            tool: it.tool,
+            resource: it.resource,
+        });
         if let Some(action) = &carried_out
-            && let Err(position) = self.carried_out.binary_search_by_key(&action.intent_index, |it| it.intent_index)
+            && let Err(position) = self
+                .carried_out
+                .binary_search_by_key(&action.intent_index, |it| it.intent_index)
         {
             self.carried_out.insert(position, action.clone());
         }
-        Ok(EffectEntry { index, delay_ns, entry, carried_out })
+        Ok(EffectEntry {
+            index,
+            delay_ns,
+            entry,
+            carried_out,
+        })
     }
 }
 
@@ -159,30 +199,63 @@ mod tests {
     use super::*;
 
     fn outcome(index: u64, intent_index: u64, resource: &str) -> v1::AfterEntry {
-        let outcome = v1::ActionOutcome { status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
-        let event = v1::Event { body: Some(v1::event::Body::ActionOutcome(outcome)), ..Default::default() };
-        let core = v1::EntryCore {
-            index,
-            decision: Some(v1::Decision { verdict: v1::Verdict::Deny.into(), ..Default::default() }),
-            body: Some(Body::Event(v1::RecordedEvent { at: None, event: event.encode_to_vec().into() })),
+        let outcome = v1::ActionOutcome {
+            status: v1::OutcomeStatus::Succeeded.into(),
             ..Default::default()
         };
-        let entry = v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() }.encode_to_vec();
-        let action = v1::DeniedAction { intent_index, tool: "refund".to_owned(), resource: resource.to_owned() };
-        v1::AfterEntry { index, delay_ns: 1, entry, carried_out: (intent_index != 0).then_some(action) }
+        let event = v1::Event {
+            body: Some(v1::event::Body::ActionOutcome(outcome)),
+            ..Default::default()
+        };
+        let core = v1::EntryCore {
+            index,
+            decision: Some(v1::Decision {
+                verdict: v1::Verdict::Deny.into(),
+                ..Default::default()
+            }),
+            body: Some(Body::Event(v1::RecordedEvent {
+                at: None,
+                event: event.encode_to_vec().into(),
+            })),
+            ..Default::default()
+        };
+        let entry = v1::Entry {
+            core: core.encode_to_vec().into(),
+            session_root: Vec::new(),
+        }
+        .encode_to_vec();
+        let action = v1::DeniedAction {
+            intent_index,
+            tool: "refund".to_owned(),
+            resource: resource.to_owned(),
+        };
+        v1::AfterEntry {
+            index,
+            delay_ns: 1,
+            entry,
+            carried_out: (intent_index != 0).then_some(action),
+        }
     }
 
     #[test]
     fn an_action_that_ran_despite_the_block_counts_once_by_its_first_outcome() {
         let mut effect = ContainmentEffect::default();
-        for entry in [outcome(8, 0, ""), outcome(9, 5, "crm://7"), outcome(10, 5, "crm://7"), outcome(11, 4, "crm://8")] {
+        for entry in [
+            outcome(8, 0, ""),
+            outcome(9, 5, "crm://7"),
+            outcome(10, 5, "crm://7"),
+            outcome(11, 4, "crm://8"),
+        ] {
             effect.add(entry).unwrap();
         }
         let expected = json!([
             { "index": "11", "intent_index": "4", "tool": "refund", "resource": "crm://8" },
             { "index": "9", "intent_index": "5", "tool": "refund", "resource": "crm://7" },
         ]);
-        assert_eq!(serde_json::to_value(&effect).unwrap()["carried_out"], expected);
+        assert_eq!(
+            serde_json::to_value(&effect).unwrap()["carried_out"],
+            expected
+        );
         assert_eq!((effect.blocked(), effect.allowed.len()), (4, 0));
     }
 }

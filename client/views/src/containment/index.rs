@@ -32,34 +32,86 @@ pub struct ContainmentIndex {
 
 impl ContainmentIndex {
     /// Fetches the containments, and the states of `subjects`.
-    pub async fn load(tenant: &str, subjects: &[v1::Target], listing: Listing, connection: &Connection) -> Result<WithBasis<Self>> {
-        let containments = list::list(tenant, listing, connection).await?.value.containments;
-        Self { containments, tenant: tenant.to_owned(), ..Self::default() }.track(subjects, connection).await
+    pub async fn load(
+        tenant: &str,
+        subjects: &[v1::Target],
+        listing: Listing,
+        connection: &Connection,
+    ) -> Result<WithBasis<Self>> {
+        let containments = list::list(tenant, listing, connection)
+            .await?
+            .value
+            .containments;
+        Self {
+            containments,
+            tenant: tenant.to_owned(),
+            ..Self::default()
+        }
+        .track(subjects, connection)
+        .await
     }
 
     /// Fetches the containments in force, and the states of some sessions without their summaries.
-    pub async fn of_sessions(tenant: &str, ids: Vec<String>, connection: &Connection) -> Result<WithBasis<Self>> {
-        let containments = list::list(tenant, Listing::Active, connection).await?.value.containments;
-        let mut index = Self { containments, tenant: tenant.to_owned(), ..Self::default() };
-        let subjects: Vec<_> = ids.iter().map(|id| index.target(TargetKind::Session, id)).collect();
-        index.set_states(&subjects, ContainmentState::of(&subjects, tenant, 0, connection).await?);
+    pub async fn of_sessions(
+        tenant: &str,
+        ids: Vec<String>,
+        connection: &Connection,
+    ) -> Result<WithBasis<Self>> {
+        let containments = list::list(tenant, Listing::Active, connection)
+            .await?
+            .value
+            .containments;
+        let mut index = Self {
+            containments,
+            tenant: tenant.to_owned(),
+            ..Self::default()
+        };
+        let subjects: Vec<_> = ids
+            .iter()
+            .map(|id| index.target(TargetKind::Session, id))
+            .collect();
+        index.set_states(
+            &subjects,
+            ContainmentState::of(&subjects, tenant, 0, connection).await?,
+        );
         Ok(connection.reported(index))
     }
 
     /// Adds subjects: fetches their states, and the summaries of those that are sessions.
-    pub async fn track(mut self, subjects: &[v1::Target], connection: &Connection) -> Result<WithBasis<Self>> {
-        for subject in subjects.iter().filter(|it| it.kind() == TargetKind::Session && !it.id.is_empty()) {
+    pub async fn track(
+        mut self,
+        subjects: &[v1::Target],
+        connection: &Connection,
+    ) -> Result<WithBasis<Self>> {
+        for subject in subjects
+            .iter()
+            .filter(|it| it.kind() == TargetKind::Session && !it.id.is_empty())
+        {
             if self.session(&subject.id).is_some() {
                 continue;
             }
-            let name = SessionName { tenant_id: self.tenant.clone(), session_id: subject.id.clone() };
-            match connection.client.session_summary(&name).await.map_err(anyhow::Error::from) {
-                Ok(summary) => self.sessions.push(v1::SessionSummary { session_id: subject.id.clone(), ..summary }),
+            let name = SessionName {
+                tenant_id: self.tenant.clone(),
+                session_id: subject.id.clone(),
+            };
+            match connection
+                .client
+                .session_summary(&name)
+                .await
+                .map_err(anyhow::Error::from)
+            {
+                Ok(summary) => self.sessions.push(v1::SessionSummary {
+                    session_id: subject.id.clone(),
+                    ..summary
+                }),
                 Err(error) if is_unknown_session(&error) => {}
                 Err(error) => return Err(error),
             }
         }
-        self.set_states(subjects, ContainmentState::of(subjects, &self.tenant, 0, connection).await?);
+        self.set_states(
+            subjects,
+            ContainmentState::of(subjects, &self.tenant, 0, connection).await?,
+        );
         Ok(connection.reported(self))
     }
 
@@ -84,25 +136,46 @@ impl ContainmentIndex {
         }
     }
 
-    /// Returns the containments that cover one of the subjects, and the released ones that named one.
+    /// Returns the containments that cover one of the subjects, and the released ones that named
+    /// one.
     pub fn concerning(&self, subjects: &[v1::Target]) -> Vec<&Containment> {
-        let covering: BTreeSet<_> = subjects.iter().flat_map(|it| self.state_of(it).covering()).map(|it| it.containment_id).collect();
+        let covering: BTreeSet<_> = subjects
+            .iter()
+            .flat_map(|it| self.state_of(it).covering())
+            .map(|it| it.containment_id)
+            .collect();
         let concerns = |containment: &&Containment| {
-            covering.contains(&containment.containment_id) || containment.targets.iter().any(|it| subjects.contains(it))
+            covering.contains(&containment.containment_id)
+                || containment.targets.iter().any(|it| subjects.contains(it))
         };
         self.containments.iter().filter(concerns).collect()
     }
 
-    /// Returns the targets whose states must be refetched after new entries: the tracked subjects, the sessions of a lineage, and the
-    /// identities that contained sessions used.
+    /// Returns the targets whose states must be refetched after new entries: the tracked subjects,
+    /// the sessions of a lineage, and the identities that contained sessions used.
     pub fn stale_subjects(&self, lineage: Option<&LiveLineage>) -> Vec<v1::Target> {
         if self.in_force().next().is_none() {
             return Vec::new();
         }
-        let sessions = lineage.into_iter().flat_map(|it| it.sessions.keys()).map(|id| (TargetKind::Session, id.clone()));
-        let identities = self.in_force().flat_map(|containment| &containment.in_use).filter_map(|it| it.target.as_ref()).map(key);
-        let all: BTreeSet<_> = self.states.keys().cloned().chain(sessions).chain(identities).collect();
-        all.iter().map(|(kind, id)| self.target(*kind, id)).collect()
+        let sessions = lineage
+            .into_iter()
+            .flat_map(|it| it.sessions.keys())
+            .map(|id| (TargetKind::Session, id.clone()));
+        let identities = self
+            .in_force()
+            .flat_map(|containment| &containment.in_use)
+            .filter_map(|it| it.target.as_ref())
+            .map(key);
+        let all: BTreeSet<_> = self
+            .states
+            .keys()
+            .cloned()
+            .chain(sessions)
+            .chain(identities)
+            .collect();
+        all.iter()
+            .map(|(kind, id)| self.target(*kind, id))
+            .collect()
     }
 
     pub fn set_states(&mut self, subjects: &[v1::Target], states: Vec<ContainmentState>) {
@@ -111,54 +184,88 @@ impl ContainmentIndex {
 
     /// Marks every state as unknown.
     pub fn invalidate_states(&mut self) {
-        self.states.values_mut().for_each(|state| *state = ContainmentState::Unknown);
+        self.states
+            .values_mut()
+            .for_each(|state| *state = ContainmentState::Unknown);
     }
 
     /// Applies a streamed entry. Any change of a containment invalidates all states.
     pub fn apply(&mut self, entry: &LogEntry) {
-        for session in self.sessions.iter_mut().filter(|it| it.session_id == session_of(entry) && it.last_index < entry.index.0) {
+        for session in self
+            .sessions
+            .iter_mut()
+            .filter(|it| it.session_id == session_of(entry) && it.last_index < entry.index.0)
+        {
             (session.entries, session.last_index) = (session.entries + 1, entry.index.0);
-            session.sealed |= matches!(command_of(entry), Some(v1::command::Action::SealSession(_)));
+            session.sealed |=
+                matches!(command_of(entry), Some(v1::command::Action::SealSession(_)));
         }
         self.last_command = operator_decision(entry).or(self.last_command.take());
-        let Body::Containment(change) = &entry.body else { return };
-        let cause = self.last_command.clone().filter(|command| command.index == change.cause_index);
+        let Body::Containment(change) = &entry.body else {
+            return;
+        };
+        let cause = self
+            .last_command
+            .clone()
+            .filter(|command| command.index == change.cause_index);
         self.invalidate_states();
-        let known = self.containments.iter_mut().find(|it| it.containment_id == change.containment_id);
+        let known = self
+            .containments
+            .iter_mut()
+            .find(|it| it.containment_id == change.containment_id);
         match (known.map(|it| &mut it.0), change.change()) {
             (Some(containment), Change::Released) => {
                 containment.released_by_index = change.cause_index;
                 containment.release = cause.or(containment.release.take());
             }
             (Some(containment), _) => {
-                let added: Vec<_> = change.targets.iter().filter(|it| !containment.targets.contains(it)).cloned().collect();
+                let added: Vec<_> = change
+                    .targets
+                    .iter()
+                    .filter(|it| !containment.targets.contains(it))
+                    .cloned()
+                    .collect();
                 containment.targets.extend(added);
             }
             (None, Change::Began) => {
-                let v1::Containment { containment_id, action, targets, cause_index, reason, incident_id, incomplete, in_use, .. } =
-                    change.clone();
-                let (began_unix_ns, released_by_index) = (entry.committed_unix_ns, 0);
-                self.containments.push(Containment::from(v1::ContainmentSummary {
+                let v1::Containment {
                     containment_id,
                     action,
                     targets,
                     cause_index,
-                    began_unix_ns,
-                    released_by_index,
                     reason,
                     incident_id,
                     incomplete,
                     in_use,
-                    order: cause,
-                    release: None,
-                }));
+                    ..
+                } = change.clone();
+                let (began_unix_ns, released_by_index) = (entry.committed_unix_ns, 0);
+                self.containments
+                    .push(Containment::from(v1::ContainmentSummary {
+                        containment_id,
+                        action,
+                        targets,
+                        cause_index,
+                        began_unix_ns,
+                        released_by_index,
+                        reason,
+                        incident_id,
+                        incomplete,
+                        in_use,
+                        order: cause,
+                        release: None,
+                    }));
             }
             (None, _) => {}
         }
     }
 
     fn target(&self, kind: TargetKind, id: &str) -> v1::Target {
-        v1::Target { kind: kind.into(), tenant_id: self.tenant.clone(), id: id.to_owned() }
+        v1::Target {
+            kind: kind.into(),
+            tenant_id: self.tenant.clone(),
+            id: id.to_owned(),
+        }
     }
 }
 
@@ -173,20 +280,43 @@ pub struct VerifiedContainment<'a> {
     pub change: &'a v1::Containment,
 }
 
-/// Finds the proof that a subject is contained: a complete lineage has a containment that names it, and no release of it. `None` proves
-/// nothing, since a containment may cover the subject without naming it.
-pub fn verified_containment<'a>(subject: &v1::Target, lineage: &'a LiveLineage) -> Option<WithBasis<VerifiedContainment<'a>>> {
-    let (ProofStatus::Complete(size), (dimension, value)) = (&lineage.proof, lineage::target_key(subject)?) else { return None };
+/// Finds the proof that a subject is contained: a complete lineage has a containment that names it,
+/// and no release of it. `None` proves nothing, since a containment may cover the subject without
+/// naming it.
+pub fn verified_containment<'a>(
+    subject: &v1::Target,
+    lineage: &'a LiveLineage,
+) -> Option<WithBasis<VerifiedContainment<'a>>> {
+    let (ProofStatus::Complete(size), (dimension, value)) =
+        (&lineage.proof, lineage::target_key(subject)?)
+    else {
+        return None;
+    };
     // Only the entry list of a start key is certain to be read in full.
-    lineage.starts.iter().find(|it| it.dimension == dimension && it.value == value)?;
+    lineage
+        .starts
+        .iter()
+        .find(|it| it.dimension == dimension && it.value == value)?;
     let of_entry = |(index, entry): (&u64, &'a LogEntry)| match &entry.body {
-        Body::Containment(change) => Some(VerifiedContainment { index: *index, change }),
+        Body::Containment(change) => Some(VerifiedContainment {
+            index: *index,
+            change,
+        }),
         _ => None,
     };
     let changes: Vec<_> = lineage.entries.iter().filter_map(of_entry).collect();
-    let is_released = |id| changes.iter().any(|it| it.change.containment_id == id && it.change.change() == Change::Released);
-    let holds = |it: &&VerifiedContainment<'_>| {
-        lineage.basis_of(it.index).is_verified() && it.change.targets.contains(subject) && !is_released(it.change.containment_id)
+    let is_released = |id| {
+        changes
+            .iter()
+            .any(|it| it.change.containment_id == id && it.change.change() == Change::Released)
     };
-    changes.iter().find(holds).map(|found| WithBasis { value: *found, basis: Basis::Verified { size: *size } })
+    let holds = |it: &&VerifiedContainment<'_>| {
+        lineage.basis_of(it.index).is_verified()
+            && it.change.targets.contains(subject)
+            && !is_released(it.change.containment_id)
+    };
+    changes.iter().find(holds).map(|found| WithBasis {
+        value: *found,
+        basis: Basis::Verified { size: *size },
+    })
 }

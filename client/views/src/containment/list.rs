@@ -37,43 +37,92 @@ pub struct ContainmentChange {
     pub response: Proto<v1::WatchContainmentResponse>,
 }
 
-/// Lists a tenant's containments, including those over all tenants. The active ones are those in force.
-pub async fn list(tenant: &str, listing: Listing, connection: &Connection) -> Result<WithBasis<ContainmentList>> {
+/// Lists a tenant's containments, including those over all tenants. The active ones are those in
+/// force.
+pub async fn list(
+    tenant: &str,
+    listing: Listing,
+    connection: &Connection,
+) -> Result<WithBasis<ContainmentList>> {
     let call = |link: Link, after_id| {
-        let request =
-            v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released: listing == Listing::All, after_id, page_size: PAGE_SIZE };
+        let request = v1::ListContainmentsRequest {
+            tenant_id: tenant.to_owned(),
+            released: listing == Listing::All,
+            after_id,
+            page_size: PAGE_SIZE,
+        };
         async move { link.control_api().list_containments(request).await }
     };
-    let mut summaries = connection.all_pages(call, |page| (page.containments, page.next_after)).await?;
+    let mut summaries = connection
+        .all_pages(call, |page| (page.containments, page.next_after))
+        .await?;
     for summary in &mut summaries {
         fill_inherited(&mut summary.order, summary.cause_index, connection).await;
         fill_inherited(&mut summary.release, summary.released_by_index, connection).await;
     }
-    Ok(connection.reported(ContainmentList { containments: summaries.into_iter().map(Containment::from).collect() }))
+    Ok(connection.reported(ContainmentList {
+        containments: summaries.into_iter().map(Containment::from).collect(),
+    }))
 }
 
 /// Looks up one containment in a tenant's list.
-pub async fn find(id: u64, tenant: &str, client: &Client) -> Result<Option<WithBasis<Containment>>> {
+pub async fn find(
+    id: u64,
+    tenant: &str,
+    client: &Client,
+) -> Result<Option<WithBasis<Containment>>> {
     let call = |link: Link| {
-        let request =
-            v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released: true, after_id: id.saturating_sub(1), page_size: 1 };
+        let request = v1::ListContainmentsRequest {
+            tenant_id: tenant.to_owned(),
+            released: true,
+            after_id: id.saturating_sub(1),
+            page_size: 1,
+        };
         async move { link.control_api().list_containments(request).await }
     };
-    let summary = client.call(call).await?.containments.into_iter().find(|it| it.containment_id == id);
-    let basis = Basis::Reported { node: client.link().endpoint().to_owned(), size: None };
-    Ok(summary.map(|summary| WithBasis { value: summary.into(), basis }))
+    let summary = client
+        .call(call)
+        .await?
+        .containments
+        .into_iter()
+        .find(|it| it.containment_id == id);
+    let basis = Basis::Reported {
+        node: client.link().endpoint().to_owned(),
+        size: None,
+    };
+    Ok(summary.map(|summary| WithBasis {
+        value: summary.into(),
+        basis,
+    }))
 }
 
-/// Says of each containment who ordered it, when and why, and whether it is still in force. This is one node's word.
-pub async fn accounts(ids: impl IntoIterator<Item = u64>, tenant: &str, connection: &Connection) -> Vec<String> {
+/// Says of each containment who ordered it, when and why, and whether it is still in force. This is
+/// one node's word.
+pub async fn accounts(
+    ids: impl IntoIterator<Item = u64>,
+    tenant: &str,
+    connection: &Connection,
+) -> Vec<String> {
     let mut lines = Vec::new();
-    for id in ids.into_iter().filter(|id| *id != 0).collect::<BTreeSet<_>>() {
+    for id in ids
+        .into_iter()
+        .filter(|id| *id != 0)
+        .collect::<BTreeSet<_>>()
+    {
         lines.push(match find(id, tenant, &connection.client).await {
-            Ok(Some(WithBasis { value: Containment(Proto(mut it)), .. })) => {
+            Ok(Some(WithBasis {
+                value: Containment(Proto(mut it)),
+                ..
+            })) => {
                 fill_inherited(&mut it.order, it.cause_index, connection).await;
                 let order = match &it.order {
                     Some(order) => describe::operator_decision(Some(order), it.cause_index),
-                    None => format!("entry {} at {}: {}", it.cause_index, describe::time(it.began_unix_ns), it.reason),
+                    None => format!(
+                        "entry {} at {}: {}",
+                        it.cause_index,
+                        describe::time(it.began_unix_ns),
+                        it.reason
+                    ),
                 };
                 format!("{id}, by {order}; {}", Containment::from(it).state_label())
             }
@@ -85,7 +134,11 @@ pub async fn accounts(ids: impl IntoIterator<Item = u64>, tenant: &str, connecti
 }
 
 /// Looks up a containment on one node after another, since the first may be behind.
-pub async fn find_on_any_node(id: u64, tenant: &str, connection: &Connection) -> Result<Option<WithBasis<Containment>>> {
+pub async fn find_on_any_node(
+    id: u64,
+    tenant: &str,
+    connection: &Connection,
+) -> Result<Option<WithBasis<Containment>>> {
     let first = find(id, tenant, &connection.client).await?;
     if first.is_some() {
         return Ok(first);
@@ -99,7 +152,8 @@ pub async fn find_on_any_node(id: u64, tenant: &str, connection: &Connection) ->
 }
 
 impl Containment {
-    /// Returns the target that the command or rule named. The others are identities that were seen with it.
+    /// Returns the target that the command or rule named. The others are identities that were seen
+    /// with it.
     pub fn subject(&self) -> Option<&v1::Target> {
         self.targets.first()
     }
@@ -113,16 +167,25 @@ impl Containment {
         self.released_by().is_none()
     }
 
-    /// Names the operators who ordered it. For one that a rule began, or that the node does not tell of, it names the entry.
+    /// Names the operators who ordered it. For one that a rule began, or that the node does not
+    /// tell of, it names the entry.
     pub fn ordered_by(&self) -> String {
-        self.order.as_ref().map_or_else(|| format!("entry {}", self.cause_index), |order| order.operator_ids.join(", "))
+        self.order.as_ref().map_or_else(
+            || format!("entry {}", self.cause_index),
+            |order| order.operator_ids.join(", "),
+        )
     }
 
     /// Returns "in force", or says who released it, when and why.
     pub fn state_label(&self) -> String {
         self.released_by().map_or_else(
             || "in force".to_owned(),
-            |index| format!("released by {}", describe::operator_decision(self.release.as_ref(), index)),
+            |index| {
+                format!(
+                    "released by {}",
+                    describe::operator_decision(self.release.as_ref(), index)
+                )
+            },
         )
     }
 }

@@ -10,7 +10,12 @@ use crate::{
     entry::session_of,
 };
 
-const TARGETS: [Dimension; 4] = [Dimension::Resource, Dimension::System, Dimension::Server, Dimension::Tool];
+const TARGETS: [Dimension; 4] = [
+    Dimension::Resource,
+    Dimension::System,
+    Dimension::Server,
+    Dimension::Tool,
+];
 
 type TargetKey = (Dimension, String);
 
@@ -35,7 +40,11 @@ struct Attempt {
 impl Attempts {
     pub(super) fn add(&mut self, entry: &LogEntry, keys: &EntryKeys) {
         let Some(event) = &entry.event else { return };
-        let targets = keys.carried.iter().filter(|key| TARGETS.contains(&key.dimension)).map(|key| (key.dimension, key.value.clone()));
+        let targets = keys
+            .carried
+            .iter()
+            .filter(|key| TARGETS.contains(&key.dimension))
+            .map(|key| (key.dimension, key.value.clone()));
         let id = |event_id: &Vec<u8>| (session_of(entry).to_owned(), event_id.clone());
         match &event.body {
             Some(Body::ActionIntent(_)) => {
@@ -47,23 +56,39 @@ impl Attempts {
                 let call = self.calls.entry(id(&outcome.intent_event_id)).or_default();
                 call.is_blocked |= outcome.status() == OutcomeStatus::Denied;
                 call.has_run |= has_run(outcome);
-                if outcome.status() == OutcomeStatus::Denied { &mut self.refused } else { &mut self.accessed }.extend(targets);
+                if outcome.status() == OutcomeStatus::Denied {
+                    &mut self.refused
+                } else {
+                    &mut self.accessed
+                }
+                .extend(targets);
             }
-            Some(Body::DataAccess(access)) if access.status() == OutcomeStatus::Denied => self.refused.extend(targets),
+            Some(Body::DataAccess(access)) if access.status() == OutcomeStatus::Denied => {
+                self.refused.extend(targets)
+            }
             // These report what has happened, so their verdict stopped nothing.
-            Some(Body::DataAccess(_) | Body::MemoryAccess(_) | Body::CredentialUsed(_)) => self.accessed.extend(targets),
+            Some(Body::DataAccess(_) | Body::MemoryAccess(_) | Body::CredentialUsed(_)) => {
+                self.accessed.extend(targets)
+            }
             _ => {}
         }
     }
 
-    /// Returns the resources, systems, servers and tools of which every attempt was denied, or is still waiting.
+    /// Returns the resources, systems, servers and tools of which every attempt was denied, or is
+    /// still waiting.
     pub fn blocked(&self) -> BTreeMap<Dimension, BTreeSet<String>> {
         let targets = |is_stopped: bool| {
-            self.calls.values().filter(move |it| (it.is_blocked && !it.has_run) == is_stopped).flat_map(|it| &it.targets)
+            self.calls
+                .values()
+                .filter(move |it| (it.is_blocked && !it.has_run) == is_stopped)
+                .flat_map(|it| &it.targets)
         };
         let reached: BTreeSet<_> = targets(false).chain(&self.accessed).collect();
         let mut blocked = BTreeMap::<_, BTreeSet<_>>::new();
-        for (dimension, value) in targets(true).chain(&self.refused).filter(|key| !reached.contains(key)) {
+        for (dimension, value) in targets(true)
+            .chain(&self.refused)
+            .filter(|key| !reached.contains(key))
+        {
             blocked.entry(*dimension).or_default().insert(value.clone());
         }
         blocked

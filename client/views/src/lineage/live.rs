@@ -1,4 +1,5 @@
-//! The result of a lineage query in memory: verified page by page, then extended from a stream without a proof.
+//! The result of a lineage query in memory: verified page by page, then extended from a stream
+//! without a proof.
 //!
 //! Always true: a streamed entry is never added to the range that a complete proof covers.
 
@@ -7,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, event::Body};
-use proofline_verifier::{EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage, describe::QuantityTally};
+use proofline_verifier::{
+    EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage, describe::QuantityTally,
+};
 
 use super::{
     blocked::Attempts,
@@ -39,9 +42,14 @@ impl From<&QueryResult> for ProofStatus {
         let size = result.summary.question.to.0;
         match result.completeness() {
             Completeness::Complete => Self::Complete(size),
-            Completeness::Incomplete => {
-                Self::Incomplete(size, [result.detail()].into_iter().chain(result.losses()).collect::<Vec<_>>().join("; "))
-            }
+            Completeness::Incomplete => Self::Incomplete(
+                size,
+                [result.detail()]
+                    .into_iter()
+                    .chain(result.losses())
+                    .collect::<Vec<_>>()
+                    .join("; "),
+            ),
         }
     }
 }
@@ -65,25 +73,51 @@ pub struct SessionNode {
 impl SessionNode {
     /// The direct ancestors. As in the ledger, a spawn counts only for the agent that it names.
     pub fn above(&self) -> impl Iterator<Item = &String> {
-        let spawners = self.spawners.iter().filter(|(_, agent)| self.last.0 == 0 || *agent == self.agent);
-        self.parent.iter().chain(spawners.map(|(session, _)| session))
+        let spawners = self
+            .spawners
+            .iter()
+            .filter(|(_, agent)| self.last.0 == 0 || *agent == self.agent);
+        self.parent
+            .iter()
+            .chain(spawners.map(|(session, _)| session))
     }
 
     fn add(&mut self, index: u64, event: &v1::Event, keys: &EntryKeys) {
-        let named = |dimension| keys.carried.iter().filter(move |key| key.dimension == dimension).map(|key| key.value.clone());
+        let named = |dimension| {
+            keys.carried
+                .iter()
+                .filter(move |key| key.dimension == dimension)
+                .map(|key| key.value.clone())
+        };
         let shown =
             named(Dimension::Credential).filter(|id| !matches!(&event.body, Some(Body::CredentialRevoked(it)) if it.credential_id == *id));
-        let agent = event.attribution.as_ref().and_then(|by| by.agent.as_ref()).filter(|it| !it.agent_id.is_empty());
-        agent.iter().for_each(|it| self.agent.clone_from(&it.agent_id));
-        self.parent = self.parent.take().or_else(|| named(Dimension::ParentSession).next());
-        self.initiator = self.initiator.take().or_else(|| event.attribution.as_ref()?.initiator.clone());
+        let agent = event
+            .attribution
+            .as_ref()
+            .and_then(|by| by.agent.as_ref())
+            .filter(|it| !it.agent_id.is_empty());
+        agent
+            .iter()
+            .for_each(|it| self.agent.clone_from(&it.agent_id));
+        self.parent = self
+            .parent
+            .take()
+            .or_else(|| named(Dimension::ParentSession).next());
+        self.initiator = self
+            .initiator
+            .take()
+            .or_else(|| event.attribution.as_ref()?.initiator.clone());
         for id in shown {
-            self.observed_credentials.extend((event.vantage() != v1::Vantage::SelfReported).then(|| id.clone()));
+            self.observed_credentials
+                .extend((event.vantage() != v1::Vantage::SelfReported).then(|| id.clone()));
             self.credentials.insert(id);
         }
         if index > self.last.0 {
             // A connector may report that it stops watching after the run has ended.
-            self.has_ended = matches!((&event.body, self.has_ended), (Some(Body::RunEnded(_)), _) | (Some(Body::Annotation(_)), true));
+            self.has_ended = matches!(
+                (&event.body, self.has_ended),
+                (Some(Body::RunEnded(_)), _) | (Some(Body::Annotation(_)), true)
+            );
             self.last = (index, event.observed_unix_ns);
         }
     }
@@ -123,16 +157,26 @@ pub struct LiveLineage {
 
 impl LiveLineage {
     pub fn new(query: &v1::LineageQuestion) -> Self {
-        Self { starts: query.starts.iter().filter_map(EntryKey::parse).collect(), query: query.clone(), ..Self::default() }
+        Self {
+            starts: query.starts.iter().filter_map(EntryKey::parse).collect(),
+            query: query.clone(),
+            ..Self::default()
+        }
     }
 
     pub fn add_page(&mut self, page: &VerifiedPage) -> Result<()> {
         ensure!(
             self.entries.len() < ENTRIES_MAX,
-            "the result has more than {ENTRIES_MAX} entries. Choose a shorter time, or use the command line"
+            "the result has more than {ENTRIES_MAX} entries. Choose a shorter time, or use the \
+             command line"
         );
-        page.found.iter().for_each(|found| self.insert(&found.entry, &EntryKeys::of(&found.entry)));
-        let read = page.nodes.iter().filter(|it| it.key.dimension == Dimension::Session && it.distance < self.query.depth);
+        page.found
+            .iter()
+            .for_each(|found| self.insert(&found.entry, &EntryKeys::of(&found.entry)));
+        let read = page
+            .nodes
+            .iter()
+            .filter(|it| it.key.dimension == Dimension::Session && it.distance < self.query.depth);
         self.followed.extend(read.map(|it| it.key.value.clone()));
         self.nodes.extend_from_slice(&page.nodes);
         self.edges.extend_from_slice(&page.edges);
@@ -141,24 +185,45 @@ impl LiveLineage {
 
     /// Adds those of a node's unverified entries that belong to the result.
     pub fn add_streamed(&mut self, node: &str, entries: &[LogEntry]) {
-        let goes_down = self.query.depth > 1 && matches!(self.query.direction(), v1::LineageDirection::Down | v1::LineageDirection::Both);
-        let from = if let ProofStatus::Complete(to) = self.proof { to } else { 0 };
+        let goes_down = self.query.depth > 1
+            && matches!(
+                self.query.direction(),
+                v1::LineageDirection::Down | v1::LineageDirection::Both
+            );
+        let from = if let ProofStatus::Complete(to) = self.proof {
+            to
+        } else {
+            0
+        };
         let window = self.query.from_unix_ns..=self.query.to_unix_ns.wrapping_sub(1);
-        for entry in entries.iter().filter(|it| it.index.0 >= from && window.contains(&it.committed_unix_ns)) {
+        for entry in entries
+            .iter()
+            .filter(|it| it.index.0 >= from && window.contains(&it.committed_unix_ns))
+        {
             let keys = EntryKeys::of(entry);
-            let leads_here =
-                |key: &EntryKey| key.dimension == Dimension::Session || (goes_down && key.dimension == Dimension::ParentSession);
-            let belongs =
-                keys.carried.iter().any(|key| self.starts.contains(key) || (leads_here(key) && self.followed.contains(&key.value)));
+            let leads_here = |key: &EntryKey| {
+                key.dimension == Dimension::Session
+                    || (goes_down && key.dimension == Dimension::ParentSession)
+            };
+            let belongs = keys.carried.iter().any(|key| {
+                self.starts.contains(key) || (leads_here(key) && self.followed.contains(&key.value))
+            });
             if !belongs || self.entries.contains_key(&entry.index.0) {
                 continue;
             }
             if goes_down {
-                let sessions = keys.own_session.iter().chain(&keys.down).filter(|key| key.dimension == Dimension::Session);
+                let sessions = keys
+                    .own_session
+                    .iter()
+                    .chain(&keys.down)
+                    .filter(|key| key.dimension == Dimension::Session);
                 self.followed.extend(sessions.map(|key| key.value.clone()));
             }
             if self.streamed.len() >= ENTRIES_MAX {
-                self.proof = ProofStatus::Failed(ErrorKind::Failed, "Too many entries arrived since the query. Refresh it.".to_owned());
+                self.proof = ProofStatus::Failed(
+                    ErrorKind::Failed,
+                    "Too many entries arrived since the query. Refresh it.".to_owned(),
+                );
                 return;
             }
             node.clone_into(&mut self.node);
@@ -174,7 +239,10 @@ impl LiveLineage {
     /// Returns the basis of one of the result's entries.
     pub fn basis_of(&self, index: u64) -> Basis {
         if self.streamed.contains(&index) {
-            Basis::Reported { node: self.node.clone(), size: Some(index + 1) }
+            Basis::Reported {
+                node: self.node.clone(),
+                size: Some(index + 1),
+            }
         } else {
             Basis::Verified { size: index + 1 }
         }
@@ -188,32 +256,73 @@ impl LiveLineage {
     /// Pairs one of the result's entries with its outcome.
     pub fn action<'a>(&'a self, entry: &'a LogEntry) -> WithBasis<Action<'a>> {
         let outcome = || {
-            let event = entry.event.as_ref().filter(|it| matches!(it.body, Some(Body::ActionIntent(_))))?;
-            let index = *self.outcomes.get(&(session_of(entry).to_owned(), event.event_id.clone()))?;
-            let Body::ActionOutcome(report) = event_body(self.entries.get(&index)?)? else { return None };
-            Some(WithBasis { value: ActionOutcome { index, report }, basis: self.basis_of(index) })
+            let event = entry
+                .event
+                .as_ref()
+                .filter(|it| matches!(it.body, Some(Body::ActionIntent(_))))?;
+            let index = *self
+                .outcomes
+                .get(&(session_of(entry).to_owned(), event.event_id.clone()))?;
+            let Body::ActionOutcome(report) = event_body(self.entries.get(&index)?)? else {
+                return None;
+            };
+            Some(WithBasis {
+                value: ActionOutcome { index, report },
+                basis: self.basis_of(index),
+            })
         };
-        WithBasis { value: Action { entry, outcome: outcome() }, basis: self.basis_of(entry.index.0) }
+        WithBasis {
+            value: Action {
+                entry,
+                outcome: outcome(),
+            },
+            basis: self.basis_of(entry.index.0),
+        }
     }
 
     /// Returns the actions in log order.
     pub fn actions(&self) -> impl DoubleEndedIterator<Item = WithBasis<Action<'_>>> {
-        self.entries.values().filter(|entry| is_action(entry)).map(|entry| self.action(entry))
+        self.entries
+            .values()
+            .filter(|entry| is_action(entry))
+            .map(|entry| self.action(entry))
     }
 
-    /// Returns the chosen sessions and their descendants, each with its depth, parents before their children.
-    pub fn tree(&self, is_top: impl Fn(&str, &SessionNode) -> bool) -> Vec<(usize, &str, &SessionNode)> {
+    /// Returns the chosen sessions and their descendants, each with its depth, parents before their
+    /// children.
+    pub fn tree(
+        &self,
+        is_top: impl Fn(&str, &SessionNode) -> bool,
+    ) -> Vec<(usize, &str, &SessionNode)> {
         let mut children = BTreeMap::<&str, Vec<_>>::new();
         for (id, session) in &self.sessions {
-            session.above().for_each(|above| children.entry(above).or_default().push((id.as_str(), session)));
+            session.above().for_each(|above| {
+                children
+                    .entry(above)
+                    .or_default()
+                    .push((id.as_str(), session))
+            });
         }
-        let tops = self.sessions.iter().rev().filter(|(id, session)| is_top(id, session));
-        let mut stack: Vec<_> = tops.map(|(id, session)| (0, id.as_str(), session)).collect();
+        let tops = self
+            .sessions
+            .iter()
+            .rev()
+            .filter(|(id, session)| is_top(id, session));
+        let mut stack: Vec<_> = tops
+            .map(|(id, session)| (0, id.as_str(), session))
+            .collect();
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         while let Some((depth, id, session)) = stack.pop() {
             if seen.insert(id) {
                 found.push((depth, id, session));
-                stack.extend(children.get(id).into_iter().flatten().rev().map(|(id, session)| (depth + 1, *id, *session)));
+                stack.extend(
+                    children
+                        .get(id)
+                        .into_iter()
+                        .flatten()
+                        .rev()
+                        .map(|(id, session)| (depth + 1, *id, *session)),
+                );
             }
         }
         found
@@ -221,26 +330,53 @@ impl LiveLineage {
 
     fn insert(&mut self, entry: &LogEntry, keys: &EntryKeys) {
         let is_new = self.entries.insert(entry.index.0, entry.clone()).is_none();
-        let Some(event) = entry.event.as_ref().filter(|_| is_new) else { return };
+        let Some(event) = entry.event.as_ref().filter(|_| is_new) else {
+            return;
+        };
         self.quantities.add(entry);
         self.attempts.add(entry, keys);
         let resources: Vec<&v1::Resource> = match &event.body {
             Some(Body::ActionIntent(it)) => it.resources.iter().collect(),
-            Some(Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|access| access.resource.as_ref()).collect(),
+            Some(Body::ActionOutcome(it)) => it
+                .accesses
+                .iter()
+                .filter_map(|access| access.resource.as_ref())
+                .collect(),
             Some(Body::DataAccess(it)) => it.resource.iter().collect(),
             _ => Vec::new(),
         };
         for key in &keys.carried {
-            let usage = self.reached.entry(key.dimension).or_default().entry(key.value.clone()).or_default();
-            *(if is_blocked(entry) { &mut usage.refused } else { &mut usage.allowed }) += 1;
-            usage.classification =
-                resources.iter().filter(|it| it.uri == key.value).map(|it| it.classification()).fold(usage.classification, Ord::max);
+            let usage = self
+                .reached
+                .entry(key.dimension)
+                .or_default()
+                .entry(key.value.clone())
+                .or_default();
+            *(if is_blocked(entry) {
+                &mut usage.refused
+            } else {
+                &mut usage.allowed
+            }) += 1;
+            usage.classification = resources
+                .iter()
+                .filter(|it| it.uri == key.value)
+                .map(|it| it.classification())
+                .fold(usage.classification, Ord::max);
         }
-        let Some(session) = event.session.as_ref().filter(|it| !it.session_id.is_empty()) else { return };
+        let Some(session) = event
+            .session
+            .as_ref()
+            .filter(|it| !it.session_id.is_empty())
+        else {
+            return;
+        };
         match &event.body {
             Some(Body::ActionOutcome(it)) => {
                 let named = (session.session_id.clone(), it.intent_event_id.clone());
-                let first = self.first_reports.get(&named).map(|first| (session.session_id.clone(), first.clone()));
+                let first = self
+                    .first_reports
+                    .get(&named)
+                    .map(|first| (session.session_id.clone(), first.clone()));
                 for intent in first.into_iter().chain([named]) {
                     let known = self.outcomes.entry(intent).or_insert(entry.index.0);
                     let is_unknown = matches!(self.entries.get(known).and_then(event_body), Some(Body::ActionOutcome(known)) if known.status() == v1::OutcomeStatus::Unknown);
@@ -251,16 +387,30 @@ impl LiveLineage {
                 }
             }
             Some(Body::ActionIntent(_)) => {
-                if let Some(first) = entry.same_call_as().and_then(|first| self.entries.get(&first.0)?.event.as_ref()) {
-                    self.first_reports.insert((session.session_id.clone(), event.event_id.clone()), first.event_id.clone());
+                if let Some(first) = entry
+                    .same_call_as()
+                    .and_then(|first| self.entries.get(&first.0)?.event.as_ref())
+                {
+                    self.first_reports.insert(
+                        (session.session_id.clone(), event.event_id.clone()),
+                        first.event_id.clone(),
+                    );
                 }
             }
             Some(Body::SubAgentSpawned(it)) if !it.child_session_id.is_empty() => {
-                let child = self.sessions.entry(it.child_session_id.clone()).or_default();
-                child.spawners.insert((session.session_id.clone(), it.child_agent_id.clone()));
+                let child = self
+                    .sessions
+                    .entry(it.child_session_id.clone())
+                    .or_default();
+                child
+                    .spawners
+                    .insert((session.session_id.clone(), it.child_agent_id.clone()));
             }
             _ => {}
         }
-        self.sessions.entry(session.session_id.clone()).or_default().add(entry.index.0, event, keys);
+        self.sessions
+            .entry(session.session_id.clone())
+            .or_default()
+            .add(entry.index.0, event, keys);
     }
 }

@@ -26,32 +26,67 @@ impl FromStr for WindowBound {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let bound = text.parse().map(Self::Index).ok().or_else(|| crate::clock::parse_time(text).map(Self::UnixNs));
-        bound.ok_or("expected an entry index or a time, such as 2026-07-01T00:00:00Z, 2026-07-01, yesterday or 24h")
+        let bound = text
+            .parse()
+            .map(Self::Index)
+            .ok()
+            .or_else(|| crate::clock::parse_time(text).map(Self::UnixNs));
+        bound.ok_or(
+            "expected an entry index or a time, such as 2026-07-01T00:00:00Z, 2026-07-01, \
+             yesterday or 24h",
+        )
     }
 }
 
 impl From<Period> for Window {
-    fn from(Period { from_unix_ns, to_unix_ns }: Period) -> Self {
-        Self { from: Some(WindowBound::UnixNs(from_unix_ns)), to: Some(WindowBound::UnixNs(to_unix_ns)), purpose: String::new() }
+    fn from(
+        Period {
+            from_unix_ns,
+            to_unix_ns,
+        }: Period,
+    ) -> Self {
+        Self {
+            from: Some(WindowBound::UnixNs(from_unix_ns)),
+            to: Some(WindowBound::UnixNs(to_unix_ns)),
+            purpose: String::new(),
+        }
     }
 }
 
 impl Window {
     /// The window as the period of a tenant's record.
     pub fn of_tenant(&self, tenant: &str) -> v1::TenantQuery {
-        let v1::LineageQuestion { from_index, to_index, from_unix_ns, to_unix_ns, .. } = self.entries_of(Vec::new());
-        v1::TenantQuery { tenant_id: tenant.to_owned(), from_index, to_index, from_unix_ns, to_unix_ns, ..Default::default() }
+        let v1::LineageQuestion {
+            from_index,
+            to_index,
+            from_unix_ns,
+            to_unix_ns,
+            ..
+        } = self.entries_of(Vec::new());
+        v1::TenantQuery {
+            tenant_id: tenant.to_owned(),
+            from_index,
+            to_index,
+            from_unix_ns,
+            to_unix_ns,
+            ..Default::default()
+        }
     }
 
     /// The query that follows keys for at most `depth` steps.
-    pub fn query(&self, starts: Vec<v1::Key>, direction: LineageDirection, depth: u32) -> v1::LineageQuestion {
+    pub fn query(
+        &self,
+        starts: Vec<v1::Key>,
+        direction: LineageDirection,
+        depth: u32,
+    ) -> v1::LineageQuestion {
         let split = |bound: Option<WindowBound>| match bound {
             None => (0, 0),
             Some(WindowBound::Index(index)) => (index, 0),
             Some(WindowBound::UnixNs(unix_ns)) => (0, unix_ns),
         };
-        let ((from_index, from_unix_ns), (to_index, to_unix_ns)) = (split(self.from), split(self.to));
+        let ((from_index, from_unix_ns), (to_index, to_unix_ns)) =
+            (split(self.from), split(self.to));
         v1::LineageQuestion {
             starts,
             direction: direction.into(),
@@ -72,8 +107,16 @@ impl Window {
 
 /// Returns a key of a tenant. Collectors belong to no tenant's key space.
 pub fn key(tenant: &str, dimension: Dimension, value: &str) -> v1::Key {
-    let tenant = if dimension == Dimension::Collector { "" } else { tenant };
-    v1::Key { dimension: dimension.into(), tenant_id: tenant.to_owned(), value: value.to_owned() }
+    let tenant = if dimension == Dimension::Collector {
+        ""
+    } else {
+        tenant
+    };
+    v1::Key {
+        dimension: dimension.into(),
+        tenant_id: tenant.to_owned(),
+        value: value.to_owned(),
+    }
 }
 
 /// Returns the lineage key of a target. A tenant has none.
@@ -90,5 +133,9 @@ pub fn target_key(target: &v1::Target) -> Option<(Dimension, &str)> {
 
 /// Returns the value of a person's key.
 pub fn principal_key(principal: &v1::Principal) -> String {
-    if principal.issuer.is_empty() { principal.subject.clone() } else { format!("{} {}", principal.issuer, principal.subject) }
+    if principal.issuer.is_empty() {
+        principal.subject.clone()
+    } else {
+        format!("{} {}", principal.issuer, principal.subject)
+    }
 }

@@ -2,13 +2,16 @@
 
 use std::borrow::Cow;
 
-use proofline_verifier::{AnswerExtent, AnswerSummary, EntryKey, LogSegment, VerifiedPage, dimension_name};
+use proofline_verifier::{
+    AnswerExtent, AnswerSummary, EntryKey, LogSegment, VerifiedPage, dimension_name,
+};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Serialize, Serializer};
 
 use crate::{basis::Basis, json::Decimal};
 
-/// How far a verified result reaches, as a whole and in each log. Its JSON form is a [`QuerySummary`].
+/// How far a verified result reaches, as a whole and in each log. Its JSON form is a
+/// [`QuerySummary`].
 #[derive(Clone, Debug)]
 pub struct QueryResult {
     pub summary: AnswerSummary,
@@ -39,7 +42,9 @@ impl Completeness {
 
 impl QueryResult {
     pub fn basis(&self) -> Basis {
-        Basis::Verified { size: self.summary.question.to.0 }
+        Basis::Verified {
+            size: self.summary.question.to.0,
+        }
     }
 
     pub fn completeness(&self) -> Completeness {
@@ -48,7 +53,10 @@ impl QueryResult {
 
     /// Says why the result is complete, or what is missing.
     pub fn detail(&self) -> String {
-        let mut losses = self.segments.iter().filter_map(|it| it.passed_end()?.lost().next());
+        let mut losses = self
+            .segments
+            .iter()
+            .filter_map(|it| it.passed_end()?.lost().next());
         if losses.any(|from| self.summary.extent == AnswerExtent::CutShort { list: None, from }) {
             "entries of the window are lost; what survived is here".to_owned()
         } else {
@@ -59,24 +67,40 @@ impl QueryResult {
     /// Returns the summary without the parts in each log.
     pub fn query_summary(&self) -> QuerySummary {
         let summary = QuerySummary::from(&self.summary);
-        let reported = (!self.reported_losses.is_empty()).then(|| "collectors report that events of the window are lost".to_owned());
-        match reported.or_else(|| self.resource_gap.clone()).filter(|_| summary.completeness == Completeness::Complete) {
-            Some(detail) => QuerySummary { completeness: Completeness::Incomplete, detail, ..summary },
+        let reported = (!self.reported_losses.is_empty())
+            .then(|| "collectors report that events of the window are lost".to_owned());
+        match reported
+            .or_else(|| self.resource_gap.clone())
+            .filter(|_| summary.completeness == Completeness::Complete)
+        {
+            Some(detail) => QuerySummary {
+                completeness: Completeness::Incomplete,
+                detail,
+                ..summary
+            },
             None => summary,
         }
     }
 
     /// Describes the lost entries within the window, for each log.
     pub fn losses(&self) -> impl Iterator<Item = String> {
-        self.segments.iter().filter_map(|it| it.passed_end()?.lost_in_words()).chain(self.reported_losses.iter().cloned())
+        self.segments
+            .iter()
+            .filter_map(|it| it.passed_end()?.lost_in_words())
+            .chain(self.reported_losses.iter().cloned())
     }
 }
 
 impl Serialize for QueryResult {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let stretches = self.segments.iter().map(SegmentSummary::from).collect();
-        QuerySummary { detail: self.detail(), stretches, reported_losses: self.reported_losses.clone(), ..self.query_summary() }
-            .serialize(serializer)
+        QuerySummary {
+            detail: self.detail(),
+            stretches,
+            reported_losses: self.reported_losses.clone(),
+            ..self.query_summary()
+        }
+        .serialize(serializer)
     }
 }
 
@@ -145,18 +169,31 @@ struct SegmentSummary {
 impl From<&AnswerSummary> for QuerySummary {
     fn from(summary: &AnswerSummary) -> Self {
         let (completeness, detail) = match &summary.extent {
-            AnswerExtent::Complete => (Completeness::Complete, "the answer has every matching entry of the window".to_owned()),
-            AnswerExtent::CutShort { list: Some(key), from } => {
-                (Completeness::Incomplete, format!("cut short at position {from} of the list of {key}"))
-            }
-            AnswerExtent::CutShort { list: None, from } => (Completeness::Incomplete, format!("cut short at entry {from}")),
+            AnswerExtent::Complete => (
+                Completeness::Complete,
+                "the answer has every matching entry of the window".to_owned(),
+            ),
+            AnswerExtent::CutShort {
+                list: Some(key),
+                from,
+            } => (
+                Completeness::Incomplete,
+                format!("cut short at position {from} of the list of {key}"),
+            ),
+            AnswerExtent::CutShort { list: None, from } => (
+                Completeness::Incomplete,
+                format!("cut short at entry {from}"),
+            ),
         };
         Self {
             entries: summary.entries.into(),
             pages: summary.pages.into(),
             from_index: summary.question.from.into(),
             to_index: summary.question.to.into(),
-            commitment: summary.commitment.map(|(index, size)| StateCommitment { index: index.into(), size: size.into() }),
+            commitment: summary.commitment.map(|(index, size)| StateCommitment {
+                index: index.into(),
+                size: size.into(),
+            }),
             completeness,
             detail,
             stretches: Vec::new(),
@@ -174,12 +211,16 @@ impl From<&LogSegment> for SegmentSummary {
             to_index: segment.to.into(),
             entries: segment.entries.into(),
             unsigned: segment.is_unsigned,
-            lost_entries: segment.passed_end().map_or(0, |end| end.lost().end - end.lost().start).into(),
+            lost_entries: segment
+                .passed_end()
+                .map_or(0, |end| end.lost().end - end.lost().start)
+                .into(),
         }
     }
 }
 
-/// A line of a lineage's output: the graph of each page after its entries, and the summary at the end.
+/// A line of a lineage's output: the graph of each page after its entries, and the summary at the
+/// end.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum LineageLine {
@@ -222,12 +263,30 @@ struct GraphKey {
 
 impl From<&VerifiedPage> for LineageLine {
     fn from(page: &VerifiedPage) -> Self {
-        let key =
-            |key: &EntryKey| GraphKey { kind: dimension_name(key.dimension), tenant_id: key.tenant_id.clone(), value: key.value.clone() };
+        let key = |key: &EntryKey| GraphKey {
+            kind: dimension_name(key.dimension),
+            tenant_id: key.tenant_id.clone(),
+            value: key.value.clone(),
+        };
         Self::Page {
             page: page.number.into(),
-            nodes: page.nodes.iter().map(|it| GraphNode { key: key(&it.key), distance: it.distance }).collect(),
-            edges: page.edges.iter().map(|it| GraphEdge { from: key(&it.from), to: key(&it.to), by: it.by.into() }).collect(),
+            nodes: page
+                .nodes
+                .iter()
+                .map(|it| GraphNode {
+                    key: key(&it.key),
+                    distance: it.distance,
+                })
+                .collect(),
+            edges: page
+                .edges
+                .iter()
+                .map(|it| GraphEdge {
+                    from: key(&it.from),
+                    to: key(&it.to),
+                    by: it.by.into(),
+                })
+                .collect(),
         }
     }
 }

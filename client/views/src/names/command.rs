@@ -9,20 +9,42 @@ use super::{candidates, free_text, in_log, is_private, no_key, recorded, spellin
 use crate::connection::Connection;
 
 /// The fields of commands that hold an operator's own words.
-const FREE_TEXT: [&str; 7] = ["reason", "ground", "title", "note", "description", "matter", "authority"];
+const FREE_TEXT: [&str; 7] = [
+    "reason",
+    "ground",
+    "title",
+    "note",
+    "description",
+    "matter",
+    "authority",
+];
 
 /// Returns a command with the names as the log has them, and without addresses in its free text.
 pub async fn private_action(mut action: Action, connection: &Connection) -> Result<Action> {
     match &mut action {
-        Action::Contain(v1::Contain { target: Some(target), .. }) | Action::PlaceHold(v1::PlaceHold { target: Some(target), .. }) => {
+        Action::Contain(v1::Contain {
+            target: Some(target),
+            ..
+        })
+        | Action::PlaceHold(v1::PlaceHold {
+            target: Some(target),
+            ..
+        }) => {
             let all = targets(target, connection).await?;
             if let Some(first) = all.first().filter(|_| !all.contains(target)) {
                 target.clone_from(first);
             }
         }
-        Action::SealSession(it) => it.session_id = super::session(&it.tenant_id, &it.session_id, connection).await?.session_id,
+        Action::SealSession(it) => {
+            it.session_id = super::session(&it.tenant_id, &it.session_id, connection)
+                .await?
+                .session_id
+        }
         Action::RegisterAgent(it) => {
-            for owner in [&mut it.business_owner, &mut it.technical_owner].into_iter().chain(&mut it.revocation_paths) {
+            for owner in [&mut it.business_owner, &mut it.technical_owner]
+                .into_iter()
+                .chain(&mut it.revocation_paths)
+            {
                 if has_address(owner) {
                     *owner = current(&it.tenant_id, Dimension::Resource, owner, connection)?;
                 }
@@ -30,25 +52,37 @@ pub async fn private_action(mut action: Action, connection: &Connection) -> Resu
         }
         Action::DeclarePurpose(it) => {
             for typed in std::mem::take(&mut it.allowed_resources) {
-                let (uri, star) = typed.strip_suffix('*').map_or((typed.as_str(), ""), |prefix| (prefix, "*"));
+                let (uri, star) = typed
+                    .strip_suffix('*')
+                    .map_or((typed.as_str(), ""), |prefix| (prefix, "*"));
                 let all = spellings(&it.tenant_id, Dimension::Resource, uri, connection).await?;
-                it.allowed_resources.extend(all.into_iter().map(|uri| uri + star));
+                it.allowed_resources
+                    .extend(all.into_iter().map(|uri| uri + star));
             }
-            it.purpose_id = current(&it.tenant_id, Dimension::Credential, &it.purpose_id, connection)?;
+            it.purpose_id = current(
+                &it.tenant_id,
+                Dimension::Credential,
+                &it.purpose_id,
+                connection,
+            )?;
         }
         _ => {}
     }
     without_addresses(action, connection)
 }
 
-/// Returns the targets that cover a typed one. A session has one name. Anything else has the name that new events carry, and those that
-/// older entries have.
+/// Returns the targets that cover a typed one. A session has one name. Anything else has the name
+/// that new events carry, and those that older entries have.
 pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<v1::Target>> {
     let tenant = &typed.tenant_id;
     let ids = match typed.kind() {
         TargetKind::Session => recorded(tenant, Dimension::Session, &typed.id, connection).await?,
         kind @ (TargetKind::Credential | TargetKind::Server) => {
-            let dimension = if kind == TargetKind::Server { Dimension::Server } else { Dimension::Credential };
+            let dimension = if kind == TargetKind::Server {
+                Dimension::Server
+            } else {
+                Dimension::Credential
+            };
             let mut ids = spellings(tenant, dimension, &typed.id, connection).await?;
             if ids.len() > 1 {
                 let older = ids.split_off(1);
@@ -58,42 +92,72 @@ pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<
         }
         // An agent's id keeps its name, and may contain a slash itself.
         TargetKind::AgentInstance => match typed.id.rsplit_once('/') {
-            Some((agent, instance)) => vec![format!("{agent}/{}", current(tenant, Dimension::Credential, instance, connection)?)],
+            Some((agent, instance)) => vec![format!(
+                "{agent}/{}",
+                current(tenant, Dimension::Credential, instance, connection)?
+            )],
             None => vec![typed.id.clone()],
         },
         TargetKind::Agent | TargetKind::Tenant | TargetKind::Unspecified => vec![typed.id.clone()],
     };
-    Ok(ids.into_iter().map(|id| v1::Target { id, ..typed.clone() }).collect())
+    Ok(ids
+        .into_iter()
+        .map(|id| v1::Target {
+            id,
+            ..typed.clone()
+        })
+        .collect())
 }
 
-/// Returns the subject to register for an operator: the one that events have for this person, so that the ledger can compare the two.
-pub fn operator_subject(tenant: Option<&str>, typed: &str, connection: &Connection) -> Result<String> {
+/// Returns the subject to register for an operator: the one that events have for this person, so
+/// that the ledger can compare the two.
+pub fn operator_subject(
+    tenant: Option<&str>,
+    typed: &str,
+    connection: &Connection,
+) -> Result<String> {
     match tenant.filter(|tenant| *tenant != "*") {
         _ if !is_private(Dimension::Credential, typed) => Ok(typed.to_owned()),
         Some(tenant) => current(tenant, Dimension::Credential, typed, connection),
         None => bail!(
-            "events name a person by the pseudonym of their address, which depends on the tenant: give --tenant, or give the subject that \
-             `proofline access keys tenant --pseudonym-of ADDRESS` prints"
+            "events name a person by the pseudonym of their address, which depends on the tenant: \
+             give --tenant, or give the subject that `proofline access keys tenant --pseudonym-of \
+             ADDRESS` prints"
         ),
     }
 }
 
-/// Returns the subjects to enrol with a passkey: every pseudonym of the person in each tenant, because only the ledger can stop a passkey
-/// from approving a call in an older session.
-pub fn passkey_subjects(tenants: &[String], typed: &str, connection: &Connection) -> Result<Vec<v1::PasskeyTenant>> {
+/// Returns the subjects to enrol with a passkey: every pseudonym of the person in each tenant,
+/// because only the ledger can stop a passkey from approving a call in an older session.
+pub fn passkey_subjects(
+    tenants: &[String],
+    typed: &str,
+    connection: &Connection,
+) -> Result<Vec<v1::PasskeyTenant>> {
     let mut subjects = Vec::new();
     for tenant in tenants {
         let all = match candidates(tenant, Dimension::Credential, typed, connection)? {
             None => vec![typed.to_owned()],
             Some(all) if all.is_empty() => return Err(no_key(tenant, connection)?.into()),
-            Some(all) => all.into_iter().filter(|subject| !has_address(subject)).collect(),
+            Some(all) => all
+                .into_iter()
+                .filter(|subject| !has_address(subject))
+                .collect(),
         };
-        subjects.extend(all.into_iter().map(|subject| v1::PasskeyTenant { tenant_id: tenant.clone(), subject }));
+        subjects.extend(all.into_iter().map(|subject| v1::PasskeyTenant {
+            tenant_id: tenant.clone(),
+            subject,
+        }));
     }
     Ok(subjects)
 }
 
-fn current(tenant: &str, dimension: Dimension, typed: &str, connection: &Connection) -> Result<String> {
+fn current(
+    tenant: &str,
+    dimension: Dimension,
+    typed: &str,
+    connection: &Connection,
+) -> Result<String> {
     match candidates(tenant, dimension, typed, connection)?.map(|all| all.into_iter().next()) {
         None => Ok(typed.to_owned()),
         Some(Some(current)) => Ok(current),
@@ -102,12 +166,30 @@ fn current(tenant: &str, dimension: Dimension, typed: &str, connection: &Connect
 }
 
 fn without_addresses(action: Action, connection: &Connection) -> Result<Action> {
-    let mut command = proofline_forms::to_json("Command", &v1::Command { action: Some(action.clone()) })?;
+    let mut command = proofline_forms::to_json(
+        "Command",
+        &v1::Command {
+            action: Some(action.clone()),
+        },
+    )?;
     let mut is_changed = false;
-    for fields in command.as_object_mut().into_iter().flat_map(|it| it.values_mut()).filter_map(Value::as_object_mut) {
-        let tenant = fields.get("tenant_id").or_else(|| fields.get("target")?.get("tenant_id"));
-        let tenant = tenant.and_then(Value::as_str).unwrap_or_default().to_owned();
-        for (_, value) in fields.iter_mut().filter(|(name, _)| FREE_TEXT.contains(&name.as_str())) {
+    for fields in command
+        .as_object_mut()
+        .into_iter()
+        .flat_map(|it| it.values_mut())
+        .filter_map(Value::as_object_mut)
+    {
+        let tenant = fields
+            .get("tenant_id")
+            .or_else(|| fields.get("target")?.get("tenant_id"));
+        let tenant = tenant
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+            .to_owned();
+        for (_, value) in fields
+            .iter_mut()
+            .filter(|(name, _)| FREE_TEXT.contains(&name.as_str()))
+        {
             if let Some(text) = value.as_str().filter(|text| has_address(text)) {
                 *value = free_text(&tenant, text, connection)?.into();
                 is_changed = true;
@@ -117,5 +199,9 @@ fn without_addresses(action: Action, connection: &Connection) -> Result<Action> 
     if !is_changed {
         return Ok(action);
     }
-    Ok(proofline_forms::from_json::<v1::Command>("Command", &command)?.action.unwrap_or(action))
+    Ok(
+        proofline_forms::from_json::<v1::Command>("Command", &command)?
+            .action
+            .unwrap_or(action),
+    )
 }

@@ -76,7 +76,8 @@ pub struct NewContainment {
     pub proven: bool,
     /// The size of the checkpoint that proves the command's entry. Null if `proven` is false.
     pub checkpoint_size: Option<Decimal>,
-    /// For a credential: the sessions that reported using it, and are not stopped. Absent if that is not known.
+    /// For a credential: the sessions that reported using it, and are not stopped. Absent if that
+    /// is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub continuing_sessions: Option<Vec<String>>,
 }
@@ -145,7 +146,8 @@ pub struct JoinRequestReport {
     pub directory: String,
 }
 
-/// The file that was written from a registrar's answer: a client's profile, or a node's configuration.
+/// The file that was written from a registrar's answer: a client's profile, or a node's
+/// configuration.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum JoinReport {

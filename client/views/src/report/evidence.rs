@@ -17,7 +17,8 @@ pub struct Verification {
 }
 
 /// The verification of one file.
-// The verifier links no derive macros and writes this JSON by hand. Parsing it here fails if the two forms differ.
+// The verifier links no derive macros and writes this JSON by hand. Parsing it here fails if the
+// two forms differ.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileVerification {
@@ -210,7 +211,8 @@ pub struct ArchiveResult {
 /// The verification of an archive.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ArchiveVerification {
-    /// 0 if verified, 3 if a file contradicts the checkpoint, 4 if a file is missing or does not belong there.
+    /// 0 if verified, 3 if a file contradicts the checkpoint, 4 if a file is missing or does not
+    /// belong there.
     pub exit_code: u8,
     /// The result in words. It begins with `VERIFIED`, `PROVEN WRONG` or `COULD NOT BE DECIDED`.
     pub verdict: String,
@@ -279,7 +281,8 @@ pub struct BackupVerification {
     /// The result in words. It begins with `VERIFIED`, `INTACT`, `DAMAGED` or `INCOMPLETE`.
     pub verdict: String,
     pub directory: String,
-    /// False if there was no trust policy, so the files were compared only with the backup's own checkpoints.
+    /// False if there was no trust policy, so the files were compared only with the backup's own
+    /// checkpoints.
     pub compared_with_policy: bool,
     /// The number of intact logs.
     pub logs: Decimal,
@@ -301,7 +304,8 @@ pub struct PayloadVerification {
     /// The payloads that the keys decrypt. Absent without `--keys`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub readable: Option<Decimal>,
-    /// The payloads that the log commits to and the backup lacks, without those that are erased, expired or not uploaded.
+    /// The payloads that the log commits to and the backup lacks, without those that are erased,
+    /// expired or not uploaded.
     pub lacking: Decimal,
 }
 

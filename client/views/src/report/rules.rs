@@ -19,7 +19,8 @@ pub enum RuleCheck {
         problems: [ProblemReport; 0],
         /// Whether the set denies even an ordinary event, for every action.
         denies_everything: bool,
-        /// The e-mail addresses in the text. Events have pseudonyms in their place, so a comparison with one never matches.
+        /// The e-mail addresses in the text. Events have pseudonyms in their place, so a comparison
+        /// with one never matches.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         addresses: Vec<AddressInRules>,
         /// The texts in the rules that no event can match.
@@ -62,8 +63,21 @@ pub struct LiteralInRules {
 }
 
 impl From<ImpossibleLiteral> for LiteralInRules {
-    fn from(ImpossibleLiteral { rule, fact, literal, hint, .. }: ImpossibleLiteral) -> Self {
-        Self { rule, fact, literal, hint }
+    fn from(
+        ImpossibleLiteral {
+            rule,
+            fact,
+            literal,
+            hint,
+            ..
+        }: ImpossibleLiteral,
+    ) -> Self {
+        Self {
+            rule,
+            fact,
+            literal,
+            hint,
+        }
     }
 }
 
@@ -72,7 +86,12 @@ impl AddressInRules {
     pub fn find(rules: &str) -> Vec<Self> {
         let of_line = |(line, text): (usize, &str)| {
             let text = text.replace("*@", "ANY@");
-            proofline_client::addresses(&text).map(|address| Self { line, address: address.replace("ANY@", "*@") }).collect::<Vec<_>>()
+            proofline_client::addresses(&text)
+                .map(|address| Self {
+                    line,
+                    address: address.replace("ANY@", "*@"),
+                })
+                .collect::<Vec<_>>()
         };
         (1..).zip(rules.lines()).flat_map(of_line).collect()
     }
@@ -88,14 +107,24 @@ impl RuleCheck {
             problems: [],
             denies_everything: set.denies_everything(),
             addresses: AddressInRules::find(set.text()),
-            impossible_literals: set.impossible_literals().into_iter().map(LiteralInRules::from).collect(),
+            impossible_literals: set
+                .impossible_literals()
+                .into_iter()
+                .map(LiteralInRules::from)
+                .collect(),
         }
     }
 
     pub fn invalid(problems: &[RuleProblem]) -> Self {
-        let report =
-            |it: &RuleProblem| ProblemReport { line: it.line, column: it.column, rule: it.rule.clone(), fault: it.fault.to_string() };
-        Self::Invalid { problems: problems.iter().map(report).collect() }
+        let report = |it: &RuleProblem| ProblemReport {
+            line: it.line,
+            column: it.column,
+            rule: it.rule.clone(),
+            fault: it.fault.to_string(),
+        };
+        Self::Invalid {
+            problems: problems.iter().map(report).collect(),
+        }
     }
 }
 

@@ -53,19 +53,32 @@ pub struct CredentialReport {
     pub last_used: Option<Decimal>,
 }
 
-pub async fn authority(session: &str, tenant: &str, window: &Window, connection: &Connection) -> Result<WithBasis<AuthorityReport>> {
-    let (entries, summary) = lineage::entries(vec![lineage::key(tenant, Dimension::Session, session)], window, connection).await?;
+pub async fn authority(
+    session: &str,
+    tenant: &str,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<AuthorityReport>> {
+    let (entries, summary) = lineage::entries(
+        vec![lineage::key(tenant, Dimension::Session, session)],
+        window,
+        connection,
+    )
+    .await?;
     let authority = authority_of(&entries);
-    let credentials = authority.credentials.into_iter().map(|(credential_id, held)| CredentialReport {
-        credential_id,
-        kind: held.kind.as_str_name(),
-        audience: held.audience,
-        scopes: held.scopes,
-        not_after_unix_ns: held.not_after_unix_ns.into(),
-        issued: held.issued.map(Into::into),
-        first_used: held.used.map(|(first, _)| first.into()),
-        last_used: held.used.map(|(_, last)| last.into()),
-    });
+    let credentials = authority
+        .credentials
+        .into_iter()
+        .map(|(credential_id, held)| CredentialReport {
+            credential_id,
+            kind: held.kind.as_str_name(),
+            audience: held.audience,
+            scopes: held.scopes,
+            not_after_unix_ns: held.not_after_unix_ns.into(),
+            issued: held.issued.map(Into::into),
+            first_used: held.used.map(|(first, _)| first.into()),
+            last_used: held.used.map(|(_, last)| last.into()),
+        });
     let basis = summary.basis();
     let value = AuthorityReport {
         credentials: credentials.collect(),
@@ -141,9 +154,19 @@ pub struct UngrantedUses {
 }
 
 /// Reviews an agent's access. Its uses are verified, but one node reports the grants.
-pub async fn access(agent: &str, tenant: &str, window: &Window, connection: &Connection) -> Result<WithBasis<AccessReport>> {
+pub async fn access(
+    agent: &str,
+    tenant: &str,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<AccessReport>> {
     let purposes = registry::purposes(tenant, connection).await?;
-    let (entries, summary) = lineage::entries(vec![lineage::key(tenant, Dimension::Agent, agent)], window, connection).await?;
+    let (entries, summary) = lineage::entries(
+        vec![lineage::key(tenant, Dimension::Agent, agent)],
+        window,
+        connection,
+    )
+    .await?;
     let review = review_access(&entries, &purposes.declarations());
     let uses = |all: BTreeMap<String, Usage>| {
         let report = |(name, usage): (String, Usage)| UsageReport {
@@ -156,7 +179,14 @@ pub async fn access(agent: &str, tenant: &str, window: &Window, connection: &Con
         all.into_iter().map(report).collect()
     };
     Ok(purposes.map(|_| AccessReport {
-        purposes: review.purposes.into_iter().map(|(id, declared)| PurposeUse { id, declared: declared == PurposeDeclared::Yes }).collect(),
+        purposes: review
+            .purposes
+            .into_iter()
+            .map(|(id, declared)| PurposeUse {
+                id,
+                declared: declared == PurposeDeclared::Yes,
+            })
+            .collect(),
         any_tool: review.any_tool,
         any_resource: review.any_resource,
         tools_used: uses(review.tools),
@@ -166,8 +196,14 @@ pub async fn access(agent: &str, tenant: &str, window: &Window, connection: &Con
             resources: review.resources_not_used,
             credentials: review.credentials_not_used,
         },
-        used_not_granted: UngrantedUses { tools: review.tools_not_granted, resources: review.resources_not_granted },
+        used_not_granted: UngrantedUses {
+            tools: review.tools_not_granted,
+            resources: review.resources_not_granted,
+        },
         summary,
-        not_proven: vec!["what the purposes grant, which comes from the node. What was used is proven as far as the summary says"],
+        not_proven: vec![
+            "what the purposes grant, which comes from the node. What was used is proven as far \
+             as the summary says",
+        ],
     }))
 }

@@ -1,4 +1,5 @@
-//! How complete the record is: the share of attributed events, and the gaps in a collector's reports.
+//! How complete the record is: the share of attributed events, and the gaps in a collector's
+//! reports.
 
 use anyhow::{Result, ensure};
 use proofline_client::{coverage_of, numbering_of};
@@ -49,22 +50,37 @@ pub struct CoverageReport {
 }
 
 /// Keeps the order of the enum's values.
-fn as_map<S: Serializer>(counts: &[(&'static str, Decimal)], serializer: S) -> Result<S::Ok, S::Error> {
+fn as_map<S: Serializer>(
+    counts: &[(&'static str, Decimal)],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.collect_map(counts.iter().copied())
 }
 
-/// Measures all events, or those of one tenant's collectors. Which collectors those are is one node's report.
-pub async fn coverage(tenant: Option<&str>, window: &Window, connection: &Connection) -> Result<WithBasis<CoverageReport>> {
+/// Measures all events, or those of one tenant's collectors. Which collectors those are is one
+/// node's report.
+pub async fn coverage(
+    tenant: Option<&str>,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<CoverageReport>> {
     let (mut keys, mut not_proven, mut reported) = (Vec::new(), Vec::new(), None);
     if let Some(tenant) = tenant {
         let collectors = collector::list(Some(tenant), connection).await?;
         keys.extend(collectors.registrations().map(collector::key));
-        ensure!(!keys.is_empty(), "tenant {tenant:?} has no collector, so nothing was recorded for it. Check that it is spelled right");
+        ensure!(
+            !keys.is_empty(),
+            "tenant {tenant:?} has no collector, so nothing was recorded for it. Check that it is \
+             spelled right"
+        );
         not_proven.push("which collectors the tenant has, which comes from the node");
         reported = Some(collectors.basis);
     }
     let (entries, summary) = lineage::entries(keys, window, connection).await?;
-    let (counts, basis) = (coverage_of(&entries), reported.unwrap_or_else(|| summary.basis()));
+    let (counts, basis) = (
+        coverage_of(&entries),
+        reported.unwrap_or_else(|| summary.basis()),
+    );
     let value = CoverageReport {
         events: counts.events.into(),
         attributed: counts.attributed.into(),
@@ -74,8 +90,16 @@ pub async fn coverage(tenant: Option<&str>, window: &Window, connection: &Connec
         delegation_asserted: counts.delegation_asserted.into(),
         rejected: counts.rejected.into(),
         reported_again: counts.again.into(),
-        unattributed: counts.unattributed.iter().map(|(why, count)| (why.label(), Decimal(*count))).collect(),
-        vantages: counts.vantages.iter().map(|(from, count)| (from.label(), Decimal(*count))).collect(),
+        unattributed: counts
+            .unattributed
+            .iter()
+            .map(|(why, count)| (why.label(), Decimal(*count)))
+            .collect(),
+        vantages: counts
+            .vantages
+            .iter()
+            .map(|(from, count)| (from.label(), Decimal(*count)))
+            .collect(),
         summary,
         not_proven,
     };
@@ -142,21 +166,40 @@ pub struct Miscount {
 }
 
 /// Reviews a collector. More than `silence_s` seconds without an entry count as a gap.
-pub async fn collector_gaps(id: &str, silence_s: u64, window: &Window, connection: &Connection) -> Result<WithBasis<CollectorReport>> {
-    let (entries, summary) = lineage::entries(vec![lineage::key("", Dimension::Collector, id)], window, connection).await?;
+pub async fn collector_gaps(
+    id: &str,
+    silence_s: u64,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<CollectorReport>> {
+    let (entries, summary) = lineage::entries(
+        vec![lineage::key("", Dimension::Collector, id)],
+        window,
+        connection,
+    )
+    .await?;
     let numbering = numbering_of(&entries, silence_s.saturating_mul(SECOND_NS));
-    let epochs = numbering.epochs.into_iter().map(|((lane, epoch), it)| EpochReport {
-        lane,
-        epoch: epoch.into(),
-        opened: it.opened.map(Into::into),
-        batches: it.batches.into(),
-        events: it.events.into(),
-        rejected: it.rejected.into(),
-        closed: it.closed,
-        missing: it.missing.into_iter().map(Decimal).collect(),
-    });
-    let silences =
-        numbering.silences.into_iter().map(|(before, after, ns)| Silence { before: before.into(), after: after.into(), ns: ns.into() });
+    let epochs = numbering
+        .epochs
+        .into_iter()
+        .map(|((lane, epoch), it)| EpochReport {
+            lane,
+            epoch: epoch.into(),
+            opened: it.opened.map(Into::into),
+            batches: it.batches.into(),
+            events: it.events.into(),
+            rejected: it.rejected.into(),
+            closed: it.closed,
+            missing: it.missing.into_iter().map(Decimal).collect(),
+        });
+    let silences = numbering
+        .silences
+        .into_iter()
+        .map(|(before, after, ns)| Silence {
+            before: before.into(),
+            after: after.into(),
+            ns: ns.into(),
+        });
     let miscounts = numbering.miscounted.into_iter();
     let basis = summary.basis();
     let value = CollectorReport {
@@ -165,9 +208,17 @@ pub async fn collector_gaps(id: &str, silence_s: u64, window: &Window, connectio
         dropped: numbering.dropped.into(),
         silences: silences.collect(),
         miscounted: miscounts
-            .map(|(index, claimed, recorded)| Miscount { index: index.into(), claimed: claimed.into(), recorded: recorded.into() })
+            .map(|(index, claimed, recorded)| Miscount {
+                index: index.into(),
+                claimed: claimed.into(),
+                recorded: recorded.into(),
+            })
             .collect(),
-        equivocations: numbering.equivocations.into_iter().map(Into::into).collect(),
+        equivocations: numbering
+            .equivocations
+            .into_iter()
+            .map(Into::into)
+            .collect(),
         summary,
     };
     Ok(WithBasis { value, basis })

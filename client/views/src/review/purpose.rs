@@ -1,4 +1,5 @@
-//! A purpose that is proposed from what an agent was allowed to do, and the calls that it would have stopped.
+//! A purpose that is proposed from what an agent was allowed to do, and the calls that it would
+//! have stopped.
 
 use anyhow::{Result, ensure};
 use proofline_client::{agent_entries, propose_purpose};
@@ -47,9 +48,22 @@ pub struct StoppedCall {
 }
 
 /// Proposes a purpose from the period in `window`, and checks the calls until now against it.
-pub async fn propose(id: &str, agent: &str, tenant: &str, window: &Window, connection: &Connection) -> Result<WithBasis<PurposeProposal>> {
-    let query =
-        Window { to: None, ..window.clone() }.query(vec![lineage::key(tenant, Dimension::Agent, agent)], LineageDirection::Down, DEPTH_MAX);
+pub async fn propose(
+    id: &str,
+    agent: &str,
+    tenant: &str,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<PurposeProposal>> {
+    let query = Window {
+        to: None,
+        ..window.clone()
+    }
+    .query(
+        vec![lineage::key(tenant, Dimension::Agent, agent)],
+        LineageDirection::Down,
+        DEPTH_MAX,
+    );
     let (entries, summary) = lineage::entries_of_query(query, window, connection).await?;
     let own = agent_entries(&entries, agent);
     let is_in_period = |entry: &&LogEntry| match window.to {
@@ -57,21 +71,51 @@ pub async fn propose(id: &str, agent: &str, tenant: &str, window: &Window, conne
         Some(WindowBound::Index(index)) => entry.index.0 < index,
         Some(WindowBound::UnixNs(unix_ns)) => entry.committed_unix_ns < unix_ns,
     };
-    let verdict = |entry: &LogEntry| entry.decision.as_ref().map(v1::Decision::verdict).unwrap_or_default();
+    let verdict = |entry: &LogEntry| {
+        entry
+            .decision
+            .as_ref()
+            .map(v1::Decision::verdict)
+            .unwrap_or_default()
+    };
     let calls = own.iter().filter(|entry| entry.same_call_as().is_none());
-    let calls: Vec<_> =
-        calls.filter_map(|entry| if let Body::ActionIntent(intent) = event_body(entry)? { Some((*entry, intent)) } else { None }).collect();
-    let calls_allowed = calls.iter().filter(|(entry, _)| is_in_period(entry) && verdict(entry) == v1::Verdict::Allow).count() as u64;
+    let calls: Vec<_> = calls
+        .filter_map(|entry| {
+            if let Body::ActionIntent(intent) = event_body(entry)? {
+                Some((*entry, intent))
+            } else {
+                None
+            }
+        })
+        .collect();
+    let calls_allowed = calls
+        .iter()
+        .filter(|(entry, _)| is_in_period(entry) && verdict(entry) == v1::Verdict::Allow)
+        .count() as u64;
     // Empty lists would allow everything.
-    ensure!(calls_allowed > 0, "agent {agent:?} of tenant {tenant:?} made no allowed call in this period, and history does not count");
+    ensure!(
+        calls_allowed > 0,
+        "agent {agent:?} of tenant {tenant:?} made no allowed call in this period, and history \
+         does not count"
+    );
     let limits = propose_purpose(own.iter().copied().filter(is_in_period));
-    let purpose = v1::DeclarePurpose { tenant_id: tenant.to_owned(), purpose_id: id.to_owned(), ..limits };
+    let purpose = v1::DeclarePurpose {
+        tenant_id: tenant.to_owned(),
+        purpose_id: id.to_owned(),
+        ..limits
+    };
     let stopped = calls.iter().map(|(entry, intent)| StoppedCall {
         index: entry.index.into(),
         session_id: session_of(entry).to_owned(),
-        tool: intent.tool.as_ref().map_or_else(String::new, |tool| tool.name.clone()),
+        tool: intent
+            .tool
+            .as_ref()
+            .map_or_else(String::new, |tool| tool.name.clone()),
         verdict: describe::decision(verdict(entry)),
-        limits: exceeded_limits(&purpose, intent).into_iter().map(|limit| limit.name()).collect(),
+        limits: exceeded_limits(&purpose, intent)
+            .into_iter()
+            .map(|limit| limit.name())
+            .collect(),
     });
     let value = PurposeProposal {
         stopped: stopped.filter(|call| !call.limits.is_empty()).collect(),
@@ -81,11 +125,15 @@ pub async fn propose(id: &str, agent: &str, tenant: &str, window: &Window, conne
         purpose: Proto(purpose),
         summary,
     };
-    Ok(WithBasis { basis: value.summary.basis(), value })
+    Ok(WithBasis {
+        basis: value.summary.basis(),
+        value,
+    })
 }
 
 fn command(purpose: &v1::DeclarePurpose) -> String {
-    let classification = (purpose.classification_max != 0).then(|| purpose.classification_max().label().to_ascii_lowercase());
+    let classification = (purpose.classification_max != 0)
+        .then(|| purpose.classification_max().label().to_ascii_lowercase());
     let amount = (purpose.amount_max_minor != 0).then(|| purpose.amount_max_minor.to_string());
     let options = [
         ("tenant", std::slice::from_ref(&purpose.tenant_id)),
@@ -96,7 +144,19 @@ fn command(purpose: &v1::DeclarePurpose) -> String {
         ("amount-max", amount.as_slice()),
     ];
     // An agent chose these names, and one that begins with a hyphen must not become an option.
-    let option = |name: &str, value: &String| format!(" --{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, quote(value));
-    let options: String = options.iter().flat_map(|(name, values)| values.iter().map(move |value| option(name, value))).collect();
-    format!("proofline agent purpose declare {}{options}", quote(&purpose.purpose_id))
+    let option = |name: &str, value: &String| {
+        format!(
+            " --{name}{}{}",
+            if value.starts_with('-') { '=' } else { ' ' },
+            quote(value)
+        )
+    };
+    let options: String = options
+        .iter()
+        .flat_map(|(name, values)| values.iter().map(move |value| option(name, value)))
+        .collect();
+    format!(
+        "proofline agent purpose declare {}{options}",
+        quote(&purpose.purpose_id)
+    )
 }

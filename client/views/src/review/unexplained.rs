@@ -1,4 +1,5 @@
-//! Accesses that a target reported and that no allowed intent explains. One query fetches the reports, and a second the intents.
+//! Accesses that a target reported and that no allowed intent explains. One query fetches the
+//! reports, and a second the intents.
 
 use std::collections::BTreeSet;
 
@@ -97,13 +98,20 @@ pub struct TenantCollectors {
 impl TenantCollectors {
     pub async fn load(tenant: &str, connection: &Connection) -> Result<Self> {
         let list = collector::list(Some(tenant), connection).await?;
-        let targets = list.registrations().filter(|it| it.vantages().any(|from| from == v1::Vantage::TargetObserved));
-        Ok(Self { targets: targets.map(collector::key).collect(), all: list.registrations().map(collector::key).collect() })
+        let targets = list.registrations().filter(|it| {
+            it.vantages()
+                .any(|from| from == v1::Vantage::TargetObserved)
+        });
+        Ok(Self {
+            targets: targets.map(collector::key).collect(),
+            all: list.registrations().map(collector::key).collect(),
+        })
     }
 }
 
 impl UnexplainedAccesses {
-    /// The window selects the reports. Their intents may be anywhere in the log. `progress` is called for each entry.
+    /// The window selects the reports. Their intents may be anywhere in the log. `progress` is
+    /// called for each entry.
     pub async fn find(
         tenant: &str,
         collectors: &TenantCollectors,
@@ -118,7 +126,9 @@ impl UnexplainedAccesses {
             progress();
             first_commit = first_commit.min(entry.committed_unix_ns);
             reported.add(entry);
-            rejected.extend(matches!(entry.body, v1::entry_core::Body::Rejection(_)).then_some(entry.index));
+            rejected.extend(
+                matches!(entry.body, v1::entry_core::Body::Rejection(_)).then_some(entry.index),
+            );
         };
         let mut summaries = query(&collectors.targets, window, connection, add).await?;
         if let Some(earliest) = reported.earliest_intent_ns() {
@@ -128,7 +138,11 @@ impl UnexplainedAccesses {
             } else {
                 collectors.all.clone()
             };
-            let window = Window { from: Some(WindowBound::UnixNs(earliest.min(first_commit))), to: None, purpose: window.purpose.clone() };
+            let window = Window {
+                from: Some(WindowBound::UnixNs(earliest.min(first_commit))),
+                to: None,
+                purpose: window.purpose.clone(),
+            };
             let compare = |entry: &LogEntry| {
                 progress();
                 reported.compare(entry);
@@ -136,26 +150,47 @@ impl UnexplainedAccesses {
             summaries.extend(query(&keys, &window, connection, compare).await?);
         }
         let agents = agent::list(tenant, None, connection).await?;
-        let registered: BTreeSet<_> = agents.agents.iter().filter(|it| it.is_registered()).map(|it| it.agent_id.as_str()).collect();
-        let unexplained = reported.all().iter().filter(|it| !matches!(it.explained, IntentMatch::Allowed(_)));
-        let mut accesses: Vec<_> = unexplained.map(|it| UnexplainedAccess::new(it, &registered)).collect();
+        let registered: BTreeSet<_> = agents
+            .agents
+            .iter()
+            .filter(|it| it.is_registered())
+            .map(|it| it.agent_id.as_str())
+            .collect();
+        let unexplained = reported
+            .all()
+            .iter()
+            .filter(|it| !matches!(it.explained, IntentMatch::Allowed(_)));
+        let mut accesses: Vec<_> = unexplained
+            .map(|it| UnexplainedAccess::new(it, &registered))
+            .collect();
         accesses.sort_by_key(|it| (it.actor, it.happened_unix_ns, it.index));
         let gap = gap(&summaries, &rejected);
         Ok(agents.map(|_| Self {
             reported: reported.all().len().into(),
             unexplained: accesses.len().into(),
-            of_unregistered_agents: accesses.partition_point(|it| it.actor == ActorKind::Unregistered).into(),
-            completeness: if gap.is_some() { Completeness::Incomplete } else { Completeness::Complete },
+            of_unregistered_agents: accesses
+                .partition_point(|it| it.actor == ActorKind::Unregistered)
+                .into(),
+            completeness: if gap.is_some() {
+                Completeness::Incomplete
+            } else {
+                Completeness::Complete
+            },
             accesses,
             summaries,
-            not_proven: vec!["which collectors the tenant has and which agents are registered, which comes from the node"],
+            not_proven: vec![
+                "which collectors the tenant has and which agents are registered, which comes \
+                 from the node",
+            ],
             gap,
         }))
     }
 
     /// Returns the index before which the reports end.
     pub fn end(&self) -> u64 {
-        self.summaries.first().map_or(0, |it| it.summary.question.to.0)
+        self.summaries
+            .first()
+            .map_or(0, |it| it.summary.question.to.0)
     }
 }
 
@@ -178,7 +213,10 @@ impl UnexplainedAccess {
             verb: access.verb.label().to_ascii_lowercase(),
             status: access.status.label().to_ascii_lowercase(),
             refused_intent: match access.explained {
-                IntentMatch::Refused(index, verdict) => Some(RefusedIntent { index: index.into(), verdict: describe::verdict(verdict) }),
+                IntentMatch::Refused(index, verdict) => Some(RefusedIntent {
+                    index: index.into(),
+                    verdict: describe::verdict(verdict),
+                }),
                 IntentMatch::No | IntentMatch::Allowed(_) => None,
             },
             actor,
@@ -187,13 +225,23 @@ impl UnexplainedAccess {
 }
 
 /// Passes the verified entries of any number of keys to `each`.
-async fn query(keys: &[v1::Key], window: &Window, connection: &Connection, mut each: impl FnMut(&LogEntry)) -> Result<Vec<QueryResult>> {
+async fn query(
+    keys: &[v1::Key],
+    window: &Window,
+    connection: &Connection,
+    mut each: impl FnMut(&LogEntry),
+) -> Result<Vec<QueryResult>> {
     let mut results = Vec::new();
     for starts in keys.chunks(STARTS_MAX) {
-        let result = lineage::trace(window.entries_of(starts.to_vec()), window.purpose.clone(), connection, |page, _| {
-            page.verified.found.iter().for_each(|one| each(&one.entry));
-            Ok(())
-        });
+        let result = lineage::trace(
+            window.entries_of(starts.to_vec()),
+            window.purpose.clone(),
+            connection,
+            |page, _| {
+                page.verified.found.iter().for_each(|one| each(&one.entry));
+                Ok(())
+            },
+        );
         results.push(result.await?);
     }
     Ok(results)
@@ -201,7 +249,16 @@ async fn query(keys: &[v1::Key], window: &Window, connection: &Connection, mut e
 
 /// `rejected` are the entries that record a rejection in place of a report.
 fn gap(results: &[QueryResult], rejected: &[EntryIndex]) -> Option<String> {
-    let of_rejected =
-        |first| format!("the ledger rejected {} of the targets' events; `proofline log show {first}` shows the first", rejected.len());
-    results.iter().find(|it| it.completeness() != Completeness::Complete).map(QueryResult::detail).or(rejected.first().map(of_rejected))
+    let of_rejected = |first| {
+        format!(
+            "the ledger rejected {} of the targets' events; `proofline log show {first}` shows \
+             the first",
+            rejected.len()
+        )
+    };
+    results
+        .iter()
+        .find(|it| it.completeness() != Completeness::Complete)
+        .map(QueryResult::detail)
+        .or(rejected.first().map(of_rejected))
 }

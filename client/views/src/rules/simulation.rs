@@ -1,10 +1,13 @@
-//! Applies a candidate rule set to past events, and reports the findings that it would add and remove.
+//! Applies a candidate rule set to past events, and reports the findings that it would add and
+//! remove.
 
 use std::{collections::BTreeMap, ops::Range};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{Client, EntryReader, Link, ReadMode};
-use proofline_ledger::{RuleComparison, RuleDifference, RuleSet, Simulation, entry, limits::RECENT_EVENTS_MAX};
+use proofline_ledger::{
+    RuleComparison, RuleDifference, RuleSet, Simulation, entry, limits::RECENT_EVENTS_MAX,
+};
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, VerifiedCheckpoint};
 use schemars::JsonSchema;
@@ -65,7 +68,8 @@ fn as_hex<S: serde::Serializer>(digest: &blake3::Hash, serializer: S) -> Result<
     serializer.collect_str(digest)
 }
 
-/// Judges the events from entry `from` until before `to`, or until the newest checkpoint. `progress` gets the entries read, and their total.
+/// Judges the events from entry `from` until before `to`, or until the newest checkpoint.
+/// `progress` gets the entries read, and their total.
 pub async fn simulate(
     candidate: &RuleSet,
     from: u64,
@@ -77,53 +81,105 @@ pub async fn simulate(
     let checkpoint = connection.checked_checkpoint().await?.checkpoint;
     let to = to.unwrap_or(checkpoint.size.0);
     if to > checkpoint.size.0 || from > to {
-        bail!("the window is {from}..{to}, and the checkpoint covers {} entries", checkpoint.size);
+        bail!(
+            "the window is {from}..{to}, and the checkpoint covers {} entries",
+            checkpoint.size
+        );
     }
     let mut simulation = Simulation::new(candidate, from..to)?;
-    let earlier: u64 = connection.ended_logs()?.iter().map(|ended| ended.last().size.within_log().0).sum();
+    let earlier: u64 = connection
+        .ended_logs()?
+        .iter()
+        .map(|ended| ended.last().size.within_log().0)
+        .sum();
     let (mut read, total) = (0, earlier + checkpoint.size.within_log().0);
-    // A batch that begins in the window may end after it, so read up to the checkpoint, which never splits a batch.
-    let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), ReadMode::Until(EntryIndex(checkpoint.size.0)));
+    // A batch that begins in the window may end after it, so read up to the checkpoint, which never
+    // splits a batch.
+    let mut entries = EntryReader::new(
+        connection.client.clone(),
+        EntryIndex(0),
+        ReadMode::Until(EntryIndex(checkpoint.size.0)),
+    );
     while let Some(run) = entries.next().await? {
         read += run.entries.len() as u64;
         progress(read, total);
         for entry in run.entries {
-            simulation.push(entry).context("the log is not what its submissions produce")?;
+            simulation
+                .push(entry)
+                .context("the log is not what its submissions produce")?;
         }
     }
-    connection.losses()?.iter().for_each(|lost| connection.warn(&format!("{lost}, and are not judged")));
-    result(candidate, from..to, &checkpoint, simulation.finish(), connection)
+    connection
+        .losses()?
+        .iter()
+        .for_each(|lost| connection.warn(&format!("{lost}, and are not judged")));
+    result(
+        candidate,
+        from..to,
+        &checkpoint,
+        simulation.finish(),
+        connection,
+    )
 }
 
-/// Judges the newest events by the facts that the nodes keep of them. A short log is replayed whole, and so is one without such facts.
+/// Judges the newest events by the facts that the nodes keep of them. A short log is replayed
+/// whole, and so is one without such facts.
 pub async fn simulate_recent(
     candidate: &RuleSet,
     connection: &Connection,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<WithBasis<SimulationResult>> {
     connection.catch_up().await;
-    let ended: u64 = connection.ended_logs()?.iter().map(|ended| ended.last().size.within_log().0).sum();
-    if ended + connection.checked_checkpoint().await?.checkpoint.size.within_log().0 <= RECENT_EVENTS_MAX as u64 {
+    let ended: u64 = connection
+        .ended_logs()?
+        .iter()
+        .map(|ended| ended.last().size.within_log().0)
+        .sum();
+    if ended
+        + connection
+            .checked_checkpoint()
+            .await?
+            .checkpoint
+            .size
+            .within_log()
+            .0
+        <= RECENT_EVENTS_MAX as u64
+    {
         return simulate(candidate, 0, None, connection, progress).await;
     }
     let mut facts = recent_facts(connection).await;
     connection.catch_up().await;
     let checkpoint = connection.checked_checkpoint().await?.checkpoint;
     facts.split_off(&checkpoint.size.0);
-    let Some(((&first, _), (&last, _))) = facts.first_key_value().zip(facts.last_key_value()) else {
-        connection.warn("no node has the facts of recent events, as after an upgrade or a restore: replaying the whole log");
+    let Some(((&first, _), (&last, _))) = facts.first_key_value().zip(facts.last_key_value())
+    else {
+        connection.warn(
+            "no node has the facts of recent events, as after an upgrade or a restore: replaying \
+             the whole log",
+        );
         return simulate(candidate, 0, None, connection, progress).await;
     };
-    let (mut window, mut comparison, mut read) = (first..last + 1, RuleComparison::new(candidate), 0);
-    let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(first), ReadMode::Until(EntryIndex(window.end)));
+    let (mut window, mut comparison, mut read) =
+        (first..last + 1, RuleComparison::new(candidate), 0);
+    let mut entries = EntryReader::new(
+        connection.client.clone(),
+        EntryIndex(first),
+        ReadMode::Until(EntryIndex(window.end)),
+    );
     while let Some(run) = entries.next().await? {
         for exact in &run.entries {
             let (_, core) = entry::parse(exact).context("an entry cannot be read")?;
-            let (index, Some(decision)) = (core.index, core.decision) else { continue };
+            let (index, Some(decision)) = (core.index, core.decision) else {
+                continue;
+            };
             match facts.get(&index) {
                 Some(facts) => {
-                    let is_judged = comparison.judge(proofline_ledger::EntryIndex(index), &decision, facts);
-                    ensure!(is_judged, "a node gave other facts than entry {index} has the digest of");
+                    let is_judged =
+                        comparison.judge(proofline_ledger::EntryIndex(index), &decision, facts);
+                    ensure!(
+                        is_judged,
+                        "a node gave other facts than entry {index} has the digest of"
+                    );
                     read += 1;
                 }
                 // The report names a window, so it has no gaps.
@@ -132,15 +188,30 @@ pub async fn simulate_recent(
         }
         progress(read, facts.len() as u64);
     }
-    result(candidate, window, &checkpoint, comparison.finish(), connection)
+    result(
+        candidate,
+        window,
+        &checkpoint,
+        comparison.finish(),
+        connection,
+    )
 }
 
-/// Returns the facts of recent events by their index, from as many nodes as it takes. A node lacks those that it got in a snapshot.
+/// Returns the facts of recent events by their index, from as many nodes as it takes. A node lacks
+/// those that it got in a snapshot.
 async fn recent_facts(connection: &Connection) -> BTreeMap<u64, Vec<u8>> {
     let mut all = BTreeMap::new();
-    for node in connection.with_short_timeout().client.of_newest_log().each_node() {
+    for node in connection
+        .with_short_timeout()
+        .client
+        .of_newest_log()
+        .each_node()
+    {
         if let Err(error) = read_facts(&node, &mut all).await {
-            connection.warn(&format!("{} gives no facts of recent events: {error:#}", node.link().endpoint()));
+            connection.warn(&format!(
+                "{} gives no facts of recent events: {error:#}",
+                node.link().endpoint()
+            ));
         }
         if all.len() >= RECENT_EVENTS_MAX {
             break;
@@ -150,17 +221,29 @@ async fn recent_facts(connection: &Connection) -> BTreeMap<u64, Vec<u8>> {
 }
 
 async fn read_facts(node: &Client, all: &mut BTreeMap<u64, Vec<u8>>) -> Result<()> {
-    let mut pages =
-        node.call(|link: Link| async move { link.cluster_api().read_recent_facts(v1::ReadRecentFactsRequest {}).await }).await?;
+    let mut pages = node
+        .call(|link: Link| async move {
+            link.cluster_api()
+                .read_recent_facts(v1::ReadRecentFactsRequest {})
+                .await
+        })
+        .await?;
     while let Some(page) = tokio::time::timeout(node.retry().attempt, pages.message()).await?? {
-        all.extend(page.facts.into_iter().map(|facts| (facts.index, facts.entry.into())));
+        all.extend(
+            page.facts
+                .into_iter()
+                .map(|facts| (facts.index, facts.entry.into())),
+        );
     }
     Ok(())
 }
 
 fn result(
     candidate: &RuleSet,
-    Range { start: from, end: to }: Range<u64>,
+    Range {
+        start: from,
+        end: to,
+    }: Range<u64>,
     checkpoint: &VerifiedCheckpoint,
     (events, rules): (u64, BTreeMap<String, RuleDifference>),
     connection: &Connection,
@@ -174,16 +257,32 @@ fn result(
         checkpoint_size: checkpoint.size.to_string(),
         checkpoint_root: checkpoint.root.to_string(),
         events: events.to_string(),
-        rules: rules.iter().map(|(rule, difference)| (rule.clone(), difference.into())).collect(),
+        rules: rules
+            .iter()
+            .map(|(rule, difference)| (rule.clone(), difference.into()))
+            .collect(),
     };
     let file = format!("{}\n", serde_json::to_string_pretty(&report)?);
     // The entries are not compared with the checkpoint's root.
-    Ok(connection.reported_at(Some(checkpoint.size.0), SimulationResult { digest: blake3::hash(file.as_bytes()), report, file }))
+    Ok(connection.reported_at(
+        Some(checkpoint.size.0),
+        SimulationResult {
+            digest: blake3::hash(file.as_bytes()),
+            report,
+            file,
+        },
+    ))
 }
 
 impl From<&RuleDifference> for RuleReport {
     fn from(difference: &RuleDifference) -> Self {
-        let RuleDifference { kept, added, removed, examples, .. } = difference;
+        let RuleDifference {
+            kept,
+            added,
+            removed,
+            examples,
+            ..
+        } = difference;
         Self {
             kept: kept.to_string(),
             added: added.to_string(),

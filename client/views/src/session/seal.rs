@@ -1,4 +1,5 @@
-//! The limits of a seal: it stops no agent, and later events are recorded as rejections outside the session.
+//! The limits of a seal: it stops no agent, and later events are recorded as rejections outside the
+//! session.
 
 use std::{fmt, time::Duration};
 
@@ -30,53 +31,119 @@ pub struct Rejections {
 
 impl Rejections {
     /// Fetches them from the log that has the session's last entry.
-    pub async fn load(name: &SessionName, last_index: u64, connection: &Connection) -> Result<Self> {
+    pub async fn load(
+        name: &SessionName,
+        last_index: u64,
+        connection: &Connection,
+    ) -> Result<Self> {
         let call = |link: Link| {
-            let SessionName { tenant_id, session_id } = name.clone();
-            async move { link.audit_api().list_session(v1::ListSessionRequest { tenant_id, session_id, from_position: 0, page_size: 1 }).await }
+            let SessionName {
+                tenant_id,
+                session_id,
+            } = name.clone();
+            async move {
+                link.audit_api()
+                    .list_session(v1::ListSessionRequest {
+                        tenant_id,
+                        session_id,
+                        from_position: 0,
+                        page_size: 1,
+                    })
+                    .await
+            }
         };
-        let page = connection.client.of_log(logs::log_of(last_index)).call(call).await?;
-        Ok(Self { entries: page.rejected, is_unknown: page.rejected_unknown })
+        let page = connection
+            .client
+            .of_log(logs::log_of(last_index))
+            .call(call)
+            .await?;
+        Ok(Self {
+            entries: page.rejected,
+            is_unknown: page.rejected_unknown,
+        })
     }
 }
 
 impl fmt::Display for Rejections {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_unknown {
-            return out.write_str("unknown: before apply version 2 the log does not record the session of a rejected event");
+            return out.write_str(
+                "unknown: before apply version 2 the log does not record the session of a \
+                 rejected event",
+            );
         }
-        let named = self.entries.iter().take(NAMED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let named = self
+            .entries
+            .iter()
+            .take(NAMED_MAX)
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
         let more = self.entries.len().saturating_sub(NAMED_MAX);
-        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+        let more = if more == 0 {
+            String::new()
+        } else {
+            format!(" and {more} more")
+        };
         match self.entries.len() {
             0 => out.write_str("none"),
             1 => write!(out, "1 event, entry {named}"),
-            count => write!(out, "{count}{} events, entries {named}{more}", if count == KNOWN_MAX { " or more" } else { "" }),
+            count => write!(
+                out,
+                "{count}{} events, entries {named}{more}",
+                if count == KNOWN_MAX { " or more" } else { "" }
+            ),
         }
     }
 }
 
-/// Warns if the agent of a session that is about to be sealed may continue. Returns `None` if that cannot be determined.
+/// Warns if the agent of a session that is about to be sealed may continue. Returns `None` if that
+/// cannot be determined.
 pub async fn seal_warning(name: &SessionName, connection: &Connection) -> Option<String> {
     connection.catch_up().await;
-    let summary = connection.client.session_summary(name).await.ok().filter(|it| !it.sealed)?;
+    let summary = connection
+        .client
+        .session_summary(name)
+        .await
+        .ok()
+        .filter(|it| !it.sealed)?;
     let session = Session::load(summary, connection).await.ok()?;
     let is_contained = session.containment().is_contained()?;
-    let last = LogEntry::parse(&connection.client.entry(EntryIndex(session.last_index)).await.ok()?).ok()?;
+    let last = LogEntry::parse(
+        &connection
+            .client
+            .entry(EntryIndex(session.last_index))
+            .await
+            .ok()?,
+    )
+    .ok()?;
     let idle = Duration::from_nanos(now_ns().saturating_sub(last.committed_unix_ns));
-    warning(is_contained, Some(idle).filter(|_| matches!(last.body, Body::Event(_))))
+    warning(
+        is_contained,
+        Some(idle).filter(|_| matches!(last.body, Body::Event(_))),
+    )
 }
 
 /// `quiet` is the time since the last entry, if that is an event.
 fn warning(is_stopped: bool, quiet: Option<Duration>) -> Option<String> {
-    let ago = |quiet: Duration| describe::delay(u64::try_from(quiet.as_nanos()).unwrap_or(u64::MAX));
+    let ago =
+        |quiet: Duration| describe::delay(u64::try_from(quiet.as_nanos()).unwrap_or(u64::MAX));
     let why = match (is_stopped, quiet.filter(|quiet| *quiet < ACTIVE)) {
         (true, None) => return None,
-        (true, Some(quiet)) => format!("its agent is still active: the last event came {} ago", ago(quiet)),
+        (true, Some(quiet)) => format!(
+            "its agent is still active: the last event came {} ago",
+            ago(quiet)
+        ),
         (false, None) => "it is not contained".to_owned(),
-        (false, Some(quiet)) => format!("it is not contained, and the last event came {} ago", ago(quiet)),
+        (false, Some(quiet)) => format!(
+            "it is not contained, and the last event came {} ago",
+            ago(quiet)
+        ),
     };
-    Some(format!("a seal does not stop this session: {why}. The ledger rejects further events, and `proofline session show` counts them"))
+    Some(format!(
+        "a seal does not stop this session: {why}. The ledger rejects further events, and \
+         `proofline session show` counts them"
+    ))
 }
 
 #[cfg(test)]
@@ -85,18 +152,52 @@ mod tests {
 
     #[test]
     fn a_seal_warns_if_the_agent_may_continue() {
-        let (now, long_ago) = (Some(Duration::from_secs(12)), Some(Duration::from_secs(86_400)));
+        let (now, long_ago) = (
+            Some(Duration::from_secs(12)),
+            Some(Duration::from_secs(86_400)),
+        );
         assert_eq!([warning(true, None), warning(true, long_ago)], [None, None]);
-        assert!(warning(true, now).unwrap().contains("its agent is still active: the last event came 12 s ago"));
-        assert!(warning(false, long_ago).unwrap().contains("it is not contained."));
-        assert!(warning(false, now).unwrap().contains("it is not contained, and the last event came 12 s ago."));
+        assert!(
+            warning(true, now)
+                .unwrap()
+                .contains("its agent is still active: the last event came 12 s ago")
+        );
+        assert!(
+            warning(false, long_ago)
+                .unwrap()
+                .contains("it is not contained.")
+        );
+        assert!(
+            warning(false, now)
+                .unwrap()
+                .contains("it is not contained, and the last event came 12 s ago.")
+        );
     }
 
     #[test]
     fn rejected_events_are_counted_and_the_first_named() {
-        let rejected = |entries: Vec<u64>| Rejections { entries, is_unknown: false }.to_string();
-        assert_eq!([vec![], vec![7], vec![7, 9]].map(rejected), ["none", "1 event, entry 7", "2 events, entries 7, 9"]);
-        assert_eq!(rejected((1..=1_000).collect()), "1000 or more events, entries 1, 2, 3, 4, 5, 6, 7, 8, 9, 10 and 990 more");
-        assert!(Rejections { entries: Vec::new(), is_unknown: true }.to_string().starts_with("unknown"));
+        let rejected = |entries: Vec<u64>| {
+            Rejections {
+                entries,
+                is_unknown: false,
+            }
+            .to_string()
+        };
+        assert_eq!(
+            [vec![], vec![7], vec![7, 9]].map(rejected),
+            ["none", "1 event, entry 7", "2 events, entries 7, 9"]
+        );
+        assert_eq!(
+            rejected((1..=1_000).collect()),
+            "1000 or more events, entries 1, 2, 3, 4, 5, 6, 7, 8, 9, 10 and 990 more"
+        );
+        assert!(
+            Rejections {
+                entries: Vec::new(),
+                is_unknown: true
+            }
+            .to_string()
+            .starts_with("unknown")
+        );
     }
 }

@@ -13,7 +13,11 @@ struct SessionCursor(u64);
 
 impl SessionCursor {
     async fn start(client: &Client) -> Result<Self> {
-        Ok(Self(logs::first(client.selected_log().unwrap_or(client.learn_logs().await?.newest()))))
+        Ok(Self(logs::first(
+            client
+                .selected_log()
+                .unwrap_or(client.learn_logs().await?.newest()),
+        )))
     }
 
     /// Reads at most `limit` sessions, and returns where the list continues.
@@ -24,14 +28,26 @@ impl SessionCursor {
         limit: usize,
         client: &Client,
     ) -> Result<(v1::FindSessionsResponse, Option<Self>)> {
-        let (log, before, page_size) = (logs::log_of(self.0), logs::within(self.0), u32::try_from(limit.min(1_000))?);
+        let (log, before, page_size) = (
+            logs::log_of(self.0),
+            logs::within(self.0),
+            u32::try_from(limit.min(1_000))?,
+        );
         let call = |link: Link| {
-            let request = v1::FindSessionsRequest { tenant_id: tenant.to_owned(), filter: Some(filter.clone()), before, page_size };
+            let request = v1::FindSessionsRequest {
+                tenant_id: tenant.to_owned(),
+                filter: Some(filter.clone()),
+                before,
+                page_size,
+            };
             async move { link.browse_api().find_sessions(request).await }
         };
         let page = client.of_log(log).call(call).await?;
         let next = match page.next_before {
-            0 => log.checked_sub(1).filter(|_| client.selected_log().is_none()).map(logs::first),
+            0 => log
+                .checked_sub(1)
+                .filter(|_| client.selected_log().is_none())
+                .map(logs::first),
             before => Some(logs::first(log).saturating_add(before)),
         };
         Ok((page, next.map(Self)))

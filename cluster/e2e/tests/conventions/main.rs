@@ -1,5 +1,11 @@
-//! Tests of the workspace as a whole: the direction of dependencies, import cycles, and the frozen layout of audit files.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+//! Tests of the workspace as a whole: the direction of dependencies, import cycles, and the frozen
+//! layout of audit files.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
 
 mod audit_layout;
 mod imports;

@@ -15,7 +15,11 @@ const WORKSPACE_HACK: &str = "proofline-workspace-hack";
 /// Each package, the workspace packages that it may depend on, and those that only its tests may.
 const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-proto", &[], &[]),
-    ("proofline-ledger", &["proofline-proto"], &["proofline-verifier"]),
+    (
+        "proofline-ledger",
+        &["proofline-proto"],
+        &["proofline-verifier"],
+    ),
     ("proofline-verifier", &["proofline-proto"], &[]),
     ("proofline-verify-page", &["proofline-verifier"], &[]),
     ("proofline-daemon", &[], &[]),
@@ -23,11 +27,27 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-payload-backup", &["proofline-proto"], &[]),
     (
         "proofline-node",
-        &["proofline-daemon", "proofline-http", "proofline-ledger", "proofline-payload-backup", "proofline-proto", "proofline-verifier"],
+        &[
+            "proofline-daemon",
+            "proofline-http",
+            "proofline-ledger",
+            "proofline-payload-backup",
+            "proofline-proto",
+            "proofline-verifier",
+        ],
         &[],
     ),
     ("proofline-privacy", &["proofline-proto"], &[]),
-    ("proofline-client", &["proofline-payload-backup", "proofline-privacy", "proofline-proto", "proofline-verifier"], &[]),
+    (
+        "proofline-client",
+        &[
+            "proofline-payload-backup",
+            "proofline-privacy",
+            "proofline-proto",
+            "proofline-verifier",
+        ],
+        &[],
+    ),
     ("proofline-forms", &["proofline-proto"], &[]),
     ("proofline-joining", &["proofline-client"], &[]),
     (
@@ -46,20 +66,55 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         ],
         &[],
     ),
-    ("proofline-connect", &["proofline-client", "proofline-http", "proofline-proto"], &[]),
-    ("proofline-tools", &["proofline-ledger", "proofline-privacy", "proofline-proto"], &[]),
-    ("proofline-traces", &["proofline-ledger", "proofline-proto", "proofline-tools"], &[]),
+    (
+        "proofline-connect",
+        &["proofline-client", "proofline-http", "proofline-proto"],
+        &[],
+    ),
+    (
+        "proofline-tools",
+        &["proofline-ledger", "proofline-privacy", "proofline-proto"],
+        &[],
+    ),
+    (
+        "proofline-traces",
+        &["proofline-ledger", "proofline-proto", "proofline-tools"],
+        &[],
+    ),
     (
         "proofline-views",
-        &["proofline-client", "proofline-forms", "proofline-joining", "proofline-ledger", "proofline-proto", "proofline-verifier"],
+        &[
+            "proofline-client",
+            "proofline-forms",
+            "proofline-joining",
+            "proofline-ledger",
+            "proofline-proto",
+            "proofline-verifier",
+        ],
         &[],
     ),
     (
         "proofline-ocsf",
-        &["proofline-forms", "proofline-ledger", "proofline-proto", "proofline-traces", "proofline-verifier", "proofline-views"],
+        &[
+            "proofline-forms",
+            "proofline-ledger",
+            "proofline-proto",
+            "proofline-traces",
+            "proofline-verifier",
+            "proofline-views",
+        ],
         &[],
     ),
-    ("proofline-index", &["proofline-client", "proofline-proto", "proofline-verifier", "proofline-views"], &[]),
+    (
+        "proofline-index",
+        &[
+            "proofline-client",
+            "proofline-proto",
+            "proofline-verifier",
+            "proofline-views",
+        ],
+        &[],
+    ),
     (
         "proofline-console",
         &[
@@ -92,9 +147,22 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         ],
         &[],
     ),
-    ("proofline-witness", &["proofline-client", "proofline-proto", "proofline-verifier"], &[]),
+    (
+        "proofline-witness",
+        &["proofline-client", "proofline-proto", "proofline-verifier"],
+        &[],
+    ),
     ("proofline-cluster", LIBRARIES, &[]),
-    ("proofline-docs", &["proofline-cluster", "proofline-proto", "proofline-verifier", "proofline-views"], &[]),
+    (
+        "proofline-docs",
+        &[
+            "proofline-cluster",
+            "proofline-proto",
+            "proofline-verifier",
+            "proofline-views",
+        ],
+        &[],
+    ),
     (
         "proofline-kit",
         &[
@@ -107,18 +175,40 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-relay",
             "proofline-verifier",
         ],
-        &["proofline-payload-backup", "proofline-traces", "proofline-witness"],
+        &[
+            "proofline-payload-backup",
+            "proofline-traces",
+            "proofline-witness",
+        ],
     ),
     (WORKSPACE_HACK, &[], &[]),
     ("proofline-e2e", &[], LIBRARIES),
-    ("proofline-simulation", &["proofline-client", "proofline-ledger", "proofline-node", "proofline-proto", "proofline-verifier"], &[]),
+    (
+        "proofline-simulation",
+        &[
+            "proofline-client",
+            "proofline-ledger",
+            "proofline-node",
+            "proofline-proto",
+            "proofline-verifier",
+        ],
+        &[],
+    ),
     (
         "proofline-jepsen",
-        &["proofline-client", "proofline-cluster", "proofline-ledger", "proofline-proto", "proofline-simulation", "proofline-verifier"],
+        &[
+            "proofline-client",
+            "proofline-cluster",
+            "proofline-ledger",
+            "proofline-proto",
+            "proofline-simulation",
+            "proofline-verifier",
+        ],
         &["proofline-witness"],
     ),
     ("proofline-benches", LIBRARIES, LIBRARIES),
-    // Copies of the shipped sources with bugs that can be chosen: nothing that is shipped may use them.
+    // Copies of the shipped sources with bugs that can be chosen: nothing that is shipped may use
+    // them.
     ("proofline-ledger-planted", &["proofline-proto"], &[]),
     (
         "proofline-node-planted",
@@ -152,19 +242,45 @@ const LIBRARIES: &[&str] = &[
 ];
 
 /// The direct dependencies of the verifier library. An auditor has to trust each of them.
-const VERIFIER_DIRECT: [&str; 10] =
-    ["base64", "blake3", "ed25519-dalek", "flate2", "p256", "proofline-proto", "prost", "serde_json", "sha2", "thiserror"];
+const VERIFIER_DIRECT: [&str; 10] = [
+    "base64",
+    "blake3",
+    "ed25519-dalek",
+    "flate2",
+    "p256",
+    "proofline-proto",
+    "prost",
+    "serde_json",
+    "sha2",
+    "thiserror",
+];
 
 #[test]
 fn packages_depend_only_in_the_direction_of_the_architecture() {
-    let allowed: BTreeMap<_, _> = EDGES.iter().map(|(name, uses, tests)| (*name, (*uses, *tests))).collect();
+    let allowed: BTreeMap<_, _> = EDGES
+        .iter()
+        .map(|(name, uses, tests)| (*name, (*uses, *tests)))
+        .collect();
     let packages = packages();
-    let names: BTreeSet<&str> = packages.iter().map(|package| package.name.as_str()).collect();
-    assert_eq!(names, allowed.keys().copied().collect(), "a package is missing from this table, or from the workspace");
+    let names: BTreeSet<&str> = packages
+        .iter()
+        .map(|package| package.name.as_str())
+        .collect();
+    assert_eq!(
+        names,
+        allowed.keys().copied().collect(),
+        "a package is missing from this table, or from the workspace"
+    );
     for package in &packages {
         let (uses, tests) = allowed[package.name.as_str()];
-        for (name, is_dev, _) in package.uses.iter().filter(|(name, ..)| names.contains(name.as_str())) {
-            let is_allowed = name == WORKSPACE_HACK || uses.contains(&name.as_str()) || (*is_dev && tests.contains(&name.as_str()));
+        for (name, is_dev, _) in package
+            .uses
+            .iter()
+            .filter(|(name, ..)| names.contains(name.as_str()))
+        {
+            let is_allowed = name == WORKSPACE_HACK
+                || uses.contains(&name.as_str())
+                || (*is_dev && tests.contains(&name.as_str()));
             assert!(is_allowed, "{} may not depend on {name}", package.name);
         }
     }
@@ -172,16 +288,32 @@ fn packages_depend_only_in_the_direction_of_the_architecture() {
 
 #[test]
 fn only_the_crates_whose_public_items_are_pinned_are_published() {
-    let published: BTreeSet<_> = packages().into_iter().filter(|package| package.is_published).map(|package| package.name).collect();
-    assert_eq!(published, ["client", "ledger", "proto", "tools", "traces", "verifier"].map(|name| format!("proofline-{name}")).into());
+    let published: BTreeSet<_> = packages()
+        .into_iter()
+        .filter(|package| package.is_published)
+        .map(|package| package.name)
+        .collect();
+    assert_eq!(
+        published,
+        ["client", "ledger", "proto", "tools", "traces", "verifier"]
+            .map(|name| format!("proofline-{name}"))
+            .into()
+    );
 }
 
 #[test]
 fn the_verifier_library_stays_small() {
     let packages = packages();
-    let verifier = packages.iter().find(|package| package.name == "proofline-verifier").unwrap();
-    let direct: Vec<&str> =
-        verifier.uses.iter().filter(|(_, is_dev, is_optional)| !is_dev && !is_optional).map(|it| it.0.as_str()).collect();
+    let verifier = packages
+        .iter()
+        .find(|package| package.name == "proofline-verifier")
+        .unwrap();
+    let direct: Vec<&str> = verifier
+        .uses
+        .iter()
+        .filter(|(_, is_dev, is_optional)| !is_dev && !is_optional)
+        .map(|it| it.0.as_str())
+        .collect();
     assert_eq!(direct, VERIFIER_DIRECT);
 }
 
@@ -190,8 +322,13 @@ fn every_package_has_its_assertions_on_in_development() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let (_, profile) = manifest.split_once("[profile.dev.package]").unwrap();
     for Package { name, .. } in packages() {
-        let line = profile.lines().find(|line| line.starts_with(&format!("{name} = ")));
-        assert!(line.is_some_and(|line| line.contains("debug-assertions = true")), "{name} is not named in the profile");
+        let line = profile
+            .lines()
+            .find(|line| line.starts_with(&format!("{name} = ")));
+        assert!(
+            line.is_some_and(|line| line.contains("debug-assertions = true")),
+            "{name} is not named in the profile"
+        );
     }
 }
 
@@ -200,11 +337,24 @@ fn no_unit_test_is_in_a_program_whose_tests_do_not_run() {
     let sources = sources();
     for main in packages().into_iter().flat_map(|package| package.untested) {
         let text = fs::read_to_string(&main).unwrap();
-        let modules = text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
-        let parts: Vec<PathBuf> = modules.map(|name| main.with_file_name(name)).chain([main.with_extension("")]).collect();
-        for path in sources.iter().filter(|path| parts.iter().any(|part| path.with_extension("").starts_with(part))) {
+        let modules = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
+        let parts: Vec<PathBuf> = modules
+            .map(|name| main.with_file_name(name))
+            .chain([main.with_extension("")])
+            .collect();
+        for path in sources.iter().filter(|path| {
+            parts
+                .iter()
+                .any(|part| path.with_extension("").starts_with(part))
+        }) {
             let has_tests = fs::read_to_string(path).unwrap().contains("#[cfg(test)]");
-            assert!(!has_tests, "the tests in {} never run: remove `test = false` from its program", path.display());
+            assert!(
+                !has_tests,
+                "the tests in {} never run: remove `test = false` from its program",
+                path.display()
+            );
         }
     }
 }
@@ -214,42 +364,89 @@ fn every_dependency_is_named_in_the_code_that_asks_for_it() {
     let (packages, sources, mut unused) = (packages(), sources(), Vec::new());
     // A package that lies within another one has its own sources.
     let owner = |path: &Path| {
-        let around = packages.iter().filter(|package| path.starts_with(&package.directory));
-        around.max_by_key(|package| package.directory.components().count()).map(|package| &package.name)
+        let around = packages
+            .iter()
+            .filter(|package| path.starts_with(&package.directory));
+        around
+            .max_by_key(|package| package.directory.components().count())
+            .map(|package| &package.name)
     };
     // Stubs are generated and name what they need; measurements are not shipped.
-    let has_own_sources =
-        |package: &&Package| !["proofline-proto", "proofline-benches"].contains(&package.name.as_str()) && !package.name.ends_with(PLANTED);
+    let has_own_sources = |package: &&Package| {
+        !["proofline-proto", "proofline-benches"].contains(&package.name.as_str())
+            && !package.name.ends_with(PLANTED)
+    };
     for package in packages.iter().filter(has_own_sources) {
-        let own = sources.iter().filter(|path| owner(path) == Some(&package.name));
+        let own = sources
+            .iter()
+            .filter(|path| owner(path) == Some(&package.name));
         let text: String = own.map(|path| fs::read_to_string(path).unwrap()).collect();
-        let words: BTreeSet<&str> = text.split(|it: char| !it.is_alphanumeric() && it != '_').collect();
-        let missing = package.uses.iter().filter(|(name, ..)| !words.contains(name.replace('-', "_").as_str()));
+        let words: BTreeSet<&str> = text
+            .split(|it: char| !it.is_alphanumeric() && it != '_')
+            .collect();
+        let missing = package
+            .uses
+            .iter()
+            .filter(|(name, ..)| !words.contains(name.replace('-', "_").as_str()));
         unused.extend(missing.map(|(name, ..)| format!("{} of {}", name, package.name)));
     }
-    assert!(unused.is_empty(), "dependencies that nothing uses: {unused:?}");
+    assert!(
+        unused.is_empty(),
+        "dependencies that nothing uses: {unused:?}"
+    );
 }
 
 #[test]
 fn bugs_are_planted_in_packages_that_are_the_shipped_ones_otherwise() {
     let packages = packages();
     let uses = |package: &Package| -> BTreeSet<String> {
-        package.uses.iter().filter(|(_, is_dev, _)| !is_dev).map(|(name, ..)| name.trim_end_matches(PLANTED).to_owned()).collect()
+        package
+            .uses
+            .iter()
+            .filter(|(_, is_dev, _)| !is_dev)
+            .map(|(name, ..)| name.trim_end_matches(PLANTED).to_owned())
+            .collect()
     };
-    let (planted, shipped): (Vec<_>, Vec<_>) = packages.iter().partition(|package| package.name.ends_with(PLANTED));
+    let (planted, shipped): (Vec<_>, Vec<_>) = packages
+        .iter()
+        .partition(|package| package.name.ends_with(PLANTED));
     assert_eq!(planted.len(), 2);
     for package in planted {
-        let original = shipped.iter().find(|shipped| shipped.name == package.name.trim_end_matches(PLANTED)).unwrap();
-        assert_eq!(uses(package), uses(original), "{} has other dependencies than {}", package.name, original.name);
+        let original = shipped
+            .iter()
+            .find(|shipped| shipped.name == package.name.trim_end_matches(PLANTED))
+            .unwrap();
+        assert_eq!(
+            uses(package),
+            uses(original),
+            "{} has other dependencies than {}",
+            package.name,
+            original.name
+        );
     }
 }
 
-/// Returns the features of each crate that building a package needs, by the crate's name and version.
+/// Returns the features of each crate that building a package needs, by the crate's name and
+/// version.
 fn features(arguments: &[&str]) -> BTreeMap<String, String> {
     let mut tree = Command::new(env!("CARGO"));
-    tree.args(["tree", "--locked", "--edges", "normal,no-proc-macro", "--prefix", "none", "--format", "{p}|{f}"]).args(arguments);
+    tree.args([
+        "tree",
+        "--locked",
+        "--edges",
+        "normal,no-proc-macro",
+        "--prefix",
+        "none",
+        "--format",
+        "{p}|{f}",
+    ])
+    .args(arguments);
     let output = tree.current_dir(root()).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 
     let mut features = BTreeMap::new();
     for line in String::from_utf8(output.stdout).unwrap().lines() {
@@ -267,7 +464,11 @@ fn cargo_install_compiles_cedar_once() {
     for program in ["proofline", "proofline-relay", "proofline-cluster"] {
         let other = features(&["--package", program]);
         for name in below_cedar.keys() {
-            assert_eq!(other.get(name), node.get(name), "{name} differs in {program} and the node: add the feature to {WORKSPACE_HACK}");
+            assert_eq!(
+                other.get(name),
+                node.get(name),
+                "{name} differs in {program} and the node: add the feature to {WORKSPACE_HACK}"
+            );
         }
     }
 }

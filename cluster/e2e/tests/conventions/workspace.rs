@@ -10,7 +10,11 @@ use std::{
 pub(crate) const PLANTED: &str = "-planted";
 
 pub(crate) fn root() -> PathBuf {
-    Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).ancestors().nth(2).unwrap().to_owned()
+    Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap())
+        .ancestors()
+        .nth(2)
+        .unwrap()
+        .to_owned()
 }
 
 pub(crate) struct Package {
@@ -25,20 +29,33 @@ pub(crate) struct Package {
 }
 
 pub(crate) fn packages() -> Vec<Package> {
-    let output = Command::new(env!("CARGO")).args(["metadata", "--no-deps", "--format-version", "1"]).current_dir(root()).output().unwrap();
+    let output = Command::new(env!("CARGO"))
+        .args(["metadata", "--no-deps", "--format-version", "1"])
+        .current_dir(root())
+        .output()
+        .unwrap();
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let packages = metadata["packages"].as_array().unwrap().iter();
     packages
         .map(|package| Package {
             name: package["name"].as_str().unwrap().to_owned(),
             is_published: package["publish"].is_null(),
-            directory: Path::new(package["manifest_path"].as_str().unwrap()).parent().unwrap().to_owned(),
+            directory: Path::new(package["manifest_path"].as_str().unwrap())
+                .parent()
+                .unwrap()
+                .to_owned(),
             uses: package["dependencies"]
                 .as_array()
                 .unwrap()
                 .iter()
                 .filter(|it| it["kind"] != "build")
-                .map(|it| (it["name"].as_str().unwrap().to_owned(), it["kind"] == "dev", it["optional"] == true))
+                .map(|it| {
+                    (
+                        it["name"].as_str().unwrap().to_owned(),
+                        it["kind"] == "dev",
+                        it["optional"] == true,
+                    )
+                })
                 .collect(),
             untested: package["targets"]
                 .as_array()
@@ -52,7 +69,20 @@ pub(crate) fn packages() -> Vec<Package> {
 }
 
 pub(crate) fn sources() -> Vec<PathBuf> {
-    let output = Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard", "*.rs"]).current_dir(root()).output();
+    let output = Command::new("git")
+        .args([
+            "ls-files",
+            "--cached",
+            "--others",
+            "--exclude-standard",
+            "*.rs",
+        ])
+        .current_dir(root())
+        .output();
     let listed = String::from_utf8(output.unwrap().stdout).unwrap();
-    listed.lines().map(|line| root().join(line)).filter(|path| path.is_file()).collect()
+    listed
+        .lines()
+        .map(|line| root().join(line))
+        .filter(|path| path.is_file())
+        .collect()
 }

@@ -14,13 +14,24 @@ use crate::{Version, say, today};
 fn parts(set: &FileDescriptorSet) -> BTreeMap<String, String> {
     let mut parts = BTreeMap::new();
     for file in &set.file {
-        file.message_type.iter().for_each(|message| add_message(&mut parts, file.package(), message));
-        file.enum_type.iter().for_each(|values| add_enum(&mut parts, file.package(), values));
+        file.message_type
+            .iter()
+            .for_each(|message| add_message(&mut parts, file.package(), message));
+        file.enum_type
+            .iter()
+            .for_each(|values| add_enum(&mut parts, file.package(), values));
         for service in &file.service {
             for method in &service.method {
                 let (client, server) = (method.client_streaming(), method.server_streaming());
-                let what = format!("{} (stream {client}) to {} (stream {server})", method.input_type(), method.output_type());
-                parts.insert(format!("{}.{}.{}", file.package(), service.name(), method.name()), what);
+                let what = format!(
+                    "{} (stream {client}) to {} (stream {server})",
+                    method.input_type(),
+                    method.output_type()
+                );
+                parts.insert(
+                    format!("{}.{}.{}", file.package(), service.name(), method.name()),
+                    what,
+                );
             }
         }
     }
@@ -30,31 +41,59 @@ fn parts(set: &FileDescriptorSet) -> BTreeMap<String, String> {
 fn add_message(parts: &mut BTreeMap<String, String>, scope: &str, message: &DescriptorProto) {
     let name = format!("{scope}.{}", message.name());
     for field in &message.field {
-        let oneof = field.oneof_index.map(|at| message.oneof_decl[usize::try_from(at).unwrap()].name());
-        let what = format!("{} {:?} {:?} {} {oneof:?}", field.number(), field.r#type(), field.label(), field.type_name());
+        let oneof = field
+            .oneof_index
+            .map(|at| message.oneof_decl[usize::try_from(at).unwrap()].name());
+        let what = format!(
+            "{} {:?} {:?} {} {oneof:?}",
+            field.number(),
+            field.r#type(),
+            field.label(),
+            field.type_name()
+        );
         parts.insert(format!("{name}.{}", field.name()), what);
     }
-    message.nested_type.iter().for_each(|nested| add_message(parts, &name, nested));
-    message.enum_type.iter().for_each(|values| add_enum(parts, &name, values));
+    message
+        .nested_type
+        .iter()
+        .for_each(|nested| add_message(parts, &name, nested));
+    message
+        .enum_type
+        .iter()
+        .for_each(|values| add_enum(parts, &name, values));
 }
 
 fn add_enum(parts: &mut BTreeMap<String, String>, scope: &str, values: &EnumDescriptorProto) {
     for value in &values.value {
-        parts.insert(format!("{scope}.{}.{}", values.name(), value.name()), value.number().to_string());
+        parts.insert(
+            format!("{scope}.{}.{}", values.name(), value.name()),
+            value.number().to_string(),
+        );
     }
 }
 
 for_each_release!(no_part_of_the_api_is_gone_or_means_something_else);
 fn no_part_of_the_api_is_gone_or_means_something_else(version: Version) {
-    let old = parts(&FileDescriptorSet::decode(fs::read(version.file("api.binpb")).unwrap().as_slice()).unwrap());
+    let old = parts(
+        &FileDescriptorSet::decode(fs::read(version.file("api.binpb")).unwrap().as_slice())
+            .unwrap(),
+    );
     let new = parts(&FileDescriptorSet::decode(proofline_proto::DESCRIPTORS).unwrap());
-    assert!(old.len() > 800, "the old descriptors are read: {}", old.len());
+    assert!(
+        old.len() > 800,
+        "the old descriptors are read: {}",
+        old.len()
+    );
     // What nodes say to each other is tried with nodes of both releases.
-    let changed: Vec<_> = old.iter().filter(|(name, what)| !name.starts_with("proofline.peer.") && new.get(*name) != Some(what)).collect();
+    let changed: Vec<_> = old
+        .iter()
+        .filter(|(name, what)| !name.starts_with("proofline.peer.") && new.get(*name) != Some(what))
+        .collect();
     assert!(changed.is_empty(), "gone or changed: {changed:#?}");
 }
 
-/// The words of a usage line that must be given: those outside of brackets, each with its alternatives.
+/// The words of a usage line that must be given: those outside of brackets, each with its
+/// alternatives.
 fn required(usage: &str) -> Vec<Vec<String>> {
     let mut depth = 0;
     let outside = usage.chars().filter(|it| {
@@ -67,33 +106,67 @@ fn required(usage: &str) -> Vec<Vec<String>> {
         depth += i32::from(it == '<') - i32::from(it == '>');
         depth == 0 && it == ' '
     });
-    words.filter(|word| !word.is_empty()).map(|word| word.split('|').map(|it| it.replace(['<', '>'], "")).collect()).collect()
+    words
+        .filter(|word| !word.is_empty())
+        .map(|word| {
+            word.split('|')
+                .map(|it| it.replace(['<', '>'], ""))
+                .collect()
+        })
+        .collect()
 }
 
 #[test]
 fn every_command_takes_the_flags_that_it_took_and_asks_for_no_more() {
-    let files = Version::ALL.map(|version| fs::read_to_string(version.file("command-lines.txt")).unwrap());
+    let files =
+        Version::ALL.map(|version| fs::read_to_string(version.file("command-lines.txt")).unwrap());
     assert!(files.iter().all(|lines| lines.lines().count() > 100));
     let mut helps = BTreeMap::new();
     for line in files.iter().flat_map(|lines| lines.lines()) {
-        let [words, flags, usage] = line.split(" :: ").collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let [words, flags, usage] = line.split(" :: ").collect::<Vec<_>>()[..] else {
+            panic!("{line}")
+        };
         let (program, commands) = words.split_once(' ').unwrap_or((words, ""));
-        let help = helps.entry(words).or_insert_with(|| say(Command::new(today(program)).args(commands.split_whitespace()).arg("--help")));
+        let help = helps.entry(words).or_insert_with(|| {
+            say(Command::new(today(program))
+                .args(commands.split_whitespace())
+                .arg("--help"))
+        });
         assert_eq!(help.code, Some(0), "{words}: {}", help.err);
-        let known: Vec<&str> = help.out.split(|it: char| !it.is_ascii_alphanumeric() && it != '-').collect();
+        let known: Vec<&str> = help
+            .out
+            .split(|it: char| !it.is_ascii_alphanumeric() && it != '-')
+            .collect();
         for flag in flags.split_whitespace() {
             assert!(known.contains(&flag), "{words} no longer takes {flag}");
         }
-        let now = help.out.lines().find_map(|line| line.strip_prefix("Usage: ")).unwrap_or_else(|| panic!("{words}: no usage"));
-        let was_given = |accepted: &Vec<String>| required(usage).iter().any(|given| given.iter().all(|it| accepted.contains(it)));
-        let more: Vec<_> = required(now).into_iter().filter(|accepted| !was_given(accepted)).collect();
+        let now = help
+            .out
+            .lines()
+            .find_map(|line| line.strip_prefix("Usage: "))
+            .unwrap_or_else(|| panic!("{words}: no usage"));
+        let was_given = |accepted: &Vec<String>| {
+            required(usage)
+                .iter()
+                .any(|given| given.iter().all(|it| accepted.contains(it)))
+        };
+        let more: Vec<_> = required(now)
+            .into_iter()
+            .filter(|accepted| !was_given(accepted))
+            .collect();
         assert!(more.is_empty(), "{words} now asks for {more:?}");
     }
 }
 
 #[test]
 fn a_plan_that_names_an_apply_version_gives_the_genesis_and_the_policy_that_it_gave() {
-    let [log, alice, bob, node] = [1, 2, 3, 4].map(|seed| hex::encode(SigningKey::from_bytes(&[seed; 32]).verifying_key().as_bytes()));
+    let [log, alice, bob, node] = [1, 2, 3, 4].map(|seed| {
+        hex::encode(
+            SigningKey::from_bytes(&[seed; 32])
+                .verifying_key()
+                .as_bytes(),
+        )
+    });
     let plan = format!(
         r#"origin = "ledger.example/agents"
         log_public_key = "{log}"
@@ -107,35 +180,62 @@ fn a_plan_that_names_an_apply_version_gives_the_genesis_and_the_policy_that_it_g
     let made_by = |program: &Path, plan: &str| {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("plan"), plan).unwrap();
-        let arguments = ["genesis", "create", "plan", "--out", "genesis", "--policy", "policy"];
-        let said = say(Command::new(program).args(arguments).current_dir(directory.path()));
+        let arguments = [
+            "genesis", "create", "plan", "--out", "genesis", "--policy", "policy",
+        ];
+        let said = say(Command::new(program)
+            .args(arguments)
+            .current_dir(directory.path()));
         assert_eq!(said.code, Some(0), "{}", said.err);
         ["genesis", "policy"].map(|name| fs::read(directory.path().join(name)).unwrap())
     };
     let old = made_by(&Version::V0_1.program("proofline"), &plan);
-    assert_ne!(made_by(&today("proofline"), &plan), old, "without the key, the ledger begins under a later version");
+    assert_ne!(
+        made_by(&today("proofline"), &plan),
+        old,
+        "without the key, the ledger begins under a later version"
+    );
 
     for version in Version::ALL {
         let named = format!("apply_version = {}\n{plan}", version.apply_version());
-        assert_eq!(made_by(&today("proofline"), &named), made_by(&version.program("proofline"), &plan), "{version:?}");
+        assert_eq!(
+            made_by(&today("proofline"), &named),
+            made_by(&version.program("proofline"), &plan),
+            "{version:?}"
+        );
     }
 }
 
-/// Returns the JSON paths at which an OpenAPI document lacks a route, member, status or value of an older one, or requires more.
+/// Returns the JSON paths at which an OpenAPI document lacks a route, member, status or value of an
+/// older one, or requires more.
 fn breaking_changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
-    // A schema of a request is closed, or open to the bodies of events; one of an answer says nothing of other members.
+    // A schema of a request is closed, or open to the bodies of events; one of an answer says
+    // nothing of other members.
     let required = |schema: &Value| schema["required"].as_array().cloned().unwrap_or_default();
-    let requires_more = old.get("additionalProperties").is_some() && required(new).iter().any(|name| !required(old).contains(name));
+    let requires_more = old.get("additionalProperties").is_some()
+        && required(new)
+            .iter()
+            .any(|name| !required(old).contains(name));
     match (old, new) {
         _ if requires_more => vec![format!("{path}.required")],
         (Value::Object(old), Value::Object(_)) => old
             .iter()
-            .filter(|(name, value)| !(["description", "summary"].contains(&name.as_str()) && value.is_string()))
-            .flat_map(|(name, value)| breaking_changes(&format!("{path}.{name}"), value, &new[name]))
+            .filter(|(name, value)| {
+                !(["description", "summary"].contains(&name.as_str()) && value.is_string())
+            })
+            .flat_map(|(name, value)| {
+                breaking_changes(&format!("{path}.{name}"), value, &new[name])
+            })
             .collect(),
         (Value::Array(old), Value::Array(new)) => {
-            let is_gone = |old: &&Value| !new.iter().any(|new| breaking_changes(path, old, new).is_empty());
-            old.iter().filter(is_gone).map(|gone| format!("{path}[{gone}]")).collect()
+            let is_gone = |old: &&Value| {
+                !new.iter()
+                    .any(|new| breaking_changes(path, old, new).is_empty())
+            };
+            old.iter()
+                .filter(is_gone)
+                .map(|gone| format!("{path}[{gone}]"))
+                .collect()
         }
         _ if old == new => Vec::new(),
         _ => vec![path.to_owned()],
@@ -144,14 +244,21 @@ fn breaking_changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
 
 for_each_release!(the_relay_takes_every_request_that_it_took_and_answers_with_no_less, since 0.2);
 fn the_relay_takes_every_request_that_it_took_and_answers_with_no_less(version: Version) {
-    let read = |path: &Path| serde_saphyr::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap();
+    let read =
+        |path: &Path| serde_saphyr::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap();
     let old = read(&version.file("openapi.yaml"));
     // The relay's own tests compare this file with its code.
     let mut new = read(&in_checkout("client/relay/openapi.yaml"));
     assert_eq!(breaking_changes("", &old, &new), [""; 0]);
 
     new["paths"].as_object_mut().unwrap().remove("/v1/events");
-    new["components"]["schemas"]["Question"]["required"].as_array_mut().unwrap().push("agent".into());
-    new["components"]["schemas"]["Word"]["enum"].as_array_mut().unwrap().remove(0);
+    new["components"]["schemas"]["Question"]["required"]
+        .as_array_mut()
+        .unwrap()
+        .push("agent".into());
+    new["components"]["schemas"]["Word"]["enum"]
+        .as_array_mut()
+        .unwrap()
+        .remove(0);
     assert_eq!(breaking_changes("", &old, &new).len(), 3);
 }

@@ -1,4 +1,5 @@
-//! Files that an earlier release exported: today's programs say at least what it said, and end as it did.
+//! Files that an earlier release exported: today's programs say at least what it said, and end as
+//! it did.
 
 use std::{path::Path, process::Command};
 
@@ -34,9 +35,17 @@ fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
 
 fn verify(version: Version, program: &Path, file: &str, policy: &str) -> Said {
     let mut command = Command::new(program);
-    command.arg(version.file(file)).arg("--policy").arg(version.file(policy)).args(["--output", "json"]);
+    command
+        .arg(version.file(file))
+        .arg("--policy")
+        .arg(version.file(policy))
+        .args(["--output", "json"]);
     if file.ends_with(".cose-receipt") {
-        command.arg("--entry").arg(version.file("1.entry")).arg("--consistent-with").arg(version.file("1.checkpoint"));
+        command
+            .arg("--entry")
+            .arg(version.file("1.entry"))
+            .arg("--consistent-with")
+            .arg(version.file("1.checkpoint"));
     }
     say(&mut command)
 }
@@ -45,8 +54,16 @@ for_each_release!(every_file_of_evidence_gets_the_same_verdict);
 fn every_file_of_evidence_gets_the_same_verdict(version: Version) {
     for (file, policy, is_verified) in files(version) {
         let old = verify(version, &version.program("proofline-verify"), file, policy);
-        assert_eq!(old.code == Some(0), *is_verified, "{file}, {policy}: {old:?}");
-        assert_says_as_much(&old, &verify(version, &today("proofline-verify"), file, policy), file);
+        assert_eq!(
+            old.code == Some(0),
+            *is_verified,
+            "{file}, {policy}: {old:?}"
+        );
+        assert_says_as_much(
+            &old,
+            &verify(version, &today("proofline-verify"), file, policy),
+            file,
+        );
     }
 }
 
@@ -57,7 +74,10 @@ fn a_kept_checkpoint_is_still_trusted(version: Version) {
         Version::V0_2 | Version::V0_3 => ("log-0.checkpoint", "policy-log-0.txt"),
     };
     let read = |name| std::fs::read(version.file(name)).unwrap();
-    Policy::parse(&read(policy)).unwrap().verify_checkpoint(&read(note)).unwrap();
+    Policy::parse(&read(policy))
+        .unwrap()
+        .verify_checkpoint(&read(note))
+        .unwrap();
 }
 
 for_each_release!(an_archive_is_checked_and_replayed_as_before);
@@ -68,10 +88,22 @@ fn an_archive_is_checked_and_replayed_as_before(version: Version) {
     };
     let release = version.unpack(&[packed]);
     let (archive, policy) = (release.path(archive), version.file("policy.txt"));
-    let check =
-        |program: &Path| say(Command::new(program).arg("archive-check").arg(&archive).arg("--policy").arg(&policy).args(["-o", "json"]));
+    let check = |program: &Path| {
+        say(Command::new(program)
+            .arg("archive-check")
+            .arg(&archive)
+            .arg("--policy")
+            .arg(&policy)
+            .args(["-o", "json"]))
+    };
     let replay = |program: &Path| {
-        say(Command::new(program).arg("replay").arg("--archive").arg(&archive).arg("--policy").arg(&policy).args(["-o", "json"]))
+        say(Command::new(program)
+            .arg("replay")
+            .arg("--archive")
+            .arg(&archive)
+            .arg("--policy")
+            .arg(&policy)
+            .args(["-o", "json"]))
     };
     let (old, new) = (release.program("proofline"), today("proofline"));
     assert_eq!(check(&old).code, Some(0));

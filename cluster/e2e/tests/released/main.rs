@@ -1,10 +1,19 @@
-//! The two promises of every release: what an earlier one wrote opens, whole, and its programs work with today's.
+//! The two promises of every release: what an earlier one wrote opens, whole, and its programs work
+//! with today's.
 //!
-//! `PROOFLINE_RELEASED` names a directory with the releases' programs, and perhaps their data and evidence (`make released`).
-//! Those of 0.1.0 are at its top, and those of each later release in a folder named after its commit.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, unreachable_pub)]
+//! `PROOFLINE_RELEASED` names a directory with the releases' programs, and perhaps their data and
+//! evidence (`make released`). Those of 0.1.0 are at its top, and those of each later release in a
+//! folder named after its commit.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    unreachable_pub
+)]
 
-/// Makes a test for each release of a function that takes a [`Version`]. With `since`, earlier releases lack what it tests.
+/// Makes a test for each release of a function that takes a [`Version`]. With `since`, earlier
+/// releases lack what it tests.
 macro_rules! for_each_release {
     (@since 0.1, $($rest:tt)*) => { for_each_release!(@tests [v0_1 V0_1, v0_2 V0_2, v0_3 V0_3] $($rest)*); };
     (@since 0.2, $($rest:tt)*) => { for_each_release!(@tests [v0_2 V0_2, v0_3 V0_3] $($rest)*); };
@@ -60,15 +69,21 @@ use proofline_cluster::{Binaries, Plan, Port};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// The stored clusters have fixed ports. They are reserved for the whole run, so that no new cluster draws one.
+/// The stored clusters have fixed ports. They are reserved for the whole run, so that no new
+/// cluster draws one.
 static STORED_PORTS: LazyLock<Vec<Port>> = LazyLock::new(|| {
-    let stored = Version::ALL.into_iter().filter(|version| version.folder().join("cluster.tar.zst").exists());
+    let stored = Version::ALL
+        .into_iter()
+        .filter(|version| version.folder().join("cluster.tar.zst").exists());
     let nodes = stored.flat_map(|version| {
         let root = tempfile::tempdir().unwrap();
         version.extract("cluster", root.path());
         Plan::load(&root.path().join("cluster")).unwrap().nodes
     });
-    nodes.flat_map(|node| [node.peer, node.client, node.tiles]).filter_map(Port::keep).collect()
+    nodes
+        .flat_map(|node| [node.peer, node.client, node.tiles])
+        .filter_map(Port::keep)
+        .collect()
 });
 
 /// A release.
@@ -83,7 +98,8 @@ impl Version {
     pub(crate) const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
 
     fn folder(self) -> PathBuf {
-        let directory = std::env::var_os("PROOFLINE_RELEASED").expect("PROOFLINE_RELEASED names what the releases left");
+        let directory = std::env::var_os("PROOFLINE_RELEASED")
+            .expect("PROOFLINE_RELEASED names what the releases left");
         let folder = match self {
             Self::V0_1 => "",
             Self::V0_2 => "7fd4103",
@@ -110,14 +126,20 @@ impl Version {
 
     /// The tool map of its `traces.jsonl.gz`.
     pub(crate) fn import_tools(self) -> PathBuf {
-        self.file(if self >= Self::V0_3 { "sample-tools.toml" } else { "airline-tools.toml" })
+        self.file(if self >= Self::V0_3 {
+            "sample-tools.toml"
+        } else {
+            "airline-tools.toml"
+        })
     }
 
     /// The directory of its programs, which are unpacked once for all tests.
     pub(crate) fn programs(self) -> &'static Path {
-        static UNPACKED: [OnceLock<PathBuf>; Version::ALL.len()] = [const { OnceLock::new() }; Version::ALL.len()];
+        static UNPACKED: [OnceLock<PathBuf>; Version::ALL.len()] =
+            [const { OnceLock::new() }; Version::ALL.len()];
         UNPACKED[self as usize].get_or_init(|| {
-            let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("released-{self:?}"));
+            let directory =
+                Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("released-{self:?}"));
             fs::create_dir_all(&directory).unwrap();
             self.extract("programs", &directory);
             directory.join("programs")
@@ -132,14 +154,29 @@ impl Version {
         LazyLock::force(&STORED_PORTS);
 
         let root = tempfile::tempdir().unwrap();
-        archives.iter().for_each(|archive| self.extract(archive, root.path()));
-        Release { version: self, root }
+        archives
+            .iter()
+            .for_each(|archive| self.extract(archive, root.path()));
+        Release {
+            version: self,
+            root,
+        }
     }
 
     fn extract(self, archive: &str, directory: &Path) {
-        let (file, mut tar) = (self.file(&format!("{archive}.tar.zst")), Command::new("tar"));
-        tar.args(["--extract", "--zstd", "--no-same-owner", "--file"]).arg(&file).arg("--directory").arg(directory);
-        assert!(tar.status().unwrap().success(), "{} cannot be unpacked", file.display());
+        let (file, mut tar) = (
+            self.file(&format!("{archive}.tar.zst")),
+            Command::new("tar"),
+        );
+        tar.args(["--extract", "--zstd", "--no-same-owner", "--file"])
+            .arg(&file)
+            .arg("--directory")
+            .arg(directory);
+        assert!(
+            tar.status().unwrap().success(),
+            "{} cannot be unpacked",
+            file.display()
+        );
     }
 }
 
@@ -185,15 +222,23 @@ impl Said {
     /// The JSON documents that it wrote, one after the other.
     pub(crate) fn json(&self) -> Vec<Value> {
         let documents = serde_json::Deserializer::from_str(&self.out).into_iter();
-        documents.collect::<Result<_, _>>().unwrap_or_else(|error| panic!("{error}: {self:?}"))
+        documents
+            .collect::<Result<_, _>>()
+            .unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 }
 
 /// Runs a program to its end.
 pub(crate) fn say(command: &mut Command) -> Said {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let output = command
+        .output()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-    Said { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
+    Said {
+        code: output.status.code(),
+        out: text(output.stdout),
+        err: text(output.stderr),
+    }
 }
 
 /// Runs a program that is to succeed.
@@ -221,20 +266,32 @@ pub(crate) fn assert_says_as_much_except(old: &Said, new: &Said, may_differ: &[&
     }
 }
 
-/// Returns where `new` lacks something that `old` says. More fields are allowed, other values are not.
+/// Returns where `new` lacks something that `old` says. More fields are allowed, other values are
+/// not.
 pub(crate) fn lacks(old: &Value, new: &Value, may_differ: &[&str]) -> Vec<String> {
     let below = |name: String, old: &Value, new: &Value| -> Vec<String> {
-        lacks(old, new, may_differ).into_iter().map(|lack| format!("{name}.{lack}")).collect()
+        lacks(old, new, may_differ)
+            .into_iter()
+            .map(|lack| format!("{name}.{lack}"))
+            .collect()
     };
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => old
             .iter()
             .filter(|(name, _)| !may_differ.contains(&name.as_str()))
-            .flat_map(|(name, value)| below(name.clone(), value, new.get(name).unwrap_or(&Value::Null)))
+            .flat_map(|(name, value)| {
+                below(name.clone(), value, new.get(name).unwrap_or(&Value::Null))
+            })
             .collect(),
         // Names with values are fields, too.
-        (Value::Array(old), Value::Array(new)) if old.len() == new.len() || (old.len() < new.len() && old.iter().all(is_named)) => {
-            old.iter().zip(new).enumerate().flat_map(|(place, (old, new))| below(place.to_string(), old, new)).collect()
+        (Value::Array(old), Value::Array(new))
+            if old.len() == new.len() || (old.len() < new.len() && old.iter().all(is_named)) =>
+        {
+            old.iter()
+                .zip(new)
+                .enumerate()
+                .flat_map(|(place, (old, new))| below(place.to_string(), old, new))
+                .collect()
         }
         _ if old == new => Vec::new(),
         _ => vec![format!(" was {old}, is {new}")],
@@ -248,10 +305,30 @@ fn is_named(value: &Value) -> bool {
 #[test]
 fn what_is_lacking_is_named() {
     let old = serde_json::json!({"a": [1, {"b": 2, "at": 3}]});
-    assert_eq!(lacks(&old, &serde_json::json!({"a": [1, {"b": 2, "at": 4, "c": 5}]}), &["at"]), [""; 0]);
-    assert_eq!(lacks(&old, &serde_json::json!({"a": [1, {"at": 3}]}), &["at"]), ["a.1.b. was 2, is null"]);
-    assert_eq!(lacks(&old, &serde_json::json!({"a": [1]}), &["at"]).len(), 1);
+    assert_eq!(
+        lacks(
+            &old,
+            &serde_json::json!({"a": [1, {"b": 2, "at": 4, "c": 5}]}),
+            &["at"]
+        ),
+        [""; 0]
+    );
+    assert_eq!(
+        lacks(&old, &serde_json::json!({"a": [1, {"at": 3}]}), &["at"]),
+        ["a.1.b. was 2, is null"]
+    );
+    assert_eq!(
+        lacks(&old, &serde_json::json!({"a": [1]}), &["at"]).len(),
+        1
+    );
     let facts = |size: u64| serde_json::json!([{"name": "size", "value": size}, {"name": "root", "value": "x"}]);
     let one = serde_json::json!([facts(1)[0]]);
-    assert_eq!((lacks(&one, &facts(1), &[]).len(), lacks(&one, &facts(2), &[]).len(), lacks(&facts(1), &one, &[]).len()), (0, 1, 1));
+    assert_eq!(
+        (
+            lacks(&one, &facts(1), &[]).len(),
+            lacks(&one, &facts(2), &[]).len(),
+            lacks(&facts(1), &one, &[]).len()
+        ),
+        (0, 1, 1)
+    );
 }

@@ -1,4 +1,5 @@
-//! Programs of an earlier release among today's: one old node in a cluster, an old witness, an old command line.
+//! Programs of an earlier release among today's: one old node in a cluster, an old witness, an old
+//! command line.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -24,26 +25,50 @@ pub(crate) struct Mixed {
 impl Mixed {
     /// The same for another caller, without the processes.
     pub(crate) fn caller(&self) -> Self {
-        Self { cluster: Cluster::of(self.cluster.plan.clone(), Binaries::beside_current().unwrap()), release: Arc::clone(&self.release) }
+        Self {
+            cluster: Cluster::of(
+                self.cluster.plan.clone(),
+                Binaries::beside_current().unwrap(),
+            ),
+            release: Arc::clone(&self.release),
+        }
     }
 
     pub(crate) fn run(&self, program: &Path, line: &str) -> Said {
         let plan = &self.cluster.plan;
         let word = |word: &str| match word {
-            "ALICE" | "BOB" | "RITA" => format!("{}={}", word.to_lowercase(), plan.operator_key(&word.to_lowercase()).display()),
+            "ALICE" | "BOB" | "RITA" => format!(
+                "{}={}",
+                word.to_lowercase(),
+                plan.operator_key(&word.to_lowercase()).display()
+            ),
             _ => word.to_owned(),
         };
         let mut command = Command::new(program);
-        command.args(line.split(' ').map(word)).args(["--output", "json"]).current_dir(self.release.path(""));
-        command.env("PROOFLINE_PROFILE", plan.profile("admin")).env("PROOFLINE_TENANT", "acme");
-        command.env("PROOFLINE_COLLECTOR", "gateway").env("PROOFLINE_COLLECTOR_KEY", self.release.path("new.key.pem"));
+        command
+            .args(line.split(' ').map(word))
+            .args(["--output", "json"])
+            .current_dir(self.release.path(""));
+        command
+            .env("PROOFLINE_PROFILE", plan.profile("admin"))
+            .env("PROOFLINE_TENANT", "acme");
+        command
+            .env("PROOFLINE_COLLECTOR", "gateway")
+            .env("PROOFLINE_COLLECTOR_KEY", self.release.path("new.key.pem"));
         say(&mut command)
     }
 
     /// Runs a command that is to succeed, and returns what it said.
     pub(crate) fn done(&self, program: &Path, line: &str) -> Value {
         let said = self.run(program, line);
-        assert_eq!(said.code, Some(0), "{} {line}: {}{}", program.display(), said.out, said.err);
+        assert_eq!(
+            said.code,
+            Some(0),
+            "{} {line}: {}{}",
+            program.display(),
+            said.out,
+            said.err
+        );
         said.json().remove(0)
     }
 
@@ -66,24 +91,37 @@ impl Mixed {
 
     fn leader(&self) -> usize {
         let status = self.done(&today("proofline"), "status");
-        status["status"]["leader_id"].as_str().unwrap().parse::<usize>().unwrap() - 1
+        status["status"]["leader_id"]
+            .as_str()
+            .unwrap()
+            .parse::<usize>()
+            .unwrap()
+            - 1
     }
 
-    /// Takes the others away until the old node has asked for votes. What it asks for next is the highest term.
+    /// Takes the others away until the old node has asked for votes. What it asks for next is the
+    /// highest term.
     async fn let_the_old_one_lead(&mut self) {
         for _ in 0..30 {
             if self.leader() == OLD {
                 return;
             }
             let others = (0..self.cluster.plan.nodes.len()).filter(|place| *place != OLD);
-            others.clone().for_each(|place| self.cluster.kill(place).unwrap());
+            others
+                .clone()
+                .for_each(|place| self.cluster.kill(place).unwrap());
             let old = self.cluster.plan.nodes[OLD].clone();
             let until = Instant::now() + Duration::from_secs(30);
-            while http::get(&self.cluster.plan, &old, "/readyz").await.is_ok_and(|answer| answer.status == 200) {
+            while http::get(&self.cluster.plan, &old, "/readyz")
+                .await
+                .is_ok_and(|answer| answer.status == 200)
+            {
                 assert!(Instant::now() < until, "it still names a leader");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            others.clone().for_each(|place| self.cluster.start(place).unwrap());
+            others
+                .clone()
+                .for_each(|place| self.cluster.start(place).unwrap());
             for place in others {
                 self.cluster.ready(place).await.unwrap();
             }
@@ -102,14 +140,42 @@ struct Witness {
 impl Witness {
     fn start(program: &Path, plan: &Plan, release: &Release) -> Self {
         let mut command = Command::new(program);
-        command.args(["--name", "witness.example/w1", "--listen", "127.0.0.1:0", "--policy"]).arg(plan.policy());
-        command.arg("--key").arg(release.path("new.key.pem")).arg("--data").arg(release.path("witness"));
-        let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        command
+            .args([
+                "--name",
+                "witness.example/w1",
+                "--listen",
+                "127.0.0.1:0",
+                "--policy",
+            ])
+            .arg(plan.policy());
+        command
+            .arg("--key")
+            .arg(release.path("new.key.pem"))
+            .arg("--data")
+            .arg(release.path("witness"));
+        let mut process = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         let (mut name, mut listens) = (String::new(), String::new());
-        BufReader::new(process.stdout.take().unwrap()).read_line(&mut name).unwrap();
-        BufReader::new(process.stderr.take().unwrap()).read_line(&mut listens).unwrap();
-        let address = listens.trim().trim_start_matches("listening on ").trim_end_matches('/').to_owned();
-        Self { process, name: name.trim().to_owned(), address }
+        BufReader::new(process.stdout.take().unwrap())
+            .read_line(&mut name)
+            .unwrap();
+        BufReader::new(process.stderr.take().unwrap())
+            .read_line(&mut listens)
+            .unwrap();
+        let address = listens
+            .trim()
+            .trim_start_matches("listening on ")
+            .trim_end_matches('/')
+            .to_owned();
+        Self {
+            process,
+            name: name.trim().to_owned(),
+            address,
+        }
     }
 }
 
@@ -121,7 +187,8 @@ impl Drop for Witness {
 }
 
 impl Mixed {
-    /// Starts a cluster whose collector `gateway` is registered; `old` is the program of one node of the earlier release.
+    /// Starts a cluster whose collector `gateway` is registered; `old` is the program of one node
+    /// of the earlier release.
     pub(crate) async fn found(plan: Plan, release: Release, old: Option<&Path>) -> Self {
         Self::with(plan, release, |place| old.filter(|_| place == OLD)).await
     }
@@ -131,18 +198,31 @@ impl Mixed {
         Self::with(plan, release, |_| Some(program)).await
     }
 
-    async fn with<'p>(plan: Plan, release: Release, program: impl Fn(usize) -> Option<&'p Path>) -> Self {
+    async fn with<'p>(
+        plan: Plan,
+        release: Release,
+        program: impl Fn(usize) -> Option<&'p Path>,
+    ) -> Self {
         let mut cluster = Cluster::of(plan, Binaries::beside_current().unwrap());
         for (place, node) in cluster.plan.nodes.clone().iter().enumerate() {
             cluster.initialise(node, &["--bootstrap"]).unwrap();
             if let Some(program) = program(place) {
-                cluster.start_program(place, program.to_str().unwrap(), &[]).unwrap();
+                cluster
+                    .start_program(place, program.to_str().unwrap(), &[])
+                    .unwrap();
             }
         }
         cluster.start_all().await.unwrap();
-        let mixed = Self { cluster, release: Arc::new(release) };
-        let register = "collector register gateway --key new.key.pem --vantage self-reported --signer ALICE";
-        mixed.done(&mixed.release.program("proofline"), &format!("{register} --spiffe-id spiffe://proofline.local/admin"));
+        let mixed = Self {
+            cluster,
+            release: Arc::new(release),
+        };
+        let register =
+            "collector register gateway --key new.key.pem --vantage self-reported --signer ALICE";
+        mixed.done(
+            &mixed.release.program("proofline"),
+            &format!("{register} --spiffe-id spiffe://proofline.local/admin"),
+        );
         mixed
     }
 }
@@ -150,7 +230,9 @@ impl Mixed {
 /// Has the old command line make a key for the collector.
 pub(crate) fn release_with_a_key(version: Version) -> Release {
     let release = version.unpack(&[]);
-    let made = say(Command::new(release.program("proofline")).args(["keys", "generate"]).arg(release.path("new.key.pem")));
+    let made = say(Command::new(release.program("proofline"))
+        .args(["keys", "generate"])
+        .arg(release.path("new.key.pem")));
     assert_eq!(made.code, Some(0), "{}", made.err);
     release
 }
@@ -171,14 +253,27 @@ async fn one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back(
     mixed.done(&old, "contain suspend s --reason tried --signer RITA");
     assert_eq!(mixed.append(&new, "s")["DENY"], "1");
     mixed.done(&new, "session seal s --reason closed --signer RITA");
-    for (program, out) in [(&old, "old.session-evidence"), (&new, "new.session-evidence")] {
+    for (program, out) in [
+        (&old, "old.session-evidence"),
+        (&new, "new.session-evidence"),
+    ] {
         mixed.done(program, &format!("prove --session s --out {out}"));
-        mixed.done(program, &format!("verify {out} --policy {}", mixed.cluster.plan.policy().display()));
+        mixed.done(
+            program,
+            &format!(
+                "verify {out} --policy {}",
+                mixed.cluster.plan.policy().display()
+            ),
+        );
         mixed.done(program, "replay");
     }
     // The tree of a checkpoint is that of each node that signed it.
     let checkpoint = mixed.done(&new, "checkpoint");
-    assert_eq!(checkpoint["cosigners"].as_array().unwrap().len(), 3, "{checkpoint}");
+    assert_eq!(
+        checkpoint["cosigners"].as_array().unwrap().len(),
+        3,
+        "{checkpoint}"
+    );
 
     mixed.cluster.stop(OLD).await.unwrap();
     mixed.cluster.start_all().await.unwrap();
@@ -186,9 +281,15 @@ async fn one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back(
     let status = mixed.done(&new, "status");
     assert_eq!(status["state"], "ok", "{status}");
 
-    // Until the log is raised there is a way back, also for a directory that today's node wrote from the start.
+    // Until the log is raised there is a way back, also for a directory that today's node wrote
+    // from the start.
     mixed.cluster.stop_all().await.unwrap();
-    (0..3).for_each(|place| mixed.cluster.start_program(place, node.to_str().unwrap(), &[]).unwrap());
+    (0..3).for_each(|place| {
+        mixed
+            .cluster
+            .start_program(place, node.to_str().unwrap(), &[])
+            .unwrap()
+    });
     mixed.cluster.start_all().await.unwrap();
     mixed.append(&old, "back");
     mixed.done(&old, "prove --session s --out back.session-evidence");
@@ -204,14 +305,23 @@ async fn an_old_witness_cosigns_for_new_nodes(version: Version) {
     let witness = Witness::start(&release.program("proofline-witness"), &plan, &release);
     for node in &plan.nodes {
         let path = plan.config(node);
-        let told = format!("\n[[witnesses]]\nkey = \"{}\"\nurl = \"{}\"\n", witness.name, witness.address);
+        let told = format!(
+            "\n[[witnesses]]\nkey = \"{}\"\nurl = \"{}\"\n",
+            witness.name, witness.address
+        );
         std::fs::write(&path, std::fs::read_to_string(&path).unwrap() + &told).unwrap();
     }
     let mut mixed = Mixed::found(plan, release, None).await;
     let new = today("proofline");
     mixed.append(&new, "s");
     let checkpoint = mixed.done(&new, "checkpoint");
-    assert!(checkpoint["checkpoint"].as_str().unwrap().contains("witness.example/w1"), "{checkpoint}");
+    assert!(
+        checkpoint["checkpoint"]
+            .as_str()
+            .unwrap()
+            .contains("witness.example/w1"),
+        "{checkpoint}"
+    );
     mixed.cluster.stop_all().await.unwrap();
 }
 
@@ -221,8 +331,14 @@ async fn an_old_node_that_cannot_call_keeps_nobody_from_leading() {
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(1).unwrap();
     let name = &plan.nodes[OLD].name;
-    let issued = plan.peer_authority().unwrap().issue_without_client_use(&spiffe(&format!("node/{name}"))).unwrap();
-    issued.write(&plan.root.join("tls"), &format!("{name}-peer")).unwrap();
+    let issued = plan
+        .peer_authority()
+        .unwrap()
+        .issue_without_client_use(&spiffe(&format!("node/{name}")))
+        .unwrap();
+    issued
+        .write(&plan.root.join("tls"), &format!("{name}-peer"))
+        .unwrap();
     let node = release.program("proofline-node");
     let mut mixed = Mixed::found(plan, release, Some(&node)).await;
     let new = today("proofline");
@@ -245,6 +361,9 @@ async fn an_old_journal_goes_on_in_a_successor_and_the_old_program_is_told_why_i
     mixed.append(&old, "s");
     mixed.done(&new, "log end --reason year --signer ALICE --signer BOB");
     let refused = mixed.run(&old, "append event-0.jsonl");
-    assert!(refused.code == Some(1) && refused.err.contains("/log-1-"), "{refused:?}");
+    assert!(
+        refused.code == Some(1) && refused.err.contains("/log-1-"),
+        "{refused:?}"
+    );
     assert_eq!(mixed.append(&new, "s")["ALLOW"], "1");
 }

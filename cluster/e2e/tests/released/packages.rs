@@ -1,4 +1,5 @@
-//! The Python and TypeScript packages of a release: they work with today's relay, and their tests pass with today's packages.
+//! The Python and TypeScript packages of a release: they work with today's relay, and their tests
+//! pass with today's packages.
 
 use std::{
     fs,
@@ -35,7 +36,10 @@ await record({ model_call: { request_model: "small" } }, { session });
 
 /// The compiler and the types that today's package is built with.
 static NODE_MODULES: LazyLock<PathBuf> = LazyLock::new(|| {
-    let tools = succeed(Command::new(in_checkout(".ci/npm-tools.sh")).current_dir(in_checkout("client/typescript"))).out;
+    let tools = succeed(
+        Command::new(in_checkout(".ci/npm-tools.sh")).current_dir(in_checkout("client/typescript")),
+    )
+    .out;
     Path::new(tools.trim()).join("node_modules")
 });
 
@@ -51,13 +55,19 @@ static PYTEST: LazyLock<PathBuf> = LazyLock::new(|| {
 
 fn python(program: &Path, package: &Path) -> Command {
     let mut command = Command::new(program);
-    command.env("PYTHONPATH", package.join("src")).env("PYTHONDONTWRITEBYTECODE", "1");
+    command
+        .env("PYTHONPATH", package.join("src"))
+        .env("PYTHONDONTWRITEBYTECODE", "1");
     command
 }
 
 fn tsc(package: &Path, arguments: &[&str]) {
     symlink(&*NODE_MODULES, package.join("node_modules")).unwrap();
-    succeed(Command::new(NODE_MODULES.join(".bin/tsc")).args(arguments).current_dir(package));
+    succeed(
+        Command::new(NODE_MODULES.join(".bin/tsc"))
+            .args(arguments)
+            .current_dir(package),
+    );
 }
 
 /// The packages of the release, ready to be imported.
@@ -66,17 +76,34 @@ pub(crate) struct Released(Release);
 impl Released {
     pub(crate) fn build(version: Version) -> Self {
         let release = version.unpack(&["packages"]);
-        tsc(&release.path("client/typescript"), &["--project", "tsconfig.package.json", "--noCheck", "--declaration", "false"]);
+        tsc(
+            &release.path("client/typescript"),
+            &[
+                "--project",
+                "tsconfig.package.json",
+                "--noCheck",
+                "--declaration",
+                "false",
+            ],
+        );
         Self(release)
     }
 
     /// Runs an agent with each package, and returns their sessions.
     pub(crate) fn run_agents(&self, relay: &PlannedRelay) -> [&'static str; 2] {
-        let (mut python, mut node) = (python("python3".as_ref(), &self.0.path("client/python")), Command::new("node"));
+        let (mut python, mut node) = (
+            python("python3".as_ref(), &self.0.path("client/python")),
+            Command::new("node"),
+        );
         python.args(["-c", PYTHON_AGENT]);
-        node.args(["--input-type=module", "--eval", TYPESCRIPT_AGENT]).current_dir(self.0.path("client/typescript"));
+        node.args(["--input-type=module", "--eval", TYPESCRIPT_AGENT])
+            .current_dir(self.0.path("client/typescript"));
         for mut agent in [python, node] {
-            succeed(agent.env("PROOFLINE_RELAY", format!("http://{}", relay.address)).env("PROOFLINE_TOKEN_FILE", &relay.token));
+            succeed(
+                agent
+                    .env("PROOFLINE_RELAY", format!("http://{}", relay.address))
+                    .env("PROOFLINE_TOKEN_FILE", &relay.token),
+            );
         }
         ["python", "typescript"]
     }
@@ -86,7 +113,11 @@ for_each_release!(the_python_tests_of_the_release_pass_with_todays_package, sinc
 fn the_python_tests_of_the_release_pass_with_todays_package(version: Version) {
     let release = version.unpack(&["packages"]);
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
-    succeed(python(&PYTEST, &in_checkout("client/python")).arg("-q").current_dir(release.path("client/python")));
+    succeed(
+        python(&PYTEST, &in_checkout("client/python"))
+            .arg("-q")
+            .current_dir(release.path("client/python")),
+    );
 }
 
 for_each_release!(the_typescript_tests_of_the_release_compile_and_pass_with_todays_package, since 0.2);
@@ -94,7 +125,16 @@ fn the_typescript_tests_of_the_release_compile_and_pass_with_todays_package(vers
     let release = version.unpack(&["packages"]);
     let package = release.path("client/typescript");
     fs::remove_dir_all(package.join("src")).unwrap();
-    succeed(Command::new("cp").arg("-r").arg(in_checkout("client/typescript/src")).arg(&package));
+    succeed(
+        Command::new("cp")
+            .arg("-r")
+            .arg(in_checkout("client/typescript/src"))
+            .arg(&package),
+    );
     tsc(&package, &[]);
-    succeed(Command::new("node").args(["--test", "build/tests/"]).current_dir(&package));
+    succeed(
+        Command::new("node")
+            .args(["--test", "build/tests/"])
+            .current_dir(&package),
+    );
 }

@@ -1,4 +1,5 @@
-//! The relay's directory and answers of a release, under today's relay and under its own, with today's nodes.
+//! The relay's directory and answers of a release, under today's relay and under its own, with
+//! today's nodes.
 
 use std::{fs, path::Path, process::Child};
 
@@ -18,21 +19,42 @@ pub(crate) struct Relay {
 
 impl Relay {
     pub(crate) async fn start(stored: &StoredCluster, binaries: &Binaries) -> Self {
-        Self::of(PlannedRelay::reopen(&stored.plan, |_| ()).unwrap().unwrap(), binaries).await
+        Self::of(
+            PlannedRelay::reopen(&stored.plan, |_| ()).unwrap().unwrap(),
+            binaries,
+        )
+        .await
     }
 
     pub(crate) async fn of(planned: PlannedRelay, binaries: &Binaries) -> Self {
-        Self { process: planned.start(binaries).await.unwrap(), planned }
+        Self {
+            process: planned.start(binaries).await.unwrap(),
+            planned,
+        }
     }
 
     pub(crate) async fn post(&self, path: &str, body: &Value) -> Value {
         let token = fs::read_to_string(&self.planned.token).unwrap();
-        let response = http::call(self.planned.address, "POST", path, token.trim(), &body.to_string()).await.unwrap();
-        assert_eq!(response.status, 200, "{path} {body}: {}", String::from_utf8_lossy(&response.body));
+        let response = http::call(
+            self.planned.address,
+            "POST",
+            path,
+            token.trim(),
+            &body.to_string(),
+        )
+        .await
+        .unwrap();
+        assert_eq!(
+            response.status,
+            200,
+            "{path} {body}: {}",
+            String::from_utf8_lossy(&response.body)
+        );
         serde_json::from_slice(&response.body).unwrap()
     }
 
-    /// Returns how many entries the session `queued` has, once everything that waited is in the log: events keep their order.
+    /// Returns how many entries the session `queued` has, once everything that waited is in the
+    /// log: events keep their order.
     async fn queued_entries(&self, stored: &StoredCluster) -> Value {
         let event = json!({ "events": [{ "session": "after-queued", "model_call": { "request_model": "small" } }] });
         self.post("/v1/events?wait=1", &event).await;
@@ -51,23 +73,46 @@ impl Drop for Relay {
 async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
     let recorded = fs::read_to_string(stored.release.version.file("relay-answers.jsonl")).unwrap();
     assert!(recorded.lines().count() >= 8);
-    for line in recorded.replace("\"q-", "\"again-q-").replace("\"run-", "\"again-run-").lines() {
+    for line in recorded
+        .replace("\"q-", "\"again-q-")
+        .replace("\"run-", "\"again-run-")
+        .lines()
+    {
         let exchange: Value = serde_json::from_str(line).unwrap();
         let (mut request, old) = (exchange["request"].clone(), &exchange["answer"]);
         if old.get("contained").is_some() {
             let session = request["session"].as_str().unwrap();
-            stored.answer(&format!("contain suspend {session} --reason again --signer rita=cluster/keys/rita.key.pem"));
+            stored.answer(&format!(
+                "contain suspend {session} --reason again --signer rita=cluster/keys/rita.key.pem"
+            ));
         }
         let new = if request.get("tool").is_some() {
             // The default is too short for a busy machine.
             request["timeout_ms"] = 30_000.into();
             relay.post("/v1/ask", &request).await
         } else {
-            relay.post(&format!("/v1/ask/{}/outcome?wait=1", old["id"].as_str().unwrap()), &request).await
+            relay
+                .post(
+                    &format!("/v1/ask/{}/outcome?wait=1", old["id"].as_str().unwrap()),
+                    &request,
+                )
+                .await
         };
-        assert_eq!(lacks(old, &new, &[&MAY_DIFFER[..], &["explanation"]].concat()), [""; 0], "{request}");
-        assert!(new["explanation"].is_string() || old.get("explanation").is_none(), "was {old}, is {new}");
-        assert!(MAY_DIFFER.iter().all(|field| old[field].is_string() == new[field].is_string()), "was {old}, is {new}");
+        assert_eq!(
+            lacks(old, &new, &[&MAY_DIFFER[..], &["explanation"]].concat()),
+            [""; 0],
+            "{request}"
+        );
+        assert!(
+            new["explanation"].is_string() || old.get("explanation").is_none(),
+            "was {old}, is {new}"
+        );
+        assert!(
+            MAY_DIFFER
+                .iter()
+                .all(|field| old[field].is_string() == new[field].is_string()),
+            "was {old}, is {new}"
+        );
     }
 }
 
@@ -77,8 +122,17 @@ async fn todays_relay_delivers_what_waited_once_and_serves_the_old_callers(versi
     let stored = StoredCluster::unpack(version, &[]).await;
     let binaries = Binaries::beside_current().unwrap();
     let mut cluster = stored.start(binaries.clone()).await;
-    assert!(stored.ask(&today("proofline"), "session show queued").code != Some(0), "no node has seen these events");
-    assert_eq!(Relay::start(&stored, &binaries).await.queued_entries(&stored).await, "3");
+    assert!(
+        stored.ask(&today("proofline"), "session show queued").code != Some(0),
+        "no node has seen these events"
+    );
+    assert_eq!(
+        Relay::start(&stored, &binaries)
+            .await
+            .queued_entries(&stored)
+            .await,
+        "3"
+    );
 
     let relay = Relay::start(&stored, &binaries).await;
     assert_eq!(relay.queued_entries(&stored).await, "3");
@@ -86,7 +140,11 @@ async fn todays_relay_delivers_what_waited_once_and_serves_the_old_callers(versi
     for session in packages.run_agents(&relay.planned) {
         // An allowed call with its outcome, a denied call, and a recorded event.
         relay.queued_entries(&stored).await;
-        assert_eq!(stored.answer(&format!("session show {session}"))["session"]["entries"], "4", "{session}");
+        assert_eq!(
+            stored.answer(&format!("session show {session}"))["session"]["entries"],
+            "4",
+            "{session}"
+        );
     }
     drop(relay);
     cluster.stop_all().await.unwrap();
@@ -104,7 +162,9 @@ async fn the_old_relay_works_with_todays_nodes(version: Version) {
 }
 
 for_each_release!(async approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text, since 0.2);
-async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text(version: Version) {
+async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text(
+    version: Version,
+) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     let old = Relay::start(&stored, &Binaries::in_directory(version.programs())).await;
@@ -114,42 +174,105 @@ async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_c
     let renamed = |id: &str| json!({ "id": id, "session": "renamed", "tool": "Bash", "arguments": arguments, "timeout_ms": 30_000 });
     let mut pending = Vec::new();
     for request in [ask("same"), renamed("first")] {
-        pending.push(old.post("/v1/ask", &request).await["index"].as_str().unwrap().to_owned());
+        pending.push(
+            old.post("/v1/ask", &request).await["index"]
+                .as_str()
+                .unwrap()
+                .to_owned(),
+        );
     }
-    let denial = old.post("/v1/hooks/claude-code", &hook("1")).await.to_string();
-    pending.push(denial.split_once("needs approval ").unwrap().1.chars().take_while(char::is_ascii_digit).collect());
+    let denial = old
+        .post("/v1/hooks/claude-code", &hook("1"))
+        .await
+        .to_string();
+    pending.push(
+        denial
+            .split_once("needs approval ")
+            .unwrap()
+            .1
+            .chars()
+            .take_while(char::is_ascii_digit)
+            .collect(),
+    );
     let running = json!({ "session": "kim@acme.example", "tool": "Read", "arguments": { "file_path": "/srv/a" }, "timeout_ms": 30_000 });
-    let session_of =
-        |answer: Value| stored.answer(&format!("log show {}", answer["index"].as_str().unwrap()))["core"]["session"]["session_id"].take();
+    let session_of = |answer: Value| {
+        stored.answer(&format!("log show {}", answer["index"].as_str().unwrap()))["core"]["session"]
+            ["session_id"]
+            .take()
+    };
     let session = session_of(old.post("/v1/ask", &running).await);
     assert!(session.is_string());
     cluster.stop_all().await.unwrap();
-    let queued =
-        json!({ "events": [{ "session": "late", "intent_declared": {}, "payloads": [{ "name": "prompt", "text": "Peel a quince" }] }] });
+    let queued = json!({ "events": [{ "session": "late", "intent_declared": {}, "payloads": [{ "name": "prompt", "text": "Peel a quince" }] }] });
     let token = fs::read_to_string(&old.planned.token).unwrap();
-    assert_eq!(http::call(old.planned.address, "POST", "/v1/events", token.trim(), &queued.to_string()).await.unwrap().status, 202);
-    let store = old.planned.config.with_file_name("data").join("acme/records.redb");
+    assert_eq!(
+        http::call(
+            old.planned.address,
+            "POST",
+            "/v1/events",
+            token.trim(),
+            &queued.to_string()
+        )
+        .await
+        .unwrap()
+        .status,
+        202
+    );
+    let store = old
+        .planned
+        .config
+        .with_file_name("data")
+        .join("acme/records.redb");
     drop(old);
 
     // Release 0.3.0 encrypts content, but keeps the operands of a command in its resources.
-    let secret: &[u8] = if version == Version::V0_2 { b"quince" } else { b"a quince" };
-    let has_clear_text = || fs::read(&store).unwrap().windows(secret.len()).any(|window| window == secret);
+    let secret: &[u8] = if version == Version::V0_2 {
+        b"quince"
+    } else {
+        b"a quince"
+    };
+    let has_clear_text = || {
+        fs::read(&store)
+            .unwrap()
+            .windows(secret.len())
+            .any(|window| window == secret)
+    };
     assert_eq!(has_clear_text(), version == Version::V0_2);
 
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     let relay = Relay::start(&stored, &Binaries::beside_current().unwrap()).await;
     assert!(!has_clear_text() && !store.with_extension("old").exists());
     for index in pending {
-        stored.answer(&format!("approval grant {index} --reason upgrade --signer rita=cluster/keys/rita.key.pem"));
+        stored.answer(&format!(
+            "approval grant {index} --reason upgrade --signer rita=cluster/keys/rita.key.pem"
+        ));
     }
     for request in [ask("same"), renamed("second")] {
-        assert_eq!(relay.post("/v1/ask", &request).await["verdict"], "allow", "{request}");
+        assert_eq!(
+            relay.post("/v1/ask", &request).await["verdict"],
+            "allow",
+            "{request}"
+        );
     }
-    assert_eq!(relay.post("/v1/hooks/claude-code", &hook("2")).await, json!({}));
-    assert_eq!(session_of(relay.post("/v1/ask", &running).await), session, "a running session keeps its name");
+    assert_eq!(
+        relay.post("/v1/hooks/claude-code", &hook("2")).await,
+        json!({})
+    );
+    assert_eq!(
+        session_of(relay.post("/v1/ask", &running).await),
+        session,
+        "a running session keeps its name"
+    );
     let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while !stored.ask(&today("proofline"), "session show late").out.contains("Peel a quince") {
-        assert!(std::time::Instant::now() < until, "the queued payload does not arrive");
+    while !stored
+        .ask(&today("proofline"), "session show late")
+        .out
+        .contains("Peel a quince")
+    {
+        assert!(
+            std::time::Instant::now() < until,
+            "the queued payload does not arrive"
+        );
     }
     drop(relay);
     cluster.stop_all().await.unwrap();
@@ -160,7 +283,12 @@ struct Up<'a>(&'a Path);
 
 impl Up<'_> {
     fn run(&self, program: &Path, command: &str) -> String {
-        succeed(std::process::Command::new(program).args([command, "--dir"]).arg(self.0)).out
+        succeed(
+            std::process::Command::new(program)
+                .args([command, "--dir"])
+                .arg(self.0),
+        )
+        .out
     }
 }
 
@@ -174,6 +302,12 @@ for_each_release!(async todays_development_cluster_starts_it_and_the_old_one_rea
 async fn todays_development_cluster_starts_it_and_the_old_one_reads_its_status(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let up = Up(&stored.plan.root);
-    assert!(up.run(&today("proofline-cluster"), "up").contains("3 nodes are ready"));
-    assert!(up.run(&version.program("proofline-cluster"), "status").contains("node-3"));
+    assert!(
+        up.run(&today("proofline-cluster"), "up")
+            .contains("3 nodes are ready")
+    );
+    assert!(
+        up.run(&version.program("proofline-cluster"), "status")
+            .contains("node-3")
+    );
 }

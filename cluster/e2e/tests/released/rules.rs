@@ -1,4 +1,5 @@
-//! Users have copies of the rules and tool maps that a release shipped. They load, and mean what they meant.
+//! Users have copies of the rules and tool maps that a release shipped. They load, and mean what
+//! they meant.
 
 use std::{
     fs,
@@ -26,18 +27,30 @@ const COMMANDS: [&str; 9] = [
 
 /// Runs the old command line, which must succeed, and today's.
 #[track_caller]
-fn assert_same_answer(version: Version, what: &str, arguments: impl Fn(&mut Command) -> &mut Command) {
+fn assert_same_answer(
+    version: Version,
+    what: &str,
+    arguments: impl Fn(&mut Command) -> &mut Command,
+) {
     let old = succeed(arguments(&mut Command::new(version.program("proofline"))));
     let new = say(arguments(&mut Command::new(today("proofline"))));
     // The digest of a call's arguments is now keyed.
-    assert_says_as_much_except(&without_operands(old), &without_operands(new), &["action_digest"], what);
+    assert_says_as_much_except(
+        &without_operands(old),
+        &without_operands(new),
+        &["action_digest"],
+        what,
+    );
 }
 
-/// Cuts each `command:` resource to its program. That releases put the operands into the log was a wrong result.
+/// Cuts each `command:` resource to its program. That releases put the operands into the log was a
+/// wrong result.
 fn without_operands(said: Said) -> Said {
     fn cut(value: &mut Value) {
         match value {
-            Value::String(uri) if uri.starts_with("command:") => uri.truncate(uri.find(' ').unwrap_or(uri.len())),
+            Value::String(uri) if uri.starts_with("command:") => {
+                uri.truncate(uri.find(' ').unwrap_or(uri.len()))
+            }
             Value::Array(items) => items.iter_mut().for_each(cut),
             Value::Object(members) => members.values_mut().for_each(cut),
             _ => (),
@@ -46,47 +59,102 @@ fn without_operands(said: Said) -> Said {
 
     let mut documents = said.json();
     documents.iter_mut().for_each(cut);
-    Said { out: documents.iter().map(Value::to_string).collect(), ..said }
+    Said {
+        out: documents.iter().map(Value::to_string).collect(),
+        ..said
+    }
 }
 
 for_each_release!(the_rule_packs_load_and_judge_the_scenarios_as_before, since 0.2);
 fn the_rule_packs_load_and_judge_the_scenarios_as_before(version: Version) {
-    for (pack, scenarios) in [("proofline.cedar", "scenarios"), ("coding-agents.cedar", "scenarios-coding-agents")] {
+    for (pack, scenarios) in [
+        ("proofline.cedar", "scenarios"),
+        ("coding-agents.cedar", "scenarios-coding-agents"),
+    ] {
         let rules = version.file(pack);
-        assert_same_answer(version, pack, |command| command.args(["rules", "check", "--output", "json"]).arg(&rules));
-        // Today's scenarios are only the input here: the old program says what is right, even if a scenario expects something else.
+        assert_same_answer(version, pack, |command| {
+            command
+                .args(["rules", "check", "--output", "json"])
+                .arg(&rules)
+        });
+        // Today's scenarios are only the input here: the old program says what is right, even if a
+        // scenario expects something else.
         let scenarios = fs::read_dir(in_checkout("client/rules").join(scenarios)).unwrap();
-        let is_readable_by_old = |file: &PathBuf| version >= Version::V0_3 || !fs::read_to_string(file).unwrap().contains("\"provenance\"");
-        let scenarios: Vec<PathBuf> = scenarios.map(|file| file.unwrap().path()).filter(is_readable_by_old).collect();
-        let play = |program: PathBuf| say(Command::new(program).args(["rules", "test", "--output", "json"]).arg(&rules).args(&scenarios));
+        let is_readable_by_old = |file: &PathBuf| {
+            version >= Version::V0_3
+                || !fs::read_to_string(file).unwrap().contains("\"provenance\"")
+        };
+        let scenarios: Vec<PathBuf> = scenarios
+            .map(|file| file.unwrap().path())
+            .filter(is_readable_by_old)
+            .collect();
+        let play = |program: PathBuf| {
+            say(Command::new(program)
+                .args(["rules", "test", "--output", "json"])
+                .arg(&rules)
+                .args(&scenarios))
+        };
         let old = play(version.program("proofline"));
         assert!(old.json()[0]["failed"].is_number(), "{old:?}");
         assert_says_as_much(&old, &play(today("proofline")), pack);
     }
 }
 
-/// Returns a trace with a call of every tool that a map names, and with each of [`COMMANDS`] for those that run a shell.
+/// Returns a trace with a call of every tool that a map names, and with each of [`COMMANDS`] for
+/// those that run a shell.
 fn trace_for(text: &str) -> Value {
     let map: &toml::Table = &text.parse().unwrap();
-    let tools_of = |table: &toml::Table| table.get("tool").and_then(toml::Value::as_table).cloned().unwrap_or_default();
+    let tools_of = |table: &toml::Table| {
+        table
+            .get("tool")
+            .and_then(toml::Value::as_table)
+            .cloned()
+            .unwrap_or_default()
+    };
     let mut tools: Vec<_> = tools_of(map).into_iter().collect();
-    for (server, table) in map.get("server").and_then(toml::Value::as_table).into_iter().flatten() {
-        tools.extend(tools_of(table.as_table().unwrap()).into_iter().map(|(name, tool)| (format!("mcp__{server}__{name}"), tool)));
+    for (server, table) in map
+        .get("server")
+        .and_then(toml::Value::as_table)
+        .into_iter()
+        .flatten()
+    {
+        tools.extend(
+            tools_of(table.as_table().unwrap())
+                .into_iter()
+                .map(|(name, tool)| (format!("mcp__{server}__{name}"), tool)),
+        );
     }
     let calls = tools.iter().flat_map(|(name, tool)| {
-        COMMANDS.iter().take(if tool.get("shell").is_some() { COMMANDS.len() } else { 1 }).map(move |command| (name, command))
+        COMMANDS
+            .iter()
+            .take(if tool.get("shell").is_some() {
+                COMMANDS.len()
+            } else {
+                1
+            })
+            .map(move |command| (name, command))
     });
     let span = |(number, (name, command)): (u64, (&String, &&str))| {
         let (path, url) = ("/srv/app/../app/.env", "https://api.example/v1/orders");
         let mut arguments = json!({ "command": command, "cmd": command, "file_path": path, "path": path, "dir_path": "/srv", "url": url });
         // A call that lacks an argument of its map is now marked as unreadable.
         for rest in text.split("arguments.").skip(1) {
-            let name = rest.split(|it: char| !it.is_alphanumeric() && it != '_').next().unwrap();
-            arguments.as_object_mut().unwrap().entry(name).or_insert("x".into());
+            let name = rest
+                .split(|it: char| !it.is_alphanumeric() && it != '_')
+                .next()
+                .unwrap();
+            arguments
+                .as_object_mut()
+                .unwrap()
+                .entry(name)
+                .or_insert("x".into());
         }
-        let attributes =
-            [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", name), ("gen_ai.tool.call.arguments", &arguments.to_string())]
-                .map(|(key, value)| json!({ "key": key, "value": { "stringValue": value } }));
+        let attributes = [
+            ("gen_ai.operation.name", "execute_tool"),
+            ("gen_ai.tool.name", name),
+            ("gen_ai.tool.call.arguments", &arguments.to_string()),
+        ]
+        .map(|(key, value)| json!({ "key": key, "value": { "stringValue": value } }));
         let start = 1_790_000_000_000_000_000 + number * 1_000_000_000;
         json!({
             "traceId": "6".repeat(32), "spanId": format!("{number:016x}"), "name": "call", "attributes": attributes,
@@ -97,22 +165,38 @@ fn trace_for(text: &str) -> Value {
 }
 
 fn assert_same_events(version: Version, traces: &Path, maps: &[PathBuf]) {
-    let flags = "import otlp --dry-run --tenant acme --issuer https://idp.example --subjects as-given";
+    let flags =
+        "import otlp --dry-run --tenant acme --issuer https://idp.example --subjects as-given";
     assert_same_answer(version, &format!("{maps:?}"), |command| {
-        command.args(flags.split(' ')).arg(traces).args(maps.iter().flat_map(|map| [Path::new("--tools"), map]))
+        command
+            .args(flags.split(' '))
+            .arg(traces)
+            .args(maps.iter().flat_map(|map| [Path::new("--tools"), map]))
     });
 }
 
 for_each_release!(the_tool_maps_load_and_make_the_same_events_of_the_same_calls, since 0.2);
 fn the_tool_maps_load_and_make_the_same_events_of_the_same_calls(version: Version) {
-    assert_same_events(version, &version.file("traces.jsonl.gz"), &[version.import_tools()]);
+    assert_same_events(
+        version,
+        &version.file("traces.jsonl.gz"),
+        &[version.import_tools()],
+    );
 
-    let common: &[&str] = if version >= Version::V0_3 { &["protocol", "programs", "conditions"] } else { &["conditions"] };
+    let common: &[&str] = if version >= Version::V0_3 {
+        &["protocol", "programs", "conditions"]
+    } else {
+        &["conditions"]
+    };
     let file = |name: &str| version.file(&format!("tools/{name}.toml"));
     let traces = tempfile::NamedTempFile::new().unwrap();
     for name in ["claude-code", "codex", "gemini-cli", "servers"] {
         let maps: Vec<_> = common.iter().copied().chain([name]).map(file).collect();
-        fs::write(traces.path(), trace_for(&fs::read_to_string(file(name)).unwrap()).to_string()).unwrap();
+        fs::write(
+            traces.path(),
+            trace_for(&fs::read_to_string(file(name)).unwrap()).to_string(),
+        )
+        .unwrap();
         assert_same_events(version, traces.path(), &maps);
     }
 }

@@ -1,4 +1,5 @@
-//! Node directories, journals and profiles of an earlier release open unchanged, and the ledger continues.
+//! Node directories, journals and profiles of an earlier release open unchanged, and the ledger
+//! continues.
 
 use std::{
     fs,
@@ -12,9 +13,11 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::{Release, Said, Version, lacks, say, succeed, today};
 
-pub(crate) const SIGNERS: &str = "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
+pub(crate) const SIGNERS: &str =
+    "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
 
-/// Each program is asked about the same log: only `session show` writes, when it reads content, so it comes last.
+/// Each program is asked about the same log: only `session show` writes, when it reads content, so
+/// it comes last.
 const QUESTIONS_V0_1: [&str; 27] = [
     "status",
     "checkpoint",
@@ -65,8 +68,18 @@ const QUESTIONS_SINCE_V0_2: [&str; 17] = [
     "rules show",
 ];
 /// What a restart changes: who leads, and what was signed when.
-const MAY_DIFFER: [&str; 10] =
-    ["leader_id", "term", "role", "applied_log_index", "clock_offset_ms", "checkpoint", "cosigners", "comparison", "reached", "payloads"];
+const MAY_DIFFER: [&str; 10] = [
+    "leader_id",
+    "term",
+    "role",
+    "applied_log_index",
+    "clock_offset_ms",
+    "checkpoint",
+    "cosigners",
+    "comparison",
+    "reached",
+    "payloads",
+];
 
 /// The development cluster that a release left. Its ports are fixed, so one test at a time has it.
 pub(crate) struct StoredCluster {
@@ -78,9 +91,14 @@ pub(crate) struct StoredCluster {
 impl StoredCluster {
     /// Unpacks it, with other archives of the release beside it.
     pub(crate) async fn unpack(version: Version, beside: &[&str]) -> Self {
-        static PORTS: [Mutex<()>; Version::ALL.len()] = [const { Mutex::const_new(()) }; Version::ALL.len()];
+        static PORTS: [Mutex<()>; Version::ALL.len()] =
+            [const { Mutex::const_new(()) }; Version::ALL.len()];
         let release = version.unpack(&[&["cluster"], beside].concat());
-        Self { plan: Plan::load(&release.path("cluster")).unwrap(), release, _ports: PORTS[version as usize].lock().await }
+        Self {
+            plan: Plan::load(&release.path("cluster")).unwrap(),
+            release,
+            _ports: PORTS[version as usize].lock().await,
+        }
     }
 
     pub(crate) async fn start(&self, binaries: Binaries) -> Cluster {
@@ -92,8 +110,13 @@ impl StoredCluster {
     /// Prepares a command line, whose words hold no spaces, in the directory above the cluster.
     pub(crate) fn command(&self, program: &Path, line: &str) -> Command {
         let mut command = Command::new(program);
-        command.args(line.split(' ')).args(["--output", "json", "--profile"]).arg(self.plan.profile("admin"));
-        command.env("PROOFLINE_TENANT", "acme").current_dir(self.release.path(""));
+        command
+            .args(line.split(' '))
+            .args(["--output", "json", "--profile"])
+            .arg(self.plan.profile("admin"));
+        command
+            .env("PROOFLINE_TENANT", "acme")
+            .current_dir(self.release.path(""));
         command
     }
 
@@ -104,10 +127,13 @@ impl StoredCluster {
     /// Runs a command of today that is to succeed, and returns its answer.
     #[track_caller]
     pub(crate) fn answer(&self, line: &str) -> Value {
-        succeed(&mut self.command(&today("proofline"), line)).json().remove(0)
+        succeed(&mut self.command(&today("proofline"), line))
+            .json()
+            .remove(0)
     }
 
-    /// Release 0.3.0 left a retention of 30 days, which the next entry would apply to its payloads once they are older.
+    /// Release 0.3.0 left a retention of 30 days, which the next entry would apply to its payloads
+    /// once they are older.
     pub(crate) fn keep_content(&self) {
         if self.release.version >= Version::V0_3 {
             self.answer(&format!("retention set 36500 --reason test {SIGNERS}"));
@@ -118,10 +144,20 @@ impl StoredCluster {
     #[track_caller]
     pub(crate) fn assert_content_as_left(&self) {
         self.answer("payload get 584 --name prompt --out kept.txt");
-        assert_eq!(fs::read_to_string(self.release.path("kept.txt")).unwrap(), "Repair the build");
+        assert_eq!(
+            fs::read_to_string(self.release.path("kept.txt")).unwrap(),
+            "Repair the build"
+        );
 
-        let erased = self.ask(&today("proofline"), "payload get 591 --name prompt --out erased.txt");
-        assert_eq!((erased.code, &erased.json()[0]["erased_by"]), (Some(1), &"598".into()), "{erased:?}");
+        let erased = self.ask(
+            &today("proofline"),
+            "payload get 591 --name prompt --out erased.txt",
+        );
+        assert_eq!(
+            (erased.code, &erased.json()[0]["erased_by"]),
+            (Some(1), &"598".into()),
+            "{erased:?}"
+        );
     }
 }
 
@@ -136,9 +172,15 @@ fn difference(version: Version, question: &str, old: &Said, new: &Said) -> Vec<S
     };
     let mut lacking = lacks(&before, &now, &[&MAY_DIFFER, also].concat());
     if old.code != new.code {
-        lacking.push(format!("ended with {:?}, ends with {:?}: {}", old.code, new.code, new.err));
+        lacking.push(format!(
+            "ended with {:?}, ends with {:?}: {}",
+            old.code, new.code, new.err
+        ));
     }
-    lacking.into_iter().map(|lack| format!("{question}: {lack}")).collect()
+    lacking
+        .into_iter()
+        .map(|lack| format!("{question}: {lack}"))
+        .collect()
 }
 
 /// Writes an event file, and returns what the collector of the release was told about it.
@@ -151,8 +193,19 @@ fn append(program: &Path, release: &Release, plan: &Plan, session: &str) -> Valu
     });
     fs::write(&file, event.to_string()).unwrap();
     let mut command = Command::new(program);
-    command.arg("append").arg(&file).args(["--collector", "gateway", "--tenant", "acme", "--output", "json", "--key"]);
-    command.arg(release.collector_key()).arg("--profile").arg(plan.profile("admin"));
+    command.arg("append").arg(&file).args([
+        "--collector",
+        "gateway",
+        "--tenant",
+        "acme",
+        "--output",
+        "json",
+        "--key",
+    ]);
+    command
+        .arg(release.collector_key())
+        .arg("--profile")
+        .arg(plan.profile("admin"));
     let said = say(&mut command);
     assert_eq!(said.code, Some(0), "{}", said.err);
     said.json().remove(0)
@@ -162,17 +215,38 @@ fn append(program: &Path, release: &Release, plan: &Plan, session: &str) -> Valu
 fn assert_knows_its_imports(stored: &StoredCluster) {
     let version = stored.release.version;
     let (traces, tools, events): (_, Option<PathBuf>, _) = match version {
-        Version::V0_1 => (proofline_cluster::recordings::airline_runs().unwrap(), None, 2_000),
-        Version::V0_2 | Version::V0_3 => (version.file("traces.jsonl.gz"), Some(version.import_tools()), 500),
+        Version::V0_1 => (
+            proofline_cluster::recordings::airline_runs().unwrap(),
+            None,
+            2_000,
+        ),
+        Version::V0_2 | Version::V0_3 => (
+            version.file("traces.jsonl.gz"),
+            Some(version.import_tools()),
+            500,
+        ),
     };
-    let issuer = if version >= Version::V0_3 { "https://idp.acme.example" } else { "https://idp.airline.example" };
+    let issuer = if version >= Version::V0_3 {
+        "https://idp.acme.example"
+    } else {
+        "https://idp.airline.example"
+    };
 
-    let mut command = stored.command(&today("proofline"), &format!("import otlp --issuer {issuer} --collector gateway"));
-    command.arg(traces).arg("--key").arg(stored.release.collector_key());
+    let mut command = stored.command(
+        &today("proofline"),
+        &format!("import otlp --issuer {issuer} --collector gateway"),
+    );
+    command
+        .arg(traces)
+        .arg("--key")
+        .arg(stored.release.collector_key());
     command.args(tools.iter().flat_map(|tools| [Path::new("--tools"), tools]));
     let summary = &succeed(&mut command).json()[0]["summary"];
     assert_eq!(summary["appended"], "0", "{summary}");
-    assert!(summary["known"].as_str().unwrap().parse::<u64>().unwrap() > events, "{summary}");
+    assert!(
+        summary["known"].as_str().unwrap().parse::<u64>().unwrap() > events,
+        "{summary}"
+    );
 }
 
 for_each_release!(async a_cluster_of_the_release_opens_whole_and_goes_on);
@@ -182,28 +256,63 @@ async fn a_cluster_of_the_release_opens_whole_and_goes_on(version: Version) {
     let questions = match version {
         Version::V0_1 => QUESTIONS_V0_1.to_vec(),
         Version::V0_2 => [&QUESTIONS_SINCE_V0_2[..], &["session show airline-000-0"]].concat(),
-        Version::V0_3 => [&QUESTIONS_SINCE_V0_2[..], &["session show report-writer-1001", "session show run-44"]].concat(),
+        Version::V0_3 => [
+            &QUESTIONS_SINCE_V0_2[..],
+            &["session show report-writer-1001", "session show run-44"],
+        ]
+        .concat(),
     };
 
-    let mut cluster = stored.start(Binaries::in_directory(version.programs())).await;
+    let mut cluster = stored
+        .start(Binaries::in_directory(version.programs()))
+        .await;
     stored.keep_content();
-    let before: Vec<Said> = questions.iter().map(|question| succeed(&mut stored.command(&old, question))).collect();
-    let size: u64 = stored.answer("checkpoint")["size"].as_str().unwrap().parse().unwrap();
+    let before: Vec<Said> = questions
+        .iter()
+        .map(|question| succeed(&mut stored.command(&old, question)))
+        .collect();
+    let size: u64 = stored.answer("checkpoint")["size"]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
     cluster.stop_all().await.unwrap();
 
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     for program in [&old, &today("proofline")] {
         let asked = questions.iter().zip(&before);
-        let lacking: Vec<_> =
-            asked.flat_map(|(question, said)| difference(version, question, said, &stored.ask(program, question))).collect();
-        assert!(lacking.is_empty(), "{} lacks what it was told before: {lacking:#?}", program.display());
+        let lacking: Vec<_> = asked
+            .flat_map(|(question, said)| {
+                difference(version, question, said, &stored.ask(program, question))
+            })
+            .collect();
+        assert!(
+            lacking.is_empty(),
+            "{} lacks what it was told before: {lacking:#?}",
+            program.display()
+        );
     }
 
     // The journals are beside the profile, so both programs continue in the existing lane.
     for (program, session) in [(today("proofline"), "run-new"), (old, "run-old")] {
         let told = append(&program, &stored.release, &stored.plan, session);
-        assert_eq!((&told["summary"]["appended"], &told["summary"]["earlier_batches"]), (&"1".into(), &"0".into()), "{told}");
-        assert!(told["summary"]["first_index"].as_str().unwrap().parse::<u64>().unwrap() >= size, "{told}");
+        assert_eq!(
+            (
+                &told["summary"]["appended"],
+                &told["summary"]["earlier_batches"]
+            ),
+            (&"1".into(), &"0".into()),
+            "{told}"
+        );
+        assert!(
+            told["summary"]["first_index"]
+                .as_str()
+                .unwrap()
+                .parse::<u64>()
+                .unwrap()
+                >= size,
+            "{told}"
+        );
     }
     assert_knows_its_imports(&stored);
     stored.answer("replay");
@@ -219,21 +328,48 @@ async fn a_cluster_of_the_release_opens_whole_and_goes_on(version: Version) {
 }
 
 fn assert_answers_as_recorded(stored: &StoredCluster) {
-    let recorded = |name| serde_json::from_slice::<Value>(&fs::read(stored.release.version.file(name)).unwrap()).unwrap();
+    let recorded = |name| {
+        serde_json::from_slice::<Value>(&fs::read(stored.release.version.file(name)).unwrap())
+            .unwrap()
+    };
     let session = stored.answer("session show run-42");
-    assert_eq!(lacks(&recorded("session-run-42.json"), &session, &["checkpoint_size"]), [""; 0]);
+    assert_eq!(
+        lacks(
+            &recorded("session-run-42.json"),
+            &session,
+            &["checkpoint_size"]
+        ),
+        [""; 0]
+    );
     // The request expires a day after it was made, and is then listed only among all.
     let mut approvals = stored.answer("approval list --all");
-    approvals["approvals"].as_array_mut().unwrap().retain(|approval| approval["session_id"] == "run-42");
-    assert_eq!(lacks(&recorded("approvals.json"), &approvals, &["live"]), [""; 0]);
+    approvals["approvals"]
+        .as_array_mut()
+        .unwrap()
+        .retain(|approval| approval["session_id"] == "run-42");
+    assert_eq!(
+        lacks(&recorded("approvals.json"), &approvals, &["live"]),
+        [""; 0]
+    );
 }
 
 fn assert_erased_stays_erased(stored: &StoredCluster) {
-    let read = stored.ask(&today("proofline"), "payload get 2603 --name prompt --out prompt.txt");
-    assert_eq!((read.code, &read.json()[0]["erased_by"]), (Some(1), &"2605".into()), "{read:?}");
+    let read = stored.ask(
+        &today("proofline"),
+        "payload get 2603 --name prompt --out prompt.txt",
+    );
+    assert_eq!(
+        (read.code, &read.json()[0]["erased_by"]),
+        (Some(1), &"2605".into()),
+        "{read:?}"
+    );
     assert!(!stored.release.path("prompt.txt").exists());
     // Also when a collector uploads the content again.
-    let put =
-        say(stored.command(&today("proofline"), "payload put --index 2603 --collector gateway").arg(Version::V0_1.file("erased.jsonl")));
+    let put = say(stored
+        .command(
+            &today("proofline"),
+            "payload put --index 2603 --collector gateway",
+        )
+        .arg(Version::V0_1.file("erased.jsonl")));
     assert!(put.code == Some(1) && put.err.contains("erased"), "{put:?}");
 }

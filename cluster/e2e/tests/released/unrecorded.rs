@@ -1,4 +1,5 @@
-//! What no release left as a file, and its programs make here: passkeys, the console's index, and the settings of coding agents.
+//! What no release left as a file, and its programs make here: passkeys, the console's index, and
+//! the settings of coding agents.
 
 use std::{
     fs,
@@ -31,8 +32,11 @@ use crate::{
     succeed, today,
 };
 
-const AGENTS: [(&str, &str); 3] =
-    [("claude-code", ".claude/settings.json"), ("codex", ".codex/config.toml"), ("gemini-cli", ".gemini/settings.json")];
+const AGENTS: [(&str, &str); 3] = [
+    ("claude-code", ".claude/settings.json"),
+    ("codex", ".codex/config.toml"),
+    ("gemini-cli", ".gemini/settings.json"),
+];
 const SIGNING_HOST: &str = "sign.example.com";
 const IN_TIME: Duration = Duration::from_secs(60);
 
@@ -46,12 +50,27 @@ impl Passkey {
     fn enrol(stored: &StoredCluster, program: &Path) -> Self {
         let key = SigningKey::from_slice(&[7; 32]).unwrap();
         let public_key = key.verifying_key().to_sec1_point(true).as_bytes().to_vec();
-        let public = v1::Passkey { credential_id: vec![1; 16], public_key, page_origin: format!("https://{SIGNING_HOST}") };
+        let public = v1::Passkey {
+            credential_id: vec![1; 16],
+            public_key,
+            page_origin: format!("https://{SIGNING_HOST}"),
+        };
 
-        let enrolment = v1::RegisterPasskey { operator_id: "dana".to_owned(), passkey: Some(public.clone()), tenants: Vec::new() };
+        let enrolment = v1::RegisterPasskey {
+            operator_id: "dana".to_owned(),
+            passkey: Some(public.clone()),
+            tenants: Vec::new(),
+        };
         let enrolment = BASE64_URL_SAFE_NO_PAD.encode(enrolment.encode_to_vec());
-        let flags = format!("--passkey passkey:{enrolment} --fingerprint {} --page {}", fingerprint(&public), public.page_origin);
-        succeed(&mut stored.command(program, &format!("access operator register dana {flags} --subject 00u7 {SIGNERS}")));
+        let flags = format!(
+            "--passkey passkey:{enrolment} --fingerprint {} --page {}",
+            fingerprint(&public),
+            public.page_origin
+        );
+        succeed(&mut stored.command(
+            program,
+            &format!("access operator register dana {flags} --subject 00u7 {SIGNERS}"),
+        ));
         Self { key, public }
     }
 
@@ -65,32 +84,50 @@ impl Passkey {
             ..Default::default()
         };
         let mut command = v1::SignedCommand {
-            origin: stored.answer("checkpoint")["origin"].as_str().unwrap().to_owned(),
+            origin: stored.answer("checkpoint")["origin"]
+                .as_str()
+                .unwrap()
+                .to_owned(),
             nonce: Sha256::digest(id)[..16].to_vec(),
             expires_unix_ns: clock::now_unix_ns() + 120_000_000_000,
-            command: v1::Command { action: Some(Action::OpenIncident(incident)) }.encode_to_vec(),
+            command: v1::Command {
+                action: Some(Action::OpenIncident(incident)),
+            }
+            .encode_to_vec(),
             signatures: Vec::new(),
         };
 
-        let challenge = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(command_signed_bytes(&command).unwrap()));
+        let challenge =
+            BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(command_signed_bytes(&command).unwrap()));
         let client_data_json =
             format!(r#"{{"type":"webauthn.get","challenge":"{challenge}","origin":"https://{SIGNING_HOST}"}}"#).into_bytes();
         // The flags say that the person is present and verified.
         let authenticator_data = [&Sha256::digest(SIGNING_HOST)[..], &[0b101, 0, 0, 0, 0]].concat();
-        let signature: Signature = self.key.sign(&[&authenticator_data[..], &Sha256::digest(&client_data_json)].concat());
+        let signature: Signature = self
+            .key
+            .sign(&[&authenticator_data[..], &Sha256::digest(&client_data_json)].concat());
         command.signatures.push(v1::CommandSignature {
             operator_id: "dana".to_owned(),
             public_key: Vec::new(),
             signature: signature.normalize_s().to_vec(),
-            passkey: Some(v1::PasskeyAssertion { credential_id: self.public.credential_id.clone(), authenticator_data, client_data_json }),
+            passkey: Some(v1::PasskeyAssertion {
+                credential_id: self.public.credential_id.clone(),
+                authenticator_data,
+                client_data_json,
+            }),
         });
 
-        let client = Client::connect(&Profile::load(&stored.plan.profile("admin")).unwrap(), RetryPolicy::default()).unwrap();
+        let client = Client::connect(
+            &Profile::load(&stored.plan.profile("admin")).unwrap(),
+            RetryPolicy::default(),
+        )
+        .unwrap();
         client.submit(command).await.unwrap();
     }
 }
 
-/// A home with programs that an upgrade replaces in place, because the agents' settings name their paths.
+/// A home with programs that an upgrade replaces in place, because the agents' settings name their
+/// paths.
 struct Home(TempDir);
 
 impl Home {
@@ -104,7 +141,10 @@ impl Home {
 
     fn run(&self, stored: &StoredCluster, line: &str) -> Value {
         let mut command = stored.command(&self.0.path().join("proofline"), line);
-        command.env_clear().env("HOME", self.0.path()).env("USER", "dana");
+        command
+            .env_clear()
+            .env("HOME", self.0.path())
+            .env("USER", "dana");
         succeed(&mut command).json().remove(0)
     }
 }
@@ -118,16 +158,35 @@ struct Console {
 
 impl Console {
     fn start(stored: &StoredCluster, program: &Path) -> Self {
-        let mut command = stored.command(program, "console --no-browser --port 0 --open-dir . --index-dir index");
-        let process = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-        let mut console = Self { process, address: String::new(), cookie: String::new() };
+        let mut command = stored.command(
+            program,
+            "console --no-browser --port 0 --open-dir . --index-dir index",
+        );
+        let process = command
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut console = Self {
+            process,
+            address: String::new(),
+            cookie: String::new(),
+        };
 
-        let announced = BufReader::new(console.process.stderr.as_mut().unwrap()).lines().next().unwrap().unwrap();
+        let announced = BufReader::new(console.process.stderr.as_mut().unwrap())
+            .lines()
+            .next()
+            .unwrap()
+            .unwrap();
         let port = announced.rsplit(':').next().unwrap().trim_end_matches('/');
         console.address = format!("127.0.0.1:{port}");
 
-        let form = fs::read_to_string(stored.release.path(&format!("console-{port}.html"))).unwrap();
-        let response = console.request("POST /open", &format!("token={}", between(&form, "name=\"token\" value=\"", '"')));
+        let form =
+            fs::read_to_string(stored.release.path(&format!("console-{port}.html"))).unwrap();
+        let response = console.request(
+            "POST /open",
+            &format!("token={}", between(&form, "name=\"token\" value=\"", '"')),
+        );
         between(&response, "set-cookie: ", ';').clone_into(&mut console.cookie);
         console
     }
@@ -135,9 +194,26 @@ impl Console {
     fn request(&self, line: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         // The form that opens a session is a local file.
-        let origin = if body.is_empty() { "" } else { "Origin: null\r\n" };
-        let headers = format!("Host: {}\r\n{origin}Cookie: {}\r\nContent-Length: {}", self.address, self.cookie, body.len());
-        write!(stream, "{line} HTTP/1.0\r\n{headers}\r\nContent-Type: application/x-www-form-urlencoded\r\n\r\n{body}").unwrap();
+        let origin = if body.is_empty() {
+            ""
+        } else {
+            "Origin: null\r\n"
+        };
+        let headers = format!(
+            "Host: {}\r\n{origin}Cookie: {}\r\nContent-Length: {}",
+            self.address,
+            self.cookie,
+            body.len()
+        );
+        write!(
+            stream,
+            "{line} HTTP/1.0\r\n\
+             {headers}\r\n\
+             Content-Type: application/x-www-form-urlencoded\r\n\
+             \r\n\
+             {body}"
+        )
+        .unwrap();
 
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
@@ -166,7 +242,12 @@ impl Drop for Console {
 }
 
 fn between<'a>(text: &'a str, start: &str, end: char) -> &'a str {
-    text.split_once(start).unwrap_or_else(|| panic!("no {start} in {text}")).1.split(end).next().unwrap()
+    text.split_once(start)
+        .unwrap_or_else(|| panic!("no {start} in {text}"))
+        .1
+        .split(end)
+        .next()
+        .unwrap()
 }
 
 async fn call(relay: &Relay, session: &str) {
@@ -189,7 +270,9 @@ async fn passkeys_index_and_agents_settings_survive_the_upgrade(version: Version
         home.run(&stored, &format!("connect {agent} --yes --no-rules"));
     }
     call(&relay, "before-upgrade").await;
-    Console::start(&stored, &old.path("proofline")).lists(&["run-42", "before-upgrade"]).await;
+    Console::start(&stored, &old.path("proofline"))
+        .lists(&["run-42", "before-upgrade"])
+        .await;
     drop(relay);
     cluster.stop_all().await.unwrap();
 
@@ -202,20 +285,32 @@ async fn passkeys_index_and_agents_settings_survive_the_upgrade(version: Version
     for (agent, settings) in AGENTS {
         let report = home.run(&stored, &format!("doctor {agent}"));
         assert!(
-            report["checks"].as_array().unwrap().iter().any(|check| check["name"] == "Self-test" && check["status"] == "ok"),
+            report["checks"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|check| check["name"] == "Self-test" && check["status"] == "ok"),
             "{report}"
         );
         home.run(&stored, &format!("connect {agent} --undo --yes"));
         assert!(!home.0.path().join(settings).exists(), "{settings}");
     }
     call(&relay, "after-upgrade").await;
-    Console::start(&stored, &today("proofline")).lists(&["run-42", "before-upgrade", "after-upgrade"]).await;
+    Console::start(&stored, &today("proofline"))
+        .lists(&["run-42", "before-upgrade", "after-upgrade"])
+        .await;
 
-    // An auditor may keep the old verifier. The pack has both signatures of the passkey, and actions after the sample's end.
-    stored.answer("audit --from 0 --sample 1000 --seed tulip --payloads --consistent-with held --out pack.zip");
+    // An auditor may keep the old verifier. The pack has both signatures of the passkey, and
+    // actions after the sample's end.
+    stored.answer(
+        "audit --from 0 --sample 1000 --seed tulip --payloads --consistent-with held --out \
+         pack.zip",
+    );
     for verifier in [&old, &new].map(|binaries| binaries.path("proofline-verify")) {
         let mut command = Command::new(verifier);
-        command.args(["pack.zip", "--consistent-with", "held", "--policy"]).arg(version.file("policy.txt"));
+        command
+            .args(["pack.zip", "--consistent-with", "held", "--policy"])
+            .arg(version.file("policy.txt"));
         let report = succeed(command.current_dir(stored.release.path(""))).out;
         assert!(report.contains("Incidents: 3 "), "{report}");
     }

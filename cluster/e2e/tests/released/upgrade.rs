@@ -1,5 +1,5 @@
-//! A cluster of an earlier release, with its relay if it has one, is upgraded under load, and then raised to today's apply version
-//! if that is later.
+//! A cluster of an earlier release, with its relay if it has one, is upgraded under load, and then
+//! raised to today's apply version if that is later.
 
 use std::{
     fs,
@@ -60,8 +60,18 @@ async fn report_through(relay: PlannedRelay, load: Arc<Load>) {
         let event = json!({ "events": [{ "id": format!("e-{}", load.count()), "session": "relayed", "model_call": { "provider": "p" } }] });
         let until = Instant::now() + IN_TIME;
         loop {
-            let response = http::call(relay.address, "POST", "/v1/events?wait=1", &token, &event.to_string()).await;
-            if response.as_ref().is_ok_and(|it| matches!(it.status, 200 | 202)) {
+            let response = http::call(
+                relay.address,
+                "POST",
+                "/v1/events?wait=1",
+                &token,
+                &event.to_string(),
+            )
+            .await;
+            if response
+                .as_ref()
+                .is_ok_and(|it| matches!(it.status, 200 | 202))
+            {
                 break;
             }
             assert!(Instant::now() < until, "{response:?}");
@@ -72,8 +82,16 @@ async fn report_through(relay: PlannedRelay, load: Arc<Load>) {
 }
 
 async fn entries(plan: &Plan) -> Vec<Bytes> {
-    let client = Client::connect(&Profile::load(&plan.profile("auditor")).unwrap(), RetryPolicy::default()).unwrap();
-    let read = client.call(|link| async move { link.audit_api().read_entries(v1::ReadEntriesRequest::default()).await });
+    let client = Client::connect(
+        &Profile::load(&plan.profile("auditor")).unwrap(),
+        RetryPolicy::default(),
+    )
+    .unwrap();
+    let read = client.call(|link| async move {
+        link.audit_api()
+            .read_entries(v1::ReadEntriesRequest::default())
+            .await
+    });
     let (mut chunks, mut entries) = (read.await.unwrap(), Vec::new());
     while let Some(chunk) = chunks.message().await.unwrap() {
         entries.extend(chunk.entries);
@@ -84,14 +102,22 @@ async fn entries(plan: &Plan) -> Vec<Bytes> {
 for_each_release!(async its_processes_are_upgraded_under_load_and_then_the_log_is_raised);
 async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(version: Version) {
     let release = release_with_a_key(version);
-    let (old, new, node) = (release.program("proofline"), today("proofline"), release.program("proofline-node"));
+    let (old, new, node) = (
+        release.program("proofline"),
+        today("proofline"),
+        release.program("proofline-node"),
+    );
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(version.apply_version()).unwrap();
     let mut mixed = Mixed::of_old_nodes(plan.clone(), release, &node).await;
     let can_be_raised = version.apply_version() < APPLY_VERSION_FINAL;
     if can_be_raised {
         let early = mixed.run(&new, UPGRADE);
-        assert_ne!(early.code, Some(0), "nodes of the earlier release do not know the version: {early:?}");
+        assert_ne!(
+            early.code,
+            Some(0),
+            "nodes of the earlier release do not know the version: {early:?}"
+        );
     }
 
     let (caller, load) = (mixed.caller(), Arc::new(Load::default()));
@@ -104,8 +130,16 @@ async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(versio
     })];
     let mut relay = None;
     if version >= Version::V0_2 {
-        let (planned, load) = (PlannedRelay::add(&plan, RelaySettings::default()).await.unwrap(), Arc::new(Load::default()));
-        relay = Some(crate::relay::Relay::of(planned.clone(), &Binaries::in_directory(version.programs())).await);
+        let (planned, load) = (
+            PlannedRelay::add(&plan, RelaySettings::default())
+                .await
+                .unwrap(),
+            Arc::new(Load::default()),
+        );
+        relay = Some(
+            crate::relay::Relay::of(planned.clone(), &Binaries::in_directory(version.programs()))
+                .await,
+        );
         loads.push(("relayed", Arc::clone(&load)));
         writers.push(tokio::spawn(report_through(planned, load)));
     }
@@ -124,41 +158,82 @@ async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(versio
     if let Some(relay) = &mut relay {
         terminate(relay.process.id()).unwrap();
         relay.process.wait().unwrap();
-        relay.process = relay.planned.start(&Binaries::beside_current().unwrap()).await.unwrap();
+        relay.process = relay
+            .planned
+            .start(&Binaries::beside_current().unwrap())
+            .await
+            .unwrap();
         all_progress(&loads).await;
     }
-    assert_eq!(mixed.done(&new, "status")["status"]["apply_version"], version.apply_version());
+    assert_eq!(
+        mixed.done(&new, "status")["status"]["apply_version"],
+        version.apply_version()
+    );
     if can_be_raised {
         mixed.done(&new, UPGRADE);
         all_progress(&loads).await;
     }
-    loads.iter().for_each(|(_, load)| load.is_stopped.store(true, Ordering::Relaxed));
+    loads
+        .iter()
+        .for_each(|(_, load)| load.is_stopped.store(true, Ordering::Relaxed));
     for writer in writers {
         writer.await.unwrap();
     }
 
     for (session, load) in loads {
         let until = Instant::now() + IN_TIME;
-        let shown = || mixed.done(&new, &format!("session show {session}"))["session"]["entries"].as_str().unwrap().parse::<u64>().unwrap();
+        let shown = || {
+            mixed.done(&new, &format!("session show {session}"))["session"]["entries"]
+                .as_str()
+                .unwrap()
+                .parse::<u64>()
+                .unwrap()
+        };
         // What is shown is what a checkpoint covers.
         while shown() < load.count() {
             assert!(Instant::now() < until, "events of {session} are missing");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        assert_eq!(shown(), load.count(), "each event of {session} is there once");
+        assert_eq!(
+            shown(),
+            load.count(),
+            "each event of {session} is there once"
+        );
     }
-    assert_eq!(mixed.done(&new, "status")["status"]["apply_version"], APPLY_VERSION_FINAL);
-    assert!(entries(&plan).await.starts_with(&before), "an old entry has changed");
+    assert_eq!(
+        mixed.done(&new, "status")["status"]["apply_version"],
+        APPLY_VERSION_FINAL
+    );
+    assert!(
+        entries(&plan).await.starts_with(&before),
+        "an old entry has changed"
+    );
     mixed.done(&new, "replay");
 
     // There is a way back only if the log was not raised.
     drop(relay);
     mixed.cluster.stop(0).await.unwrap();
-    mixed.cluster.start_program(0, node.to_str().unwrap(), &[]).unwrap();
+    mixed
+        .cluster
+        .start_program(0, node.to_str().unwrap(), &[])
+        .unwrap();
     if can_be_raised {
-        assert!(!mixed.cluster.take(0).unwrap().ended(IN_TIME).await.unwrap().success());
+        assert!(
+            !mixed
+                .cluster
+                .take(0)
+                .unwrap()
+                .ended(IN_TIME)
+                .await
+                .unwrap()
+                .success()
+        );
         let log = fs::read_to_string(mixed.cluster.log(&plan.nodes[0])).unwrap();
-        let reason = if version == Version::V0_1 { "unknown field `apply_version`" } else { "apply version 3" };
+        let reason = if version == Version::V0_1 {
+            "unknown field `apply_version`"
+        } else {
+            "apply version 3"
+        };
         assert!(log.contains(reason), "{log}");
     } else {
         mixed.cluster.ready(0).await.unwrap();

@@ -1,4 +1,5 @@
-//! Certificates renewed for the same keys are uploaded to the nodes once, and fetched by each key's holder.
+//! Certificates renewed for the same keys are uploaded to the nodes once, and fetched by each key's
+//! holder.
 
 use std::{fs, path::Path, process::Output, time::Instant};
 
@@ -14,7 +15,10 @@ const NODES: usize = 3;
 /// Signs a certificate for the key that lies beside `certificate`.
 fn signed_anew(root: &Authority, certificate: &Path, identity: &str, days: u32) -> Vec<u8> {
     let key = fs::read_to_string(certificate.with_extension("key.pem")).unwrap();
-    root.reissue(&key, &spiffe(identity), Validity::days(days)).unwrap().certificate.into_bytes()
+    root.reissue(&key, &spiffe(identity), Validity::days(days))
+        .unwrap()
+        .certificate
+        .into_bytes()
 }
 
 /// A cluster whose certificates end in five days, those of its nodes and those of its clients.
@@ -23,33 +27,70 @@ async fn ending_soon() -> World {
     let plan = world.plan();
     plan.add_client("reader").unwrap();
     for (certificate, authority, identity) in certificates(plan) {
-        fs::write(&certificate, signed_anew(&authority, &certificate, &identity, 5)).unwrap();
+        fs::write(
+            &certificate,
+            signed_anew(&authority, &certificate, &identity, 5),
+        )
+        .unwrap();
     }
     world.found().await
 }
 
 /// Every certificate of a plan, with its root and the identity that it names.
 fn certificates(plan: &Plan) -> Vec<(std::path::PathBuf, Authority, String)> {
-    let clients = ["admin", "reader"].map(|it| (plan.profile(it).with_extension("pem"), plan.client_authority().unwrap(), it.to_owned()));
+    let clients = ["admin", "reader"].map(|it| {
+        (
+            plan.profile(it).with_extension("pem"),
+            plan.client_authority().unwrap(),
+            it.to_owned(),
+        )
+    });
     let of_node = |name: &str| {
         let file = |side: &str| plan.root.join(format!("tls/{name}-{side}.pem"));
         let identity = format!("node/{name}");
-        [(file("peer"), plan.peer_authority().unwrap(), identity.clone()), (file("client"), plan.client_authority().unwrap(), identity)]
+        [
+            (
+                file("peer"),
+                plan.peer_authority().unwrap(),
+                identity.clone(),
+            ),
+            (file("client"), plan.client_authority().unwrap(), identity),
+        ]
     };
-    plan.nodes.iter().flat_map(|node| of_node(&node.name)).chain(clients).collect()
+    plan.nodes
+        .iter()
+        .flat_map(|node| of_node(&node.name))
+        .chain(clients)
+        .collect()
 }
 
 fn proofline(world: &World, identity: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
     let mut command = program("proofline");
-    let Output { status, stdout, stderr } = command.arg("--profile").arg(world.plan().profile(identity)).args(arguments).output().unwrap();
-    (status.code(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = command
+        .arg("--profile")
+        .arg(world.plan().profile(identity))
+        .args(arguments)
+        .output()
+        .unwrap();
+    (
+        status.code(),
+        String::from_utf8(stdout).unwrap(),
+        String::from_utf8(stderr).unwrap(),
+    )
 }
 
 /// Returns in how many days a certificate ends that a node uses now, by its metrics.
 async fn days_left(world: &World, place: usize, certificate: &str) -> i64 {
     let metrics = world.metrics(place).await;
     let name = format!("proofline_certificate_ends_seconds{{certificate=\"{certificate}\"}} ");
-    let line = metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap_or_else(|| panic!("{metrics}"));
+    let line = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(&name))
+        .unwrap_or_else(|| panic!("{metrics}"));
     line.parse::<i64>().unwrap() / 86_400
 }
 
@@ -62,52 +103,102 @@ async fn renewed_certificates_reach_nodes_and_clients_without_a_restart() {
     assert_eq!(code, Some(0), "{said}{warned}");
     for name in ["node-1", "node-2", "node-3"] {
         for kind in ["peer_tls", "client_tls"] {
-            let line = format!("the {kind} certificate of {} ends in 4 days", spiffe(&format!("node/{name}")));
+            let line = format!(
+                "the {kind} certificate of {} ends in 4 days",
+                spiffe(&format!("node/{name}"))
+            );
             assert!(said.contains(&line), "{line}: {said}");
         }
     }
-    assert!(warned.contains("the certificate of this profile ends in 4 days"), "{warned}");
+    assert!(
+        warned.contains("the certificate of this profile ends in 4 days"),
+        "{warned}"
+    );
 
     let admin = world.client("admin");
     let all = certificates(world.plan());
-    let renewed: Vec<_> = all.iter().map(|(file, root, identity)| signed_anew(root, file, identity, 90)).collect();
+    let renewed: Vec<_> = all
+        .iter()
+        .map(|(file, root, identity)| signed_anew(root, file, identity, 90))
+        .collect();
     for told in admin.publish_certificates(renewed.clone()).await {
-        assert_eq!((told.taken, told.refused.len(), &told.fault), (all.len() as u32, 0, &None), "{told:?}");
+        assert_eq!(
+            (told.taken, told.refused.len(), &told.fault),
+            (all.len() as u32, 0, &None),
+            "{told:?}"
+        );
     }
     for place in 0..NODES {
         for certificate in ["peer", "client"] {
-            assert!((89..=90).contains(&days_left(&world, place, certificate).await), "{place} {certificate}");
+            assert!(
+                (89..=90).contains(&days_left(&world, place, certificate).await),
+                "{place} {certificate}"
+            );
         }
     }
-    assert_eq!(fs::read(&reader).unwrap(), before, "nobody has come with that key");
+    assert_eq!(
+        fs::read(&reader).unwrap(),
+        before,
+        "nobody has come with that key"
+    );
     world.client("reader").checkpoint().await.unwrap();
     let until = Instant::now() + TIMEOUT;
     while fs::read(&reader).unwrap() == before {
-        assert!(Instant::now() < until, "a client renews its certificate by itself");
+        assert!(
+            Instant::now() < until,
+            "a client renews its certificate by itself"
+        );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     world.client("reader").checkpoint().await.unwrap();
     let (code, _, warned) = proofline(&world, "admin", &["status"]);
-    assert_eq!((code, warned.as_str()), (Some(0), ""), "a command renews the certificate of its profile");
+    assert_eq!(
+        (code, warned.as_str()),
+        (Some(0), ""),
+        "a command renews the certificate of its profile"
+    );
     let (code, said, warned) = proofline(&world, "admin", &["status"]);
-    assert!(code == Some(0) && !said.contains("ends in") && warned.is_empty(), "{said}{warned}");
+    assert!(
+        code == Some(0) && !said.contains("ends in") && warned.is_empty(),
+        "{said}{warned}"
+    );
 }
 
 #[tokio::test]
 async fn a_certificate_of_another_root_for_another_key_or_an_older_one_changes_nothing() {
     let world = ending_soon().await;
     let plan = world.plan();
-    let (admin, own) = (world.client("admin"), plan.profile("admin").with_extension("pem"));
-    let files: Vec<_> = certificates(plan).into_iter().map(|(file, ..)| file).collect();
-    let read = || files.iter().map(|file| fs::read(file).unwrap()).collect::<Vec<_>>();
+    let (admin, own) = (
+        world.client("admin"),
+        plan.profile("admin").with_extension("pem"),
+    );
+    let files: Vec<_> = certificates(plan)
+        .into_iter()
+        .map(|(file, ..)| file)
+        .collect();
+    let read = || {
+        files
+            .iter()
+            .map(|file| fs::read(file).unwrap())
+            .collect::<Vec<_>>()
+    };
     let before = read();
-    let (clients, stranger) = (plan.client_authority().unwrap(), Authority::new("somebody else").unwrap());
-    let other_key = clients.issue(&spiffe("node/node-1"), Validity::days(90)).unwrap();
+    let (clients, stranger) = (
+        plan.client_authority().unwrap(),
+        Authority::new("somebody else").unwrap(),
+    );
+    let other_key = clients
+        .issue(&spiffe("node/node-1"), Validity::days(90))
+        .unwrap();
     let key = fs::read_to_string(own.with_extension("key.pem")).unwrap();
     let given = vec![
         signed_anew(&stranger, &own, "admin", 90),
         b"nothing".to_vec(),
-        clients.reissue(&key, &spiffe("admin"), Validity::expired()).unwrap().certificate.into_bytes(),
+        clients
+            .reissue(&key, &spiffe("admin"), Validity::expired())
+            .unwrap()
+            .certificate
+            .into_bytes(),
         other_key.certificate.into_bytes(),
         signed_anew(&clients, &own, "admin", 2),
         signed_anew(&clients, &own, "admin", 1),
@@ -125,10 +216,20 @@ async fn a_certificate_of_another_root_for_another_key_or_an_older_one_changes_n
             assert!(refused.starts_with(reason), "{refused}");
         }
     }
-    assert_eq!(admin.renew_certificate().await.unwrap(), None, "what a node has ends earlier");
+    assert_eq!(
+        admin.renew_certificate().await.unwrap(),
+        None,
+        "what a node has ends earlier"
+    );
     // Under another name the same key would be another identity.
     let renamed = signed_anew(&clients, &own, "auditor", 90);
-    assert!(admin.publish_certificates(vec![renamed]).await.iter().all(|told| told.taken == 1));
+    assert!(
+        admin
+            .publish_certificates(vec![renamed])
+            .await
+            .iter()
+            .all(|told| told.taken == 1)
+    );
     assert_eq!(admin.renew_certificate().await.unwrap(), None);
     assert_eq!(read(), before);
 }
@@ -140,7 +241,11 @@ async fn a_certificate_file_that_holds_the_key_too_keeps_it() {
     let key = fs::read_to_string(file.with_extension("key.pem")).unwrap();
     let together = fs::read_to_string(&file).unwrap() + &key;
     fs::write(&file, &together).unwrap();
-    for told in world.client("admin").publish_certificates(vec![signed_anew(&root, &file, &identity, 90)]).await {
+    for told in world
+        .client("admin")
+        .publish_certificates(vec![signed_anew(&root, &file, &identity, 90)])
+        .await
+    {
         assert_eq!((told.taken, &told.fault), (1, &None), "{told:?}");
     }
     assert_eq!(fs::read_to_string(&file).unwrap(), together);

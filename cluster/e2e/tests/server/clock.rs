@@ -23,7 +23,8 @@ use crate::discovery::health;
 const RIGHT: &str = "+0";
 const YEAR_AHEAD: &str = "+365d";
 
-/// The wall clocks of a cluster's nodes: `faketime` reads each from a file of its own, so that it can be set while the node runs.
+/// The wall clocks of a cluster's nodes: `faketime` reads each from a file of its own, so that it
+/// can be set while the node runs.
 struct WallClocks {
     library: String,
     directory: PathBuf,
@@ -31,10 +32,20 @@ struct WallClocks {
 
 impl WallClocks {
     fn new(directory: &Path) -> Self {
-        let found = std::process::Command::new("sh").args(["-c", "ls /usr/lib/*/faketime/libfaketime.so.1"]).output().unwrap();
+        let found = std::process::Command::new("sh")
+            .args(["-c", "ls /usr/lib/*/faketime/libfaketime.so.1"])
+            .output()
+            .unwrap();
         let found = String::from_utf8(found.stdout).unwrap();
-        let library = found.lines().next().expect("libfaketime is installed by make setup").to_owned();
-        Self { library, directory: directory.to_owned() }
+        let library = found
+            .lines()
+            .next()
+            .expect("libfaketime is installed by make setup")
+            .to_owned();
+        Self {
+            library,
+            directory: directory.to_owned(),
+        }
     }
 
     fn set(&self, place: usize, offset: &str) {
@@ -49,7 +60,10 @@ impl WallClocks {
     fn environment(&self, place: usize) -> [(&'static str, String); 4] {
         [
             ("LD_PRELOAD", self.library.clone()),
-            ("FAKETIME_TIMESTAMP_FILE", self.file(place).display().to_string()),
+            (
+                "FAKETIME_TIMESTAMP_FILE",
+                self.file(place).display().to_string(),
+            ),
             ("FAKETIME_CACHE_DURATION", "1".to_owned()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
         ]
@@ -57,7 +71,15 @@ impl WallClocks {
 
     fn start(&self, world: &mut World, place: usize) {
         let environment = self.environment(place);
-        world.cluster.start_with(place, &environment.each_ref().map(|(name, value)| (*name, value.as_str()))).unwrap();
+        world
+            .cluster
+            .start_with(
+                place,
+                &environment
+                    .each_ref()
+                    .map(|(name, value)| (*name, value.as_str())),
+            )
+            .unwrap();
     }
 }
 
@@ -100,9 +122,19 @@ async fn of_two_nodes_whose_clocks_are_a_year_apart_neither_accepts_anything() {
     // It is unknown which of the two clocks is right.
     let request = gateway.sign(vec![event("s")]);
     for place in [0, 1, 0, 1] {
-        let status = world.ingest(place, "gateway").append(request.clone()).await.expect_err("no clock is to be trusted");
-        let reason = status.get_error_details().error_info().map_or_else(String::new, |info| info.reason.clone());
-        assert!(["CLOCK_NOT_TRUSTED", "NO_LEADER", "FATE_UNKNOWN"].contains(&reason.as_str()), "{status:?}");
+        let status = world
+            .ingest(place, "gateway")
+            .append(request.clone())
+            .await
+            .expect_err("no clock is to be trusted");
+        let reason = status
+            .get_error_details()
+            .error_info()
+            .map_or_else(String::new, |info| info.reason.clone());
+        assert!(
+            ["CLOCK_NOT_TRUSTED", "NO_LEADER", "FATE_UNKNOWN"].contains(&reason.as_str()),
+            "{status:?}"
+        );
     }
     // Under a right clock the same batch goes through: nothing of it was appended before.
     clocks.set(0, RIGHT);
@@ -114,9 +146,18 @@ async fn days_ahead(world: &World, gateway: &mut Collector) -> u64 {
     let index = world.append_through(gateway, &[0, 1, 2]).await;
     world.published(0, index + 1).await;
 
-    let entry = world.audit(0, "auditor").get_entry(v1::GetEntryRequest { index }).await.unwrap().into_inner();
-    let core = v1::EntryCore::decode(v1::Entry::decode(entry.entry.as_slice()).unwrap().core).unwrap();
-    (Duration::from_nanos(core.committed_unix_ns) + Duration::from_secs(60)).checked_sub(UNIX_EPOCH.elapsed().unwrap()).unwrap().as_secs()
+    let entry = world
+        .audit(0, "auditor")
+        .get_entry(v1::GetEntryRequest { index })
+        .await
+        .unwrap()
+        .into_inner();
+    let core =
+        v1::EntryCore::decode(v1::Entry::decode(entry.entry.as_slice()).unwrap().core).unwrap();
+    (Duration::from_nanos(core.committed_unix_ns) + Duration::from_secs(60))
+        .checked_sub(UNIX_EPOCH.elapsed().unwrap())
+        .unwrap()
+        .as_secs()
         / 86_400
 }
 
@@ -125,7 +166,11 @@ async fn reported_by(world: &World, kind: &str, nodes: usize) {
     eventually(&format!("{nodes} nodes report {kind}"), async || {
         let status = world.status(0).await;
         let answering = || status.nodes.iter().filter(|node| node.error.is_empty());
-        answering().count() == 3 && answering().filter(|node| node.problems.iter().any(|problem| problem.kind == kind)).count() == nodes
+        answering().count() == 3
+            && answering()
+                .filter(|node| node.problems.iter().any(|problem| problem.kind == kind))
+                .count()
+                == nodes
     })
     .await;
 }
@@ -146,11 +191,19 @@ async fn a_step_of_any_number_of_clocks_is_committed_only_once_an_operator_accep
     }
 
     // The operator's own clock must agree.
-    expect(&world.typed("admin", "cluster clock accept"), 7, "NOT ACCEPTED");
+    expect(
+        &world.typed("admin", "cluster clock accept"),
+        7,
+        "NOT ACCEPTED",
+    );
     assert_eq!(days_ahead(&world, &mut gateway).await, 0);
 
     let mut accept = program("proofline");
-    accept.envs(clocks.environment(0)).arg("--profile").arg(world.plan().profile("admin")).args(["cluster", "clock", "accept"]);
+    accept
+        .envs(clocks.environment(0))
+        .arg("--profile")
+        .arg(world.plan().profile("admin"))
+        .args(["cluster", "clock", "accept"]);
     expect(&world.output(&mut accept), 0, "accepted a step");
     reported_by(&world, "clock_step", 0).await;
     assert_eq!(days_ahead(&world, &mut gateway).await, 365);
@@ -160,7 +213,16 @@ async fn a_step_of_any_number_of_clocks_is_committed_only_once_an_operator_accep
 async fn a_cluster_that_starts_with_wrong_clocks_keeps_its_payloads_and_can_be_repaired() {
     let (mut world, mut gateway, clocks) = clocked([YEAR_AHEAD; 3]).await;
     world.cluster.start_all().await.unwrap();
-    world.sign_as_registrars(&["payload", "retention", "set", "30", "--tenant", TENANT, "--reason", "law"]);
+    world.sign_as_registrars(&[
+        "payload",
+        "retention",
+        "set",
+        "30",
+        "--tenant",
+        TENANT,
+        "--reason",
+        "law",
+    ]);
     let given = commit(&world, &mut gateway, b"a prompt", &[0, 1, 2]).await;
     put(&world, 0, &given).await.unwrap();
     world.cluster.stop_all().await.unwrap();
@@ -170,18 +232,39 @@ async fn a_cluster_that_starts_with_wrong_clocks_keeps_its_payloads_and_can_be_r
     }
     assert_eq!(days_ahead(&world, &mut gateway).await, 365);
     reported_by(&world, "retention_paused", 3).await;
-    world.sign("rita", &["contain", "revoke", "while-wrong", "--reason", "a test"]);
+    world.sign(
+        "rita",
+        &["contain", "revoke", "while-wrong", "--reason", "a test"],
+    );
 
     world.cluster.stop_all().await.unwrap();
     world.cluster.start_all().await.unwrap();
     reported_by(&world, "time_ahead", 3).await;
-    world.sign("rita", &["contain", "revoke", "once-right", "--reason", "a test"]);
+    world.sign(
+        "rita",
+        &["contain", "revoke", "once-right", "--reason", "a test"],
+    );
 
-    world.sign_as_registrars(&["cluster", "clock", "repair", "--reason", "a bad time server"]);
+    world.sign_as_registrars(&[
+        "cluster",
+        "clock",
+        "repair",
+        "--reason",
+        "a bad time server",
+    ]);
     reported_by(&world, "time_ahead", 0).await;
     for place in 0..3 {
-        assert_eq!(get(&world, place, &given).await.unwrap().content, given.content);
+        assert_eq!(
+            get(&world, place, &given).await.unwrap().content,
+            given.content
+        );
     }
-    assert_eq!(world.of_tenant(&["containment", "list"])["containments"].as_array().unwrap().len(), 2);
+    assert_eq!(
+        world.of_tenant(&["containment", "list"])["containments"]
+            .as_array()
+            .unwrap()
+            .len(),
+        2
+    );
     world.text(&["evidence", "replay"]);
 }

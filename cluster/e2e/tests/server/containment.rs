@@ -1,4 +1,5 @@
-//! Containment through a real cluster: what was acknowledged holds at once, everywhere, through a leader that dies.
+//! Containment through a real cluster: what was acknowledged holds at once, everywhere, through a
+//! leader that dies.
 
 use std::{sync::Arc, time::Instant};
 
@@ -15,11 +16,19 @@ use tokio::sync::watch;
 use tonic::Code;
 
 fn revoke(session: &str) -> Action {
-    contain(v1::ContainmentAction::RevokeSession, v1::TargetKind::Session, session)
+    contain(
+        v1::ContainmentAction::RevokeSession,
+        v1::TargetKind::Session,
+        session,
+    )
 }
 
 fn release(containment_id: u64) -> Action {
-    Action::Release(v1::Release { containment_id, reason: "a test".to_owned(), incident_id: String::new() })
+    Action::Release(v1::Release {
+        containment_id,
+        reason: "a test".to_owned(),
+        incident_id: String::new(),
+    })
 }
 
 /// An event of a session below another.
@@ -35,7 +44,13 @@ type Counts = (u64, u64);
 /// Writes to its own session below "root" through one node until told to stop.
 ///
 /// Panics when an append that was first sent after the revocation was acknowledged is allowed.
-async fn write(world: Arc<World>, mut collector: Collector, place: usize, revoked: watch::Receiver<bool>, counts: watch::Sender<Counts>) {
+async fn write(
+    world: Arc<World>,
+    mut collector: Collector,
+    place: usize,
+    revoked: watch::Receiver<bool>,
+    counts: watch::Sender<Counts>,
+) {
     let session = format!("child-{place}");
     let mut ingest = world.ingest(place, &collector.id);
     while !counts.is_closed() {
@@ -45,8 +60,17 @@ async fn write(world: Arc<World>, mut collector: Collector, place: usize, revoke
             let status = match ingest.append(request.clone()).await {
                 Ok(receipt) => {
                     let verdict = receipt.into_inner().events[0].verdict();
-                    assert!(!is_after || verdict == v1::Verdict::Deny, "{verdict:?} through node {place} after the revocation");
-                    counts.send_modify(|counts| if verdict == v1::Verdict::Deny { counts.1 += 1 } else { counts.0 += 1 });
+                    assert!(
+                        !is_after || verdict == v1::Verdict::Deny,
+                        "{verdict:?} through node {place} after the revocation"
+                    );
+                    counts.send_modify(|counts| {
+                        if verdict == v1::Verdict::Deny {
+                            counts.1 += 1
+                        } else {
+                            counts.0 += 1
+                        }
+                    });
                     break;
                 }
                 Err(status) => status,
@@ -59,7 +83,10 @@ async fn write(world: Arc<World>, mut collector: Collector, place: usize, revoke
 /// Waits until each of these writers has counted as much.
 async fn counted(writers: &mut [watch::Receiver<Counts>], enough: impl Fn(&Counts) -> bool + Copy) {
     for writer in writers {
-        tokio::time::timeout(TIMEOUT, writer.wait_for(enough)).await.expect("in time").unwrap();
+        tokio::time::timeout(TIMEOUT, writer.wait_for(enough))
+            .await
+            .expect("in time")
+            .unwrap();
     }
 }
 
@@ -80,7 +107,13 @@ async fn nothing_that_is_sent_after_an_acknowledged_revocation_is_allowed_throug
     for (place, collector) in collectors.into_iter().enumerate() {
         let (counts, counted) = watch::channel((0, 0));
         writers.push(counted);
-        tasks.spawn(write(Arc::clone(&world), collector, place, revoked.clone(), counts));
+        tasks.spawn(write(
+            Arc::clone(&world),
+            collector,
+            place,
+            revoked.clone(),
+            counts,
+        ));
     }
     counted(&mut writers, |counts| counts.0 >= 5).await;
     world.command(&["rita"], revoke("root")).await.unwrap();
@@ -90,8 +123,15 @@ async fn nothing_that_is_sent_after_an_acknowledged_revocation_is_allowed_throug
     let before: Vec<u64> = writers.iter().map(|writer| writer.borrow().1).collect();
     assert!(process.status().unwrap().is_none());
     process.kill().unwrap();
-    for (place, writer) in writers.iter_mut().enumerate().filter(|(place, _)| *place != led) {
-        counted(std::slice::from_mut(writer), |counts| counts.1 >= before[place] + 5).await;
+    for (place, writer) in writers
+        .iter_mut()
+        .enumerate()
+        .filter(|(place, _)| *place != led)
+    {
+        counted(std::slice::from_mut(writer), |counts| {
+            counts.1 >= before[place] + 5
+        })
+        .await;
     }
     drop(writers);
     while let Some(ended) = tasks.join_next().await {
@@ -122,7 +162,11 @@ async fn a_watcher_gets_every_change_once_through_a_change_of_leader_and_node() 
     // Taken up at another node, where the stream broke off.
     let mut watched = watch_through(&world, (led + 1) % 3, next).await;
     while seen.len() < 4 {
-        let change = tokio::time::timeout(TIMEOUT, watched.message()).await.expect("in time").unwrap().unwrap();
+        let change = tokio::time::timeout(TIMEOUT, watched.message())
+            .await
+            .expect("in time")
+            .unwrap()
+            .unwrap();
         seen.extend(change.containment.map(|_| change.index));
     }
     assert_eq!(seen, expected);
@@ -136,24 +180,64 @@ async fn a_watcher_gets_every_change_once_through_a_change_of_leader_and_node() 
         () = growing => unreachable!("the log grows until the beat"),
         beat = tokio::time::timeout(TIMEOUT, watched.message()) => beat.expect("in time").unwrap().unwrap(),
     };
-    assert!(beat.containment.is_none() && beat.next_index > *expected.last().unwrap(), "{beat:?}");
+    assert!(
+        beat.containment.is_none() && beat.next_index > *expected.last().unwrap(),
+        "{beat:?}"
+    );
 
-    let beyond = v1::WatchContainmentRequest { tenant_id: TENANT.to_owned(), from_index: beat.next_index + 1_000_000 };
-    let status = world.control((led + 1) % 3, "auditor").watch_containment(beyond).await.unwrap_err();
+    let beyond = v1::WatchContainmentRequest {
+        tenant_id: TENANT.to_owned(),
+        from_index: beat.next_index + 1_000_000,
+    };
+    let status = world
+        .control((led + 1) % 3, "auditor")
+        .watch_containment(beyond)
+        .await
+        .unwrap_err();
     assert_eq!(status.code(), Code::OutOfRange, "{status:?}");
-    let request = v1::ListContainmentsRequest { tenant_id: TENANT.to_owned(), ..Default::default() };
-    let listed = world.control((led + 1) % 3, "auditor").list_containments(request).await.unwrap().into_inner().containments;
-    assert_eq!(listed.iter().map(|it| it.containment_id).collect::<Vec<_>>(), [2, 3], "the first was released");
+    let request = v1::ListContainmentsRequest {
+        tenant_id: TENANT.to_owned(),
+        ..Default::default()
+    };
+    let listed = world
+        .control((led + 1) % 3, "auditor")
+        .list_containments(request)
+        .await
+        .unwrap()
+        .into_inner()
+        .containments;
+    assert_eq!(
+        listed
+            .iter()
+            .map(|it| it.containment_id)
+            .collect::<Vec<_>>(),
+        [2, 3],
+        "the first was released"
+    );
 }
 
-async fn watch_through(world: &World, place: usize, from_index: u64) -> tonic::Streaming<v1::WatchContainmentResponse> {
-    let request = v1::WatchContainmentRequest { tenant_id: TENANT.to_owned(), from_index };
+async fn watch_through(
+    world: &World,
+    place: usize,
+    from_index: u64,
+) -> tonic::Streaming<v1::WatchContainmentResponse> {
+    let request = v1::WatchContainmentRequest {
+        tenant_id: TENANT.to_owned(),
+        from_index,
+    };
     let until = Instant::now() + TIMEOUT;
     loop {
-        match world.control(place, "auditor").watch_containment(request.clone()).await {
+        match world
+            .control(place, "auditor")
+            .watch_containment(request.clone())
+            .await
+        {
             Ok(answer) => return answer.into_inner(),
             // A node that lags has not heard of the index yet.
-            Err(status) => assert!(status.code() == Code::OutOfRange && Instant::now() < until, "{status:?}"),
+            Err(status) => assert!(
+                status.code() == Code::OutOfRange && Instant::now() < until,
+                "{status:?}"
+            ),
         }
     }
 }

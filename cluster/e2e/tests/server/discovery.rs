@@ -3,7 +3,9 @@
 use proofline_cluster::Tls;
 use proofline_kit::{TIMEOUT, World, eventually, prelude::*};
 use tonic::transport::Channel;
-use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
+use tonic_health::pb::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+};
 
 const SERVICES: [&str; 7] = [
     "proofline.v1.Audit",
@@ -16,8 +18,15 @@ const SERVICES: [&str; 7] = [
 ];
 
 pub(crate) async fn health(of: Channel, service: &str) -> ServingStatus {
-    let request = HealthCheckRequest { service: service.to_owned() };
-    HealthClient::new(of).check(request).await.unwrap().into_inner().status()
+    let request = HealthCheckRequest {
+        service: service.to_owned(),
+    };
+    HealthClient::new(of)
+        .check(request)
+        .await
+        .unwrap()
+        .into_inner()
+        .status()
 }
 
 #[tokio::test]
@@ -25,15 +34,31 @@ async fn a_node_is_healthy_while_a_leader_is_known_and_reads_need_none() {
     let mut world = World::start(3, Tls::Mutual).await;
     // It follows `/readyz` with a delay.
     for service in std::iter::once("").chain(SERVICES) {
-        eventually(&format!("{service:?} serves"), async || health(world.channel(0, "admin"), service).await == ServingStatus::Serving)
-            .await;
+        eventually(&format!("{service:?} serves"), async || {
+            health(world.channel(0, "admin"), service).await == ServingStatus::Serving
+        })
+        .await;
     }
-    let mut ingest = HealthClient::new(world.channel(0, "admin")).watch(HealthCheckRequest { service: SERVICES[3].to_owned() }).await;
+    let mut ingest = HealthClient::new(world.channel(0, "admin"))
+        .watch(HealthCheckRequest {
+            service: SERVICES[3].to_owned(),
+        })
+        .await;
     let changes = ingest.as_mut().unwrap().get_mut();
-    assert_eq!(changes.message().await.unwrap().unwrap().status(), ServingStatus::Serving);
+    assert_eq!(
+        changes.message().await.unwrap().unwrap().status(),
+        ServingStatus::Serving
+    );
     world.cluster.kill(1).unwrap();
     world.cluster.kill(2).unwrap();
-    let lost = async { while changes.message().await.unwrap().unwrap().status() != ServingStatus::NotServing {} };
-    tokio::time::timeout(TIMEOUT, lost).await.expect("the node notices that nobody leads");
-    assert_eq!(health(world.channel(0, "admin"), SERVICES[0]).await, ServingStatus::Serving);
+    let lost = async {
+        while changes.message().await.unwrap().unwrap().status() != ServingStatus::NotServing {}
+    };
+    tokio::time::timeout(TIMEOUT, lost)
+        .await
+        .expect("the node notices that nobody leads");
+    assert_eq!(
+        health(world.channel(0, "admin"), SERVICES[0]).await,
+        ServingStatus::Serving
+    );
 }

@@ -35,25 +35,50 @@ pub(crate) fn call_to(path: &str) -> Vec<u8> {
     let text = |of: &str| [&[of.len() as u8], of.as_bytes()].concat();
     let path = [&[0x04][..], &text(path)].concat();
     let kind = [&[0x0f, 0x10][..], &text("application/grpc")].concat();
-    [&[0x83, 0x86][..], &path, &[0x01], &text("node"), &kind, &[0x00], &text("te"), &text("trailers")].concat()
+    [
+        &[0x83, 0x86][..],
+        &path,
+        &[0x01],
+        &text("node"),
+        &kind,
+        &[0x00],
+        &text("te"),
+        &text("trailers"),
+    ]
+    .concat()
 }
 
 pub(crate) async fn connect(world: &World) -> TcpStream {
     let mut stream = TcpStream::connect(world.node(0).client).await.unwrap();
-    stream.write_all(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat()).await.unwrap();
+    stream
+        .write_all(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat())
+        .await
+        .unwrap();
     stream
 }
 
 pub(crate) async fn honest(world: &World, gateway: &mut Collector) {
     let mut ingest = world.ingest(0, "gateway");
     let appended = ingest.append(gateway.sign(vec![event("honest")]));
-    tokio::time::timeout(BEFORE_KEEP_ALIVE, appended).await.expect("answered in time").unwrap();
+    tokio::time::timeout(BEFORE_KEEP_ALIVE, appended)
+        .await
+        .expect("answered in time")
+        .unwrap();
 }
 
 pub(crate) fn check_growth(world: &World, before: u64) {
     let now = world.resident(0);
-    println!("resident: {} MiB before, {} MiB now", before >> 20, now >> 20);
-    assert!(now < before + GROWTH_MAX, "{} MiB became {} MiB", before >> 20, now >> 20);
+    println!(
+        "resident: {} MiB before, {} MiB now",
+        before >> 20,
+        now >> 20
+    );
+    assert!(
+        now < before + GROWTH_MAX,
+        "{} MiB became {} MiB",
+        before >> 20,
+        now >> 20
+    );
 }
 
 /// Writes what the node takes of it; tells whether it closed the connection.
@@ -79,10 +104,19 @@ async fn calls_that_are_reset_at_once_end_their_connection() {
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
     let before = world.resident(0);
-    let reset = |stream| [frame(HEADERS, END_HEADERS, stream, &call()), frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat();
+    let reset = |stream| {
+        [
+            frame(HEADERS, END_HEADERS, stream, &call()),
+            frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes()),
+        ]
+        .concat()
+    };
     let flood: Vec<u8> = (0..20_000).flat_map(|n| reset(2 * n + 1)).collect();
     for _ in 0..10 {
-        let (away, ()) = tokio::join!(is_turned_away(connect(&world).await, &flood), honest(&world, &mut gateway));
+        let (away, ()) = tokio::join!(
+            is_turned_away(connect(&world).await, &flood),
+            honest(&world, &mut gateway)
+        );
         assert!(away, "20,000 calls were begun and reset on one connection");
     }
     check_growth(&world, before);
@@ -95,10 +129,15 @@ async fn headers_without_end_are_bounded() {
     honest(&world, &mut gateway).await;
     let before = world.resident(0);
     let filler = [&[0x00, 0x01, b'x', 0x7f, 0x80, 0x7e][..], &[b'a'; 16_255]].concat();
-    let endless: Vec<u8> =
-        std::iter::once(frame(HEADERS, 0, 1, &call())).chain((0..2_000).map(|_| frame(CONTINUATION, 0, 1, &filler))).flatten().collect();
+    let endless: Vec<u8> = std::iter::once(frame(HEADERS, 0, 1, &call()))
+        .chain((0..2_000).map(|_| frame(CONTINUATION, 0, 1, &filler)))
+        .flatten()
+        .collect();
     for _ in 0..5 {
-        let (away, ()) = tokio::join!(is_turned_away(connect(&world).await, &endless), honest(&world, &mut gateway));
+        let (away, ()) = tokio::join!(
+            is_turned_away(connect(&world).await, &endless),
+            honest(&world, &mut gateway)
+        );
         assert!(away, "32 MiB of one header list were taken");
     }
     check_growth(&world, before);
@@ -115,7 +154,10 @@ async fn connections_that_say_nothing_or_half_a_call_hold_up_nobody() {
         let mut stream = connect(&world).await;
         // Every other one begins a call and never ends its headers.
         if n % 2 == 0 {
-            stream.write_all(&frame(HEADERS, 0, 1, &call()[..20])).await.unwrap();
+            stream
+                .write_all(&frame(HEADERS, 0, 1, &call()[..20]))
+                .await
+                .unwrap();
         }
         held.push(stream);
         if n % 200 == 199 {

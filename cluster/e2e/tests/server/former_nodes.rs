@@ -7,7 +7,10 @@ use proofline_client::read_key;
 use proofline_cluster::{TENANT, Tls};
 use proofline_kit::{World, expect, prelude::*};
 use proofline_proto::v1::{self, command::Action};
-use proofline_verifier::{Checkpoint, LogHash, NoteSignature, Policy, SignedNote, TreeHash as _, TreeSize, cosignature_signed_bytes};
+use proofline_verifier::{
+    Checkpoint, LogHash, NoteSignature, Policy, SignedNote, TreeHash as _, TreeSize,
+    cosignature_signed_bytes,
+};
 
 use crate::governing::change_membership;
 
@@ -20,26 +23,69 @@ pub(crate) async fn replace(world: &mut World, place: usize) {
     let (node, key) = world.cluster.add_node().unwrap();
     let (new, node_id) = (world.plan().nodes.len() - 1, world.node(place).node_id);
     // Profiles learn the new address.
-    world.plan().add_client("admin").and_then(|_| world.plan().add_client("auditor")).unwrap();
-    world.command(&["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await.unwrap();
+    world
+        .plan()
+        .add_client("admin")
+        .and_then(|_| world.plan().add_client("auditor"))
+        .unwrap();
+    world
+        .command(
+            &["alice", "bob"],
+            Action::RegisterNode(v1::RegisterNode { node: Some(key) }),
+        )
+        .await
+        .unwrap();
     world.cluster.start(new).unwrap();
     world.cluster.alive(new).await.unwrap();
     let (peer, client) = (node.peer.to_string(), node.client.to_string());
-    change_membership(world, &["add", &node.node_id.to_string(), "--peer-address", &peer, "--client-address", &client]);
+    change_membership(
+        world,
+        &[
+            "add",
+            &node.node_id.to_string(),
+            "--peer-address",
+            &peer,
+            "--client-address",
+            &client,
+        ],
+    );
     change_membership(world, &["remove", &node_id.to_string()]);
     world.cluster.kill(place).unwrap();
-    let retire = Action::RetireNode(v1::RetireNode { node_id, reason: "replaced".to_owned() });
-    world.published(new, world.command(&["alice", "bob"], retire).await.unwrap() + 1).await;
+    let retire = Action::RetireNode(v1::RetireNode {
+        node_id,
+        reason: "replaced".to_owned(),
+    });
+    world
+        .published(
+            new,
+            world.command(&["alice", "bob"], retire).await.unwrap() + 1,
+        )
+        .await;
 }
 
 /// Signatures by an attacker with the log key and the keys of two founding nodes.
 pub(crate) fn forge(world: &World, first: &Policy, size: TreeSize) -> String {
-    let key = |name: &str| read_key(&world.plan().root.join(format!("keys/{name}.key.pem"))).unwrap();
+    let key =
+        |name: &str| read_key(&world.plan().root.join(format!("keys/{name}.key.pem"))).unwrap();
     let log = &first.logs()[0].key;
-    let text = Checkpoint { origin: log.name().clone(), size, root: LogHash::leaf(b"another past") }.note_text();
-    let mut lines = vec![NoteSignature::of_log(log, &key("log").sign(text.as_bytes()).to_bytes())];
+    let text = Checkpoint {
+        origin: log.name().clone(),
+        size,
+        root: LogHash::leaf(b"another past"),
+    }
+    .note_text();
+    let mut lines = vec![NoteSignature::of_log(
+        log,
+        &key("log").sign(text.as_bytes()).to_bytes(),
+    )];
     for ((_, node), name) in first.witnesses().zip(["node-1", "node-2"]) {
-        lines.push(NoteSignature::of_cosigner(&node.key, 1, &key(name).sign(&cosignature_signed_bytes(1, &text)).to_bytes()));
+        lines.push(NoteSignature::of_cosigner(
+            &node.key,
+            1,
+            &key(name)
+                .sign(&cosignature_signed_bytes(1, &text))
+                .to_bytes(),
+        ));
     }
     SignedNote::new(text, lines).unwrap().encode()
 }
@@ -52,36 +98,103 @@ async fn the_oldest_checkpoint_checks_the_newest_evidence_after_all_nodes_were_r
     let export = format!("evidence export --session s --tenant {TENANT} --out");
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0, 1, 2]).await;
-    expect(&world.typed("auditor", "checkpoint --held away.json --out oldest.checkpoint"), DONE, "");
-    expect(&world.typed("auditor", &format!("{export} old.evidence.zip")), DONE, "");
-    world.published(0, world.append_through(&mut gateway, &[0, 1, 2]).await + 1).await;
+    expect(
+        &world.typed(
+            "auditor",
+            "checkpoint --held away.json --out oldest.checkpoint",
+        ),
+        DONE,
+        "",
+    );
+    expect(
+        &world.typed("auditor", &format!("{export} old.evidence.zip")),
+        DONE,
+        "",
+    );
+    world
+        .published(0, world.append_through(&mut gateway, &[0, 1, 2]).await + 1)
+        .await;
     for place in 0..3 {
         replace(&mut world, place).await;
     }
     let auditor = |line: &str| world.typed("auditor", line);
-    expect(&auditor("checkpoint"), DONE, "this profile now trusts proofline.local/node-4");
+    expect(
+        &auditor("checkpoint"),
+        DONE,
+        "this profile now trusts proofline.local/node-4",
+    );
     fs::write(world.plan().policy(), first.encode()).unwrap();
 
     // The first policy alone is enough: the new nodes kept the last checkpoint of the first ones.
-    expect(&auditor("node policy --held none.json --out new.policy"), DONE, "later changes of nodes by the registrars' signatures");
+    expect(
+        &auditor("node policy --held none.json --out new.policy"),
+        DONE,
+        "later changes of nodes by the registrars' signatures",
+    );
     fs::copy(root.join("new.policy"), world.plan().policy()).unwrap();
-    expect(&auditor("checkpoint --held away.json --out newest.checkpoint"), DONE, "extends the held checkpoint");
-    expect(&auditor(&format!("{export} new.evidence.zip --consistent-with oldest.checkpoint")), DONE, "");
-    expect(&auditor("verify new.evidence.zip --consistent-with oldest.checkpoint"), DONE, "one log with the held checkpoint");
+    expect(
+        &auditor("checkpoint --held away.json --out newest.checkpoint"),
+        DONE,
+        "extends the held checkpoint",
+    );
+    expect(
+        &auditor(&format!(
+            "{export} new.evidence.zip --consistent-with oldest.checkpoint"
+        )),
+        DONE,
+        "",
+    );
+    expect(
+        &auditor("verify new.evidence.zip --consistent-with oldest.checkpoint"),
+        DONE,
+        "one log with the held checkpoint",
+    );
 
-    expect(&auditor("verify old.evidence.zip"), UNDECIDED, "former nodes cosigned");
-    expect(&auditor("node policy --out proving.policy --for new.policy"), FAILED, "neither a checkpoint nor");
-    expect(&auditor("node policy --out proving.policy --for old.evidence.zip oldest.checkpoint"), DONE, "");
+    expect(
+        &auditor("verify old.evidence.zip"),
+        UNDECIDED,
+        "former nodes cosigned",
+    );
+    expect(
+        &auditor("node policy --out proving.policy --for new.policy"),
+        FAILED,
+        "neither a checkpoint nor",
+    );
+    expect(
+        &auditor("node policy --out proving.policy --for old.evidence.zip oldest.checkpoint"),
+        DONE,
+        "",
+    );
     fs::copy(root.join("proving.policy"), world.plan().policy()).unwrap();
     // The next policy keeps the proofs.
     expect(&auditor("node policy --out next.policy"), DONE, "");
-    expect(&auditor("verify old.evidence.zip --policy next.policy"), DONE, "former nodes cosigned");
+    expect(
+        &auditor("verify old.evidence.zip --policy next.policy"),
+        DONE,
+        "former nodes cosigned",
+    );
 
     for true_one in ["oldest.checkpoint", "newest.checkpoint"] {
-        let forged = forge(&world, &first, Checkpoint::parse_note(&fs::read(root.join(true_one)).unwrap()).unwrap().size);
-        first.verify_checkpoint(forged.as_bytes()).expect("the first policy believes it");
+        let forged = forge(
+            &world,
+            &first,
+            Checkpoint::parse_note(&fs::read(root.join(true_one)).unwrap())
+                .unwrap()
+                .size,
+        );
+        first
+            .verify_checkpoint(forged.as_bytes())
+            .expect("the first policy believes it");
         fs::write(root.join("forged.checkpoint"), forged).unwrap();
-        expect(&auditor("verify new.evidence.zip --consistent-with forged.checkpoint"), UNDECIDED, "the other checkpoint");
-        expect(&auditor("node policy --out forged.policy --for forged.checkpoint"), UNDECIDED, "does not begin with");
+        expect(
+            &auditor("verify new.evidence.zip --consistent-with forged.checkpoint"),
+            UNDECIDED,
+            "the other checkpoint",
+        );
+        expect(
+            &auditor("node policy --out forged.policy --for forged.checkpoint"),
+            UNDECIDED,
+            "does not begin with",
+        );
     }
 }

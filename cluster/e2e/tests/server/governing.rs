@@ -31,8 +31,13 @@ pub(crate) fn change_membership(world: &World, arguments: &[&str]) -> String {
         if output.status.success() {
             return said;
         }
-        let is_passing = ["may still take effect", "has no leader", "NOT_THE_LEADER"].iter().any(|words| said.contains(words));
-        assert!(is_passing && Instant::now() < until, "{arguments:?}: {said}");
+        let is_passing = ["may still take effect", "has no leader", "NOT_THE_LEADER"]
+            .iter()
+            .any(|words| said.contains(words));
+        assert!(
+            is_passing && Instant::now() < until,
+            "{arguments:?}: {said}"
+        );
     }
 }
 
@@ -48,7 +53,10 @@ struct TwoPersons<'a> {
 
 impl<'a> TwoPersons<'a> {
     fn new(world: &'a World, name: &str) -> Self {
-        Self { world, file: world.plan().root.join(name) }
+        Self {
+            world,
+            file: world.plan().root.join(name),
+        }
     }
 
     fn profile(&self) -> PathBuf {
@@ -56,21 +64,44 @@ impl<'a> TwoPersons<'a> {
     }
 
     fn signer(&self, operator: &str) -> String {
-        format!("{operator}={}", self.world.plan().operator_key(operator).display())
+        format!(
+            "{operator}={}",
+            self.world.plan().operator_key(operator).display()
+        )
     }
 
     fn begin(&self, command: &[&str]) {
         let (profile, signer) = (self.profile(), self.signer("alice"));
-        done(&[&["--profile", text(&profile)], command, &["--signer", &signer, "--sign-to", text(&self.file)]].concat());
+        done(
+            &[
+                &["--profile", text(&profile)],
+                command,
+                &["--signer", &signer, "--sign-to", text(&self.file)],
+            ]
+            .concat(),
+        );
     }
 
     fn submit(&self) -> Output {
-        proofline(&["--profile", text(&self.profile()), "command", "submit", text(&self.file)])
+        proofline(&[
+            "--profile",
+            text(&self.profile()),
+            "command",
+            "submit",
+            text(&self.file),
+        ])
     }
 
     /// Needs no profile and no connection.
     fn sign_second(&self) {
-        done(&["command", "sign", text(&self.file), "--signer", &self.signer("bob"), "--yes"]);
+        done(&[
+            "command",
+            "sign",
+            text(&self.file),
+            "--signer",
+            &self.signer("bob"),
+            "--yes",
+        ]);
     }
 }
 
@@ -81,10 +112,21 @@ async fn two_persons_add_and_retire_nodes_without_handing_over_a_key() {
     world.cluster.start(3).unwrap();
     let register = TwoPersons::new(&world, "register.command");
     let id = node.node_id.to_string();
-    register.begin(&["node", "register", &key.name, "--node-id", &id, "--public-key", &hex::encode(&key.public_key)]);
+    register.begin(&[
+        "node",
+        "register",
+        &key.name,
+        "--node-id",
+        &id,
+        "--public-key",
+        &hex::encode(&key.public_key),
+    ]);
 
     let shown = done(&["command", "show", text(&register.file)]);
-    assert!(shown.contains(&key.name) && shown.contains("alice"), "{shown}");
+    assert!(
+        shown.contains(&key.name) && shown.contains("alice"),
+        "{shown}"
+    );
     let alone = register.submit();
     assert_eq!(alone.status.code(), Some(DENIED), "{}", told(&alone));
     register.sign_second();
@@ -92,10 +134,20 @@ async fn two_persons_add_and_retire_nodes_without_handing_over_a_key() {
     assert!(committed.status.success(), "{}", told(&committed));
 
     let (peer, client) = (node.peer.to_string(), node.client.to_string());
-    let add = ["add", &id, "--peer-address", &peer, "--client-address", &client];
+    let add = [
+        "add",
+        &id,
+        "--peer-address",
+        &peer,
+        "--client-address",
+        &client,
+    ];
     assert!(change_membership(&world, &add).contains("1, 2, 3, 4"));
     let removed = change_membership(&world, &["remove", "4"]);
-    assert!(removed.contains("1, 2, 3") && !removed.contains('4'), "{removed}");
+    assert!(
+        removed.contains("1, 2, 3") && !removed.contains('4'),
+        "{removed}"
+    );
 
     let retire = TwoPersons::new(&world, "retire.command");
     retire.begin(&["node", "retire", "4", "--reason", "tried out"]);
@@ -107,12 +159,41 @@ async fn two_persons_add_and_retire_nodes_without_handing_over_a_key() {
 async fn evidence_that_is_asked_for_right_behind_the_seal_is_complete() {
     let world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
-    world.ingest(0, "gateway").append(gateway.sign(vec![event("s")])).await.unwrap();
-    let (profile, out) = (world.plan().profile("admin"), world.plan().root.join("s.session-evidence"));
+    world
+        .ingest(0, "gateway")
+        .append(gateway.sign(vec![event("s")]))
+        .await
+        .unwrap();
+    let (profile, out) = (
+        world.plan().profile("admin"),
+        world.plan().root.join("s.session-evidence"),
+    );
     let seal = TwoPersons::new(&world, "unused").signer("rita");
     let admin = ["--profile", text(&profile)];
-    done(&[&admin[..], &["session", "seal", "s", "--tenant", TENANT, "--reason", "closed", "--signer", &seal]].concat());
-    let proven = done(&[&admin[..], &["prove", "--session", "s", "--tenant", TENANT, "--out", text(&out)]].concat());
+    done(
+        &[
+            &admin[..],
+            &[
+                "session", "seal", "s", "--tenant", TENANT, "--reason", "closed", "--signer", &seal,
+            ],
+        ]
+        .concat(),
+    );
+    let proven = done(
+        &[
+            &admin[..],
+            &[
+                "prove",
+                "--session",
+                "s",
+                "--tenant",
+                TENANT,
+                "--out",
+                text(&out),
+            ],
+        ]
+        .concat(),
+    );
     assert!(proven.contains("completeness: complete"), "{proven}");
 }
 
@@ -123,6 +204,12 @@ async fn tail_waits_for_the_checkpoint_over_an_acknowledged_entry() {
 
     for appended in 1..=3 {
         world.append_through(&mut gateway, &[0]).await;
-        assert_eq!(world.text(&["tail", "--once", "--from", "0", "--session", "s"]).lines().count(), appended);
+        assert_eq!(
+            world
+                .text(&["tail", "--once", "--from", "0", "--session", "s"])
+                .lines()
+                .count(),
+            appended
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Runs the `sh` blocks of each guide as typed, in one shell, on the cluster that docs/start/practice-cluster.md starts.
+//! Runs the `sh` blocks of each guide as typed, in one shell, on the cluster that
+//! docs/start/practice-cluster.md starts.
 //!
 //! A command must succeed. An HTML comment before a block adds an expectation:
 //! - `<!-- prints: TEXT -->`: the block's output contains the text.
@@ -29,11 +30,22 @@ fn blocks(page: &str) -> Vec<ShellBlock> {
     let (mut blocks, mut block, mut lines) = (Vec::new(), ShellBlock::default(), text.lines());
     while let Some(line) = lines.next() {
         let comment = |name| line.strip_prefix(name)?.strip_suffix(" -->");
-        block.prints.extend(comment("<!-- prints: ").map(str::to_owned));
-        block.exits = comment("<!-- exits: ").map(|code| code.parse().unwrap()).or(block.exits);
-        assert_ne!(line, "```bash", "{page}: mark a block as `sh`, so that it is run");
+        block
+            .prints
+            .extend(comment("<!-- prints: ").map(str::to_owned));
+        block.exits = comment("<!-- exits: ")
+            .map(|code| code.parse().unwrap())
+            .or(block.exits);
+        assert_ne!(
+            line, "```bash",
+            "{page}: mark a block as `sh`, so that it is run"
+        );
         if line == "```sh" {
-            block.commands = lines.by_ref().take_while(|line| *line != "```").collect::<Vec<_>>().join("\n");
+            block.commands = lines
+                .by_ref()
+                .take_while(|line| *line != "```")
+                .collect::<Vec<_>>()
+                .join("\n");
             blocks.push(std::mem::take(&mut block));
         }
     }
@@ -43,32 +55,69 @@ fn blocks(page: &str) -> Vec<ShellBlock> {
 fn run_guide(name: &str) {
     let page = format!("docs/guides/{}.md", name.replace('_', "-"));
     let (mut all, own) = (blocks("docs/start/practice-cluster.md"), blocks(&page));
-    assert!(own.iter().any(|block| !block.prints.is_empty()), "{page} expects no output of any command");
+    assert!(
+        own.iter().any(|block| !block.prints.is_empty()),
+        "{page} expects no output of any command"
+    );
     let stop = all.pop().unwrap().commands;
     all.extend(own);
-    let mut script = format!("set -eo pipefail\nexec 2>&1\nstop() {{\n{stop}\n}}\ntrap stop EXIT\n");
-    for ShellBlock { commands, exits, .. } in &all {
+    let mut script =
+        format!("set -eo pipefail\nexec 2>&1\nstop() {{\n{stop}\n}}\ntrap stop EXIT\n");
+    for ShellBlock {
+        commands, exits, ..
+    } in &all
+    {
         script += &match exits {
-            Some(code) => format!("set +e\n{commands}\ncode=$?\nset -e\ntest $code = {code}\necho '{BLOCK_END}'\n"),
+            Some(code) => format!(
+                "set +e\n{commands}\ncode=$?\nset -e\ntest $code = {code}\necho '{BLOCK_END}'\n"
+            ),
             None => format!("{commands}\necho '{BLOCK_END}'\n"),
         };
     }
-    let (home, program) = (tempfile::tempdir().unwrap(), Binaries::beside_current().unwrap().path("proofline"));
-    let path = env::join_paths([program.parent().unwrap(), Path::new("/usr/bin"), Path::new("/bin")]).unwrap();
+    let (home, program) = (
+        tempfile::tempdir().unwrap(),
+        Binaries::beside_current().unwrap().path("proofline"),
+    );
+    let path = env::join_paths([
+        program.parent().unwrap(),
+        Path::new("/usr/bin"),
+        Path::new("/bin"),
+    ])
+    .unwrap();
     let mut shell = Command::new("timeout");
-    shell.args([TIMEOUT_S, "bash", "-c", &script]).current_dir(home.path()).stdin(Stdio::null()).env_clear();
-    let output =
-        shell.env("PATH", path).env("HOME", home.path()).env("TMPDIR", home.path()).env("CHECKOUT", in_checkout("")).output().unwrap();
+    shell
+        .args([TIMEOUT_S, "bash", "-c", &script])
+        .current_dir(home.path())
+        .stdin(Stdio::null())
+        .env_clear();
+    let output = shell
+        .env("PATH", path)
+        .env("HOME", home.path())
+        .env("TMPDIR", home.path())
+        .env("CHECKOUT", in_checkout(""))
+        .output()
+        .unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     let mut rest = printed.as_ref();
-    for ShellBlock { commands, prints, .. } in &all {
-        let Some((own, later)) = rest.split_once(BLOCK_END) else { panic!("{page}: this block failed:\n{commands}\n{rest}") };
+    for ShellBlock {
+        commands, prints, ..
+    } in &all
+    {
+        let Some((own, later)) = rest.split_once(BLOCK_END) else {
+            panic!("{page}: this block failed:\n{commands}\n{rest}")
+        };
         for text in prints {
-            assert!(own.contains(text), "{page}: {text:?} is not in the output of:\n{commands}\n{own}");
+            assert!(
+                own.contains(text),
+                "{page}: {text:?} is not in the output of:\n{commands}\n{own}"
+            );
         }
         rest = later;
     }
-    assert!(output.status.success(), "{page}: the cluster did not stop:\n{rest}");
+    assert!(
+        output.status.success(),
+        "{page}: the cluster did not stop:\n{rest}"
+    );
 }
 
 macro_rules! guides {

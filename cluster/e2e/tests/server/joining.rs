@@ -6,19 +6,31 @@ use proofline_cluster::{OutletKeyKind, Plan, PlannedNode, Tls};
 use proofline_kit::{World, peer::member, prelude::*};
 use proofline_proto::v1::{self, command::Action};
 
-/// Gives a node places of its own for the keys that the nodes of a plan share, and returns its log key and a key of an outlet there.
+/// Gives a node places of its own for the keys that the nodes of a plan share, and returns its log
+/// key and a key of an outlet there.
 fn apart(plan: &Plan, node: &PlannedNode) -> [PathBuf; 2] {
     let text = fs::read_to_string(plan.config(node)).unwrap();
     let own = format!("own-{}", node.name);
-    let moved =
-        text.replace("\"keys/log.key.pem\"", &format!("\"{own}/log.key.pem\"")).replace("\"outlets\"", &format!("\"{own}/outlets\""));
+    let moved = text
+        .replace("\"keys/log.key.pem\"", &format!("\"{own}/log.key.pem\""))
+        .replace("\"outlets\"", &format!("\"{own}/outlets\""));
     fs::write(plan.config(node), moved).unwrap();
     ["log.key.pem", "outlets/hook.key.pem"].map(|file| plan.root.join(&own).join(file))
 }
 
 fn is_as(file: &PathBuf, original: PathBuf) {
-    assert_eq!(fs::read_to_string(file).unwrap(), fs::read_to_string(original).unwrap(), "{}", file.display());
-    assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600, "{}", file.display());
+    assert_eq!(
+        fs::read_to_string(file).unwrap(),
+        fs::read_to_string(original).unwrap(),
+        "{}",
+        file.display()
+    );
+    assert_eq!(
+        fs::metadata(file).unwrap().permissions().mode() & 0o777,
+        0o600,
+        "{}",
+        file.display()
+    );
 }
 
 #[tokio::test]
@@ -26,26 +38,59 @@ async fn one_node_gives_the_others_what_every_node_has_and_a_stranger_nothing() 
     let world = World::plan_of(3, Tls::Mutual);
     let plan = world.plan();
     plan.add_outlet_key("hook", OutletKeyKind::Ed25519).unwrap();
-    let given: Vec<_> = plan.nodes[1..].iter().flat_map(|node| apart(plan, node)).collect();
+    let given: Vec<_> = plan.nodes[1..]
+        .iter()
+        .flat_map(|node| apart(plan, node))
+        .collect();
     let mut world = world.found().await;
-    let originals = [world.plan().root.join("keys/log.key.pem"), world.plan().outlet_keys().join("hook.key.pem")];
-    given.iter().zip(originals.iter().cycle()).for_each(|(file, original)| is_as(file, original.clone()));
+    let originals = [
+        world.plan().root.join("keys/log.key.pem"),
+        world.plan().outlet_keys().join("hook.key.pem"),
+    ];
+    given
+        .iter()
+        .zip(originals.iter().cycle())
+        .for_each(|(file, original)| is_as(file, original.clone()));
 
     let (node, key) = world.cluster.add_node().unwrap();
     let files = apart(world.plan(), &node);
     world.cluster.start(3).unwrap();
-    world.logged(3, "no key is registered for this node id").await;
-    assert!(files.iter().all(|file| !file.exists()), "a node whose key nobody registered gets nothing");
-    world.command(&["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await.unwrap();
+    world
+        .logged(3, "no key is registered for this node id")
+        .await;
+    assert!(
+        files.iter().all(|file| !file.exists()),
+        "a node whose key nobody registered gets nothing"
+    );
+    world
+        .command(
+            &["alice", "bob"],
+            Action::RegisterNode(v1::RegisterNode { node: Some(key) }),
+        )
+        .await
+        .unwrap();
     world.logged(3, "serving").await;
-    files.iter().zip(originals).for_each(|(file, original)| is_as(file, original));
+    files
+        .iter()
+        .zip(originals)
+        .for_each(|(file, original)| is_as(file, original));
 
     let change = v1::ChangeMembershipRequest {
-        add: vec![member(node.node_id, &node.peer.to_string(), &node.client.to_string())],
+        add: vec![member(
+            node.node_id,
+            &node.peer.to_string(),
+            &node.client.to_string(),
+        )],
         ..Default::default()
     };
     let admin = world.client("admin");
-    assert_eq!(admin.change_membership(change, Duration::from_secs(30)).await.unwrap(), [1, 2, 3, 4]);
+    assert_eq!(
+        admin
+            .change_membership(change, Duration::from_secs(30))
+            .await
+            .unwrap(),
+        [1, 2, 3, 4]
+    );
     let mut gateway = world.collector("gateway").await;
     let last = world.append_through(&mut gateway, &[3]).await;
     world.published(3, last + 1).await;
@@ -59,7 +104,10 @@ async fn nodes_that_all_lack_the_log_key_say_so_and_stop_when_asked() {
         apart(plan, node);
     }
     for place in 0..2 {
-        world.cluster.initialise(world.node(place), &["--bootstrap"]).unwrap();
+        world
+            .cluster
+            .initialise(world.node(place), &["--bootstrap"])
+            .unwrap();
         world.cluster.start(place).unwrap();
     }
     for place in 0..2 {

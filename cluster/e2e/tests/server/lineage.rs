@@ -13,12 +13,18 @@ use proofline_proto::v1::{self, AccessKind, entry_core::Body};
 use prost::Message as _;
 use tonic::Code;
 
-/// Waits until every node found commitments over `size` entries to be true, and published what covers them.
+/// Waits until every node found commitments over `size` entries to be true, and published what
+/// covers them.
 async fn committed(world: &World, size: u64) {
     let until = Instant::now() + TIMEOUT;
     loop {
-        let status = world.control(0, "admin").cluster_status(v1::ClusterStatusRequest {}).await;
-        let nodes = status.map(|status| status.into_inner().nodes).unwrap_or_default();
+        let status = world
+            .control(0, "admin")
+            .cluster_status(v1::ClusterStatusRequest {})
+            .await;
+        let nodes = status
+            .map(|status| status.into_inner().nodes)
+            .unwrap_or_default();
         let is_there = |node: &v1::NodeStatus| node.answered_size >= size;
         if nodes.len() == world.plan().nodes.len() && nodes.iter().all(is_there) {
             return;
@@ -44,8 +50,15 @@ async fn answered(world: &World, place: usize, size: u64) -> Vec<v1::LineagePage
 
 /// The answer without what moves on between two questions: the checkpoint and the paths to it.
 fn lasting(pages: &[v1::LineagePage]) -> Vec<Vec<u8>> {
-    let strip = |page: &v1::LineagePage| v1::LineagePage { checkpoint: Vec::new(), log_path: Vec::new(), ..page.clone() };
-    pages.iter().map(|page| strip(page).encode_to_vec()).collect()
+    let strip = |page: &v1::LineagePage| v1::LineagePage {
+        checkpoint: Vec::new(),
+        log_path: Vec::new(),
+        ..page.clone()
+    };
+    pages
+        .iter()
+        .map(|page| strip(page).encode_to_vec())
+        .collect()
 }
 
 #[tokio::test]
@@ -58,21 +71,46 @@ async fn every_node_gives_the_same_answer_and_the_log_says_who_asked() {
     for place in 0..3 {
         answers.push(lasting(&answered(&world, place, size).await));
     }
-    assert!(answers.len() == 3 && answers.iter().all(|answer| *answer == answers[0]), "the same pages from every node");
-    let pages = ask(&world, 1, "auditor", about(vec![session("s-1")])).await.unwrap();
-    assert!(pages.len() >= 3 && pages.iter().all(|page| page.entries.len() <= 41), "{} pages", pages.len());
+    assert!(
+        answers.len() == 3 && answers.iter().all(|answer| *answer == answers[0]),
+        "the same pages from every node"
+    );
+    let pages = ask(&world, 1, "auditor", about(vec![session("s-1")]))
+        .await
+        .unwrap();
+    assert!(
+        pages.len() >= 3 && pages.iter().all(|page| page.entries.len() <= 41),
+        "{} pages",
+        pages.len()
+    );
     let given: usize = pages.iter().map(|page| page.entries.len() - 1).sum();
-    assert_eq!(given, 100, "the entries of the session, and on each page that of the commitment");
+    assert_eq!(
+        given, 100,
+        "the entries of the session, and on each page that of the commitment"
+    );
 
     let status = world.status(0).await;
-    let end = status.nodes.iter().map(|node| node.tree_size).max().unwrap();
+    let end = status
+        .nodes
+        .iter()
+        .map(|node| node.tree_size)
+        .max()
+        .unwrap();
 
     let lineage_read = |core: v1::EntryCore| match core.body {
         Some(Body::AccessRecorded(access)) if access.kind() == AccessKind::Lineage => Some(access),
         _ => None,
     };
-    let access = all_entries(&world, end).await.into_iter().filter_map(lineage_read).next_back().unwrap();
-    assert_eq!((access.reader, access.purpose.as_str(), access.node_id), (spiffe("auditor"), "case 7", 2));
+    let access = all_entries(&world, end)
+        .await
+        .into_iter()
+        .filter_map(lineage_read)
+        .next_back()
+        .unwrap();
+    assert_eq!(
+        (access.reader, access.purpose.as_str(), access.node_id),
+        (spiffe("auditor"), "case 7", 2)
+    );
     let asked = v1::LineageQuestion::decode(&access.question[..]).unwrap();
     assert_eq!(Some(asked), pages[0].question, "as it stands on the pages");
 }
@@ -86,16 +124,33 @@ async fn a_question_without_an_end_is_about_everything_before_it() {
     for round in 1..=6 {
         // At the node that took the events, and at the others, which may have applied less.
         let size = fill(&world, &mut gateway).await;
-        let pages = ask(&world, round % 3, "auditor", about(vec![session("s-1")])).await.unwrap();
+        let pages = ask(&world, round % 3, "auditor", about(vec![session("s-1")]))
+            .await
+            .unwrap();
         let reach = pages[0].question.as_ref().unwrap().to_index;
-        assert!(reach >= size, "asked right behind entry {}, answered up to {reach}", size - 1);
+        assert!(
+            reach >= size,
+            "asked right behind entry {}, answered up to {reach}",
+            size - 1
+        );
         let given: usize = pages.iter().map(|page| page.entries.len() - 1).sum();
-        assert_eq!(given, 100 * round, "each entry of the session, and on each page that of the commitment");
+        assert_eq!(
+            given,
+            100 * round,
+            "each entry of the session, and on each page that of the commitment"
+        );
         // Nothing with a key came since: there is nothing to wait for.
-        let again = ask(&world, round % 3, "auditor", about(vec![session("s-1")])).await.unwrap();
+        let again = ask(&world, round % 3, "auditor", about(vec![session("s-1")]))
+            .await
+            .unwrap();
         assert_eq!(again[0].question, pages[0].question);
-        let everything = ask(&world, round % 3, "auditor", about(Vec::new())).await.unwrap();
-        assert!(everything[0].question.as_ref().unwrap().to_index > reach, "the records of who asked, too");
+        let everything = ask(&world, round % 3, "auditor", about(Vec::new()))
+            .await
+            .unwrap();
+        assert!(
+            everything[0].question.as_ref().unwrap().to_index > reach,
+            "the records of who asked, too"
+        );
     }
 }
 

@@ -9,7 +9,8 @@ use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::Policy;
 use serde_json::Value;
 
-const EVERY_EVENT: &str = "@id(\"every-event\") @severity(\"low\") @containment(\"alert\")\nforbid (principal, action, resource);\n";
+const EVERY_EVENT: &str = "@id(\"every-event\") @severity(\"low\") @containment(\"alert\")\n\
+                           forbid (principal, action, resource);\n";
 
 async fn append(world: &World, events: usize) {
     let mut gateway = world.collector("gateway").await;
@@ -20,7 +21,12 @@ async fn append(world: &World, events: usize) {
 }
 
 fn simulate(world: &World, options: &str) -> Value {
-    let output = world.run("auditor", &format!("rules simulate rules.cedar {options} --output json").split(' ').collect::<Vec<_>>());
+    let output = world.run(
+        "auditor",
+        &format!("rules simulate rules.cedar {options} --output json")
+            .split(' ')
+            .collect::<Vec<_>>(),
+    );
     expect(&output, 0, "");
     serde_json::from_slice::<Value>(&output.stdout).unwrap()["report"].clone()
 }
@@ -35,22 +41,70 @@ async fn rules_are_simulated_and_a_policy_is_derived_without_reading_the_log() {
     world.cluster.start_all().await.unwrap();
 
     let recent = simulate(&world, "--recent");
-    assert_eq!((&recent["events"], &recent["rules"]["every-event"]["added"]), (&"20000".into(), &"20000".into()));
-    let (from, to) = (recent["from"].as_str().unwrap(), recent["to"].as_str().unwrap());
+    assert_eq!(
+        (&recent["events"], &recent["rules"]["every-event"]["added"]),
+        (&"20000".into(), &"20000".into())
+    );
+    let (from, to) = (
+        recent["from"].as_str().unwrap(),
+        recent["to"].as_str().unwrap(),
+    );
     assert!(from.parse::<u64>().unwrap() > 1_000);
-    assert_eq!(simulate(&world, &format!("--from {from} --to {to}"))["rules"], recent["rules"]);
+    assert_eq!(
+        simulate(&world, &format!("--from {from} --to {to}"))["rules"],
+        recent["rules"]
+    );
     let signers = "--signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem";
-    let activated = world.run("admin", &format!("rules activate rules.cedar --reason test {signers}").split(' ').collect::<Vec<_>>());
-    expect(&activated, 0, &format!("20000 events judged, each by itself: only those from entry {from} until before {to}"));
+    let activated = world.run(
+        "admin",
+        &format!("rules activate rules.cedar --reason test {signers}")
+            .split(' ')
+            .collect::<Vec<_>>(),
+    );
+    expect(
+        &activated,
+        0,
+        &format!(
+            "20000 events judged, each by itself: only those from entry {from} until before {to}"
+        ),
+    );
 
-    // A second node is registered and retired, so the log has former sets of nodes, and the first policy still trusts it.
+    // A second node is registered and retired, so the log has former sets of nodes, and the first
+    // policy still trusts it.
     let (node, key) = world.cluster.add_node().unwrap();
-    world.command(&["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await.unwrap();
-    let retire = Action::RetireNode(v1::RetireNode { node_id: node.node_id, reason: "a test".to_owned() });
-    world.published(0, world.command(&["alice", "bob"], retire).await.unwrap() + 1).await;
+    world
+        .command(
+            &["alice", "bob"],
+            Action::RegisterNode(v1::RegisterNode { node: Some(key) }),
+        )
+        .await
+        .unwrap();
+    let retire = Action::RetireNode(v1::RetireNode {
+        node_id: node.node_id,
+        reason: "a test".to_owned(),
+    });
+    world
+        .published(
+            0,
+            world.command(&["alice", "bob"], retire).await.unwrap() + 1,
+        )
+        .await;
     let client = world.client("auditor");
     let (newest, read) = (client.checkpoint().await.unwrap(), Cell::new(0));
-    let derived = client.policy_over_time(&present, &newest, &[], |entries| read.set(read.get() + entries)).await.unwrap().policy;
-    assert_eq!((read.get(), derived.former().len(), derived.witnesses().count()), (1, 2, 1));
+    let derived = client
+        .policy_over_time(&present, &newest, &[], |entries| {
+            read.set(read.get() + entries)
+        })
+        .await
+        .unwrap()
+        .policy;
+    assert_eq!(
+        (
+            read.get(),
+            derived.former().len(),
+            derived.witnesses().count()
+        ),
+        (1, 2, 1)
+    );
     assert!(derived.verify_checkpoint(&newest).is_ok());
 }

@@ -1,4 +1,5 @@
-//! The shipped programs as processes, on one cluster at a time. Tests that need no process are in `cluster/kit/tests/`.
+//! The shipped programs as processes, on one cluster at a time. Tests that need no process are in
+//! `cluster/kit/tests/`.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -13,15 +13,26 @@ async fn nodes_that_all_return_at_new_peer_addresses_find_each_other_by_their_co
     world.cluster.stop_all().await.unwrap();
 
     let ports = [(); 3].map(|()| Port::any().unwrap());
-    for config in world.plan().nodes.iter().map(|node| world.plan().config(node)) {
+    for config in world
+        .plan()
+        .nodes
+        .iter()
+        .map(|node| world.plan().config(node))
+    {
         let mut text = fs::read_to_string(&config).unwrap();
         for (node, port) in world.plan().nodes.iter().zip(&ports) {
-            text = text.replace(&format!("\"{}\"", node.peer), &format!("\"{}\"", port.address()));
+            text = text.replace(
+                &format!("\"{}\"", node.peer),
+                &format!("\"{}\"", port.address()),
+            );
         }
         fs::write(config, text).unwrap();
     }
 
     world.cluster.start_all().await.unwrap();
     assert!(world.append_through(&mut gateway, &[0, 1, 2]).await > before);
-    eventually("one node may fail", async || world.status(0).await.failure_tolerance == 1).await;
+    eventually("one node may fail", async || {
+        world.status(0).await.failure_tolerance == 1
+    })
+    .await;
 }

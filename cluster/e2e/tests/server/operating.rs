@@ -1,4 +1,5 @@
-//! Operating a cluster with `proofline`: idempotent commands, addressing one node, and the trust policy after a membership change.
+//! Operating a cluster with `proofline`: idempotent commands, addressing one node, and the trust
+//! policy after a membership change.
 
 use std::fs;
 
@@ -25,15 +26,33 @@ async fn a_command_that_goes_twice_is_proven_twice_to_whoever_may_read_nothing()
     let world = World::start(3, Tls::Mutual).await;
     clerk(&world).await;
     let signer = world.signer("alice");
-    let grant = ["role", "grant", "spiffe://a.example/b", "auditor", "--tenant", "acme", "--signer", &signer, "--sign-to", "grant.command"];
-    expect(&world.run("clerk", &grant), DONE, "next: proofline access command submit");
+    let grant = [
+        "role",
+        "grant",
+        "spiffe://a.example/b",
+        "auditor",
+        "--tenant",
+        "acme",
+        "--signer",
+        &signer,
+        "--sign-to",
+        "grant.command",
+    ];
+    expect(
+        &world.run("clerk", &grant),
+        DONE,
+        "next: proofline access command submit",
+    );
     let first = world.run("clerk", &["command", "submit", "grant.command"]);
     expect(&first, DONE, "proven in the tree");
     let text = told(&first);
     let committed = text.split(", proven").next().unwrap();
     for place in 0..3 {
         let node = world.node(place).client.to_string();
-        let again = world.run("clerk", &["--node", &node, "command", "submit", "grant.command"]);
+        let again = world.run(
+            "clerk",
+            &["--node", &node, "command", "submit", "grant.command"],
+        );
         expect(&again, DONE, committed);
     }
     let index = committed.rsplit(' ').next().unwrap();
@@ -41,11 +60,27 @@ async fn a_command_that_goes_twice_is_proven_twice_to_whoever_may_read_nothing()
 }
 
 /// Another command of Alice's, which could be taken for this one.
-fn under_the_nonce_of(world: &World, command: &v1::SignedCommand, action: Action) -> v1::SignedCommand {
-    let action = v1::Command { action: Some(action) }.encode_to_vec();
-    let mut other = v1::SignedCommand { command: action, signatures: Vec::new(), ..command.clone() };
+fn under_the_nonce_of(
+    world: &World,
+    command: &v1::SignedCommand,
+    action: Action,
+) -> v1::SignedCommand {
+    let action = v1::Command {
+        action: Some(action),
+    }
+    .encode_to_vec();
+    let mut other = v1::SignedCommand {
+        command: action,
+        signatures: Vec::new(),
+        ..command.clone()
+    };
     let key = read_key(&world.plan().operator_key("alice")).unwrap();
-    Signatory { operator_id: "alice".to_owned(), key }.sign(&mut other).unwrap();
+    Signatory {
+        operator_id: "alice".to_owned(),
+        key,
+    }
+    .sign(&mut other)
+    .unwrap();
     other
 }
 
@@ -62,14 +97,20 @@ async fn the_same_command_is_answered_with_its_entry_and_another_one_under_its_n
     };
     let command = world.signed(&["alice"], register("billing-01"));
     let submit = |place: usize, command: &v1::SignedCommand| {
-        let request = v1::SubmitCommandRequest { command: Some(command.clone()) };
+        let request = v1::SubmitCommandRequest {
+            command: Some(command.clone()),
+        };
         let mut control = world.control(place, "admin");
         async move { control.submit_command(request).await }
     };
     let first = submit(0, &command).await.unwrap().into_inner();
     assert!(!first.entry.is_empty());
     for place in 0..3 {
-        assert_eq!(submit(place, &command).await.unwrap().into_inner(), first, "node {place}");
+        assert_eq!(
+            submit(place, &command).await.unwrap().into_inner(),
+            first,
+            "node {place}"
+        );
     }
     let other = under_the_nonce_of(&world, &command, register("billing-02"));
     let refused = submit(1, &other).await.unwrap_err();
@@ -81,24 +122,59 @@ async fn the_policy_follows_the_nodes_that_are_registered() {
     let mut world = World::start(3, Tls::Mutual).await;
     clerk(&world).await;
     let (_, key) = world.cluster.add_node().unwrap();
-    let retire = v1::RetireNode { node_id: 3, reason: "disk lost".to_owned() };
-    world.command(&["alice", "bob"], Action::RetireNode(retire)).await.unwrap();
-    let index = world.command(&["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await.unwrap();
+    let retire = v1::RetireNode {
+        node_id: 3,
+        reason: "disk lost".to_owned(),
+    };
+    world
+        .command(&["alice", "bob"], Action::RetireNode(retire))
+        .await
+        .unwrap();
+    let index = world
+        .command(
+            &["alice", "bob"],
+            Action::RegisterNode(v1::RegisterNode { node: Some(key) }),
+        )
+        .await
+        .unwrap();
     world.published(0, index + 1).await;
 
     let order = ["node", "policy", "--out", "now.policy"];
     expect(&world.run("clerk", &order), DENIED, "LACKS_ROLE");
-    expect(&world.run("auditor", &order), DONE, "proofline.local/node-1 proofline.local/node-2 proofline.local/node-4");
+    expect(
+        &world.run("auditor", &order),
+        DONE,
+        "proofline.local/node-1 proofline.local/node-2 proofline.local/node-4",
+    );
     let text = fs::read_to_string(world.plan().root.join("now.policy")).unwrap();
     let (current, former) = text.split_once('#').unwrap();
-    assert!(current.contains("group nodes 2 ") && !current.contains("node-3") && former.contains("node-3"), "{text}");
+    assert!(
+        current.contains("group nodes 2 ")
+            && !current.contains("node-3")
+            && former.contains("node-3"),
+        "{text}"
+    );
     expect(&world.run("auditor", &order), FAILED, "now.policy");
 
     let node = world.node(1).client.to_string();
-    expect(&world.run("auditor", &["checkpoint", "--node", &node, "--out", "now.checkpoint"]), DONE, "cosigned by");
+    expect(
+        &world.run(
+            "auditor",
+            &["checkpoint", "--node", &node, "--out", "now.checkpoint"],
+        ),
+        DONE,
+        "cosigned by",
+    );
     let note = fs::read(world.plan().root.join("now.checkpoint")).unwrap();
-    Policy::parse(text.as_bytes()).unwrap().verify_checkpoint(&note).unwrap();
-    expect(&world.run("auditor", &["checkpoint", "--node", "node-9"]), FAILED, "0 endpoints of");
+    Policy::parse(text.as_bytes())
+        .unwrap()
+        .verify_checkpoint(&note)
+        .unwrap();
+    expect(
+        &world.run("auditor", &["checkpoint", "--node", "node-9"]),
+        FAILED,
+        "0 endpoints of",
+    );
 }
 
 #[tokio::test]
@@ -111,5 +187,8 @@ async fn the_next_command_asks_who_answered_the_last_one() {
     world.cluster.ready(1).await.unwrap();
     expect(&world.run("admin", &["role", "list"]), DONE, "IDENTITY");
     let second = fs::read_to_string(&remembered).unwrap();
-    assert!(second.ends_with(&world.node(1).client.to_string()), "{second}");
+    assert!(
+        second.ends_with(&world.node(1).client.to_string()),
+        "{second}"
+    );
 }

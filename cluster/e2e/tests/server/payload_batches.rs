@@ -27,26 +27,54 @@ use crate::standstill::Standstill;
 async fn a_session_of_a_thousand_payloads_is_uploaded_in_batches_and_read_as_one_access() {
     let world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
-    let uploads = append_drafts(&world, &mut gateway, (0..1_000).map(|n| call("s", "Bash", format!("{n:01024}"))).collect(), &[0]).await;
+    let uploads = append_drafts(
+        &world,
+        &mut gateway,
+        (0..1_000)
+            .map(|n| call("s", "Bash", format!("{n:01024}")))
+            .collect(),
+        &[0],
+    )
+    .await;
     assert_eq!(upload(&world, 1, &uploads).await, [None; 1_000]);
-    assert_eq!(read(&world, 2, &uploads).await, uploads.iter().map(given).collect::<Vec<_>>());
-    let [access] = &accesses(&world).await[..] else { panic!("not one access") };
-    let selection = v1::PayloadSelection::decode(&access.question[..]).unwrap();
-    assert_eq!((access.kind(), access.purpose.as_str()), (v1::AccessKind::PayloadBatchRead, "case 7"));
     assert_eq!(
-        (selection.session_ids, selection.first_index, selection.index_gaps),
+        read(&world, 2, &uploads).await,
+        uploads.iter().map(given).collect::<Vec<_>>()
+    );
+    let [access] = &accesses(&world).await[..] else {
+        panic!("not one access")
+    };
+    let selection = v1::PayloadSelection::decode(&access.question[..]).unwrap();
+    assert_eq!(
+        (access.kind(), access.purpose.as_str()),
+        (v1::AccessKind::PayloadBatchRead, "case 7")
+    );
+    assert_eq!(
+        (
+            selection.session_ids,
+            selection.first_index,
+            selection.index_gaps
+        ),
         (vec!["s".to_owned()], uploads[0].index, vec![1; 999])
     );
 }
 
 #[tokio::test]
-async fn a_hung_node_holds_up_no_batch_and_repair_brings_it_everything_even_after_its_keys_are_lost() {
+async fn a_hung_node_holds_up_no_batch_and_repair_brings_it_everything_even_after_its_keys_are_lost()
+ {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let leads = world.leader().await;
     let hung = (leads + 1) % 3;
-    let mut uploads =
-        append_drafts(&world, &mut gateway, (0..601).map(|n| call("s", "Bash", format!("call {n}"))).collect(), &[leads]).await;
+    let mut uploads = append_drafts(
+        &world,
+        &mut gateway,
+        (0..601)
+            .map(|n| call("s", "Bash", format!("call {n}")))
+            .collect(),
+        &[leads],
+    )
+    .await;
     let never = [uploads.pop().unwrap()];
     let stopped = Standstill::of(&world, [hung].into_iter()).await;
     // More batches than may be in flight to one node.
@@ -54,17 +82,30 @@ async fn a_hung_node_holds_up_no_batch_and_repair_brings_it_everything_even_afte
         assert_eq!(upload(&world, leads, batch).await, [None; 15]);
     }
     let states = read(&world, leads, &never).await;
-    assert!(matches!(&states[..], [PayloadState::Unavailable(refusal)] if refusal.reason == Reason::PayloadNotAtHand), "{states:?}");
+    assert!(
+        matches!(&states[..], [PayloadState::Unavailable(refusal)] if refusal.reason == Reason::PayloadNotAtHand),
+        "{states:?}"
+    );
     drop(stopped);
     holds(&world, hung, 600).await;
 
     world.cluster.stop(hung).await.unwrap();
     fs::remove_dir_all(directory(&world, hung, "keys")).unwrap();
     world.cluster.start_all().await.unwrap();
-    let last = proofline_proto::peer::PayloadPlace { index: uploads[599].index, digest: uploads[599].digest.clone() };
+    let last = proofline_proto::peer::PayloadPlace {
+        index: uploads[599].index,
+        digest: uploads[599].digest.clone(),
+    };
     let until = Instant::now() + TIMEOUT;
-    while peer_at(&world, hung, "node-1").fetch_payload(last.clone()).await.is_err() {
-        assert!(Instant::now() < until, "the node does not fetch its payloads again");
+    while peer_at(&world, hung, "node-1")
+        .fetch_payload(last.clone())
+        .await
+        .is_err()
+    {
+        assert!(
+            Instant::now() < until,
+            "the node does not fetch its payloads again"
+        );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -83,13 +124,42 @@ async fn a_dropped_payload_is_accepted_only_for_an_approver() {
         reason: "a test".to_owned(),
         ..Default::default()
     };
-    world.command(&["alice", "bob"], v1::command::Action::ActivateRules(rules)).await.unwrap();
-    let uploads =
-        append_drafts(&world, &mut gateway, vec![dropped(call("s", "refund", "{\"eur\":9}")), dropped(call("s", "query", "{}"))], &[0])
-            .await;
-    assert_eq!(upload(&world, 0, &uploads).await, [None, Some(Reason::PayloadDropped)]);
-    let mark = DroppedPayload { reason: DropReason::QueueFull, bytes: 2 };
-    assert_eq!(read(&world, 1, &uploads).await, [given(&uploads[0]), PayloadState::Dropped(mark)]);
-    let get = ["payload", "get", &uploads[1].index.to_string(), "--out", "none.txt"];
-    expect(&world.run("auditor", &get), 1, "dropped the payload of 2 bytes (queue_full)");
+    world
+        .command(&["alice", "bob"], v1::command::Action::ActivateRules(rules))
+        .await
+        .unwrap();
+    let uploads = append_drafts(
+        &world,
+        &mut gateway,
+        vec![
+            dropped(call("s", "refund", "{\"eur\":9}")),
+            dropped(call("s", "query", "{}")),
+        ],
+        &[0],
+    )
+    .await;
+    assert_eq!(
+        upload(&world, 0, &uploads).await,
+        [None, Some(Reason::PayloadDropped)]
+    );
+    let mark = DroppedPayload {
+        reason: DropReason::QueueFull,
+        bytes: 2,
+    };
+    assert_eq!(
+        read(&world, 1, &uploads).await,
+        [given(&uploads[0]), PayloadState::Dropped(mark)]
+    );
+    let get = [
+        "payload",
+        "get",
+        &uploads[1].index.to_string(),
+        "--out",
+        "none.txt",
+    ];
+    expect(
+        &world.run("auditor", &get),
+        1,
+        "dropped the payload of 2 bytes (queue_full)",
+    );
 }

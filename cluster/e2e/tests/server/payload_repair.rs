@@ -21,9 +21,16 @@ use tonic::Code;
 
 /// Flips a bit of a sealed payload in a table of a stopped node.
 fn damage(database: &Path, given: &Given) {
-    for table in files(database).into_iter().filter(|path| path.extension().is_some_and(|it| it == "sst")) {
+    for table in files(database)
+        .into_iter()
+        .filter(|path| path.extension().is_some_and(|it| it == "sst"))
+    {
         let mut bytes = fs::read(&table).unwrap();
-        let mut places = bytes.windows(32).enumerate().filter(|(_, window)| *window == given.digest).map(|(at, _)| at + 1_000);
+        let mut places = bytes
+            .windows(32)
+            .enumerate()
+            .filter(|(_, window)| *window == given.digest)
+            .map(|(at, _)| at + 1_000);
         if let Some(at) = places.rfind(|at| at + given.content.len() / 2 < bytes.len()) {
             bytes[at] ^= 1;
             return fs::write(table, bytes).unwrap();
@@ -57,9 +64,20 @@ async fn a_damaged_payload_keeps_nobody_from_the_others_and_is_fetched_by_whoeve
     holds(&world, 0, 2).await;
     start(&mut world, 2).await;
     holds(&world, 0, 3).await;
-    assert_eq!(get(&world, 1, &given[0]).await.unwrap().content, given[0].content, "another node has it whole");
-    let place = peer::PayloadPlace { index: given[0].index, digest: given[0].digest.clone() };
-    let own = peer_at(&world, 1, "node-1").fetch_payload(place).await.unwrap().into_inner();
+    assert_eq!(
+        get(&world, 1, &given[0]).await.unwrap().content,
+        given[0].content,
+        "another node has it whole"
+    );
+    let place = peer::PayloadPlace {
+        index: given[0].index,
+        digest: given[0].digest.clone(),
+    };
+    let own = peer_at(&world, 1, "node-1")
+        .fetch_payload(place)
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(own.content, given[0].content, "and it is mended");
 }
 
@@ -78,12 +96,29 @@ async fn a_node_finds_a_damaged_key_by_itself_and_reports_it_until_another_node_
         Damage::MiddleBit.apply(&key);
     }
     start(&mut world, 0).await;
-    eventually("the damage is reported", async || world.metric(0, "proofline_payloads_damaged").await == 1).await;
+    eventually("the damage is reported", async || {
+        world.metric(0, "proofline_payloads_damaged").await == 1
+    })
+    .await;
 
     start(&mut world, 1).await;
-    eventually("the damage is repaired", async || world.metric(0, "proofline_payloads_damaged").await == 0).await;
-    let place = peer::PayloadPlace { index: given.index, digest: given.digest };
-    assert_eq!(peer_at(&world, 0, "node-2").fetch_payload(place).await.unwrap().into_inner().content, given.content);
+    eventually("the damage is repaired", async || {
+        world.metric(0, "proofline_payloads_damaged").await == 0
+    })
+    .await;
+    let place = peer::PayloadPlace {
+        index: given.index,
+        digest: given.digest,
+    };
+    assert_eq!(
+        peer_at(&world, 0, "node-2")
+            .fetch_payload(place)
+            .await
+            .unwrap()
+            .into_inner()
+            .content,
+        given.content
+    );
 }
 
 /// Starts a node without waiting for a leader: the others may be down.
@@ -98,10 +133,22 @@ async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_throug
     let mut gateway = world.collector("gateway").await;
     world.cluster.kill(2).unwrap();
     let contents: Vec<_> = (0..200).map(|n| noise(n, 2_000)).collect();
-    let (events, digests): (Vec<_>, Vec<_>) = contents.iter().map(|content| committing("s", content, "")).unzip();
-    let first = world.repeat_through("gateway", gateway.sign(events), &[0, 1]).await.first_index;
+    let (events, digests): (Vec<_>, Vec<_>) = contents
+        .iter()
+        .map(|content| committing("s", content, ""))
+        .unzip();
+    let first = world
+        .repeat_through("gateway", gateway.sign(events), &[0, 1])
+        .await
+        .first_index;
     let of = (first..).zip(digests).zip(contents);
-    let given: Vec<_> = of.map(|((index, digest), content)| Given { index, digest, content }).collect();
+    let given: Vec<_> = of
+        .map(|((index, digest), content)| Given {
+            index,
+            digest,
+            content,
+        })
+        .collect();
     for some in given.chunks(8) {
         for kept in join_all(some.iter().map(|one| put(&world, 0, one))).await {
             assert_eq!(kept.unwrap().voters_holding, 2);
@@ -110,19 +157,41 @@ async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_throug
     let mut add = Vec::new();
     for place in [3, 4] {
         let (node, key) = world.cluster.add_node().unwrap();
-        world.command(&["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await.unwrap();
-        add.push(member(node.node_id, &node.peer.to_string(), &node.client.to_string()));
+        world
+            .command(
+                &["alice", "bob"],
+                Action::RegisterNode(v1::RegisterNode { node: Some(key) }),
+            )
+            .await
+            .unwrap();
+        add.push(member(
+            node.node_id,
+            &node.peer.to_string(),
+            &node.client.to_string(),
+        ));
         start(&mut world, place).await;
     }
     start(&mut world, 2).await;
-    let change = v1::ChangeMembershipRequest { add, remove: vec![1, 2], ..Default::default() };
+    let change = v1::ChangeMembershipRequest {
+        add,
+        remove: vec![1, 2],
+        ..Default::default()
+    };
     let leads = world.leader().await;
-    let changed = world.control(leads, "admin").change_membership(change).await.unwrap().into_inner();
+    let changed = world
+        .control(leads, "admin")
+        .change_membership(change)
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(changed.voters, [3, 4, 5]);
     world.cluster.kill(0).unwrap();
     world.cluster.kill(1).unwrap();
     for some in given.chunks(8) {
-        for (one, read) in some.iter().zip(join_all(some.iter().map(|one| get(&world, 2, one))).await) {
+        for (one, read) in some
+            .iter()
+            .zip(join_all(some.iter().map(|one| get(&world, 2, one))).await)
+        {
             assert_eq!(read.unwrap().content, one.content, "of entry {}", one.index);
         }
     }
@@ -138,14 +207,55 @@ async fn a_voter_stays_while_others_do_not_have_its_payloads_unless_their_loss_i
     let leads = world.leader().await;
     let leaving = world.node(1 - leads).node_id;
     // The node that sleeps is to stay, and its word is missing.
-    let change = v1::ChangeMembershipRequest { remove: vec![leaving], catch_up_within_s: 1, ..Default::default() };
-    let refused = world.control(leads, "admin").change_membership(change.clone()).await.unwrap_err();
-    assert_eq!((refused.code(), reason(&refused).as_str()), (Code::FailedPrecondition, "PAYLOADS_NOT_REPAIRED"), "{refused:?}");
-    assert!(refused.message().contains("node {3}"), "the one that is silent is named: {refused:?}");
+    let change = v1::ChangeMembershipRequest {
+        remove: vec![leaving],
+        catch_up_within_s: 1,
+        ..Default::default()
+    };
+    let refused = world
+        .control(leads, "admin")
+        .change_membership(change.clone())
+        .await
+        .unwrap_err();
+    assert_eq!(
+        (refused.code(), reason(&refused).as_str()),
+        (Code::FailedPrecondition, "PAYLOADS_NOT_REPAIRED"),
+        "{refused:?}"
+    );
+    assert!(
+        refused.message().contains("node {3}"),
+        "the one that is silent is named: {refused:?}"
+    );
     start(&mut world, 2).await;
-    let change = v1::ChangeMembershipRequest { catch_up_within_s: 0, ..change };
-    let voters = world.control(leads, "admin").change_membership(change).await.unwrap().into_inner().voters;
-    assert!(voters.len() == 2 && !voters.contains(&leaving), "{voters:?}");
-    let forced = v1::ChangeMembershipRequest { remove: vec![3], lose_payloads: true, ..Default::default() };
-    assert_eq!(world.control(leads, "admin").change_membership(forced).await.unwrap().into_inner().voters.len(), 1);
+    let change = v1::ChangeMembershipRequest {
+        catch_up_within_s: 0,
+        ..change
+    };
+    let voters = world
+        .control(leads, "admin")
+        .change_membership(change)
+        .await
+        .unwrap()
+        .into_inner()
+        .voters;
+    assert!(
+        voters.len() == 2 && !voters.contains(&leaving),
+        "{voters:?}"
+    );
+    let forced = v1::ChangeMembershipRequest {
+        remove: vec![3],
+        lose_payloads: true,
+        ..Default::default()
+    };
+    assert_eq!(
+        world
+            .control(leads, "admin")
+            .change_membership(forced)
+            .await
+            .unwrap()
+            .into_inner()
+            .voters
+            .len(),
+        1
+    );
 }

@@ -17,7 +17,11 @@ use tokio::{
     process::Command,
 };
 
-static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| Binaries::beside_current().unwrap().path("proofline-cluster"));
+static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+    Binaries::beside_current()
+        .unwrap()
+        .path("proofline-cluster")
+});
 const IN_TIME: Duration = Duration::from_secs(180);
 
 /// Returns the processes whose command line names a directory.
@@ -27,15 +31,20 @@ pub(crate) fn processes_of(directory: &Path) -> Vec<u32> {
         let line = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
         line.windows(name.len()).any(|part| part == name)
     };
-    let all = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.unwrap().file_name().to_str()?.parse().ok());
+    let all = fs::read_dir("/proc")
+        .unwrap()
+        .filter_map(|entry| entry.unwrap().file_name().to_str()?.parse().ok());
     all.filter(is_of).collect()
 }
 
 pub(crate) fn printed<'a>(said: &'a str, part: &str) -> &'a str {
-    said.lines().find(|line| line.contains(part)).expect("the command is printed")
+    said.lines()
+        .find(|line| line.contains(part))
+        .expect("the command is printed")
 }
 
-/// Where the program keeps what is temporary, and its cluster. Whatever still runs there ends with it.
+/// Where the program keeps what is temporary, and its cluster. Whatever still runs there ends with
+/// it.
 pub(crate) struct Place {
     pub(crate) root: TempDir,
     /// The ports of its nodes, which another test could otherwise draw while they are stopped.
@@ -45,8 +54,18 @@ pub(crate) struct Place {
 /// Returns the addresses in the configurations of all nodes under a directory.
 fn node_addresses(directory: &Path) -> Vec<SocketAddr> {
     let addresses = |path: PathBuf| {
-        if path.extension() == Some(OsStr::new("toml")) && path.file_name().unwrap().as_encoded_bytes().starts_with(b"node-") {
-            return fs::read_to_string(path).unwrap().split('"').filter_map(|value| value.parse().ok()).collect();
+        if path.extension() == Some(OsStr::new("toml"))
+            && path
+                .file_name()
+                .unwrap()
+                .as_encoded_bytes()
+                .starts_with(b"node-")
+        {
+            return fs::read_to_string(path)
+                .unwrap()
+                .split('"')
+                .filter_map(|value| value.parse().ok())
+                .collect();
         }
         node_addresses(&path)
     };
@@ -62,7 +81,10 @@ fn node_addresses(directory: &Path) -> Vec<SocketAddr> {
 
 impl Place {
     pub(crate) fn new() -> Self {
-        Self { root: tempfile::tempdir().unwrap(), ports: Mutex::default() }
+        Self {
+            root: tempfile::tempdir().unwrap(),
+            ports: Mutex::default(),
+        }
     }
 
     /// The default directory of a cluster.
@@ -71,7 +93,11 @@ impl Place {
     }
 
     fn keep_ports(&self) {
-        self.ports.lock().unwrap().extend(node_addresses(self.root.path()).into_iter().filter_map(Port::keep));
+        self.ports.lock().unwrap().extend(
+            node_addresses(self.root.path())
+                .into_iter()
+                .filter_map(Port::keep),
+        );
     }
 
     /// Runs the program to its end, and returns its exit code and what it said.
@@ -84,25 +110,41 @@ impl Place {
             .env("TMPDIR", self.root.path())
             .env("XDG_STATE_HOME", self.root.path())
             .kill_on_drop(true);
-        let output = tokio::time::timeout(IN_TIME, command.output()).await.expect("the program ends").unwrap();
-        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        let output = tokio::time::timeout(IN_TIME, command.output())
+            .await
+            .expect("the program ends")
+            .unwrap();
+        let said =
+            String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         (output.status.code(), said.into_owned())
     }
 
     /// Pastes a command into a shell, and returns its output and its errors.
     pub(crate) async fn typed(&self, line: &str) -> (String, String) {
         self.keep_ports();
-        let programs = [PROGRAM.parent().unwrap(), Path::new("/usr/bin"), Path::new("/bin")];
+        let programs = [
+            PROGRAM.parent().unwrap(),
+            Path::new("/usr/bin"),
+            Path::new("/bin"),
+        ];
         let mut shell = Command::new("sh");
-        shell.arg("-c").arg(line).env("PATH", std::env::join_paths(programs).unwrap()).env("HOME", self.root.path());
+        shell
+            .arg("-c")
+            .arg(line)
+            .env("PATH", std::env::join_paths(programs).unwrap())
+            .env("HOME", self.root.path());
         shell.stdin(Stdio::null()).kill_on_drop(true);
-        let done = tokio::time::timeout(IN_TIME, shell.output()).await.expect("the command ends").unwrap();
+        let done = tokio::time::timeout(IN_TIME, shell.output())
+            .await
+            .expect("the command ends")
+            .unwrap();
         let texts = [done.stdout, done.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
         assert!(done.status.success(), "{line}: {texts:?}");
         texts.into()
     }
 
-    /// Starts one node with its relay, and pastes the printed command that records an event. Returns what `up` said.
+    /// Starts one node with its relay, and pastes the printed command that records an event.
+    /// Returns what `up` said.
     async fn up_and_record(&self) -> String {
         let (code, said) = self.run(&["up", "--nodes", "1"]).await;
         assert_eq!(code, Some(0), "{said}");
@@ -116,17 +158,29 @@ impl Place {
     }
 
     fn relay_address(&self) -> SocketAddr {
-        fs::read_to_string(self.cluster().join("relay/address")).unwrap().parse().unwrap()
+        fs::read_to_string(self.cluster().join("relay/address"))
+            .unwrap()
+            .parse()
+            .unwrap()
     }
 
-    /// Pastes the commands that `up` printed: one records a first event, one puts the shipped rules in force.
+    /// Pastes the commands that `up` printed: one records a first event, one puts the shipped rules
+    /// in force.
     async fn type_what_is_printed(&self, said: &str) {
         self.record(said).await;
         let (_, told) = self.typed(printed(said, "rules activate")).await;
         assert!(told.contains("events judged"), "{told}");
         let profile = self.cluster().join("clients/admin.toml");
-        let (rules, _) = self.typed(&format!("proofline --profile '{}' rules show", profile.display())).await;
-        assert!(rules.contains("D01-admin-at-night") && rules.contains("code-ask-first"), "both packs are in force: {rules}");
+        let (rules, _) = self
+            .typed(&format!(
+                "proofline --profile '{}' rules show",
+                profile.display()
+            ))
+            .await;
+        assert!(
+            rules.contains("D01-admin-at-night") && rules.contains("code-ask-first"),
+            "both packs are in force: {rules}"
+        );
     }
 
     /// Runs a command on the cluster here, and checks how it ends and that it says these words.
@@ -134,7 +188,10 @@ impl Place {
         let (ended, said) = self.run(arguments).await;
         assert_eq!(ended, Some(code), "{arguments:?}: {said}");
         for part in words {
-            assert!(said.contains(part), "{arguments:?} does not say {part:?}: {said}");
+            assert!(
+                said.contains(part),
+                "{arguments:?} does not say {part:?}: {said}"
+            );
         }
     }
 }
@@ -142,7 +199,11 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         for process in processes_of(self.root.path()) {
-            drop(std::process::Command::new("kill").args(["-KILL", &process.to_string()]).status());
+            drop(
+                std::process::Command::new("kill")
+                    .args(["-KILL", &process.to_string()])
+                    .status(),
+            );
         }
     }
 }
@@ -154,9 +215,11 @@ async fn the_demonstration_answers_its_questions_and_leaves_the_evidence_alone()
         "leads, and any one of the three may fail",
         "--- kill -9: node-",
         "later by the other two ---",
-        "DENY   the helper wants to send the records to a paste site   [agent-unregistered, helper-sends-out]",
+        "DENY   the helper wants to send the records to a paste site   [agent-unregistered, \
+         helper-sends-out]",
         "the killed node is back",
-        "DENY   the helper tries to send them once more   [agent-unregistered, contained, helper-sends-out]",
+        "DENY   the helper tries to send them once more   [agent-unregistered, contained, \
+         helper-sends-out]",
         "Dana (00u7f3k2) -> build-fixer -> db-helper (registered by nobody) -> paste.example",
         "reached   file:///ci/build-4711.log, postgres://prod/customers: 48,112 customer records",
         "sent out  nothing: 2 of 2 attempts were denied",
@@ -170,26 +233,61 @@ async fn the_demonstration_answers_its_questions_and_leaves_the_evidence_alone()
         assert_eq!(code, Some(0), "{said}");
         let mut rest = said.as_str();
         for line in promised {
-            rest = rest.split_once(line).unwrap_or_else(|| panic!("{line:?} is missing, or out of order:\n{said}")).1;
+            rest = rest
+                .split_once(line)
+                .unwrap_or_else(|| panic!("{line:?} is missing, or out of order:\n{said}"))
+                .1;
         }
-        assert!(said.lines().all(|line| line.chars().count() <= 130 || line.contains(" --policy ")), "{said}");
+        assert!(
+            said.lines()
+                .all(|line| line.chars().count() <= 130 || line.contains(" --policy ")),
+            "{said}"
+        );
         // The command that it ends with, as typed.
-        let typed = said.lines().find(|line| line.contains(" --policy ")).unwrap();
-        let (verified, _) = place.typed(&format!("cd '{}' && {}", place.root.path().display(), typed.trim())).await;
+        let typed = said
+            .lines()
+            .find(|line| line.contains(" --policy "))
+            .unwrap();
+        let (verified, _) = place
+            .typed(&format!(
+                "cd '{}' && {}",
+                place.root.path().display(),
+                typed.trim()
+            ))
+            .await;
         assert!(verified.contains("VERIFIED"), "{verified}");
     }
     assert_eq!(processes_of(place.root.path()), [0_u32; 0], "nodes run on");
-    let left: Vec<_> = fs::read_dir(place.root.path()).unwrap().map(|it| it.unwrap().file_name()).collect();
+    let left: Vec<_> = fs::read_dir(place.root.path())
+        .unwrap()
+        .map(|it| it.unwrap().file_name())
+        .collect();
     assert_eq!(left, ["proofline-demo"]);
     let files: std::collections::BTreeSet<_> =
-        fs::read_dir(place.root.path().join("proofline-demo")).unwrap().map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
-    let expected = ["db-helper.session-evidence", "forged.session-evidence", "incident.evidence.zip", "policy.txt", "report.html"];
+        fs::read_dir(place.root.path().join("proofline-demo"))
+            .unwrap()
+            .map(|it| it.unwrap().file_name().into_string().unwrap())
+            .collect();
+    let expected = [
+        "db-helper.session-evidence",
+        "forged.session-evidence",
+        "incident.evidence.zip",
+        "policy.txt",
+        "report.html",
+    ];
     assert!(files.iter().eq(expected), "{files:?}");
 }
 
 fn said_by(program: &str, arguments: &[&OsStr]) -> String {
-    let output = std::process::Command::new(Binaries::beside_current().unwrap().path(program)).args(arguments).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = std::process::Command::new(Binaries::beside_current().unwrap().path(program))
+        .args(arguments)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -198,47 +296,124 @@ async fn a_demonstration_that_is_interrupted_leaves_nothing() {
     for (signal, code) in [("-TERM", 143), ("-INT", 130), ("-HUP", 129)] {
         let place = Place::new();
         let mut command = Command::new(&*PROGRAM);
-        command.current_dir(place.root.path()).arg("demo").env("TMPDIR", place.root.path()).stdout(Stdio::piped()).kill_on_drop(true);
+        command
+            .current_dir(place.root.path())
+            .arg("demo")
+            .env("TMPDIR", place.root.path())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true);
         let mut demo = command.spawn().unwrap();
         let mut lines = BufReader::new(demo.stdout.take().unwrap()).lines();
-        let begun = async { while !lines.next_line().await.unwrap().expect("it goes on").contains("any one of the three may fail") {} };
-        tokio::time::timeout(IN_TIME, begun).await.expect("nodes are up");
+        let begun = async {
+            while !lines
+                .next_line()
+                .await
+                .unwrap()
+                .expect("it goes on")
+                .contains("any one of the three may fail")
+            {}
+        };
+        tokio::time::timeout(IN_TIME, begun)
+            .await
+            .expect("nodes are up");
         assert_eq!(processes_of(place.root.path()).len(), 3);
-        assert!(Command::new("kill").args([signal, &demo.id().unwrap().to_string()]).status().await.unwrap().success());
-        let ended = tokio::time::timeout(IN_TIME, demo.wait()).await.expect("it ends").unwrap();
+        assert!(
+            Command::new("kill")
+                .args([signal, &demo.id().unwrap().to_string()])
+                .status()
+                .await
+                .unwrap()
+                .success()
+        );
+        let ended = tokio::time::timeout(IN_TIME, demo.wait())
+            .await
+            .expect("it ends")
+            .unwrap();
         assert_eq!(ended.code(), Some(code), "{signal}");
-        assert_eq!(processes_of(place.root.path()), [0_u32; 0], "nodes run on after {signal}");
-        assert!(fs::read_dir(place.root.path()).unwrap().next().is_none(), "files are left after {signal}");
+        assert_eq!(
+            processes_of(place.root.path()),
+            [0_u32; 0],
+            "nodes run on after {signal}"
+        );
+        assert!(
+            fs::read_dir(place.root.path()).unwrap().next().is_none(),
+            "files are left after {signal}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_cluster_that_is_up_says_how_it_is_until_it_is_down() {
     let place = Place::new();
-    place.expect(&["status"], 1, &["there is no cluster in"]).await;
-    place.expect(&["down"], 1, &["there is no cluster in"]).await;
+    place
+        .expect(&["status"], 1, &["there is no cluster in"])
+        .await;
+    place
+        .expect(&["down"], 1, &["there is no cluster in"])
+        .await;
     let (code, said) = place.run(&["up", "--nodes", "3"]).await;
-    assert!(code == Some(0) && said.contains("3 nodes are ready") && said.contains("proofline cluster status"), "{said}");
+    assert!(
+        code == Some(0)
+            && said.contains("3 nodes are ready")
+            && said.contains("proofline cluster status"),
+        "{said}"
+    );
     place.type_what_is_printed(&said).await;
-    assert_eq!(processes_of(&place.cluster()).len(), 4, "the nodes and the relay outlive the program that started them");
+    assert_eq!(
+        processes_of(&place.cluster()).len(),
+        4,
+        "the nodes and the relay outlive the program that started them"
+    );
     place.expect(&["up"], 1, &["is running already"]).await;
-    place.expect(&["status"], 0, &["leader: node-", "may lose 1 more", "node-1", "node-2", "node-3"]).await;
+    place
+        .expect(
+            &["status"],
+            0,
+            &[
+                "leader: node-",
+                "may lose 1 more",
+                "node-1",
+                "node-2",
+                "node-3",
+            ],
+        )
+        .await;
 
     let version = said_by("proofline-node", &["--version".as_ref()]);
     let version = version.trim().trim_start_matches("proofline-node ");
     // `make` names the commit for the build and for the tests.
-    assert!(version.contains(&std::env::var("PROOFLINE_COMMIT").unwrap_or_default()), "{version}");
-    let status = said_by("proofline", &["status".as_ref(), "--profile".as_ref(), place.cluster().join("clients/admin.toml").as_ref()]);
+    assert!(
+        version.contains(&std::env::var("PROOFLINE_COMMIT").unwrap_or_default()),
+        "{version}"
+    );
+    let status = said_by(
+        "proofline",
+        &[
+            "status".as_ref(),
+            "--profile".as_ref(),
+            place.cluster().join("clients/admin.toml").as_ref(),
+        ],
+    );
     assert_eq!(status.matches(version).count(), 3, "{status}");
 
     place.expect(&["down"], 0, &["3 nodes stopped"]).await;
     assert_eq!(processes_of(&place.cluster()), [0_u32; 0]);
-    place.expect(&["status"], 7, &["0 of 3 processes run, and no node answers"]).await;
+    place
+        .expect(
+            &["status"],
+            7,
+            &["0 of 3 processes run, and no node answers"],
+        )
+        .await;
     place.expect(&["down"], 0, &["0 nodes stopped"]).await;
 
-    place.expect(&["up"], 0, &["again", "3 nodes are ready"]).await;
+    place
+        .expect(&["up"], 0, &["again", "3 nodes are ready"])
+        .await;
     place.expect(&["status"], 0, &["may lose 1 more"]).await;
-    place.expect(&["down", "--remove"], 0, &["3 nodes stopped", "removed"]).await;
+    place
+        .expect(&["down", "--remove"], 0, &["3 nodes stopped", "removed"])
+        .await;
     assert!(!place.cluster().exists() && processes_of(&place.cluster()).is_empty());
 }
 
@@ -247,16 +422,34 @@ async fn a_node_that_died_is_named_and_the_cluster_called_degraded() {
     let place = Place::new();
     place.expect(&["up"], 0, &["3 nodes are ready"]).await;
     let (_, before) = place.run(&["status"]).await;
-    let leads = (1..=3).find(|id| before.contains(&format!("leader: node-{id} "))).expect("somebody leads");
+    let leads = (1..=3)
+        .find(|id| before.contains(&format!("leader: node-{id} ")))
+        .expect("somebody leads");
     let victim = leads % 3 + 1;
     let processes = fs::read_to_string(place.cluster().join("processes")).unwrap();
     let process = processes.lines().nth(victim - 1).unwrap();
-    assert!(std::process::Command::new("kill").args(["-KILL", process]).status().unwrap().success());
+    assert!(
+        std::process::Command::new("kill")
+            .args(["-KILL", process])
+            .status()
+            .unwrap()
+            .success()
+    );
     let (code, said) = place.run(&["status"]).await;
     assert_eq!(code, Some(7), "{said}");
-    let line = said.lines().find(|line| line.trim_start().starts_with(&format!("node-{victim} "))).unwrap();
-    assert!(line.contains("does not answer") && said.contains("may lose 0 more"), "{said}");
-    assert_eq!(said.matches("does not answer").count(), 1, "the other two do: {said}");
+    let line = said
+        .lines()
+        .find(|line| line.trim_start().starts_with(&format!("node-{victim} ")))
+        .unwrap();
+    assert!(
+        line.contains("does not answer") && said.contains("may lose 0 more"),
+        "{said}"
+    );
+    assert_eq!(
+        said.matches("does not answer").count(),
+        1,
+        "the other two do: {said}"
+    );
     place.expect(&["down"], 0, &["2 nodes stopped"]).await;
 }
 
@@ -264,7 +457,8 @@ async fn a_node_that_died_is_named_and_the_cluster_called_degraded() {
 async fn clusters_that_start_at_once_each_get_a_relay_of_their_own() {
     let places = [(); 3].map(|()| Place::new());
     futures::future::join_all(places.iter().map(Place::up_and_record)).await;
-    let addresses: std::collections::BTreeSet<_> = places.iter().map(Place::relay_address).collect();
+    let addresses: std::collections::BTreeSet<_> =
+        places.iter().map(Place::relay_address).collect();
     assert_eq!(addresses.len(), places.len(), "{addresses:?}");
 }
 
@@ -274,16 +468,34 @@ async fn a_relay_starts_again_where_it_is_configured_and_moves_if_that_is_taken(
     place.up_and_record().await;
     place.expect(&["down"], 0, &[]).await;
 
-    let (chosen, config) = (Port::any().unwrap().address(), place.cluster().join("relay/relay.toml"));
-    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place.relay_address().to_string(), &chosen.to_string())).unwrap();
+    let (chosen, config) = (
+        Port::any().unwrap().address(),
+        place.cluster().join("relay/relay.toml"),
+    );
+    fs::write(
+        &config,
+        fs::read_to_string(&config)
+            .unwrap()
+            .replace(&place.relay_address().to_string(), &chosen.to_string()),
+    )
+    .unwrap();
     place.up_and_record().await;
     assert_eq!(place.relay_address(), chosen);
     place.expect(&["down"], 0, &[]).await;
 
     let _stranger = TcpListener::bind(chosen).unwrap();
     let said = place.up_and_record().await;
-    assert!(said.contains(&format!("{chosen} is taken")) && place.relay_address() != chosen, "{said}");
-    assert!(said.contains(&format!("export PROOFLINE_RELAY=http://{}\n", place.relay_address())), "{said}");
+    assert!(
+        said.contains(&format!("{chosen} is taken")) && place.relay_address() != chosen,
+        "{said}"
+    );
+    assert!(
+        said.contains(&format!(
+            "export PROOFLINE_RELAY=http://{}\n",
+            place.relay_address()
+        )),
+        "{said}"
+    );
 }
 
 #[tokio::test]
@@ -291,12 +503,18 @@ async fn a_relay_that_outlived_its_nodes_is_replaced_and_not_left_behind() {
     let place = Place::new();
     place.up_and_record().await;
     // `down` stops what this file names.
-    let (recorded, aside) = (place.cluster().join("relay-process"), place.root.path().join("aside"));
+    let (recorded, aside) = (
+        place.cluster().join("relay-process"),
+        place.root.path().join("aside"),
+    );
     fs::rename(&recorded, &aside).unwrap();
     place.expect(&["down"], 0, &["1 nodes stopped"]).await;
     fs::rename(&aside, &recorded).unwrap();
     assert_eq!(processes_of(&place.cluster()).len(), 1, "the relay runs on");
-    assert!(place.ports.lock().unwrap().len() >= 2, "the stopped node keeps its ports for clients and peers");
+    assert!(
+        place.ports.lock().unwrap().len() >= 2,
+        "the stopped node keeps its ports for clients and peers"
+    );
 
     place.up_and_record().await;
     place.expect(&["down"], 0, &["1 nodes stopped"]).await;

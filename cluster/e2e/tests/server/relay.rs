@@ -1,4 +1,5 @@
-//! The relay as a process beside a real cluster: crashes, copies, full disks, lost quorums, and the programs that agents start.
+//! The relay as a process beside a real cluster: crashes, copies, full disks, lost quorums, and the
+//! programs that agents start.
 
 mod acceptance;
 mod airline;
@@ -49,7 +50,12 @@ impl Drop for Running {
 }
 
 async fn start(relay: &PlannedRelay) -> Running {
-    Running(relay.start(&Binaries::beside_current().unwrap()).await.unwrap())
+    Running(
+        relay
+            .start(&Binaries::beside_current().unwrap())
+            .await
+            .unwrap(),
+    )
 }
 
 impl RelayFixture {
@@ -66,9 +72,21 @@ impl RelayFixture {
     }
 
     async fn beside(world: World, lines: &str) -> Self {
-        let relay = PlannedRelay::add(world.plan(), RelaySettings { lines, ..Default::default() }).await.unwrap();
+        let relay = PlannedRelay::add(
+            world.plan(),
+            RelaySettings {
+                lines,
+                ..Default::default()
+            },
+        )
+        .await
+        .unwrap();
         let process = start(&relay).await;
-        Self { world, relay: Caller::new(relay), process }
+        Self {
+            world,
+            relay: Caller::new(relay),
+            process,
+        }
     }
 
     fn kill(&mut self) {
@@ -93,7 +111,14 @@ impl RelayFixture {
     /// Returns every event in the log. Fails if it holds a rejection.
     async fn logged(&self) -> Vec<v1::Event> {
         let world = &self.world;
-        world.audit(0, "auditor").get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await.unwrap();
+        world
+            .audit(0, "auditor")
+            .get_checkpoint(v1::GetCheckpointRequest {
+                covering_all: true,
+                ..Default::default()
+            })
+            .await
+            .unwrap();
 
         let auditor = world.client("auditor");
         proofline_kit::events(&proofline_kit::entries(auditor).await)
@@ -116,63 +141,167 @@ impl RelayFixture {
 async fn the_same_id_gets_the_same_answer_also_after_a_crash() {
     let mut relayed = RelayFixture::ruled(1, "").await;
     let (status, allowed) = relayed.ask("a", "search").await;
-    assert_eq!((status, &allowed["go"], &allowed["verdict"]), (200, &true.into(), &"allow".into()), "{allowed}");
+    assert_eq!(
+        (status, &allowed["go"], &allowed["verdict"]),
+        (200, &true.into(), &"allow".into()),
+        "{allowed}"
+    );
     let (status, denied) = relayed.ask("d", "drop").await;
-    assert_eq!((status, &denied["go"], &denied["why"][0]["rule"]), (200, &false.into(), &"no-drop".into()), "{denied}");
+    assert_eq!(
+        (status, &denied["go"], &denied["why"][0]["rule"]),
+        (200, &false.into(), &"no-drop".into()),
+        "{denied}"
+    );
     relayed.restart().await;
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     assert_eq!(relayed.ask("d", "drop").await.1, denied);
     let (status, other) = relayed.ask("a", "drop").await;
-    assert_eq!((status, &other["go"], &other["error"]), (409, &false.into(), &"id_reused".into()));
+    assert_eq!(
+        (status, &other["go"], &other["error"]),
+        (409, &false.into(), &"id_reused".into())
+    );
 
-    assert_eq!(relayed.world.unresolved(), 1, "one call may run, and was asked for once");
+    assert_eq!(
+        relayed.world.unresolved(),
+        1,
+        "one call may run, and was asked for once"
+    );
     let report = |status: &'static str| json!({ "status": status });
-    assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &report("succeeded")).await.0, 202);
+    assert_eq!(
+        relayed
+            .call("POST", "/v1/ask/a/outcome", &report("succeeded"))
+            .await
+            .0,
+        202
+    );
     relayed.restart().await;
-    assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &report("succeeded")).await.0, 202, "the same again is fine");
-    assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &report("failed")).await.0, 409);
-    relayed.until("the outcome is in the log", |it| it.world.unresolved() == 0).await;
+    assert_eq!(
+        relayed
+            .call("POST", "/v1/ask/a/outcome", &report("succeeded"))
+            .await
+            .0,
+        202,
+        "the same again is fine"
+    );
+    assert_eq!(
+        relayed
+            .call("POST", "/v1/ask/a/outcome", &report("failed"))
+            .await
+            .0,
+        409
+    );
+    relayed
+        .until("the outcome is in the log", |it| it.world.unresolved() == 0)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_question_that_waits_gets_its_final_answer_under_the_same_id() {
     let mut relayed = RelayFixture::ruled(1, "").await;
     let (_, waiting) = relayed.ask("r", "refund").await;
-    assert_eq!((&waiting["go"], &waiting["verdict"]), (&false.into(), &"require_approval".into()), "{waiting}");
+    assert_eq!(
+        (&waiting["go"], &waiting["verdict"]),
+        (&false.into(), &"require_approval".into()),
+        "{waiting}"
+    );
     relayed.restart().await;
-    assert_eq!(relayed.ask("r", "refund").await.1["verdict"], "require_approval");
+    assert_eq!(
+        relayed.ask("r", "refund").await.1["verdict"],
+        "require_approval"
+    );
     let signer = relayed.world.signer("rita");
-    let grant = ["approval", "grant", waiting["index"].as_str().unwrap(), "--tenant", TENANT, "--reason", "a test", "--signer", &signer];
+    let grant = [
+        "approval",
+        "grant",
+        waiting["index"].as_str().unwrap(),
+        "--tenant",
+        TENANT,
+        "--reason",
+        "a test",
+        "--signer",
+        &signer,
+    ];
     let nothing = Value::Null;
-    let (answered, _) = tokio::join!(relayed.call("GET", "/v1/ask/r?wait_s=60", &nothing), async { relayed.world.json(&grant) });
-    assert_eq!((answered.0, &answered.1["go"]), (200, &true.into()), "{}", answered.1);
-    assert_eq!(relayed.ask("r", "refund").await.1["go"], true, "one call, however often it is asked for");
-    assert_eq!(relayed.ask("again", "refund").await.1["verdict"], "require_approval", "another one needs another yes");
+    let (answered, _) = tokio::join!(
+        relayed.call("GET", "/v1/ask/r?wait_s=60", &nothing),
+        async { relayed.world.json(&grant) }
+    );
+    assert_eq!(
+        (answered.0, &answered.1["go"]),
+        (200, &true.into()),
+        "{}",
+        answered.1
+    );
+    assert_eq!(
+        relayed.ask("r", "refund").await.1["go"],
+        true,
+        "one call, however often it is asked for"
+    );
+    assert_eq!(
+        relayed.ask("again", "refund").await.1["verdict"],
+        "require_approval",
+        "another one needs another yes"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_ledger_events_are_taken_and_only_chosen_tools_run() {
     let mut relayed = RelayFixture::ruled(3, "when_away = [\"read_*\"]").await;
     let event = |id: &str| json!({ "events": [{ "id": id, "session": "run-2", "model_call": { "provider": "x" } }] });
-    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &event("1")).await.0, 200);
-    relayed.health_until(|_, health| health["knows_stopped"] == true).await;
+    assert_eq!(
+        relayed
+            .call("POST", "/v1/events?wait=1", &event("1"))
+            .await
+            .0,
+        200
+    );
+    relayed
+        .health_until(|_, health| health["knows_stopped"] == true)
+        .await;
     let led = relayed.world.leader().await;
     let others: Vec<usize> = (0..3).filter(|place| *place != led).collect();
     for place in &others {
         relayed.world.cluster.kill(*place).unwrap();
     }
     assert_eq!(relayed.call("POST", "/v1/events", &event("2")).await.0, 202);
-    assert_eq!(relayed.call("POST", "/v1/events", &event("2")).await.0, 202, "the same again");
+    assert_eq!(
+        relayed.call("POST", "/v1/events", &event("2")).await.0,
+        202,
+        "the same again"
+    );
     let (status, refused) = relayed.ask_within("x", "search", 3_000).await;
-    assert_eq!((status, &refused["go"], &refused["retry"]), (503, &false.into(), &true.into()), "{refused}");
+    assert_eq!(
+        (status, &refused["go"], &refused["retry"]),
+        (503, &false.into(), &true.into()),
+        "{refused}"
+    );
     let (status, let_through) = relayed.ask_within("y", "read_file", 3_000).await;
-    assert_eq!((status, &let_through["go"], &let_through["verdict"]), (200, &true.into(), &"unavailable".into()), "{let_through}");
+    assert_eq!(
+        (status, &let_through["go"], &let_through["verdict"]),
+        (200, &true.into(), &"unavailable".into()),
+        "{let_through}"
+    );
     relayed.restart().await;
     for place in others {
         relayed.world.cluster.start(place).unwrap();
     }
-    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &event("3")).await.0, 200);
+    assert_eq!(
+        relayed
+            .call("POST", "/v1/events?wait=1", &event("3"))
+            .await
+            .0,
+        200
+    );
     let shown = |it: &RelayFixture| it.world.session("run-2").to_string();
-    relayed.until("a checkpoint covers the last event", |it| shown(it).contains("\"you/3\"")).await;
-    assert_eq!(shown(&relayed).matches("\"model_call\"").count(), 3, "each event once: {}", shown(&relayed));
+    relayed
+        .until("a checkpoint covers the last event", |it| {
+            shown(it).contains("\"you/3\"")
+        })
+        .await;
+    assert_eq!(
+        shown(&relayed).matches("\"model_call\"").count(),
+        3,
+        "each event once: {}",
+        shown(&relayed)
+    );
 }

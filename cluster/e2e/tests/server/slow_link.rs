@@ -1,4 +1,5 @@
-//! Nodes behind slow links: one that breaks before a whole snapshot has passed, and ones with a long round trip.
+//! Nodes behind slow links: one that breaks before a whole snapshot has passed, and ones with a
+//! long round trip.
 
 use std::{fs, net::SocketAddr, time::Duration};
 
@@ -35,7 +36,11 @@ async fn pass(mut near: TcpStream, node: SocketAddr, budget: u64) -> std::io::Re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_resumes_over_a_slow_link_while_the_log_grows() {
-    let mut world = World::prepared(1, Tls::Off, |plan| plan.configure(&plan.nodes[0], "snapshot_entries = 100").unwrap()).await;
+    let mut world = World::prepared(1, Tls::Off, |plan| {
+        plan.configure(&plan.nodes[0], "snapshot_entries = 100")
+            .unwrap()
+    })
+    .await;
     let mut gateway = world.collector("gateway").await;
     for _ in 0..350 {
         world.append_through(&mut gateway, &[0]).await;
@@ -45,25 +50,51 @@ async fn a_snapshot_resumes_over_a_slow_link_while_the_log_grows() {
     world.cluster.start(place).unwrap();
     world.cluster.alive(place).await.unwrap();
     let link = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let add = vec![member(node.node_id, &link.local_addr().unwrap().to_string(), &node.client.to_string())];
+    let add = vec![member(
+        node.node_id,
+        &link.local_addr().unwrap().to_string(),
+        &node.client.to_string(),
+    )];
     tokio::spawn(async move {
         // The budget grows, so that the largest file passes in the end.
-        for budget in std::iter::successors(Some(20_000_u64), |budget| Some(budget.saturating_add(budget / 3))) {
+        for budget in std::iter::successors(Some(20_000_u64), |budget| {
+            Some(budget.saturating_add(budget / 3))
+        }) {
             tokio::spawn(pass(link.accept().await.unwrap().0, node.peer, budget));
         }
     });
     let mut control = world.control(0, "admin");
-    let change = v1::ChangeMembershipRequest { add, catch_up_within_s: 240, ..Default::default() };
+    let change = v1::ChangeMembershipRequest {
+        add,
+        catch_up_within_s: 240,
+        ..Default::default()
+    };
     let adding = tokio::spawn(async move { control.change_membership(change).await });
     let mut last = 0;
     for _ in 0..300 {
         last = world.append_through(&mut gateway, &[0]).await;
     }
-    assert!(adding.await.unwrap().unwrap().into_inner().voters.contains(&node.node_id));
+    assert!(
+        adding
+            .await
+            .unwrap()
+            .unwrap()
+            .into_inner()
+            .voters
+            .contains(&node.node_id)
+    );
     world.published(place, last + 1).await;
     let said = world.log(0);
-    let transfers: Vec<_> = said.lines().filter(|line| line.contains("sending a snapshot")).collect();
-    assert!(transfers.iter().any(|line| line.contains("arrived_before=") && !line.contains("arrived_before=0")), "{transfers:#?}");
+    let transfers: Vec<_> = said
+        .lines()
+        .filter(|line| line.contains("sending a snapshot"))
+        .collect();
+    assert!(
+        transfers
+            .iter()
+            .any(|line| line.contains("arrived_before=") && !line.contains("arrived_before=0")),
+        "{transfers:#?}"
+    );
 }
 
 /// Half of a round trip that the default append timeout does not allow.
@@ -75,7 +106,9 @@ async fn delay(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> std::io::Resu
     tokio::spawn(async move {
         let mut piece = vec![0; 64 << 10];
         while let Ok(length @ 1..) = from.read(&mut piece).await
-            && sender.send((Instant::now() + DELAY, piece[..length].to_vec())).is_ok()
+            && sender
+                .send((Instant::now() + DELAY, piece[..length].to_vec()))
+                .is_ok()
         {}
     });
 
@@ -94,8 +127,11 @@ async fn distant(node: SocketAddr) -> SocketAddr {
     tokio::spawn(async move {
         while let Ok((near, _)) = link.accept().await {
             // The node may be stopped.
-            let Ok(far) = TcpStream::connect(node).await else { continue };
-            let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
+            let Ok(far) = TcpStream::connect(node).await else {
+                continue;
+            };
+            let ((near_read, near_write), (far_read, far_write)) =
+                (near.into_split(), far.into_split());
             tokio::spawn(delay(near_read, far_write));
             tokio::spawn(delay(far_read, near_write));
         }
@@ -111,7 +147,8 @@ async fn longer_heartbeat_suits_a_long_round_trip() {
         plan.configure(node, "raft_heartbeat_ms = 1000").unwrap();
     }
     for peer in &plan.nodes {
-        let [direct, delayed] = [peer.peer, distant(peer.peer).await].map(|address| format!("peer_address = \"{address}\""));
+        let [direct, delayed] = [peer.peer, distant(peer.peer).await]
+            .map(|address| format!("peer_address = \"{address}\""));
         for config in plan.nodes.iter().map(|node| plan.config(node)) {
             let text = fs::read_to_string(&config).unwrap();
             assert!(text.contains(&direct), "{text}");

@@ -25,9 +25,16 @@ const SEEN: [&str; 9] = [
 
 /// Returns the commands of the page, without the block that builds.
 fn commands(page: &str) -> String {
-    let blocks: Vec<&str> = page.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
+    let blocks: Vec<&str> = page
+        .split("```sh\n")
+        .skip(1)
+        .map(|rest| rest.split("```").next().unwrap())
+        .collect();
     let (build, typed) = blocks.split_first().unwrap();
-    assert!(build.contains("make build") && typed.len() == 8, "{blocks:?}");
+    assert!(
+        build.contains("make build") && typed.len() == 8,
+        "{blocks:?}"
+    );
     // An interactive zsh takes no comments.
     assert!(!typed.iter().any(|block| block.contains('#')), "{typed:?}");
     typed.concat()
@@ -36,20 +43,40 @@ fn commands(page: &str) -> String {
 #[test]
 fn the_tour_works_as_typed_twice_and_in_two_shells() {
     let commands = commands(&fs::read_to_string(in_checkout("docs/start/tour.md")).unwrap());
-    let launcher = proofline_cluster::Binaries::beside_current().unwrap().path("proofline-cluster");
+    let launcher = proofline_cluster::Binaries::beside_current()
+        .unwrap()
+        .path("proofline-cluster");
     let programs = launcher.parent().unwrap();
     let path = std::env::join_paths([programs, Path::new("/usr/bin"), Path::new("/bin")]).unwrap();
     for (shell, times) in [("bash", 2), ("zsh", 1)] {
         let place = Place::new();
         let mut pasted = Command::new(shell);
-        pasted.arg("-c").arg(commands.repeat(times)).current_dir(place.root.path()).stdin(Stdio::null());
-        pasted.env("PATH", &path).env("HOME", place.root.path()).env("TMPDIR", place.root.path());
+        pasted
+            .arg("-c")
+            .arg(commands.repeat(times))
+            .current_dir(place.root.path())
+            .stdin(Stdio::null());
+        pasted
+            .env("PATH", &path)
+            .env("HOME", place.root.path())
+            .env("TMPDIR", place.root.path());
         let output = pasted.output().unwrap();
-        let (said, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        let (said, errors) = (
+            String::from_utf8_lossy(&output.stdout),
+            String::from_utf8_lossy(&output.stderr),
+        );
         let mut rest = said.as_ref();
         for line in SEEN.repeat(times) {
-            rest = rest.split_once(line).unwrap_or_else(|| panic!("{shell}: {line:?} is missing, or out of order:\n{said}\n{errors}")).1;
+            rest = rest
+                .split_once(line)
+                .unwrap_or_else(|| {
+                    panic!("{shell}: {line:?} is missing, or out of order:\n{said}\n{errors}")
+                })
+                .1;
         }
-        assert!(!errors.contains("error:") && !errors.contains("not found"), "{shell}: {errors}");
+        assert!(
+            !errors.contains("error:") && !errors.contains("not found"),
+            "{shell}: {errors}"
+        );
     }
 }

@@ -24,8 +24,14 @@ const CONNECTIONS_MAX: usize = 2_048;
 /// Lets this process, and the nodes that it starts, open as many files as a crowd needs.
 fn may_open_many_files() {
     let this = std::process::id().to_string();
-    let raised = Command::new("prlimit").args(["--pid", &this, "--nofile=16384:"]).status().unwrap();
-    assert!(raised.success(), "this test needs 16,384 open files: raise the hard limit");
+    let raised = Command::new("prlimit")
+        .args(["--pid", &this, "--nofile=16384:"])
+        .status()
+        .unwrap();
+    assert!(
+        raised.success(),
+        "this test needs 16,384 open files: raise the hard limit"
+    );
 }
 
 /// Tells whether the other end has closed a connection, without waiting.
@@ -47,7 +53,9 @@ async fn thinned_out(crowd: &[TcpStream], to: usize) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(BEFORE_KEEP_ALIVE, thinned).await.expect("connections beyond the limit are closed");
+    tokio::time::timeout(BEFORE_KEEP_ALIVE, thinned)
+        .await
+        .expect("connections beyond the limit are closed");
 }
 
 /// Opens ten thousand connections while well-behaved callers continue, each on a new connection.
@@ -71,7 +79,10 @@ async fn crowded(tls: Tls, caller: impl AsyncFn(&World) -> TcpStream) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_strangers_who_say_nothing_keep_nobody_out() {
-    crowded(Tls::Mutual, async |world| TcpStream::connect(world.node(0).client).await.unwrap()).await;
+    crowded(Tls::Mutual, async |world| {
+        TcpStream::connect(world.node(0).client).await.unwrap()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,7 +90,8 @@ async fn ten_thousand_idle_connections_are_held_as_far_as_there_is_room() {
     crowded(Tls::Off, connect).await;
 }
 
-/// Batches of a mebibyte that a node misses: many small events, which take longer to apply than to send.
+/// Batches of a mebibyte that a node misses: many small events, which take longer to apply than to
+/// send.
 const MISSED: usize = 200;
 
 /// What it may hold beyond what it held, while it catches up.
@@ -87,7 +99,10 @@ const CATCH_UP_MIB: u64 = 280;
 
 fn many_small(collector: &mut Collector) -> v1::AppendRequest {
     let mut event = run_started(&collector.id);
-    event.body = Some(v1::event::Body::RunStarted(v1::RunStarted { workflow: "x".repeat(850), ..Default::default() }));
+    event.body = Some(v1::event::Body::RunStarted(v1::RunStarted {
+        workflow: "x".repeat(850),
+        ..Default::default()
+    }));
     collector.sign(vec![event.encode_to_vec(); 1_000])
 }
 
@@ -111,7 +126,11 @@ async fn a_node_that_was_away_catches_up_without_holding_all_of_it_at_once() {
     loop {
         most = most.max(world.resident(away) >> 20);
         let status = world.status(led).await;
-        let node = status.nodes.iter().find(|node| node.node_id == away as u64 + 1).unwrap();
+        let node = status
+            .nodes
+            .iter()
+            .find(|node| node.node_id == away as u64 + 1)
+            .unwrap();
         if node.error.is_empty() && node.tree_size >= size {
             break;
         }
@@ -119,5 +138,8 @@ async fn a_node_that_was_away_catches_up_without_holding_all_of_it_at_once() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     println!("resident: {before} MiB before, {most} MiB at most, {MISSED} MiB behind");
-    assert!(most < before + CATCH_UP_MIB, "{before} MiB became {most} MiB");
+    assert!(
+        most < before + CATCH_UP_MIB,
+        "{before} MiB became {most} MiB"
+    );
 }

@@ -41,16 +41,23 @@ impl Auditor {
     }
 
     fn run(&self, program: &str, arguments: &[&str]) -> Output {
-        self.kit.output(proofline_kit::program(program).args(arguments))
+        self.kit
+            .output(proofline_kit::program(program).args(arguments))
     }
 
     fn archive(&self) -> Output {
         let profile = self.kit.plan().profile("auditor");
-        self.run("proofline", &["--profile", profile.to_str().unwrap(), "archive", "archive"])
+        self.run(
+            "proofline",
+            &["--profile", profile.to_str().unwrap(), "archive", "archive"],
+        )
     }
 
     fn check(&self) -> Output {
-        self.run("proofline", &["archive-check", "archive", "--policy", "policy.txt"])
+        self.run(
+            "proofline",
+            &["archive-check", "archive", "--policy", "policy.txt"],
+        )
     }
 }
 
@@ -67,22 +74,61 @@ fn alter(path: &Path) -> Vec<u8> {
 async fn a_receipt_is_the_word_of_the_log_key_until_a_checkpoint_binds_it() {
     let auditor = Auditor::of(20).await;
     let profile = auditor.kit.plan().profile("auditor");
-    let proven = auditor.run("proofline", &["--profile", profile.to_str().unwrap(), "prove", "--receipt", "7", "--out", "7.cose-receipt"]);
+    let proven = auditor.run(
+        "proofline",
+        &[
+            "--profile",
+            profile.to_str().unwrap(),
+            "prove",
+            "--receipt",
+            "7",
+            "--out",
+            "7.cose-receipt",
+        ],
+    );
     expect(&proven, VERIFIED, "VERIFIED (cose-receipt)");
-    let alone = ["7.cose-receipt", "--entry", "7.entry", "--policy", "policy.txt"];
+    let alone = [
+        "7.cose-receipt",
+        "--entry",
+        "7.entry",
+        "--policy",
+        "policy.txt",
+    ];
     let bound = [&alone[..], &["--consistent-with", "7.checkpoint"]].concat();
-    for (program, first) in [("proofline-verify", &[][..]), ("proofline", &["verify"][..])] {
+    for (program, first) in [
+        ("proofline-verify", &[][..]),
+        ("proofline", &["verify"][..]),
+    ] {
         let verify = |arguments: &[&str]| auditor.run(program, &[first, arguments].concat());
-        expect(&verify(&alone), VERIFIED, "- tree size, and a quorum: the receipt is one log key's word");
+        expect(
+            &verify(&alone),
+            VERIFIED,
+            "- tree size, and a quorum: the receipt is one log key's word",
+        );
         expect(&verify(&bound), VERIFIED, "consistency");
-        assert!(!told(&verify(&bound)).contains("one log key's word"), "{}", told(&verify(&bound)));
-        expect(&verify(&["7.cose-receipt", "--policy", "policy.txt"]), UNDECIDED, "--entry");
+        assert!(
+            !told(&verify(&bound)).contains("one log key's word"),
+            "{}",
+            told(&verify(&bound))
+        );
+        expect(
+            &verify(&["7.cose-receipt", "--policy", "policy.txt"]),
+            UNDECIDED,
+            "--entry",
+        );
     }
     let entry = alter(&auditor.path("7.entry"));
-    expect(&auditor.run("proofline-verify", &alone), PROVEN_WRONG, "log-signature");
+    expect(
+        &auditor.run("proofline-verify", &alone),
+        PROVEN_WRONG,
+        "log-signature",
+    );
     fs::write(auditor.path("7.entry"), entry).unwrap();
     alter(&auditor.path("7.checkpoint"));
-    assert_ne!(auditor.run("proofline-verify", &bound).status.code(), Some(VERIFIED));
+    assert_ne!(
+        auditor.run("proofline-verify", &bound).status.code(),
+        Some(VERIFIED)
+    );
 }
 
 #[tokio::test]
@@ -90,36 +136,65 @@ async fn an_archive_grows_with_the_log_and_names_the_file_that_was_altered() {
     let mut auditor = Auditor::of(600).await;
     expect(&auditor.archive(), VERIFIED, "kept");
     expect(&auditor.check(), VERIFIED, "VERIFIED");
-    let replayed = auditor.run("proofline", &["replay", "--archive", "archive", "--policy", "policy.txt"]);
-    expect(&replayed, VERIFIED, "the log is what its submissions produce");
+    let replayed = auditor.run(
+        "proofline",
+        &["replay", "--archive", "archive", "--policy", "policy.txt"],
+    );
+    expect(
+        &replayed,
+        VERIFIED,
+        "the log is what its submissions produce",
+    );
 
     // A run that was interrupted left a whole bundle behind, a part of another, and no tile of it.
     auditor.append(300).await;
     fs::remove_file(auditor.path("archive/tile/0/001")).unwrap();
-    for begun in ["archive/tile/0/.002.0badcafe.part", "archive/.checkpoint.0badcafe.part"] {
+    for begun in [
+        "archive/tile/0/.002.0badcafe.part",
+        "archive/.checkpoint.0badcafe.part",
+    ] {
         fs::write(auditor.path(begun), b"begun").unwrap();
     }
     expect(&auditor.check(), UNDECIDED, "tile/0/001 is missing");
     expect(&auditor.archive(), VERIFIED, "512");
     expect(&auditor.check(), VERIFIED, "VERIFIED");
-    assert!(!auditor.path("archive/tile/0/.002.0badcafe.part").exists() && !auditor.path("archive/tile/0/002.p").exists());
+    assert!(
+        !auditor.path("archive/tile/0/.002.0badcafe.part").exists()
+            && !auditor.path("archive/tile/0/002.p").exists()
+    );
 
     // Three full bundles, and a part.
     let size = note_size(&fs::read(auditor.path("archive/checkpoint")).unwrap()).unwrap();
-    let [bundle, tile] = ["entries", "0"].map(|level| format!("tile/{level}/003.p/{}", size - 3 * 256));
-    for file in ["tile/entries/001", &bundle, "tile/0/000", &tile, "tile/1/000.p/3", "checkpoint"] {
+    let [bundle, tile] =
+        ["entries", "0"].map(|level| format!("tile/{level}/003.p/{}", size - 3 * 256));
+    for file in [
+        "tile/entries/001",
+        &bundle,
+        "tile/0/000",
+        &tile,
+        "tile/1/000.p/3",
+        "checkpoint",
+    ] {
         let path = auditor.path("archive").join(file);
         let original = alter(&path);
         let checked = auditor.check();
         let named = if file == "checkpoint" { "error" } else { file };
-        assert!(matches!(checked.status.code(), Some(PROVEN_WRONG | UNDECIDED)), "{file}: {}", told(&checked));
+        assert!(
+            matches!(checked.status.code(), Some(PROVEN_WRONG | UNDECIDED)),
+            "{file}: {}",
+            told(&checked)
+        );
         assert!(told(&checked).contains(named), "{file}: {}", told(&checked));
         fs::remove_file(&path).unwrap();
         expect(&auditor.check(), UNDECIDED, &format!("{file} is missing"));
         fs::write(&path, original).unwrap();
     }
     fs::write(auditor.path("archive/tile/0/004"), b"more").unwrap();
-    expect(&auditor.check(), UNDECIDED, "tile/0/004 belongs to no archive of this size");
+    expect(
+        &auditor.check(),
+        UNDECIDED,
+        "tile/0/004 belongs to no archive of this size",
+    );
     fs::remove_file(auditor.path("archive/tile/0/004")).unwrap();
     expect(&auditor.check(), VERIFIED, "VERIFIED");
 }
@@ -128,7 +203,10 @@ async fn an_archive_grows_with_the_log_and_names_the_file_that_was_altered() {
 async fn two_runs_do_not_write_one_archive() {
     let auditor = Auditor::of(20).await;
     expect(&auditor.archive(), VERIFIED, "kept");
-    let held = File::options().write(true).open(auditor.path("archive/.lock")).unwrap();
+    let held = File::options()
+        .write(true)
+        .open(auditor.path("archive/.lock"))
+        .unwrap();
     held.try_lock().unwrap();
     expect(&auditor.archive(), 1, "in use by another run");
     expect(&auditor.check(), VERIFIED, "VERIFIED");
@@ -154,20 +232,45 @@ async fn the_archive_of_another_ledger_of_the_same_name_is_left_alone() {
     fs::rename(one.path("archive"), other.path("archive")).unwrap();
     // Two clusters with one name prove no misbehaviour.
     expect(&other.archive(), 1, "the archive of another log");
-    assert_eq!(fs::read(other.path("archive/checkpoint")).unwrap(), theirs, "it is as it was");
+    assert_eq!(
+        fs::read(other.path("archive/checkpoint")).unwrap(),
+        theirs,
+        "it is as it was"
+    );
 }
 
 #[tokio::test]
 async fn evidence_that_is_there_is_not_replaced_unasked() {
     let auditor = Auditor::of(5).await;
     let profile = auditor.kit.plan().profile("auditor");
-    let prove = |rest: &[&str]| auditor.run("proofline", &[&["--profile", profile.to_str().unwrap(), "prove"], rest].concat());
-    expect(&prove(&["--index", "2", "--out", "a.tlog-proof"]), VERIFIED, "VERIFIED");
+    let prove = |rest: &[&str]| {
+        auditor.run(
+            "proofline",
+            &[&["--profile", profile.to_str().unwrap(), "prove"], rest].concat(),
+        )
+    };
+    expect(
+        &prove(&["--index", "2", "--out", "a.tlog-proof"]),
+        VERIFIED,
+        "VERIFIED",
+    );
     let first = fs::read(auditor.path("a.tlog-proof")).unwrap();
-    expect(&prove(&["--index", "3", "--out", "a.tlog-proof"]), 1, "a.tlog-proof exists already");
+    expect(
+        &prove(&["--index", "3", "--out", "a.tlog-proof"]),
+        1,
+        "a.tlog-proof exists already",
+    );
     fs::write(auditor.path("3.checkpoint"), "somebody's").unwrap();
-    expect(&prove(&["--receipt", "3", "--out", "3.cose-receipt"]), 1, "3.checkpoint exists already");
+    expect(
+        &prove(&["--receipt", "3", "--out", "3.cose-receipt"]),
+        1,
+        "3.checkpoint exists already",
+    );
     assert_eq!(fs::read(auditor.path("a.tlog-proof")).unwrap(), first);
-    expect(&prove(&["--index", "3", "--out", "a.tlog-proof", "--force"]), VERIFIED, "VERIFIED");
+    expect(
+        &prove(&["--index", "3", "--out", "a.tlog-proof", "--force"]),
+        VERIFIED,
+        "VERIFIED",
+    );
     assert_ne!(fs::read(auditor.path("a.tlog-proof")).unwrap(), first);
 }

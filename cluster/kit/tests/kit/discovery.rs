@@ -8,8 +8,8 @@ use prost_types::FileDescriptorProto;
 use tonic::transport::Channel;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tonic_reflection::pb::v1::{
-    ServerReflectionRequest, server_reflection_client::ServerReflectionClient, server_reflection_request::MessageRequest,
-    server_reflection_response::MessageResponse,
+    ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
+    server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
 };
 
 const SERVICES: [&str; 7] = [
@@ -23,16 +23,31 @@ const SERVICES: [&str; 7] = [
 ];
 
 async fn reflected(of: Channel, request: MessageRequest) -> MessageResponse {
-    let request = ServerReflectionRequest { host: String::new(), message_request: Some(request) };
-    let mut answers = ServerReflectionClient::new(of).server_reflection_info(tokio_stream::iter([request])).await.unwrap().into_inner();
-    answers.message().await.unwrap().unwrap().message_response.unwrap()
+    let request = ServerReflectionRequest {
+        host: String::new(),
+        message_request: Some(request),
+    };
+    let mut answers = ServerReflectionClient::new(of)
+        .server_reflection_info(tokio_stream::iter([request]))
+        .await
+        .unwrap()
+        .into_inner();
+    answers
+        .message()
+        .await
+        .unwrap()
+        .unwrap()
+        .message_response
+        .unwrap()
 }
 
 async fn files(of: Channel, request: MessageRequest) -> Vec<FileDescriptorProto> {
     match reflected(of, request).await {
-        MessageResponse::FileDescriptorResponse(files) => {
-            files.file_descriptor_proto.iter().map(|file| FileDescriptorProto::decode(file.as_slice()).unwrap()).collect()
-        }
+        MessageResponse::FileDescriptorResponse(files) => files
+            .file_descriptor_proto
+            .iter()
+            .map(|file| FileDescriptorProto::decode(file.as_slice()).unwrap())
+            .collect(),
         other => panic!("no files: {other:?}"),
     }
 }
@@ -40,20 +55,37 @@ async fn files(of: Channel, request: MessageRequest) -> Vec<FileDescriptorProto>
 #[tokio::test]
 async fn a_tool_finds_every_service_and_every_type_that_it_needs_to_call_it() {
     let kit = Kit::start();
-    let MessageResponse::ListServicesResponse(listed) =
-        reflected(kit.channel(0, "admin"), MessageRequest::ListServices(String::new())).await
+    let MessageResponse::ListServicesResponse(listed) = reflected(
+        kit.channel(0, "admin"),
+        MessageRequest::ListServices(String::new()),
+    )
+    .await
     else {
         panic!("no services are listed")
     };
-    let ours: BTreeSet<&str> =
-        listed.service.iter().map(|service| service.name.as_str()).filter(|name| !name.starts_with("grpc.")).collect();
-    assert_eq!(ours, SERVICES.into(), "what is served here, and nothing that nodes have among themselves");
+    let ours: BTreeSet<&str> = listed
+        .service
+        .iter()
+        .map(|service| service.name.as_str())
+        .filter(|name| !name.starts_with("grpc."))
+        .collect();
+    assert_eq!(
+        ours,
+        SERVICES.into(),
+        "what is served here, and nothing that nodes have among themselves"
+    );
 
-    // As a tool does it: the file of the service, then whatever is imported, until nothing is missing.
+    // As a tool does it: the file of the service, then whatever is imported, until nothing is
+    // missing.
     let mut found = BTreeMap::new();
     let mut missing = Vec::new();
     for service in SERVICES.into_iter().chain(["grpc.health.v1.Health"]) {
-        for file in files(kit.channel(0, "admin"), MessageRequest::FileContainingSymbol(service.to_owned())).await {
+        for file in files(
+            kit.channel(0, "admin"),
+            MessageRequest::FileContainingSymbol(service.to_owned()),
+        )
+        .await
+        {
             missing.extend(file.dependency.clone());
             found.insert(file.name().to_owned(), file);
         }
@@ -62,14 +94,26 @@ async fn a_tool_finds_every_service_and_every_type_that_it_needs_to_call_it() {
         if found.contains_key(&name) {
             continue;
         }
-        for file in files(kit.channel(0, "admin"), MessageRequest::FileByFilename(name.clone())).await {
+        for file in files(
+            kit.channel(0, "admin"),
+            MessageRequest::FileByFilename(name.clone()),
+        )
+        .await
+        {
             missing.extend(file.dependency.clone());
             found.insert(file.name().to_owned(), file);
         }
     }
-    let messages: Vec<&str> = found.values().flat_map(|file| &file.message_type).map(|message| message.name()).collect();
+    let messages: Vec<&str> = found
+        .values()
+        .flat_map(|file| &file.message_type)
+        .map(|message| message.name())
+        .collect();
     for name in ["ChangeMembershipRequest", "SignedCommand", "Event"] {
-        assert!(messages.contains(&name), "{name} is missing from {messages:?}");
+        assert!(
+            messages.contains(&name),
+            "{name} is missing from {messages:?}"
+        );
     }
 }
 
@@ -77,8 +121,23 @@ async fn a_tool_finds_every_service_and_every_type_that_it_needs_to_call_it() {
 async fn nobody_without_a_certificate_asks_for_health_or_types() {
     let kit = Kit::start();
     let stranger = channel(kit.plan(), kit.node(0), None);
-    let request = HealthCheckRequest { service: String::new() };
-    assert!(HealthClient::new(stranger.clone()).check(request).await.is_err());
-    let request = ServerReflectionRequest { host: String::new(), message_request: Some(MessageRequest::ListServices(String::new())) };
-    assert!(ServerReflectionClient::new(stranger).server_reflection_info(tokio_stream::iter([request])).await.is_err());
+    let request = HealthCheckRequest {
+        service: String::new(),
+    };
+    assert!(
+        HealthClient::new(stranger.clone())
+            .check(request)
+            .await
+            .is_err()
+    );
+    let request = ServerReflectionRequest {
+        host: String::new(),
+        message_request: Some(MessageRequest::ListServices(String::new())),
+    };
+    assert!(
+        ServerReflectionClient::new(stranger)
+            .server_reflection_info(tokio_stream::iter([request]))
+            .await
+            .is_err()
+    );
 }

@@ -1,5 +1,5 @@
-//! The night drill of docs/guides/respond.md, from a rule's containment to verifiable evidence. A responder of one tenant uses only the command
-//! line, while a sub-agent ignores its verdicts.
+//! The night drill of docs/guides/respond.md, from a rule's containment to verifiable evidence. A
+//! responder of one tenant uses only the command line, while a sub-agent ignores its verdicts.
 
 use std::{cell::Cell, process::Output};
 
@@ -20,19 +20,35 @@ forbid(principal, action in Action::"intent", resource) when { context.tool == "
 fn does(session: &str, parent: &str, tool: &str) -> [v1::Event; 2] {
     let mut asks = intent(session, v1::ActionVerb::ToolCall, 0);
     asks.session.as_mut().unwrap().parent_session_id = parent.to_owned();
-    let Some(Body::ActionIntent(action)) = &mut asks.body else { panic!("an intent") };
+    let Some(Body::ActionIntent(action)) = &mut asks.body else {
+        panic!("an intent")
+    };
     action.tool.as_mut().unwrap().name = tool.to_owned();
-    action.resources = vec![v1::Resource { uri: format!("crm://{session}/{tool}"), ..Default::default() }];
-    let said =
-        v1::ActionOutcome { intent_event_id: asks.event_id.clone(), status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
+    action.resources = vec![v1::Resource {
+        uri: format!("crm://{session}/{tool}"),
+        ..Default::default()
+    }];
+    let said = v1::ActionOutcome {
+        intent_event_id: asks.event_id.clone(),
+        status: v1::OutcomeStatus::Succeeded.into(),
+        ..Default::default()
+    };
     let event_id = asks.event_id.iter().rev().copied().collect();
-    let done = v1::Event { event_id, body: Some(Body::ActionOutcome(said)), ..asks.clone() };
+    let done = v1::Event {
+        event_id,
+        body: Some(Body::ActionOutcome(said)),
+        ..asks.clone()
+    };
     [asks, done]
 }
 
 async fn append(kit: &Kit, gateway: &mut Collector, events: &[v1::Event]) -> v1::AppendResponse {
     let request = gateway.sign(events.iter().map(|event| event.encode_to_vec()).collect());
-    kit.ingest(0, &gateway.id).append(request).await.unwrap().into_inner()
+    kit.ingest(0, &gateway.id)
+        .append(request)
+        .await
+        .unwrap()
+        .into_inner()
 }
 
 fn under_rules() -> Kit {
@@ -54,7 +70,11 @@ impl<'a> Responder<'a> {
         for role in [v1::Role::Responder, v1::Role::Auditor] {
             kit.grant("night-shift", role, TENANT).await;
         }
-        Self { kit, signer: kit.signer("rita"), commands: Cell::new(0) }
+        Self {
+            kit,
+            signer: kit.signer("rita"),
+            commands: Cell::new(0),
+        }
     }
 
     fn types(&self, line: &str) -> Output {
@@ -79,35 +99,77 @@ async fn a_responder_of_one_tenant_gets_from_the_alert_to_evidence_in_eight_comm
     let mut kit = under_rules();
     let mut gateway = kit.collector("gateway").await;
     append(&kit, &mut gateway, &does("day", "", "look")).await;
-    let at_night = [does("night", "", "export"), does("night-helper", "night", "mail")].concat();
+    let at_night = [
+        does("night", "", "export"),
+        does("night-helper", "night", "mail"),
+    ]
+    .concat();
     let first = append(&kit, &mut gateway, &at_night).await.first_index;
 
     let rita = Responder::of(&kit).await;
     let contained = rita.asks("containment list");
     let alert = &contained["containments"][0];
-    assert_eq!((&alert["containment_id"], &alert["reason"]), (&json!("1"), &json!("rule exports")));
+    assert_eq!(
+        (&alert["containment_id"], &alert["reason"]),
+        (&json!("1"), &json!("rule exports"))
+    );
     rita.signs("incident open inc-901 --title exports --severity critical --containment 1");
     rita.signs("incident advance inc-901 contained");
     let sealed = rita.signs("session seal night-helper --reason inc-901");
-    expect(&sealed, 0, "a seal does not stop this session: its agent is still active: the last event came");
+    expect(
+        &sealed,
+        0,
+        "a seal does not stop this session: its agent is still active: the last event came",
+    );
     let rejected = append(&kit, &mut gateway, &does("night-helper", "night", "mail")).await;
-    assert!(rejected.events.iter().all(|event| event.rejection() == v1::RejectionReason::SessionSealed), "{rejected:?}");
+    assert!(
+        rejected
+            .events
+            .iter()
+            .all(|event| event.rejection() == v1::RejectionReason::SessionSealed),
+        "{rejected:?}"
+    );
 
     let effect = rita.types("containment effect 1");
-    let went_on =
-        format!("2 actions were carried out although they were denied, the first by entry {} (export crm://night/export)\n", first + 1);
+    let went_on = format!(
+        "2 actions were carried out although they were denied, the first by entry {} (export \
+         crm://night/export)\n",
+        first + 1
+    );
     assert!(told(&effect).starts_with(&went_on), "{}", told(&effect));
-    expect(&effect, 0, &format!("2 events, entries {}, {}", rejected.first_index, rejected.first_index + 1));
+    expect(
+        &effect,
+        0,
+        &format!(
+            "2 events, entries {}, {}",
+            rejected.first_index,
+            rejected.first_index + 1
+        ),
+    );
     let scope = rita.asks("incident scope inc-901");
-    assert_eq!(scope["reached"]["session"], json!(["night", "night-helper"]), "the day's session has no part in it");
-    assert_eq!(scope["reached"]["resource"], json!(["crm://night-helper/mail", "crm://night/export"]));
-    rita.types("evidence export --session night --direction down --purpose inc-901 --out night.evidence.zip");
+    assert_eq!(
+        scope["reached"]["session"],
+        json!(["night", "night-helper"]),
+        "the day's session has no part in it"
+    );
+    assert_eq!(
+        scope["reached"]["resource"],
+        json!(["crm://night-helper/mail", "crm://night/export"])
+    );
+    rita.types(
+        "evidence export --session night --direction down --purpose inc-901 --out \
+         night.evidence.zip",
+    );
 
     // There is no terminal, so there is no prompt.
     let commands = rita.commands.get() + 1;
     kit.stop_node();
     let mut verify = program("proofline-verify");
-    verify.current_dir(&kit.plan().root).arg("night.evidence.zip").arg("--policy").arg(kit.plan().policy());
+    verify
+        .current_dir(&kit.plan().root)
+        .arg("night.evidence.zip")
+        .arg("--policy")
+        .arg(kit.plan().policy());
     expect(&verify.output().unwrap(), 0, "completeness: complete");
     assert!(commands <= COMMANDS_MAX, "{commands} commands");
 }
@@ -115,8 +177,15 @@ async fn a_responder_of_one_tenant_gets_from_the_alert_to_evidence_in_eight_comm
 /// The questions of `proofline help`, each with its command.
 fn everyday_questions(kit: &Kit) -> Vec<(String, String)> {
     let help = told(&kit.run("night-shift", &["help"]));
-    let listed = help.lines().skip_while(|line| !line.starts_with("Everyday questions")).skip(1).take_while(|line| !line.is_empty());
-    listed.map(|line| line.split_once("proofline ").unwrap()).map(|(asked, typed)| (asked.trim().to_owned(), typed.to_owned())).collect()
+    let listed = help
+        .lines()
+        .skip_while(|line| !line.starts_with("Everyday questions"))
+        .skip(1)
+        .take_while(|line| !line.is_empty());
+    listed
+        .map(|line| line.split_once("proofline ").unwrap())
+        .map(|(asked, typed)| (asked.trim().to_owned(), typed.to_owned()))
+        .collect()
 }
 
 #[tokio::test]
@@ -125,17 +194,39 @@ async fn the_everyday_questions_of_the_help_are_answered_to_an_auditor_of_one_te
     let mut gateway = kit.collector("gateway").await;
     // What an agent names may try to move the reader's cursor.
     let mut events = does("night", "", "export");
-    events[0].attribution.as_mut().unwrap().initiator.as_mut().unwrap().issuer = "\u{202e}idp".to_owned();
+    events[0]
+        .attribution
+        .as_mut()
+        .unwrap()
+        .initiator
+        .as_mut()
+        .unwrap()
+        .issuer = "\u{202e}idp".to_owned();
     append(&kit, &mut gateway, &events).await;
     let auditor = Responder::of(&kit).await;
     let questions = everyday_questions(&kit);
-    let found = ["u-1", "crm://night/export", "Data leaves at night", "export crm://night/export", "Not proven", "rule exports"];
+    let found = [
+        "u-1",
+        "crm://night/export",
+        "Data leaves at night",
+        "export crm://night/export",
+        "Not proven",
+        "rule exports",
+    ];
     assert_eq!(questions.len(), found.len(), "{questions:?}");
     for ((asked, typed), found) in questions.iter().zip(found) {
-        let id = if typed.starts_with("session") { "night" } else { "agent-1" };
-        let answer = told(&auditor.types(&typed.replace("ID", id).replace("URI", "crm://night/export")));
+        let id = if typed.starts_with("session") {
+            "night"
+        } else {
+            "agent-1"
+        };
+        let answer =
+            told(&auditor.types(&typed.replace("ID", id).replace("URI", "crm://night/export")));
         assert!(answer.contains(found), "{asked} {typed}: {answer}");
-        assert!(answer.lines().all(|line| line.chars().count() <= 100), "{asked} {typed}: {answer}");
+        assert!(
+            answer.lines().all(|line| line.chars().count() <= 100),
+            "{asked} {typed}: {answer}"
+        );
         assert!(!answer.contains('\u{202e}'), "{asked} {typed}: {answer}");
     }
 }

@@ -10,53 +10,112 @@ use prost::Message as _;
 #[test]
 fn nobody_signs_unasked_or_what_another_ledger_is_meant_by() {
     let kit = Kit::start();
-    let begin = "node retire 1 --reason trial --signer alice=keys/alice.key.pem --sign-to retire.command";
+    let begin =
+        "node retire 1 --reason trial --signer alice=keys/alice.key.pem --sign-to retire.command";
     expect(&kit.typed("admin", begin), 0, "");
     let before = fs::read(kit.path("retire.command")).unwrap();
 
     // No terminal, and no --yes.
-    let unasked = kit.output(program("proofline").args(["command", "sign", "retire.command", "--signer", &kit.signer("bob")]));
-    assert!(!unasked.status.success() && fs::read(kit.path("retire.command")).unwrap() == before, "{}", told(&unasked));
+    let unasked = kit.output(program("proofline").args([
+        "command",
+        "sign",
+        "retire.command",
+        "--signer",
+        &kit.signer("bob"),
+    ]));
+    assert!(
+        !unasked.status.success() && fs::read(kit.path("retire.command")).unwrap() == before,
+        "{}",
+        told(&unasked)
+    );
 
     let profile = fs::read_to_string(kit.plan().profile("admin")).unwrap();
-    fs::write(kit.plan().profile("elsewhere"), profile.replace("proofline.local/agents", "elsewhere.example/agents")).unwrap();
+    fs::write(
+        kit.plan().profile("elsewhere"),
+        profile.replace("proofline.local/agents", "elsewhere.example/agents"),
+    )
+    .unwrap();
     let refused = kit.typed("elsewhere", "command submit retire.command");
-    assert!(!refused.status.success() && told(&refused).contains("elsewhere.example"), "{}", told(&refused));
+    assert!(
+        !refused.status.success() && told(&refused).contains("elsewhere.example"),
+        "{}",
+        told(&refused)
+    );
 }
 
 #[test]
 fn a_genesis_made_from_public_keys_is_the_one_that_a_cluster_was_founded_with() {
     let root = tempfile::tempdir().unwrap();
     let plan = Plan::create(&root.path().join("cluster"), 3, Tls::Mutual).unwrap();
-    plan.begin_under(proofline_ledger::limits::APPLY_VERSION_FINAL).unwrap();
+    plan.begin_under(proofline_ledger::limits::APPLY_VERSION_FINAL)
+        .unwrap();
     let founded = fs::read(plan.root.join("genesis.bin")).unwrap();
-    let [file, out, policy] = ["genesis.toml", "made.bin", "made.policy"].map(|name| root.path().join(name));
-    fs::write(&file, written(&v1::Genesis::decode(founded.as_slice()).unwrap())).unwrap();
+    let [file, out, policy] =
+        ["genesis.toml", "made.bin", "made.policy"].map(|name| root.path().join(name));
+    fs::write(
+        &file,
+        written(&v1::Genesis::decode(founded.as_slice()).unwrap()),
+    )
+    .unwrap();
     expect(
-        &program("proofline").args(["genesis", "create"]).arg(&file).arg("--out").arg(&out).arg("--policy").arg(&policy).output().unwrap(),
+        &program("proofline")
+            .args(["genesis", "create"])
+            .arg(&file)
+            .arg("--out")
+            .arg(&out)
+            .arg("--policy")
+            .arg(&policy)
+            .output()
+            .unwrap(),
         0,
         "",
     );
     assert_eq!(fs::read(&out).unwrap(), founded);
     assert_eq!(fs::read(&policy).unwrap(), fs::read(plan.policy()).unwrap());
-    expect(&program("proofline").args(["genesis", "show"]).arg(&out).output().unwrap(), 0, "proofline.local/node-3");
+    expect(
+        &program("proofline")
+            .args(["genesis", "show"])
+            .arg(&out)
+            .output()
+            .unwrap(),
+        0,
+        "proofline.local/node-3",
+    );
 }
 
 /// The plan that a person would have written for this genesis.
 fn written(genesis: &v1::Genesis) -> String {
-    let mut plan = format!("origin = {:?}\nlog_public_key = \"{}\"\n", genesis.origin, hex::encode(&genesis.log_public_key));
+    let mut plan = format!(
+        "origin = {:?}\nlog_public_key = \"{}\"\n",
+        genesis.origin,
+        hex::encode(&genesis.log_public_key)
+    );
     for operator in &genesis.operators {
-        let roles: Vec<String> = operator.roles().map(|role| short(role.as_str_name(), "OPERATOR_ROLE_")).collect();
+        let roles: Vec<String> = operator
+            .roles()
+            .map(|role| short(role.as_str_name(), "OPERATOR_ROLE_"))
+            .collect();
         let key = hex::encode(&operator.public_key);
-        plan += &format!("[[operators]]\nid = {:?}\npublic_key = \"{key}\"\nroles = {roles:?}\n", operator.operator_id);
+        plan += &format!(
+            "[[operators]]\nid = {:?}\npublic_key = \"{key}\"\nroles = {roles:?}\n",
+            operator.operator_id
+        );
         plan += &format!("subject = {:?}\n", operator.subject);
     }
     for node in &genesis.nodes {
-        plan += &format!("[[nodes]]\nid = {}\nname = {:?}\npublic_key = \"{}\"\n", node.node_id, node.name, hex::encode(&node.public_key));
+        plan += &format!(
+            "[[nodes]]\nid = {}\nname = {:?}\npublic_key = \"{}\"\n",
+            node.node_id,
+            node.name,
+            hex::encode(&node.public_key)
+        );
     }
     for grant in &genesis.grants {
         let role = short(grant.role().as_str_name(), "ROLE_");
-        plan += &format!("[[grants]]\nspiffe_id = {:?}\nrole = {role:?}\ntenant = {:?}\n", grant.spiffe_id, grant.tenant_id);
+        plan += &format!(
+            "[[grants]]\nspiffe_id = {:?}\nrole = {role:?}\ntenant = {:?}\n",
+            grant.spiffe_id, grant.tenant_id
+        );
     }
     plan
 }

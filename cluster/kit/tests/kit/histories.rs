@@ -1,4 +1,5 @@
-//! Whatever happens to two relays and their node, the log has each acknowledged event once and in order, and containment holds.
+//! Whatever happens to two relays and their node, the log has each acknowledged event once and in
+//! order, and containment holds.
 
 use std::time::Duration;
 
@@ -36,7 +37,12 @@ fn step() -> impl Strategy<Value = Step> {
 
 async fn check(steps: Vec<Step>) {
     let mut kit = Kit::start();
-    let mut relays: [Relay; 2] = RELAYS.map(|name| kit.add_relay(RelaySettings { name, ..Default::default() }));
+    let mut relays: [Relay; 2] = RELAYS.map(|name| {
+        kit.add_relay(RelaySettings {
+            name,
+            ..Default::default()
+        })
+    });
     let mut acknowledged = Vec::new();
     let mut is_contained = false;
 
@@ -48,9 +54,14 @@ async fn check(steps: Vec<Step>) {
                 acknowledged.push(name);
             }
             Step::Call(relay) => {
-                let call = json!({ "session": format!("s{number}"), "agent": "caller", "tool": "search" });
+                let call =
+                    json!({ "session": format!("s{number}"), "agent": "caller", "tool": "search" });
                 let answer = relays[relay].run(call, &Value::Null).await;
-                assert_eq!(answer["verdict"], if is_contained { "deny" } else { "allow" }, "step {number}: {answer}");
+                assert_eq!(
+                    answer["verdict"],
+                    if is_contained { "deny" } else { "allow" },
+                    "step {number}: {answer}"
+                );
             }
             Step::RestartRelay(relay) => relays[relay].restart(),
             Step::RestartNode => {
@@ -61,7 +72,10 @@ async fn check(steps: Vec<Step>) {
             Step::PassHours(hours) => kit.advance(Duration::from_hours(hours)),
             Step::Contain if is_contained => {}
             Step::Contain => {
-                kit.sign("rita", &["contain", "agent", "caller", "--reason", "a test"]);
+                kit.sign(
+                    "rita",
+                    &["contain", "agent", "caller", "--reason", "a test"],
+                );
                 is_contained = true;
             }
         }
@@ -72,7 +86,13 @@ async fn check(steps: Vec<Step>) {
     }
     let logged = model_names(kit.events());
     for relay in RELAYS {
-        let own = |names: &[String]| names.iter().filter(|name| name.starts_with(relay)).cloned().collect::<Vec<_>>();
+        let own = |names: &[String]| {
+            names
+                .iter()
+                .filter(|name| name.starts_with(relay))
+                .cloned()
+                .collect::<Vec<_>>()
+        };
         assert_eq!(own(&logged), own(&acknowledged));
     }
 }

@@ -1,5 +1,11 @@
-//! The node, relays and the command line together in one process, and a few smoke tests of three real nodes.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+//! The node, relays and the command line together in one process, and a few smoke tests of three
+//! real nodes.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
 
 mod abuse;
 mod access;

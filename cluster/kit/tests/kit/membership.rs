@@ -28,13 +28,33 @@ async fn a_mistyped_address_changes_nothing() {
     let known = kit.node(0).peer.to_string();
     let moved = member(1, "127.0.0.1:1", "");
     for (wrong, code, why) in [
-        (member(9, &nobody, ""), Code::Unavailable, "MEMBER_UNREACHABLE"),
-        (member(9, "no address", ""), Code::Unavailable, "MEMBER_UNREACHABLE"),
-        (member(9, &known, ""), Code::FailedPrecondition, "OTHER_NODE"),
+        (
+            member(9, &nobody, ""),
+            Code::Unavailable,
+            "MEMBER_UNREACHABLE",
+        ),
+        (
+            member(9, "no address", ""),
+            Code::Unavailable,
+            "MEMBER_UNREACHABLE",
+        ),
+        (
+            member(9, &known, ""),
+            Code::FailedPrecondition,
+            "OTHER_NODE",
+        ),
         (moved, Code::FailedPrecondition, "OTHER_MEMBER"),
     ] {
-        let status = kit.control(0, "admin").change_membership(adding(wrong)).await.unwrap_err();
-        assert_eq!((status.code(), reason(&status).as_str()), (code, why), "{status:?}");
+        let status = kit
+            .control(0, "admin")
+            .change_membership(adding(wrong))
+            .await
+            .unwrap_err();
+        assert_eq!(
+            (status.code(), reason(&status).as_str()),
+            (code, why),
+            "{status:?}"
+        );
     }
     assert_eq!(members(&kit).await, [1]);
 }
@@ -44,11 +64,24 @@ async fn a_learner_that_does_not_catch_up_is_taken_out_again() {
     let kit = Kit::without_tls();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let service = tonic::transport::Server::builder().add_service(PeerServer::new(OnlyStatus::default()));
+    let service =
+        tonic::transport::Server::builder().add_service(PeerServer::new(OnlyStatus::default()));
     tokio::spawn(service.serve_with_incoming(TcpListenerStream::new(listener)));
-    let change = v1::ChangeMembershipRequest { add: vec![member(9, &address, "")], catch_up_within_s: 1, ..Default::default() };
-    let status = kit.control(0, "admin").change_membership(change).await.unwrap_err();
-    assert_eq!((status.code(), reason(&status).as_str()), (Code::DeadlineExceeded, "DID_NOT_CATCH_UP"), "{status:?}");
+    let change = v1::ChangeMembershipRequest {
+        add: vec![member(9, &address, "")],
+        catch_up_within_s: 1,
+        ..Default::default()
+    };
+    let status = kit
+        .control(0, "admin")
+        .change_membership(change)
+        .await
+        .unwrap_err();
+    assert_eq!(
+        (status.code(), reason(&status).as_str()),
+        (Code::DeadlineExceeded, "DID_NOT_CATCH_UP"),
+        "{status:?}"
+    );
     assert_eq!(members(&kit).await, [1]);
     kit.collector("gateway").await;
 }
@@ -56,29 +89,86 @@ async fn a_learner_that_does_not_catch_up_is_taken_out_again() {
 #[tokio::test]
 async fn between_nodes_only_members_are_answered() {
     let kit = Kit::start();
-    let status = peer_at(&kit, 0, "node-1").get_status(peer::GetStatusRequest { outlets: false }).await.unwrap().into_inner();
+    let status = peer_at(&kit, 0, "node-1")
+        .get_status(peer::GetStatusRequest { outlets: false })
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(status.status.unwrap().node_id, 1);
     // A good certificate under the peers' root, of a node that was removed or never added.
     let mut stranger = peer_at(&kit, 0, "node-9");
-    let vote = peer::Vote { term: 1_000, node_id: 9, committed: false };
+    let vote = peer::Vote {
+        term: 1_000,
+        node_id: 9,
+        committed: false,
+    };
     let refusals = [
-        stranger.get_status(peer::GetStatusRequest { outlets: false }).await.map(drop),
-        stranger.cosign(peer::CosignRequest::default()).await.map(drop),
-        stranger.check_commitment(peer::CheckCommitmentRequest::default()).await.map(drop),
-        stranger.propose(peer::ProposeRequest::default()).await.map(drop),
-        stranger.exchange_checkpoint(peer::PublishedCheckpoint::default()).await.map(drop),
-        stranger.store_payload(peer::HeldPayload::default()).await.map(drop),
-        stranger.fetch_payload(peer::PayloadPlace::default()).await.map(drop),
-        stranger.store_payloads(peer::StorePayloadsRequest::default()).await.map(drop),
-        stranger.fetch_payloads(peer::FetchPayloadsRequest::default()).await.map(drop),
-        stranger.list_payloads(peer::ListPayloadsRequest::default()).await.map(drop),
-        stranger.get_node_erasure(v1::GetErasureRequest::default()).await.map(drop),
-        stranger.request_vote(peer::VoteRequest { vote: Some(vote), ..Default::default() }).await.map(drop),
-        stranger.append_entries(peer::AppendEntriesRequest { vote: Some(vote), ..Default::default() }).await.map(drop),
+        stranger
+            .get_status(peer::GetStatusRequest { outlets: false })
+            .await
+            .map(drop),
+        stranger
+            .cosign(peer::CosignRequest::default())
+            .await
+            .map(drop),
+        stranger
+            .check_commitment(peer::CheckCommitmentRequest::default())
+            .await
+            .map(drop),
+        stranger
+            .propose(peer::ProposeRequest::default())
+            .await
+            .map(drop),
+        stranger
+            .exchange_checkpoint(peer::PublishedCheckpoint::default())
+            .await
+            .map(drop),
+        stranger
+            .store_payload(peer::HeldPayload::default())
+            .await
+            .map(drop),
+        stranger
+            .fetch_payload(peer::PayloadPlace::default())
+            .await
+            .map(drop),
+        stranger
+            .store_payloads(peer::StorePayloadsRequest::default())
+            .await
+            .map(drop),
+        stranger
+            .fetch_payloads(peer::FetchPayloadsRequest::default())
+            .await
+            .map(drop),
+        stranger
+            .list_payloads(peer::ListPayloadsRequest::default())
+            .await
+            .map(drop),
+        stranger
+            .get_node_erasure(v1::GetErasureRequest::default())
+            .await
+            .map(drop),
+        stranger
+            .request_vote(peer::VoteRequest {
+                vote: Some(vote),
+                ..Default::default()
+            })
+            .await
+            .map(drop),
+        stranger
+            .append_entries(peer::AppendEntriesRequest {
+                vote: Some(vote),
+                ..Default::default()
+            })
+            .await
+            .map(drop),
     ];
     for refusal in refusals {
         let status = refusal.unwrap_err();
-        assert_eq!((status.code(), reason(&status).as_str()), (Code::PermissionDenied, "NOT_A_MEMBER"), "{status:?}");
+        assert_eq!(
+            (status.code(), reason(&status).as_str()),
+            (Code::PermissionDenied, "NOT_A_MEMBER"),
+            "{status:?}"
+        );
     }
     let term = kit.status(0).await.term;
     assert!(term < 1_000, "a stranger does not raise the term");

@@ -4,7 +4,8 @@ use proofline_client::{CallError, PayloadState, Reason, commit_to};
 use proofline_kit::{
     Kit, REGISTRARS,
     batches::{
-        ALL_KINDS, SALT, accesses, append_drafts, call, carried_out, client_at, erase, for_tenant, given, log_entries, read, upload,
+        ALL_KINDS, SALT, accesses, append_drafts, call, carried_out, client_at, erase, for_tenant,
+        given, log_entries, read, upload,
     },
     expect,
     payloads::holds,
@@ -19,14 +20,28 @@ use prost::Message as _;
 async fn each_upload_of_a_batch_has_its_own_result_and_large_ones_are_split() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
-    let mut uploads = append_drafts(&kit, &mut gateway, (0..10).map(|n| call("s", "Bash", vec![n; 1 << 20])).collect(), &[0]).await;
+    let mut uploads = append_drafts(
+        &kit,
+        &mut gateway,
+        (0..10)
+            .map(|n| call("s", "Bash", vec![n; 1 << 20]))
+            .collect(),
+        &[0],
+    )
+    .await;
     uploads[1].content[0] ^= 1;
     uploads[3].digest = vec![0; 32];
     uploads[4].content = vec![0; 9 << 20];
     uploads[9].index += 1_000;
-    let results = client_at(&kit, "gateway", 0).put_payloads("gateway", uploads.clone()).await.unwrap();
+    let results = client_at(&kit, "gateway", 0)
+        .put_payloads("gateway", uploads.clone())
+        .await
+        .unwrap();
     let failure = |(at, result): (usize, &Result<(), CallError>)| {
-        result.as_ref().err().map(|it| (at, it.refusal().unwrap().reason, it.is_retryable()))
+        result
+            .as_ref()
+            .err()
+            .map(|it| (at, it.refusal().unwrap().reason, it.is_retryable()))
     };
     let expected = [
         (1, Reason::WrongPayload, false),
@@ -34,14 +49,40 @@ async fn each_upload_of_a_batch_has_its_own_result_and_large_ones_are_split() {
         (4, Reason::TooLarge, false),
         (9, Reason::EntryNotApplied, true),
     ];
-    assert_eq!(results.iter().enumerate().filter_map(failure).collect::<Vec<_>>(), expected);
-    let is_given: Vec<_> = read(&kit, 0, &uploads[..9]).await.iter().map(|state| *state != PayloadState::NeverUploaded).collect();
-    assert_eq!(is_given, [true, false, true, false, false, true, true, true, true]);
-    let head = v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: 0 };
-    let head = kit.ingest(0, "gateway").get_collector_head(head).await.unwrap().into_inner();
-    let is_same_hour = log_entries(&kit, 0, &uploads[..1]).await[0].committed_unix_ns / 3_600_000_000_000
+    assert_eq!(
+        results
+            .iter()
+            .enumerate()
+            .filter_map(failure)
+            .collect::<Vec<_>>(),
+        expected
+    );
+    let is_given: Vec<_> = read(&kit, 0, &uploads[..9])
+        .await
+        .iter()
+        .map(|state| *state != PayloadState::NeverUploaded)
+        .collect();
+    assert_eq!(
+        is_given,
+        [true, false, true, false, false, true, true, true, true]
+    );
+    let head = v1::GetCollectorHeadRequest {
+        collector_id: "gateway".to_owned(),
+        lane: 0,
+    };
+    let head = kit
+        .ingest(0, "gateway")
+        .get_collector_head(head)
+        .await
+        .unwrap()
+        .into_inner();
+    let is_same_hour = log_entries(&kit, 0, &uploads[..1]).await[0].committed_unix_ns
+        / 3_600_000_000_000
         == proofline_proto::clock::now_unix_ns() / 3_600_000_000_000;
-    assert!(head.apply_version >= 3 && (head.payload_bytes_used == 10 << 20 || !is_same_hour), "{head:?}");
+    assert!(
+        head.apply_version >= 3 && (head.payload_bytes_used == 10 << 20 || !is_same_hour),
+        "{head:?}"
+    );
 }
 
 #[tokio::test]
@@ -52,29 +93,86 @@ async fn a_role_for_one_tenant_reads_no_payload_of_another() {
     upload(&kit, 0, &uploads).await;
     kit.plan().add_client("stranger").unwrap();
     kit.grant("stranger", v1::Role::Auditor, "other").await;
-    let wanted = vec![(EntryIndex(uploads[0].index), commit_to(content::ARGUMENTS, "", &SALT, b"ls"))];
-    let (_, _, state) = client_at(&kit, "stranger", 0).read_payloads("other", wanted, "").next().await.unwrap().unwrap();
-    assert!(matches!(&state, PayloadState::Unavailable(refusal) if refusal.reason == Reason::UnknownCommitment), "{state:?}");
-    assert_eq!(v1::PayloadSelection::decode(&accesses(&kit).await[0].question[..]).unwrap().session_ids, [""; 0]);
+    let wanted = vec![(
+        EntryIndex(uploads[0].index),
+        commit_to(content::ARGUMENTS, "", &SALT, b"ls"),
+    )];
+    let (_, _, state) = client_at(&kit, "stranger", 0)
+        .read_payloads("other", wanted, "")
+        .next()
+        .await
+        .unwrap()
+        .unwrap();
+    assert!(
+        matches!(&state, PayloadState::Unavailable(refusal) if refusal.reason == Reason::UnknownCommitment),
+        "{state:?}"
+    );
+    assert_eq!(
+        v1::PayloadSelection::decode(&accesses(&kit).await[0].question[..])
+            .unwrap()
+            .session_ids,
+        [""; 0]
+    );
 }
 
 #[tokio::test]
-async fn before_version_3_a_batch_read_is_recorded_as_an_export_and_the_rest_asks_for_the_upgrade() {
+async fn before_version_3_a_batch_read_is_recorded_as_an_export_and_the_rest_asks_for_the_upgrade()
+{
     let kit = Kit::with_apply_version(1);
     let mut gateway = kit.collector("gateway").await;
-    let uploads = append_drafts(&kit, &mut gateway, vec![call("s", "Bash", "ls"), call("s", "Bash", "pwd")], &[0]).await;
+    let uploads = append_drafts(
+        &kit,
+        &mut gateway,
+        vec![call("s", "Bash", "ls"), call("s", "Bash", "pwd")],
+        &[0],
+    )
+    .await;
     upload(&kit, 0, &uploads).await;
-    assert_eq!(read(&kit, 0, &uploads).await, [given(&uploads[0]), given(&uploads[1])]);
-    let [access] = &accesses(&kit).await[..] else { panic!("not one access") };
-    assert_eq!((access.kind(), access.purpose.as_str()), (v1::AccessKind::EvidenceExport, "2 payloads of tenant acme: case 7"));
-    expect(&for_tenant(&kit, "auditor", "search ls"), 1, "needs apply version 3");
+    assert_eq!(
+        read(&kit, 0, &uploads).await,
+        [given(&uploads[0]), given(&uploads[1])]
+    );
+    let [access] = &accesses(&kit).await[..] else {
+        panic!("not one access")
+    };
+    assert_eq!(
+        (access.kind(), access.purpose.as_str()),
+        (
+            v1::AccessKind::EvidenceExport,
+            "2 payloads of tenant acme: case 7"
+        )
+    );
     expect(
-        &for_tenant(&kit, "admin", &format!("payload erase --entry {} --ground secret {REGISTRARS}", uploads[0].index)),
+        &for_tenant(&kit, "auditor", "search ls"),
         1,
         "needs apply version 3",
     );
-    expect(&kit.run("admin", &["status"]), 0, "tenant acme stores content without a retention");
-    expect(&for_tenant(&kit, "admin", &format!("payload retention set 183 --reason law {REGISTRARS}")), 0, "");
+    expect(
+        &for_tenant(
+            &kit,
+            "admin",
+            &format!(
+                "payload erase --entry {} --ground secret {REGISTRARS}",
+                uploads[0].index
+            ),
+        ),
+        1,
+        "needs apply version 3",
+    );
+    expect(
+        &kit.run("admin", &["status"]),
+        0,
+        "tenant acme stores content without a retention",
+    );
+    expect(
+        &for_tenant(
+            &kit,
+            "admin",
+            &format!("payload retention set 183 --reason law {REGISTRARS}"),
+        ),
+        0,
+        "",
+    );
     assert!(!told(&kit.run("admin", &["status"])).contains("retention"));
 }
 
@@ -82,18 +180,35 @@ async fn before_version_3_a_batch_read_is_recorded_as_an_export_and_the_rest_ask
 async fn a_successor_erases_an_entry_and_a_session_of_the_ended_log() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
-    let uploads = append_drafts(&kit, &mut gateway, ["s", "t", "u"].map(|session| call(session, "Bash", session)).into(), &[0]).await;
+    let uploads = append_drafts(
+        &kit,
+        &mut gateway,
+        ["s", "t", "u"]
+            .map(|session| call(session, "Bash", session))
+            .into(),
+        &[0],
+    )
+    .await;
     upload(&kit, 0, &uploads).await;
     let verified = log_entries(&kit, 0, &uploads).await;
     kit.end_log();
-    let targets = [format!("--entry {}", uploads[0].index), "--session t".to_owned()];
+    let targets = [
+        format!("--entry {}", uploads[0].index),
+        "--session t".to_owned(),
+    ];
     let [entry, session] = targets.each_ref().map(|target| erase(&kit, target));
     for target in &targets {
         carried_out(&kit, target).await;
     }
     holds(&kit, 0, 1).await;
     let _publishing = kit.keep_publishing();
-    let items = client_at(&kit, "auditor", 0).read_content(&verified, &ALL_KINDS, "").await.unwrap();
-    assert_eq!(items.into_iter().map(|item| item.state).collect::<Vec<_>>(), [entry, session, given(&uploads[2])]);
+    let items = client_at(&kit, "auditor", 0)
+        .read_content(&verified, &ALL_KINDS, "")
+        .await
+        .unwrap();
+    assert_eq!(
+        items.into_iter().map(|item| item.state).collect::<Vec<_>>(),
+        [entry, session, given(&uploads[2])]
+    );
     expect(&for_tenant(&kit, "auditor", "search u"), 0, "ended logs");
 }

@@ -15,7 +15,13 @@ async fn only_publish_makes_entries_visible() {
 
     let mut published = Vec::new();
     for name in ["a", "b", "c"] {
-        assert_eq!(relay.call("POST", "/v1/events?wait=1", &model_calls(&[name])).await.0, 200);
+        assert_eq!(
+            relay
+                .call("POST", "/v1/events?wait=1", &model_calls(&[name]))
+                .await
+                .0,
+            200
+        );
         assert_eq!(published_models(&kit).await, published);
 
         kit.publish();
@@ -30,11 +36,18 @@ async fn a_lineage_query_is_complete_after_each_write() {
     let relay = kit.add_relay(RelaySettings::default());
 
     for count in 1..=3 {
-        let call = json!({ "session": format!("s{count}"), "tool": "search", "timeout_ms": 30_000 });
+        let call =
+            json!({ "session": format!("s{count}"), "tool": "search", "timeout_ms": 30_000 });
         assert_eq!(relay.call("POST", "/v1/ask", &call).await.1["go"], true);
 
         // An incomplete answer has another exit code.
-        let lines = kit.text(&["--output", "json", "lineage", "--tool", "search", "--tenant", TENANT]);
-        assert_eq!(lines.matches("\"action_intent\":").count(), count, "{lines}");
+        let lines = kit.text(&[
+            "--output", "json", "lineage", "--tool", "search", "--tenant", TENANT,
+        ]);
+        assert_eq!(
+            lines.matches("\"action_intent\":").count(),
+            count,
+            "{lines}"
+        );
     }
 }

@@ -48,22 +48,43 @@ fn ruled() -> Kit {
 
 impl RelayFixture {
     fn beside(kit: Kit, settings: RelaySettings<'_>) -> Self {
-        Self { relay: kit.add_relay(settings), kit }
+        Self {
+            relay: kit.add_relay(settings),
+            kit,
+        }
     }
 
     fn without_rules(lines: &str) -> Self {
-        Self::beside(Kit::start(), RelaySettings { lines, ..Default::default() })
+        Self::beside(
+            Kit::start(),
+            RelaySettings {
+                lines,
+                ..Default::default()
+            },
+        )
     }
 
     fn ruled(lines: &str) -> Self {
-        Self::beside(ruled(), RelaySettings { lines, ..Default::default() })
+        Self::beside(
+            ruled(),
+            RelaySettings {
+                lines,
+                ..Default::default()
+            },
+        )
     }
 
     /// With these packs or files in force.
     fn with_rules(rules: &[&str], lines: &str) -> Self {
         let kit = Kit::start();
         kit.activate(rules);
-        Self::beside(kit, RelaySettings { lines, ..Default::default() })
+        Self::beside(
+            kit,
+            RelaySettings {
+                lines,
+                ..Default::default()
+            },
+        )
     }
 
     async fn restart_when_idle(&mut self) {

@@ -1,4 +1,5 @@
-//! The data of each release can be read and appended to, even a year later. `releases/record.sh` made the archives.
+//! The data of each release can be read and appended to, even a year later. `releases/record.sh`
+//! made the archives.
 
 use std::{fs, time::Duration};
 
@@ -9,7 +10,9 @@ use serde_json::json;
 const YEAR: Duration = Duration::from_hours(365 * 24);
 
 fn open(release: &str) -> Kit {
-    let kit = Kit::open(&in_checkout(&format!("cluster/kit/releases/{release}.tar.gz")));
+    let kit = Kit::open(&in_checkout(&format!(
+        "cluster/kit/releases/{release}.tar.gz"
+    )));
     kit.advance(YEAR);
     kit
 }
@@ -18,12 +21,38 @@ fn assert_reads_what_was_written(kit: &Kit) {
     assert_eq!(model_names(kit.events()), ["collected"]);
     assert_eq!(kit.session("suspended")["session"]["contained"], "yes");
     kit.json(&["evidence", "replay"]);
-    kit.json(&["verify", &kit.path("open.evidence.zip"), "--policy", &kit.path("policy.txt")]);
+    kit.json(&[
+        "verify",
+        &kit.path("open.evidence.zip"),
+        "--policy",
+        &kit.path("policy.txt"),
+    ]);
 
-    let has_prompt = |entry: &&_| proofline_kit::events(std::slice::from_ref(*entry)).iter().any(|event| !event.payloads.is_empty());
-    let index = kit.entries().iter().find(has_prompt).unwrap().index.to_string();
-    kit.json(&["payload", "get", &index, "--name", "prompt", "--out", &kit.path("prompt.txt")]);
-    assert_eq!(fs::read_to_string(kit.path("prompt.txt")).unwrap(), "Pay the invoice");
+    let has_prompt = |entry: &&_| {
+        proofline_kit::events(std::slice::from_ref(*entry))
+            .iter()
+            .any(|event| !event.payloads.is_empty())
+    };
+    let index = kit
+        .entries()
+        .iter()
+        .find(has_prompt)
+        .unwrap()
+        .index
+        .to_string();
+    kit.json(&[
+        "payload",
+        "get",
+        &index,
+        "--name",
+        "prompt",
+        "--out",
+        &kit.path("prompt.txt"),
+    ]);
+    assert_eq!(
+        fs::read_to_string(kit.path("prompt.txt")).unwrap(),
+        "Pay the invoice"
+    );
 }
 
 fn assert_collector_continues_its_lane(kit: &Kit) {
@@ -32,11 +61,24 @@ fn assert_collector_continues_its_lane(kit: &Kit) {
         "attribution": { "initiator": { "kind": "human", "subject": "u-1" }, "agent": { "agent_id": "agent-1" } },
         "model_call": { "request_model": "continued" },
     });
-    let (file, key) = (kit.write("event.jsonl", &event.to_string()), kit.path("gateway.key.pem"));
+    let (file, key) = (
+        kit.write("event.jsonl", &event.to_string()),
+        kit.path("gateway.key.pem"),
+    );
     let journal = || fs::read(kit.path("clients/journals/gateway/lane-0/journal")).unwrap();
 
     let before = journal();
-    kit.text(&["event", "append", &file, "--collector", "gateway", "--key", &key, "--tenant", TENANT]);
+    kit.text(&[
+        "event",
+        "append",
+        &file,
+        "--collector",
+        "gateway",
+        "--key",
+        &key,
+        "--tenant",
+        TENANT,
+    ]);
 
     assert_eq!(model_names(kit.events()), ["collected", "continued"]);
     assert_ne!(journal(), before, "the collector used another journal");
@@ -57,13 +99,18 @@ fn node_journal_and_evidence_open() {
 async fn relay_delivers_its_queue_once() {
     for release in ["0.2.0", "0.3.0"] {
         let kit = open(release);
-        let mut relay = Relay::start(PlannedRelay::configure(kit.plan(), RelaySettings::default()).unwrap());
+        let mut relay =
+            Relay::start(PlannedRelay::configure(kit.plan(), RelaySettings::default()).unwrap());
 
         relay.delivered().await;
         relay.restart();
         assert_eq!(relay.ask("a", "search").await.1["go"], true, "{release}");
 
         relay.delivered().await;
-        assert_eq!(model_names(kit.events()), ["collected", "queued"], "{release}");
+        assert_eq!(
+            model_names(kit.events()),
+            ["collected", "queued"],
+            "{release}"
+        );
     }
 }

@@ -10,18 +10,37 @@ async fn every_node_serves_the_same_checkpoint_and_proofs_that_verify() {
     let world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let events: Vec<_> = (0..700).map(|n| event(&format!("s{}", n % 5))).collect();
-    let first = world.repeat_through("gateway", gateway.sign(events), &[1]).await.first_index;
+    let first = world
+        .repeat_through("gateway", gateway.sign(events), &[1])
+        .await
+        .first_index;
     let policy = Policy::parse(&std::fs::read(world.plan().policy()).unwrap()).unwrap();
     for place in 0..3 {
         world.published(place, first + 700).await;
         let mut audit = world.audit(place, "auditor");
         for index in [0, first, first + 255, first + 699] {
-            let proof = audit.get_inclusion_proof(v1::GetInclusionProofRequest { index }).await.unwrap().into_inner();
-            let entry = audit.get_entry(v1::GetEntryRequest { index }).await.unwrap().into_inner().entry;
+            let proof = audit
+                .get_inclusion_proof(v1::GetInclusionProofRequest { index })
+                .await
+                .unwrap()
+                .into_inner();
+            let entry = audit
+                .get_entry(v1::GetEntryRequest { index })
+                .await
+                .unwrap()
+                .into_inner()
+                .entry;
             let checkpoint = policy.verify_checkpoint(&proof.checkpoint).unwrap();
-            let path: Vec<_> =
-                proof.log_path.iter().map(|hash| proofline_verifier::LogHash::from_bytes(hash.as_slice().try_into().unwrap())).collect();
-            checkpoint.verify_inclusion(&entry, proofline_verifier::EntryIndex(index), &path).unwrap();
+            let path: Vec<_> = proof
+                .log_path
+                .iter()
+                .map(|hash| {
+                    proofline_verifier::LogHash::from_bytes(hash.as_slice().try_into().unwrap())
+                })
+                .collect();
+            checkpoint
+                .verify_inclusion(&entry, proofline_verifier::EntryIndex(index), &path)
+                .unwrap();
         }
     }
 }
@@ -29,7 +48,11 @@ async fn every_node_serves_the_same_checkpoint_and_proofs_that_verify() {
 #[tokio::test]
 async fn a_stopped_leader_hands_over_and_appends_go_on() {
     // A leader waits for its successor for a multiple of the heartbeat.
-    let patient = |plan: &Plan| plan.nodes.iter().for_each(|node| plan.configure(node, "raft_heartbeat_ms = 1000").unwrap());
+    let patient = |plan: &Plan| {
+        plan.nodes
+            .iter()
+            .for_each(|node| plan.configure(node, "raft_heartbeat_ms = 1000").unwrap())
+    };
     let mut world = World::prepared(3, Tls::Mutual, patient).await;
     let mut gateway = world.collector("gateway").await;
     let stopped = world.leader().await;

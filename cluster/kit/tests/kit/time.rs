@@ -27,7 +27,10 @@ async fn the_node_the_relay_and_the_command_line_share_the_clock() {
     assert!(kit.events()[0].observed_unix_ns >= month_ahead);
 
     // The ledger refuses a command that has expired by its clock.
-    kit.sign("rita", &["contain", "agent", "agent-1", "--reason", "a test"]);
+    kit.sign(
+        "rita",
+        &["contain", "agent", "agent-1", "--reason", "a test"],
+    );
     assert_eq!(relay.ask("b", "search").await.1["verdict"], "deny");
 }
 
@@ -37,14 +40,21 @@ async fn an_unused_approval_expires() {
     kit.activate(&[&kit.write("rules.cedar", RULES)]);
     let relay = kit.add_relay(RelaySettings::default());
 
-    for (session, wait, verdict) in [("soon", Duration::from_secs(60), "allow"), ("late", MONTH, "require_approval")] {
+    for (session, wait, verdict) in [
+        ("soon", Duration::from_secs(60), "allow"),
+        ("late", MONTH, "require_approval"),
+    ] {
         let refund = json!({ "session": session, "tool": "refund", "arguments": {} });
         let held = relay.run(refund.clone(), &Value::Null).await;
         assert_eq!(held["verdict"], "require_approval", "{held}");
         kit.approve(&held);
 
         kit.advance(wait);
-        assert_eq!(relay.run(refund, &Value::Null).await["verdict"], verdict, "{session}");
+        assert_eq!(
+            relay.run(refund, &Value::Null).await["verdict"],
+            verdict,
+            "{session}"
+        );
     }
 }
 
@@ -64,22 +74,43 @@ async fn a_call_that_never_reports_gets_an_unknown_outcome() {
 async fn expired_payloads_leave_the_disk_within_a_week_although_nothing_is_written() {
     const BYTES: u64 = 200_000;
     let kit = Kit::start();
-    kit.sign_as_registrars(&["payload", "retention", "set", "29", "--tenant", TENANT, "--reason", "law"]);
+    kit.sign_as_registrars(&[
+        "payload",
+        "retention",
+        "set",
+        "29",
+        "--tenant",
+        TENANT,
+        "--reason",
+        "law",
+    ]);
     let mut gateway = kit.collector("gateway").await;
     for seed in 0..10 {
-        let given = commit(&kit, &mut gateway, &noise(seed, BYTES.try_into().unwrap()), &[0]).await;
+        let given = commit(
+            &kit,
+            &mut gateway,
+            &noise(seed, BYTES.try_into().unwrap()),
+            &[0],
+        )
+        .await;
         put(&kit, 0, &given).await.unwrap();
     }
 
     let stored_bytes = || {
-        let data =
-            files(&directory(&kit, 0, "db")).into_iter().filter(|file| file.extension().is_some_and(|it| it == "sst" || it == "log"));
-        data.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>()
+        let data = files(&directory(&kit, 0, "db")).into_iter().filter(|file| {
+            file.extension()
+                .is_some_and(|it| it == "sst" || it == "log")
+        });
+        data.filter_map(|file| Some(file.metadata().ok()?.len()))
+            .sum::<u64>()
     };
     assert!(stored_bytes() > 10 * BYTES);
 
     kit.advance(MONTH);
     holds(&kit, 0, 0).await;
     kit.advance(Duration::from_hours(6 * 24));
-    eventually("no payload is left in a file", async || stored_bytes() < BYTES).await;
+    eventually("no payload is left in a file", async || {
+        stored_bytes() < BYTES
+    })
+    .await;
 }

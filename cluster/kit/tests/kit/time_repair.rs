@@ -12,7 +12,9 @@ use proofline_kit::{
     succession::{audit, file, policy},
 };
 use proofline_proto::{clock, v1};
-use proofline_verifier::{AnswerExtent, Completeness, Policy, rfc3339_of_nanoseconds, verify, verify_audit};
+use proofline_verifier::{
+    AnswerExtent, Completeness, Policy, rfc3339_of_nanoseconds, verify, verify_audit,
+};
 use serde_json::{Value, json};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -34,7 +36,13 @@ struct Timeline {
 impl Timeline {
     fn start(kit: Kit) -> Self {
         kit.activate(&[&kit.write("rules.cedar", RULES)]);
-        Self { relay: kit.add_relay(RelaySettings::default()), kit, error: Duration::ZERO, calls: Vec::new(), marks: Vec::new() }
+        Self {
+            relay: kit.add_relay(RelaySettings::default()),
+            kit,
+            error: Duration::ZERO,
+            calls: Vec::new(),
+            marks: Vec::new(),
+        }
     }
 
     fn true_time(&self) -> u64 {
@@ -51,7 +59,12 @@ impl Timeline {
     }
 
     async fn verdict(&self, session: &str, tool: &str) -> Value {
-        self.relay.run(json!({ "session": session, "tool": tool, "arguments": {} }), &Value::Null).await
+        self.relay
+            .run(
+                json!({ "session": session, "tool": tool, "arguments": {} }),
+                &Value::Null,
+            )
+            .await
     }
 
     /// Makes a call in a session of its own, then lets time pass.
@@ -76,19 +89,49 @@ impl Timeline {
     }
 
     fn repair(&self, options: &[&str]) {
-        self.kit.sign_as_registrars(&[&["cluster", "clock", "repair", "--reason", "a bad time server"], options].concat());
+        self.kit.sign_as_registrars(
+            &[
+                &[
+                    "cluster",
+                    "clock",
+                    "repair",
+                    "--reason",
+                    "a bad time server",
+                ],
+                options,
+            ]
+            .concat(),
+        );
     }
 
     /// Returns the sessions of the calls in a period, according to a query that must be complete.
     async fn sessions_between(&self, from_unix_ns: u64, to_unix_ns: u64) -> BTreeSet<String> {
         let _publishing = self.kit.keep_publishing();
-        let question = v1::LineageQuestion { from_unix_ns, to_unix_ns, ..Default::default() };
-        let request = v1::TraceLineageRequest { question: Some(question), kind: v1::AccessKind::Lineage.into(), ..Default::default() };
-        let mut lineage = self.kit.client("auditor").trace(policy(&self.kit), request).await.unwrap();
+        let question = v1::LineageQuestion {
+            from_unix_ns,
+            to_unix_ns,
+            ..Default::default()
+        };
+        let request = v1::TraceLineageRequest {
+            question: Some(question),
+            kind: v1::AccessKind::Lineage.into(),
+            ..Default::default()
+        };
+        let mut lineage = self
+            .kit
+            .client("auditor")
+            .trace(policy(&self.kit), request)
+            .await
+            .unwrap();
 
         let mut sessions = BTreeSet::new();
         while let Some(page) = lineage.next().await.unwrap() {
-            sessions.extend(page.verified.found.into_iter().filter_map(|found| Some(found.entry.event?.session?.session_id)));
+            sessions.extend(
+                page.verified
+                    .found
+                    .into_iter()
+                    .filter_map(|found| Some(found.entry.event?.session?.session_id)),
+            );
         }
         assert_eq!(lineage.finish().unwrap().extent, AnswerExtent::Complete);
         sessions
@@ -96,33 +139,71 @@ impl Timeline {
 
     /// Runs an export for a period, and returns its exit code and its file.
     fn export(&self, command: &[&str], from: u64, to: u64) -> (u8, Vec<u8>) {
-        let (path, from, to) = (self.kit.path("period.zip"), rfc3339_of_nanoseconds(from), rfc3339_of_nanoseconds(to));
-        let output = self.kit.proofline_as("auditor", &[command, &["--from", &from, "--to", &to, "--force", "--out", &path]].concat());
-        (output.exit_code, fs::read(&path).unwrap_or_else(|_| panic!("{output:?}")))
+        let (path, from, to) = (
+            self.kit.path("period.zip"),
+            rfc3339_of_nanoseconds(from),
+            rfc3339_of_nanoseconds(to),
+        );
+        let output = self.kit.proofline_as(
+            "auditor",
+            &[
+                command,
+                &["--from", &from, "--to", &to, "--force", "--out", &path],
+            ]
+            .concat(),
+        );
+        (
+            output.exit_code,
+            fs::read(&path).unwrap_or_else(|_| panic!("{output:?}")),
+        )
     }
 
     fn current_policy(&self, options: &str) -> Policy {
-        audit(&self.kit, &format!("cluster trust-policy --out all.policy{options}"), 0, "");
+        audit(
+            &self.kit,
+            &format!("cluster trust-policy --out all.policy{options}"),
+            0,
+            "",
+        );
         Policy::parse(&file(&self.kit, "all.policy")).unwrap()
     }
 
-    /// Checks queries, evidence files and audit packs for the periods between any two marks. Returns the sessions of each period.
+    /// Checks queries, evidence files and audit packs for the periods between any two marks.
+    /// Returns the sessions of each period.
     async fn assert_every_period_is_complete(&self) -> Vec<BTreeSet<String>> {
         let (policy, mut all) = (self.current_policy(""), Vec::new());
         for (position, &from) in self.marks.iter().enumerate() {
             for &to in &self.marks[position + 1..] {
                 let found = self.sessions_between(from, to).await;
-                for (session, _) in self.calls.iter().filter(|(_, time)| (from..to).contains(time)) {
+                for (session, _) in self
+                    .calls
+                    .iter()
+                    .filter(|(_, time)| (from..to).contains(time))
+                {
                     assert!(found.contains(session), "{session} is not in {found:?}");
                 }
 
-                let (_, evidence) = self.export(&["evidence", "export", "--window", "--empty-is-fine"], from, to);
+                let (_, evidence) = self.export(
+                    &["evidence", "export", "--window", "--empty-is-fine"],
+                    from,
+                    to,
+                );
                 let report = verify(&evidence, &policy, None);
                 assert_eq!(report.completeness, Completeness::Complete, "{report:?}");
 
-                let (report, pack) = verify_audit(&self.export(&["audit", "--tenant", TENANT], from, to).1, &policy, None);
+                let (report, pack) = verify_audit(
+                    &self.export(&["audit", "--tenant", TENANT], from, to).1,
+                    &policy,
+                    None,
+                );
                 assert_eq!(report.completeness, Completeness::Complete, "{report:?}");
-                let actions = pack.unwrap().figures().into_iter().find(|figure| figure.name == "Actions").unwrap().value;
+                let actions = pack
+                    .unwrap()
+                    .figures()
+                    .into_iter()
+                    .find(|figure| figure.name == "Actions")
+                    .unwrap()
+                    .value;
                 assert_eq!(actions, found.len() as u64, "{found:?}");
                 all.push(found);
             }
@@ -155,8 +236,16 @@ async fn evidence_for_any_period_has_every_call_that_was_made_in_it() {
     timeline.marks.pop();
 
     let periods = timeline.assert_every_period_is_complete().await;
-    assert_eq!(names(&periods[0]), "1-right", "a period before the wrong time has nothing misdated");
-    assert_eq!(names(periods.last().unwrap()), "5-repaired", "nor has one after the repair");
+    assert_eq!(
+        names(&periods[0]),
+        "1-right",
+        "a period before the wrong time has nothing misdated"
+    );
+    assert_eq!(
+        names(periods.last().unwrap()),
+        "5-repaired",
+        "nor has one after the repair"
+    );
 
     let newest = timeline.kit.entries().last().unwrap().committed_unix_ns;
     assert!(newest <= timeline.true_time());
@@ -175,9 +264,23 @@ async fn a_misdated_stretch_may_span_logs_and_time_may_be_repaired_twice() {
     timeline.correct_clock();
     timeline.call("3-frozen").await;
 
-    let signers = ["--signer", &timeline.kit.signer("alice"), "--signer", &timeline.kit.signer("bob")];
-    let refused = timeline.kit.proofline(&[&["cluster", "clock", "repair", "--reason", "late"][..], &signers].concat());
-    assert!(refused.exit_code == 1 && refused.stderr.contains("--wrong-since"), "{refused:?}");
+    let signers = [
+        "--signer",
+        &timeline.kit.signer("alice"),
+        "--signer",
+        &timeline.kit.signer("bob"),
+    ];
+    let refused = timeline.kit.proofline(
+        &[
+            &["cluster", "clock", "repair", "--reason", "late"][..],
+            &signers,
+        ]
+        .concat(),
+    );
+    assert!(
+        refused.exit_code == 1 && refused.stderr.contains("--wrong-since"),
+        "{refused:?}"
+    );
     timeline.repair(&["--wrong-since", &rfc3339_of_nanoseconds(wrong_since)]);
 
     timeline.marks.pop();
@@ -202,7 +305,10 @@ async fn evidence_that_ends_at_a_misdated_entry_is_incomplete() {
     timeline.call("right").await;
     timeline.break_clock();
     let to = timeline.call("ahead").await;
-    let commands: [&[&str]; 2] = [&["evidence", "export", "--window"], &["audit", "--tenant", TENANT]];
+    let commands: [&[&str]; 2] = [
+        &["evidence", "export", "--window"],
+        &["audit", "--tenant", TENANT],
+    ];
 
     // While every clock is wrong, nothing in the file shows it.
     let mut early = Vec::new();
@@ -217,7 +323,11 @@ async fn evidence_that_ends_at_a_misdated_entry_is_incomplete() {
     timeline.correct_clock();
     timeline.call("frozen").await;
     for command in commands {
-        assert_eq!(i32::from(timeline.export(command, from, to).0), UNDECIDED, "{command:?}");
+        assert_eq!(
+            i32::from(timeline.export(command, from, to).0),
+            UNDECIDED,
+            "{command:?}"
+        );
     }
 
     // Then the policy does.
@@ -230,10 +340,20 @@ async fn evidence_that_ends_at_a_misdated_entry_is_incomplete() {
 
     // A policy that hides the repair does not fit the successor.
     let text = String::from_utf8(file(&timeline.kit, "all.policy")).unwrap();
-    let hidden: Vec<_> = text.lines().map(|line| line.split(" misdated ").next().unwrap()).collect();
+    let hidden: Vec<_> = text
+        .lines()
+        .map(|line| line.split(" misdated ").next().unwrap())
+        .collect();
     let evidence = timeline.export(commands[0], from, to).1;
-    assert_eq!(verify(&evidence, &policy, None).completeness, Completeness::Complete);
-    let report = verify(&evidence, &Policy::parse((hidden.join("\n") + "\n").as_bytes()).unwrap(), None);
+    assert_eq!(
+        verify(&evidence, &policy, None).completeness,
+        Completeness::Complete
+    );
+    let report = verify(
+        &evidence,
+        &Policy::parse((hidden.join("\n") + "\n").as_bytes()).unwrap(),
+        None,
+    );
     assert_eq!(report.completeness, Completeness::Unknown, "{report:?}");
 }
 
@@ -249,31 +369,101 @@ async fn on_a_ledger_of_version_3_a_responder_can_contain_and_the_upgrade_leads_
     timeline.correct_clock();
 
     let status = timeline.kit.proofline(&["status"]);
-    assert!(status.exit_code == 7 && status.stdout.contains("100 days ahead"), "{status:?}");
-    timeline.kit.sign("rita", &["contain", "revoke", "bad", "--reason", "a test"]);
+    assert!(
+        status.exit_code == 7 && status.stdout.contains("100 days ahead"),
+        "{status:?}"
+    );
+    timeline
+        .kit
+        .sign("rita", &["contain", "revoke", "bad", "--reason", "a test"]);
     assert_eq!(timeline.verdict("bad", "search").await["verdict"], "deny");
 
-    let signers = ["--signer", &timeline.kit.signer("alice"), "--signer", &timeline.kit.signer("bob")];
-    let refused = timeline.kit.proofline(&[&["cluster", "clock", "repair", "--reason", "early"][..], &signers].concat());
-    assert!(refused.exit_code == 1 && refused.stderr.contains("apply version 4"), "{refused:?}");
-    timeline.kit.sign_as_registrars(&["cluster", "upgrade", "--to", "4", "--draft", "--reason", "to repair time"]);
+    let signers = [
+        "--signer",
+        &timeline.kit.signer("alice"),
+        "--signer",
+        &timeline.kit.signer("bob"),
+    ];
+    let refused = timeline.kit.proofline(
+        &[
+            &["cluster", "clock", "repair", "--reason", "early"][..],
+            &signers,
+        ]
+        .concat(),
+    );
+    assert!(
+        refused.exit_code == 1 && refused.stderr.contains("apply version 4"),
+        "{refused:?}"
+    );
+    timeline.kit.sign_as_registrars(&[
+        "cluster",
+        "upgrade",
+        "--to",
+        "4",
+        "--draft",
+        "--reason",
+        "to repair time",
+    ]);
     timeline.repair(&[]);
 
-    assert_eq!(timeline.verdict("bad", "search").await["verdict"], "deny", "the containment is inherited");
+    assert_eq!(
+        timeline.verdict("bad", "search").await["verdict"],
+        "deny",
+        "the containment is inherited"
+    );
     let asked_again = timeline.verdict("approved", "refund").await;
-    assert_eq!(asked_again["verdict"], "require_approval", "the approval has ended");
+    assert_eq!(
+        asked_again["verdict"], "require_approval",
+        "the approval has ended"
+    );
     timeline.kit.approve(&asked_again);
     assert_eq!(timeline.verdict("approved", "refund").await["go"], true);
 
-    let grant = ["approval", "grant", early["index"].as_str().unwrap(), "--tenant", TENANT, "--reason", "late"];
-    assert_eq!(timeline.kit.proofline(&[&grant[..], &["--signer", &timeline.kit.signer("rita")]].concat()).exit_code, 1);
+    let grant = [
+        "approval",
+        "grant",
+        early["index"].as_str().unwrap(),
+        "--tenant",
+        TENANT,
+        "--reason",
+        "late",
+    ];
+    assert_eq!(
+        timeline
+            .kit
+            .proofline(&[&grant[..], &["--signer", &timeline.kit.signer("rita")]].concat())
+            .exit_code,
+        1
+    );
     timeline.verdict("unanswered", "refund").await;
     let to = timeline.pass();
-    let pack = verify_audit(&timeline.export(&["audit", "--tenant", TENANT], from, to).1, &timeline.current_policy(""), None).1.unwrap();
-    assert_eq!(pack.figures().into_iter().find(|figure| figure.name == "Approvals").unwrap().value, 5);
+    let pack = verify_audit(
+        &timeline.export(&["audit", "--tenant", TENANT], from, to).1,
+        &timeline.current_policy(""),
+        None,
+    )
+    .1
+    .unwrap();
+    assert_eq!(
+        pack.figures()
+            .into_iter()
+            .find(|figure| figure.name == "Approvals")
+            .unwrap()
+            .value,
+        5
+    );
 
-    let refused = timeline.kit.proofline(&[&["cluster", "clock", "repair", "--reason", "again"][..], &signers].concat());
-    assert!(refused.exit_code == 1 && refused.stderr.contains("not ahead"), "{refused:?}");
+    let refused = timeline.kit.proofline(
+        &[
+            &["cluster", "clock", "repair", "--reason", "again"][..],
+            &signers,
+        ]
+        .concat(),
+    );
+    assert!(
+        refused.exit_code == 1 && refused.stderr.contains("not ahead"),
+        "{refused:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,17 +471,32 @@ async fn a_wrong_clock_deletes_no_payload_and_retention_counts_from_the_repair()
     let mut timeline = Timeline::start(Kit::start());
     let mut gateway = timeline.kit.collector("gateway").await;
     let mut store = async |kit: &Kit, content: &str| {
-        let uploads = append_drafts(kit, &mut gateway, vec![call("s", "search", content)], &[0]).await;
+        let uploads =
+            append_drafts(kit, &mut gateway, vec![call("s", "search", content)], &[0]).await;
         assert_eq!(upload(kit, 0, &uploads).await, [None]);
     };
-    timeline.kit.sign_as_registrars(&["payload", "retention", "set", "30", "--tenant", TENANT, "--reason", "law"]);
+    timeline.kit.sign_as_registrars(&[
+        "payload",
+        "retention",
+        "set",
+        "30",
+        "--tenant",
+        TENANT,
+        "--reason",
+        "law",
+    ]);
     store(&timeline.kit, "dated rightly").await;
     timeline.kit.advance(10 * DAY);
 
     timeline.break_clock();
     store(&timeline.kit, "misdated").await;
     timeline.kit.advance(2 * DAY);
-    assert!(timeline.kit.text(&["status"]).contains("Retention counts them in"));
+    assert!(
+        timeline
+            .kit
+            .text(&["status"])
+            .contains("Retention counts them in")
+    );
 
     // The start sweeps.
     timeline.correct_clock();

@@ -9,8 +9,14 @@ use syn::Expr;
 
 use crate::{markdown, repository::Repository, source};
 
-const PROGRAMS: [&str; 6] =
-    ["proofline", "proofline-node", "proofline-relay", "proofline-verify", "proofline-cluster", "proofline-witness"];
+const PROGRAMS: [&str; 6] = [
+    "proofline",
+    "proofline-node",
+    "proofline-relay",
+    "proofline-verify",
+    "proofline-cluster",
+    "proofline-witness",
+];
 /// The heading of the options that every subcommand of `proofline` repeats.
 const GLOBAL_OPTIONS: &str = "Connection and output:";
 /// Wide enough that no example is wrapped, so that it can be copied.
@@ -31,68 +37,139 @@ impl HelpPages {
 
     fn add(&mut self, program: &Path, words: Vec<String>) -> Result<()> {
         // The help shows the values of variables, so none may be set.
-        let output = Command::new(program).args(words.iter().skip(1)).arg("--help").env_clear().env("COLUMNS", COLUMNS).output();
-        let output = output.with_context(|| format!("cannot run {}: run `make build`", program.display()))?;
-        ensure!(output.status.success(), "`{} --help` failed: {}", words.join(" "), String::from_utf8_lossy(&output.stderr));
+        let output = Command::new(program)
+            .args(words.iter().skip(1))
+            .arg("--help")
+            .env_clear()
+            .env("COLUMNS", COLUMNS)
+            .output();
+        let output = output
+            .with_context(|| format!("cannot run {}: run `make build`", program.display()))?;
+        ensure!(
+            output.status.success(),
+            "`{} --help` failed: {}",
+            words.join(" "),
+            String::from_utf8_lossy(&output.stderr)
+        );
         let help = String::from_utf8(output.stdout)?;
         let children = subcommands(&help);
         self.0.push((words.clone(), help));
-        children.into_iter().try_for_each(|child| self.add(program, [words.clone(), vec![child]].concat()))
+        children
+            .into_iter()
+            .try_for_each(|child| self.add(program, [words.clone(), vec![child]].concat()))
     }
 
     pub(super) fn render(&self, program: &str) -> Result<String> {
         let section = |(words, help): &(Vec<String>, String)| {
-            let paragraphs: Vec<_> = help.trim_end().split("\n\n").filter(|paragraph| !paragraph.starts_with(GLOBAL_OPTIONS)).collect();
-            let lines: Vec<_> = paragraphs.join("\n\n").lines().map(|line| line.trim_end().to_owned()).collect();
-            format!("{} `{}`\n\n```text\n{}\n```\n\n", "#".repeat(words.len().clamp(2, 3)), words.join(" "), lines.join("\n"))
+            let paragraphs: Vec<_> = help
+                .trim_end()
+                .split("\n\n")
+                .filter(|paragraph| !paragraph.starts_with(GLOBAL_OPTIONS))
+                .collect();
+            let lines: Vec<_> = paragraphs
+                .join("\n\n")
+                .lines()
+                .map(|line| line.trim_end().to_owned())
+                .collect();
+            format!(
+                "{} `{}`\n\n```text\n{}\n```\n\n",
+                "#".repeat(words.len().clamp(2, 3)),
+                words.join(" "),
+                lines.join("\n")
+            )
         };
-        let text: String = self.0.iter().filter(|(words, _)| words.first().is_some_and(|first| first == program)).map(section).collect();
+        let text: String = self
+            .0
+            .iter()
+            .filter(|(words, _)| words.first().is_some_and(|first| first == program))
+            .map(section)
+            .collect();
         ensure!(!text.is_empty(), "unknown program");
         Ok(text)
     }
 
     pub(super) fn exit_codes(&self, program: &str) -> Result<String> {
-        let (_, help) = self.0.iter().find(|(words, _)| *words == [program]).context("unknown program")?;
-        let codes = help.split("\n\n").find_map(|paragraph| paragraph.strip_prefix("Exit codes:")).context("the help has no exit codes")?;
-        Ok(format!("```text\n{}\n```", codes.trim_start_matches('\n').trim_end()))
+        let (_, help) = self
+            .0
+            .iter()
+            .find(|(words, _)| *words == [program])
+            .context("unknown program")?;
+        let codes = help
+            .split("\n\n")
+            .find_map(|paragraph| paragraph.strip_prefix("Exit codes:"))
+            .context("the help has no exit codes")?;
+        Ok(format!(
+            "```text\n{}\n```",
+            codes.trim_start_matches('\n').trim_end()
+        ))
     }
 
-    /// Lists each variable with its flag, in each program. Of several descriptions, the shortest is the most general.
+    /// Lists each variable with its flag, in each program. Of several descriptions, the shortest is
+    /// the most general.
     pub(super) fn variables(&self) -> Result<String> {
-        let flag = Regex::new(r"(?m)^ +(?:-\w, )?(--[\w-]+|\[[A-Z]+\])(?: <[^>]+>)?\s+([^\n]*?)\s*\[env: (\w+)=\]")?;
+        let flag = Regex::new(
+            r"(?m)^ +(?:-\w, )?(--[\w-]+|\[[A-Z]+\])(?: <[^>]+>)?\s+([^\n]*?)\s*\[env: (\w+)=\]",
+        )?;
         let mut rows = BTreeMap::new();
         for (words, help) in &self.0 {
-            for (_, [flag, meaning, name]) in flag.captures_iter(help).map(|found| found.extract()) {
+            for (_, [flag, meaning, name]) in flag.captures_iter(help).map(|found| found.extract())
+            {
                 let program = words.first().map_or("", String::as_str);
-                let row = [format!("`{name}`"), format!("`{program}`"), format!("`{flag}`"), meaning.to_owned()];
-                rows.entry((name, program)).or_insert_with(Vec::new).push(row);
+                let row = [
+                    format!("`{name}`"),
+                    format!("`{program}`"),
+                    format!("`{flag}`"),
+                    meaning.to_owned(),
+                ];
+                rows.entry((name, program))
+                    .or_insert_with(Vec::new)
+                    .push(row);
             }
         }
         Ok(markdown::table(
             ["variable", "program", "flag", "meaning"],
-            rows.into_values().filter_map(|uses| uses.into_iter().min_by_key(|[.., meaning]| meaning.len())),
+            rows.into_values()
+                .filter_map(|uses| uses.into_iter().min_by_key(|[.., meaning]| meaning.len())),
         ))
     }
 }
 
 /// Returns the names below each heading that begins with "Commands".
 fn subcommands(help: &str) -> Vec<String> {
-    let lines = help.split("\n\n").filter(|paragraph| paragraph.starts_with("Commands")).flat_map(str::lines);
+    let lines = help
+        .split("\n\n")
+        .filter(|paragraph| paragraph.starts_with("Commands"))
+        .flat_map(str::lines);
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    names.filter(|name| !["", "help"].contains(name)).map(str::to_owned).collect()
+    names
+        .filter(|name| !["", "help"].contains(name))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Lists the pairs of the constant `RENAMED`.
 pub(super) fn old_names(repository: &Repository, file: &str) -> Result<String> {
-    let constant = source::constants(repository, file)?.into_iter().find(|constant| constant.ident == "RENAMED").context("no RENAMED")?;
+    let constant = source::constants(repository, file)?
+        .into_iter()
+        .find(|constant| constant.ident == "RENAMED")
+        .context("no RENAMED")?;
     let row = |pair: &Expr| {
         let Expr::Tuple(pair) = pair else { return None };
-        let names: Option<Vec<_>> = pair.elems.iter().map(|name| Some(format!("`proofline {}`", source::string(name)?))).collect();
+        let names: Option<Vec<_>> = pair
+            .elems
+            .iter()
+            .map(|name| Some(format!("`proofline {}`", source::string(name)?)))
+            .collect();
         names?.try_into().ok()
     };
     let rows = match &*constant.expr {
-        Expr::Reference(slice) if let Expr::Array(pairs) = &*slice.expr => pairs.elems.iter().map(row).collect::<Option<Vec<_>>>(),
+        Expr::Reference(slice) if let Expr::Array(pairs) = &*slice.expr => {
+            pairs.elems.iter().map(row).collect::<Option<Vec<_>>>()
+        }
         _ => None,
     };
-    Ok(markdown::table(["old name", "current name"], rows.context("RENAMED is not a slice of pairs of strings")?))
+    Ok(markdown::table(
+        ["old name", "current name"],
+        rows.context("RENAMED is not a slice of pairs of strings")?,
+    ))
 }

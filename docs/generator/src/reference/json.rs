@@ -1,4 +1,5 @@
-//! JSON documents: the output of commands, from the schemas of their types, and the relay's API, from its OpenAPI file.
+//! JSON documents: the output of commands, from the schemas of their types, and the relay's API,
+//! from its OpenAPI file.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +21,21 @@ pub(super) fn command_output() -> Result<String> {
         let mut headings = Headings::new();
         for (name, definition) in members(schema.get("$defs")) {
             let known = versions.entry(name).or_default();
-            let earlier = known.iter().take_while(|other| **other != definition).count();
+            let earlier = known
+                .iter()
+                .take_while(|other| **other != definition)
+                .count();
             if earlier == known.len() {
                 known.push(definition);
             }
-            headings.insert(name, if earlier == 0 { name.clone() } else { format!("{name} {}", earlier + 1) });
+            headings.insert(
+                name,
+                if earlier == 0 {
+                    name.clone()
+                } else {
+                    format!("{name} {}", earlier + 1)
+                },
+            );
         }
         documents += &section(&format!("`{name}`"), schema, &headings);
         for (name, definition) in members(schema.get("$defs")) {
@@ -32,45 +43,78 @@ pub(super) fn command_output() -> Result<String> {
             types.insert(heading.clone(), section(heading, definition, &headings));
         }
     }
-    Ok(format!("{documents}## Types\n\n{}", types.into_values().collect::<String>()))
+    Ok(format!(
+        "{documents}## Types\n\n{}",
+        types.into_values().collect::<String>()
+    ))
 }
 
 /// Lists each operation, then the schemas.
 pub(super) fn openapi(yaml: &str) -> Result<String> {
     let api: Value = serde_saphyr::from_str(yaml)?;
     let headings = Headings::new();
-    let mut text = format!("{}\n\n## Operations\n\n", description(api.get("info").context("no info")?));
+    let mut text = format!(
+        "{}\n\n## Operations\n\n",
+        description(api.get("info").context("no info")?)
+    );
     for (path, item) in members(api.get("paths")) {
         for (method, operation) in members(Some(item)).filter(|(key, _)| *key != "parameters") {
-            let summary = operation.get("summary").and_then(Value::as_str).context("an operation has no summary")?;
-            text += &format!("### `{} {path}`\n\n{}\n\n", method.to_uppercase(), inline(&format!("{summary}. {}", description(operation))));
+            let summary = operation
+                .get("summary")
+                .and_then(Value::as_str)
+                .context("an operation has no summary")?;
+            text += &format!(
+                "### `{} {path}`\n\n{}\n\n",
+                method.to_uppercase(),
+                inline(&format!("{summary}. {}", description(operation)))
+            );
             let mut rows = Vec::new();
-            for parameter in [item, operation].into_iter().flat_map(|owner| elements(owner.get("parameters"))) {
+            for parameter in [item, operation]
+                .into_iter()
+                .flat_map(|owner| elements(owner.get("parameters")))
+            {
                 let parameter = dereference(&api, parameter)?;
-                let [location, name] = ["in", "name"].map(|key| parameter.get(key).and_then(Value::as_str).unwrap_or("?"));
-                let kind = type_name(parameter.get("schema").context("a parameter has no schema")?, &headings);
+                let [location, name] = ["in", "name"]
+                    .map(|key| parameter.get(key).and_then(Value::as_str).unwrap_or("?"));
+                let kind = type_name(
+                    parameter
+                        .get("schema")
+                        .context("a parameter has no schema")?,
+                    &headings,
+                );
                 rows.push([format!("{location} `{name}`"), kind, description(parameter)]);
             }
-            let request = operation.get("requestBody").map(|body| ("request body".to_owned(), body));
-            for (label, body) in
-                request.into_iter().chain(members(operation.get("responses")).map(|(code, body)| (format!("response {code}"), body)))
-            {
+            let request = operation
+                .get("requestBody")
+                .map(|body| ("request body".to_owned(), body));
+            for (label, body) in request.into_iter().chain(
+                members(operation.get("responses"))
+                    .map(|(code, body)| (format!("response {code}"), body)),
+            ) {
                 let body = dereference(&api, body)?;
-                let kinds: Vec<_> =
-                    members(body.get("content")).filter_map(|(_, it)| Some(type_name(it.get("schema")?, &headings))).collect();
+                let kinds: Vec<_> = members(body.get("content"))
+                    .filter_map(|(_, it)| Some(type_name(it.get("schema")?, &headings)))
+                    .collect();
                 rows.push([label, kinds.join(" or "), description(body)]);
             }
             text += &(table(["part", "type", "meaning"], rows) + "\n");
         }
     }
     text += "## Schemas\n\n";
-    text.extend(members(api.pointer("/components/schemas")).map(|(name, schema)| section(name, schema, &headings)));
+    text.extend(
+        members(api.pointer("/components/schemas"))
+            .map(|(name, schema)| section(name, schema, &headings)),
+    );
     Ok(text)
 }
 
 fn dereference<'a>(document: &'a Value, value: &'a Value) -> Result<&'a Value> {
-    let Some(pointer) = value.get("$ref").and_then(Value::as_str) else { return Ok(value) };
-    document.pointer(pointer.trim_start_matches('#')).with_context(|| format!("{pointer} does not exist"))
+    let Some(pointer) = value.get("$ref").and_then(Value::as_str) else {
+        return Ok(value);
+    };
+    document
+        .pointer(pointer.trim_start_matches('#'))
+        .with_context(|| format!("{pointer} does not exist"))
 }
 
 fn section(heading: &str, schema: &Value, headings: &Headings<'_>) -> String {
@@ -81,16 +125,30 @@ fn section(heading: &str, schema: &Value, headings: &Headings<'_>) -> String {
     } else {
         table(["field", "type", "always", "meaning"], rows)
     };
-    format!("{}\n\n{body}\n", format!("### {heading}\n\n{}", description(schema)).trim_end())
+    format!(
+        "{}\n\n{body}\n",
+        format!("### {heading}\n\n{}", description(schema)).trim_end()
+    )
 }
 
 /// Adds a row for each field, also of inline objects and of alternatives.
 fn add_fields(schema: &Value, prefix: &str, headings: &Headings<'_>, rows: &mut Vec<[String; 4]>) {
     for (name, field) in members(schema.get("properties")) {
         let is_required = elements(schema.get("required")).any(|required| required == name);
-        let default = field.get("default").map(|default| format!("(default: `{default}`)"));
-        let meaning = [description(field)].into_iter().chain(default).collect::<Vec<_>>().join(" ");
-        rows.push([format!("`{prefix}{name}`"), type_name(field, headings), if is_required { "yes" } else { "" }.to_owned(), meaning]);
+        let default = field
+            .get("default")
+            .map(|default| format!("(default: `{default}`)"));
+        let meaning = [description(field)]
+            .into_iter()
+            .chain(default)
+            .collect::<Vec<_>>()
+            .join(" ");
+        rows.push([
+            format!("`{prefix}{name}`"),
+            type_name(field, headings),
+            if is_required { "yes" } else { "" }.to_owned(),
+            meaning,
+        ]);
         add_fields(field, &format!("{prefix}{name}."), headings, rows);
         if let Some(items) = field.get("items") {
             add_fields(items, &format!("{prefix}{name}[]."), headings, rows);
@@ -100,42 +158,82 @@ fn add_fields(schema: &Value, prefix: &str, headings: &Headings<'_>, rows: &mut 
         let first = rows.len();
         add_fields(alternative, prefix, headings, rows);
         if first > 0 && prefix.is_empty() && alternative.get("$ref").is_some() {
-            rows.push(["the fields of".to_owned(), type_name(alternative, headings), String::new(), String::new()]);
+            rows.push([
+                "the fields of".to_owned(),
+                type_name(alternative, headings),
+                String::new(),
+                String::new(),
+            ]);
         }
-        rows.iter_mut().skip(first).for_each(|[_, _, always, _]| always.clear());
+        rows.iter_mut()
+            .skip(first)
+            .for_each(|[_, _, always, _]| always.clear());
     }
 }
 
 fn type_name(schema: &Value, headings: &Headings<'_>) -> String {
-    if let Some(name) = schema.get("$ref").and_then(|pointer| pointer.as_str()?.rsplit('/').next()) {
+    if let Some(name) = schema
+        .get("$ref")
+        .and_then(|pointer| pointer.as_str()?.rsplit('/').next())
+    {
         let heading = headings.get(name).map_or(name, String::as_str);
         return format!("[{heading}](#{})", anchor(heading));
     }
-    let values = elements(schema.get("enum")).chain(schema.get("const")).map(|value| format!("`{value}`"));
-    let mut names: Vec<String> = values.chain(alternatives(schema).map(|alternative| type_name(alternative, headings))).collect();
+    let values = elements(schema.get("enum"))
+        .chain(schema.get("const"))
+        .map(|value| format!("`{value}`"));
+    let mut names: Vec<String> = values
+        .chain(alternatives(schema).map(|alternative| type_name(alternative, headings)))
+        .collect();
     if names.is_empty() {
-        let kinds = elements(schema.get("type")).chain(schema.get("type")).filter_map(Value::as_str);
-        names.extend(kinds.map(|kind| match (kind, schema.get("items"), schema.get("additionalProperties")) {
-            ("array", Some(items), _) => format!("array of {}", type_name(items, headings)),
-            ("object", _, Some(values)) if values.is_object() => format!("map of {}", type_name(values, headings)),
-            _ => kind.to_owned(),
+        let kinds = elements(schema.get("type"))
+            .chain(schema.get("type"))
+            .filter_map(Value::as_str);
+        names.extend(kinds.map(|kind| {
+            match (
+                kind,
+                schema.get("items"),
+                schema.get("additionalProperties"),
+            ) {
+                ("array", Some(items), _) => format!("array of {}", type_name(items, headings)),
+                ("object", _, Some(values)) if values.is_object() => {
+                    format!("map of {}", type_name(values, headings))
+                }
+                _ => kind.to_owned(),
+            }
         }));
     }
     names.dedup();
-    if names.is_empty() { "any".to_owned() } else { names.join(" or ") }
+    if names.is_empty() {
+        "any".to_owned()
+    } else {
+        names.join(" or ")
+    }
 }
 
 fn description(schema: &Value) -> String {
     // A rustdoc link has no target here.
-    inline(schema.get("description").and_then(Value::as_str).unwrap_or("")).replace("[`", "`").replace("`]", "`")
+    inline(
+        schema
+            .get("description")
+            .and_then(Value::as_str)
+            .unwrap_or(""),
+    )
+    .replace("[`", "`")
+    .replace("`]", "`")
 }
 
 fn alternatives(schema: &Value) -> impl Iterator<Item = &Value> {
-    ["anyOf", "oneOf", "allOf"].into_iter().flat_map(|key| elements(schema.get(key)))
+    ["anyOf", "oneOf", "allOf"]
+        .into_iter()
+        .flat_map(|key| elements(schema.get(key)))
 }
 
 fn members(object: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
-    object.and_then(Value::as_object).into_iter().flat_map(Map::iter)
+    object
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(Map::iter)
 }
 
 fn elements(array: Option<&Value>) -> impl Iterator<Item = &Value> {
@@ -154,7 +252,8 @@ mod tests {
             "a": {"type": ["string", "null"], "description": "First"},
             "b": {"type": "array", "items": {"$ref": "#/$defs/Entry"}},
         }});
-        let rows = "| `a` | string or null | yes | First |\n| `b` | array of [Entry](#entry) |  |  |\n";
+        let rows =
+            "| `a` | string or null | yes | First |\n| `b` | array of [Entry](#entry) |  |  |\n";
         assert!(section("X", &schema, &Headings::new()).contains(rows));
     }
 }

@@ -93,17 +93,30 @@ bugs! {
 /// # Errors
 /// What is wrong with the name.
 pub fn choose() -> Result<Option<Bug>, String> {
-    let name = std::env::var(VARIABLE).map_err(|_| format!("{VARIABLE} names no bug; give one of: {}", names()))?;
-    let known = BUGS.iter().find(|(known, _)| *known == name).map(|(_, bug)| *bug);
+    let name = std::env::var(VARIABLE)
+        .map_err(|_| format!("{VARIABLE} names no bug; give one of: {}", names()))?;
+    let known = BUGS
+        .iter()
+        .find(|(known, _)| *known == name)
+        .map(|(_, bug)| *bug);
     if known.is_none() && name != NONE {
-        return Err(format!("no bug is called {name:?}; {VARIABLE} takes one of: {}", names()));
+        return Err(format!(
+            "no bug is called {name:?}; {VARIABLE} takes one of: {}",
+            names()
+        ));
     }
-    CHOSEN.set(known).map_err(|_| "a bug was chosen before".to_owned())?;
+    CHOSEN
+        .set(known)
+        .map_err(|_| "a bug was chosen before".to_owned())?;
     Ok(known)
 }
 
 fn names() -> String {
-    [NONE].into_iter().chain(BUGS.iter().map(|(name, _)| *name)).collect::<Vec<_>>().join(", ")
+    [NONE]
+        .into_iter()
+        .chain(BUGS.iter().map(|(name, _)| *name))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Tells whether this bug was chosen.
@@ -124,7 +137,8 @@ pub fn group_begins(containments: u64) {
     before.store(now.swap(containments, Ordering::SeqCst), Ordering::SeqCst);
 }
 
-/// Tells whether a containment was there when events of this group were admitted, one group earlier.
+/// Tells whether a containment was there when events of this group were admitted, one group
+/// earlier.
 #[must_use]
 pub fn was_known(containment: u64) -> bool {
     containment <= KNOWN[0].load(Ordering::SeqCst)
@@ -147,10 +161,15 @@ pub fn local_time() -> UnixNanos {
     UnixNanos(clock::now_unix_ns())
 }
 
-/// Waits here to be killed, if the file in `PROOFLINE_PLANTED_WAIT_AT` names this step. Removing the file tells the harness.
+/// Waits here to be killed, if the file in `PROOFLINE_PLANTED_WAIT_AT` names this step. Removing
+/// the file tells the harness.
 pub fn step(name: &str) {
-    let Some(file) = std::env::var_os("PROOFLINE_PLANTED_WAIT_AT") else { return };
-    if std::fs::read_to_string(&file).is_ok_and(|step| step == name) && std::fs::remove_file(file).is_ok() {
+    let Some(file) = std::env::var_os("PROOFLINE_PLANTED_WAIT_AT") else {
+        return;
+    };
+    if std::fs::read_to_string(&file).is_ok_and(|step| step == name)
+        && std::fs::remove_file(file).is_ok()
+    {
         loop {
             std::thread::park();
         }

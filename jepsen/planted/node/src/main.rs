@@ -1,4 +1,5 @@
-//! `proofline-node-planted`: the shipped node's own program, with one bug that the environment names. For tests of the harness.
+//! `proofline-node-planted`: the shipped node's own program, with one bug that the environment
+//! names. For tests of the harness.
 
 extern crate proofline_node_planted as proofline_node;
 
@@ -18,10 +19,14 @@ fn main() -> ExitCode {
     match planted::choose() {
         Ok(bug) => {
             let bug = bug.map_or_else(|| planted::NONE.to_owned(), |bug| format!("{bug:?}"));
-            eprintln!("############################################################################");
+            eprintln!(
+                "############################################################################"
+            );
             eprintln!("# NOT FOR USE: this program has a bug, on purpose: {bug}");
             eprintln!("# It tests the harness. Never give it anything that matters.");
-            eprintln!("############################################################################");
+            eprintln!(
+                "############################################################################"
+            );
             shipped::begin()
         }
         Err(problem) => {

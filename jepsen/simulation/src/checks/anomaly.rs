@@ -22,13 +22,22 @@ impl Anomaly {
     /// Begins an anomaly.
     #[must_use]
     pub fn new(name: &'static str, detail: impl Into<String>) -> Self {
-        Self { name, index: None, operations: Vec::new(), nodes: Vec::new(), detail: detail.into() }
+        Self {
+            name,
+            index: None,
+            operations: Vec::new(),
+            nodes: Vec::new(),
+            detail: detail.into(),
+        }
     }
 
     /// Names the entry.
     #[must_use]
     pub fn at(self, index: u64) -> Self {
-        Self { index: Some(index), ..self }
+        Self {
+            index: Some(index),
+            ..self
+        }
     }
 
     /// Names the operations.
@@ -99,7 +108,10 @@ impl AnomalyCollector {
 
     pub(super) fn judgement(self) -> Judgement {
         if self.count > 0 {
-            Judgement::False { anomalies: self.anomalies, count: self.count }
+            Judgement::False {
+                anomalies: self.anomalies,
+                count: self.count,
+            }
         } else if !self.open.is_empty() {
             Judgement::Unknown(self.open)
         } else {

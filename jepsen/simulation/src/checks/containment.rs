@@ -1,7 +1,8 @@
 //! P14: no event in or under a revoked session is allowed.
 //!
-//! A session's descendants are derived from the log: the parent that a session's events name, and the sessions that reported spawning it. A
-//! revocation at index r applies to every event after r, until its containment is released.
+//! A session's descendants are derived from the log: the parent that a session's events name, and
+//! the sessions that reported spawning it. A revocation at index r applies to every event after r,
+//! until its containment is released.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -26,7 +27,10 @@ pub(super) fn containment(reading: &RunIndex<'_>) -> Judgement {
     check_revocations(reading, &mut found);
     check_real_time(reading, &walk, &mut found);
     if let ReplayResult::Stopped { index, why } = reading.replayed() {
-        found.add(Anomaly { index: *index, ..Anomaly::new("verdict-not-reproducible", why.clone()) });
+        found.add(Anomaly {
+            index: *index,
+            ..Anomaly::new("verdict-not-reproducible", why.clone())
+        });
     }
     found.judgement()
 }
@@ -53,13 +57,26 @@ impl<'a> LogScan<'a> {
         for (index, entry) in (0..).zip(&reading.entries) {
             let Some(entry) = entry else { continue };
             match &entry.body {
-                EntryBody::Event { ruling, parent, spawned, .. } => {
-                    let Some(session) = entry.session.as_ref().map(|at| at.session.as_str()) else { continue };
+                EntryBody::Event {
+                    ruling,
+                    parent,
+                    spawned,
+                    ..
+                } => {
+                    let Some(session) = entry.session.as_ref().map(|at| at.session.as_str()) else {
+                        continue;
+                    };
                     if let Some(parent) = parent {
                         walk.parents.entry(session).or_default().insert(parent);
                     }
-                    if let Some(above) = walk.contained_by(session, index).filter(|_| *ruling != Ruling::Deny) {
-                        let detail = format!("{ruling:?} for session {session}, which is below {above}, which is revoked");
+                    if let Some(above) = walk
+                        .contained_by(session, index)
+                        .filter(|_| *ruling != Ruling::Deny)
+                    {
+                        let detail = format!(
+                            "{ruling:?} for session {session}, which is below {above}, which is \
+                             revoked"
+                        );
                         found.add(Anomaly::new("allowed-after-revoke", detail).at(index));
                     }
                     if let Some(child) = spawned {
@@ -67,10 +84,27 @@ impl<'a> LogScan<'a> {
                     }
                 }
                 EntryBody::Revoke { session, .. } => {
-                    walk.cases.entry(session).or_default().push(ContainmentInterval { from: index, to: u64::MAX })
+                    walk.cases
+                        .entry(session)
+                        .or_default()
+                        .push(ContainmentInterval {
+                            from: index,
+                            to: u64::MAX,
+                        })
                 }
-                EntryBody::Containment { change, id, cause, sessions } => {
-                    walk.change(reading, found, &mut numbers, index, (*change, *id, *cause, sessions));
+                EntryBody::Containment {
+                    change,
+                    id,
+                    cause,
+                    sessions,
+                } => {
+                    walk.change(
+                        reading,
+                        found,
+                        &mut numbers,
+                        index,
+                        (*change, *id, *cause, sessions),
+                    );
                 }
                 _ => {}
             }
@@ -95,9 +129,19 @@ impl<'a> LogScan<'a> {
             }
             ContainmentChange::Released => {
                 let is_asked = matches!(by, Some(EntryBody::Release { containment, .. }) if *containment == id);
-                found.check(is_asked, || Anomaly::new("released-by-nobody", format!("containment {id} ends without a command")).at(index));
-                let case = numbers.get(&id).and_then(|session| self.cases.get_mut(session));
-                if let Some(case) = case.and_then(|cases| cases.iter_mut().find(|case| case.to == u64::MAX)) {
+                found.check(is_asked, || {
+                    Anomaly::new(
+                        "released-by-nobody",
+                        format!("containment {id} ends without a command"),
+                    )
+                    .at(index)
+                });
+                let case = numbers
+                    .get(&id)
+                    .and_then(|session| self.cases.get_mut(session));
+                if let Some(case) =
+                    case.and_then(|cases| cases.iter_mut().find(|case| case.to == u64::MAX))
+                {
                     case.to = cause;
                 }
             }
@@ -107,9 +151,16 @@ impl<'a> LogScan<'a> {
 
     /// Returns a session that is contained at an index and is this one or above it.
     fn contained_by(&self, session: &'a str, index: u64) -> Option<&'a str> {
-        let is_contained =
-            |session: &str| self.cases.get(session).is_some_and(|cases| cases.iter().any(|case| case.from < index && index < case.to));
-        self.above(session).into_iter().find(|above| is_contained(above))
+        let is_contained = |session: &str| {
+            self.cases.get(session).is_some_and(|cases| {
+                cases
+                    .iter()
+                    .any(|case| case.from < index && index < case.to)
+            })
+        };
+        self.above(session)
+            .into_iter()
+            .find(|above| is_contained(above))
     }
 
     /// Returns a session and every one above it.
@@ -138,8 +189,14 @@ fn check_replies(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
                     _ => Ruling::Rejected,
                 };
                 found.check(recorded == receipt.ruling, || {
-                    let detail = format!("the answer said {:?}, the log says {recorded:?}", receipt.ruling);
-                    Anomaly::new("verdict-differs", detail).at(index).by([operation.id]).on([operation.node])
+                    let detail = format!(
+                        "the answer said {:?}, the log says {recorded:?}",
+                        receipt.ruling
+                    );
+                    Anomaly::new("verdict-differs", detail)
+                        .at(index)
+                        .by([operation.id])
+                        .on([operation.node])
                 });
             }
         }
@@ -150,30 +207,49 @@ fn check_replies(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
 fn check_revocations(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     let spans = stable_spans(reading);
     for (request, session, index) in revocations(reading) {
-        let began = reading.entry(index + 1).is_some_and(|entry| match &entry.body {
-            EntryBody::Containment { change: ContainmentChange::Began, cause, sessions, .. } => {
-                *cause == index && sessions.iter().any(|it| it == session)
-            }
-            _ => false,
-        });
+        let began = reading
+            .entry(index + 1)
+            .is_some_and(|entry| match &entry.body {
+                EntryBody::Containment {
+                    change: ContainmentChange::Began,
+                    cause,
+                    sessions,
+                    ..
+                } => *cause == index && sessions.iter().any(|it| it == session),
+                _ => false,
+            });
         let operations = || request.tries.iter().map(|it| it.id);
         found.check(began, || {
-            Anomaly::new("revoke-dropped", format!("the revocation of {session} contains nothing")).at(index).by(operations())
+            Anomaly::new(
+                "revoke-dropped",
+                format!("the revocation of {session} contains nothing"),
+            )
+            .at(index)
+            .by(operations())
         });
         for operation in request.tries.iter().filter(|it| it.answer().is_some()) {
-            let is_stable = spans.iter().any(|span| span.0 <= operation.invoked && operation.returned <= span.1);
+            let is_stable = spans
+                .iter()
+                .any(|span| span.0 <= operation.invoked && operation.returned <= span.1);
             let took = operation.returned.ms_since(operation.invoked);
             found.check(!is_stable || took <= reading.case.bounds.revoked_ms, || {
-                Anomaly::new("revoke-late", format!("it took {took} ms")).at(index).by([operation.id]).on([operation.node])
+                Anomaly::new("revoke-late", format!("it took {took} ms"))
+                    .at(index)
+                    .by([operation.id])
+                    .on([operation.node])
             });
         }
     }
 }
 
 /// Returns the acknowledged revocations: the request, the session, the entry.
-fn revocations<'r, 'a>(reading: &'r RunIndex<'a>) -> impl Iterator<Item = (&'r RequestAttempts<'a>, &'a str, u64)> {
+fn revocations<'r, 'a>(
+    reading: &'r RunIndex<'a>,
+) -> impl Iterator<Item = (&'r RequestAttempts<'a>, &'a str, u64)> {
     reading.requests.iter().filter_map(|request| {
-        let Action::Revoke { session, .. } = request.action else { return None };
+        let Action::Revoke { session, .. } = request.action else {
+            return None;
+        };
         let index = request.tries.iter().find_map(|it| match it.answer() {
             Some(Answer::Commanded { index }) => Some(*index),
             _ => None,
@@ -182,11 +258,15 @@ fn revocations<'r, 'a>(reading: &'r RunIndex<'a>) -> impl Iterator<Item = (&'r R
     })
 }
 
-/// No request that was sent after a revocation's acknowledgement is allowed, whatever order the log shows.
+/// No request that was sent after a revocation's acknowledgement is allowed, whatever order the log
+/// shows.
 fn check_real_time(reading: &RunIndex<'_>, walk: &LogScan<'_>, found: &mut AnomalyCollector) {
     let mut revoked: HashMap<&str, Vec<(Moment, u64, &RequestAttempts<'_>)>> = HashMap::new();
     for (request, session, index) in revocations(reading) {
-        revoked.entry(session).or_default().push((request.acknowledged, index, request));
+        revoked
+            .entry(session)
+            .or_default()
+            .push((request.acknowledged, index, request));
     }
     // Many events are of one session, and who is above it is the same for all of them.
     let mut above: HashMap<&str, Vec<&str>> = HashMap::new();
@@ -196,16 +276,37 @@ fn check_real_time(reading: &RunIndex<'_>, walk: &LogScan<'_>, found: &mut Anoma
                 if receipt.ruling != Ruling::Allow {
                     continue;
                 }
-                for above in above.entry(&event.session).or_insert_with(|| walk.above(&event.session)).iter().copied() {
+                for above in above
+                    .entry(&event.session)
+                    .or_insert_with(|| walk.above(&event.session))
+                    .iter()
+                    .copied()
+                {
                     for (acknowledged, from, request) in revoked.get(above).into_iter().flatten() {
-                        let is_released = walk.cases.get(above).into_iter().flatten().any(|case| case.from == *from && case.to <= index);
+                        let is_released = walk
+                            .cases
+                            .get(above)
+                            .into_iter()
+                            .flatten()
+                            .any(|case| case.from == *from && case.to <= index);
                         // The parent may have recorded the spawn only later.
-                        let was_above = *from < index && walk_at(reading, &event.session, above, index);
-                        let is_wrong = *acknowledged < batch.invoked && !is_released && (was_above || index <= *from);
+                        let was_above =
+                            *from < index && walk_at(reading, &event.session, above, index);
+                        let is_wrong = *acknowledged < batch.invoked
+                            && !is_released
+                            && (was_above || index <= *from);
                         found.check(!is_wrong, || {
-                            let detail = format!("session {} is below {above}, whose revocation was acknowledged before", event.session);
-                            let operations = request.tries.iter().map(|it| it.id).chain([operation.id]);
-                            Anomaly::new("allowed-after-acknowledged-revoke", detail).at(index).by(operations).on([operation.node])
+                            let detail = format!(
+                                "session {} is below {above}, whose revocation was acknowledged \
+                                 before",
+                                event.session
+                            );
+                            let operations =
+                                request.tries.iter().map(|it| it.id).chain([operation.id]);
+                            Anomaly::new("allowed-after-acknowledged-revoke", detail)
+                                .at(index)
+                                .by(operations)
+                                .on([operation.node])
                         });
                     }
                 }
@@ -214,8 +315,8 @@ fn check_real_time(reading: &RunIndex<'_>, walk: &LogScan<'_>, found: &mut Anoma
     }
 }
 
-/// Tells whether a session names another as its parent, or that one's, in the events themselves: such a tie holds from the
-/// session's first event on.
+/// Tells whether a session names another as its parent, or that one's, in the events themselves:
+/// such a tie holds from the session's first event on.
 fn walk_at(reading: &RunIndex<'_>, session: &str, above: &str, index: u64) -> bool {
     if session == above {
         return true;

@@ -4,7 +4,9 @@ use proofline_proto::v1::{self, command::Action, entry_core::Body as Recorded};
 use proofline_verifier::{ContentHash, TreeHash as _};
 use prost::{Message, bytes::Bytes};
 
-use crate::history::{BatchId, Digest, EventId, LaneId, Nonce, PAYLOAD_COLLECTOR, RELAY_COLLECTOR, Ruling};
+use crate::history::{
+    BatchId, Digest, EventId, LaneId, Nonce, PAYLOAD_COLLECTOR, RELAY_COLLECTOR, Ruling,
+};
 
 /// One entry.
 #[derive(Clone, Debug)]
@@ -129,15 +131,25 @@ impl Entry {
             leaf: ContentHash::leaf(&entry.core),
             root: entry.session_root.to_vec(),
         });
-        let ruling = core.decision.as_ref().map_or(Ruling::Rejected, |decision| decision.verdict().into());
-        Some(Self { index: core.index, committed_unix_ns: core.committed_unix_ns, session, body: body(core.body?, ruling)? })
+        let ruling = core
+            .decision
+            .as_ref()
+            .map_or(Ruling::Rejected, |decision| decision.verdict().into());
+        Some(Self {
+            index: core.index,
+            committed_unix_ns: core.committed_unix_ns,
+            session,
+            body: body(core.body?, ruling)?,
+        })
     }
 
     /// Returns the batch that it is of.
     #[must_use]
     pub const fn batch(&self) -> Option<&BatchId> {
         match &self.body {
-            EntryBody::Event { batch, .. } | EntryBody::Rejected { batch, .. } | EntryBody::Closed { batch } => Some(batch),
+            EntryBody::Event { batch, .. }
+            | EntryBody::Rejected { batch, .. }
+            | EntryBody::Closed { batch } => Some(batch),
             _ => None,
         }
     }
@@ -165,15 +177,28 @@ fn body(entry_body: Recorded, ruling: Ruling) -> Option<EntryBody> {
         Recorded::Event(recorded) => event(recorded, ruling)?,
         Recorded::Rejection(rejection) => {
             let at = rejection.at?;
-            EntryBody::Rejected { offset: at.offset, count: at.count, batch: batch(at) }
+            EntryBody::Rejected {
+                offset: at.offset,
+                count: at.count,
+                batch: batch(at),
+            }
         }
         Recorded::Command(command) => {
             let nonce = Nonce(command.nonce.as_slice().try_into().ok()?);
-            match v1::Command::decode(command.command.as_slice()).ok()?.action? {
+            match v1::Command::decode(command.command.as_slice())
+                .ok()?
+                .action?
+            {
                 Action::Contain(it) if it.action() == v1::ContainmentAction::RevokeSession => {
-                    EntryBody::Revoke { nonce, session: it.target?.id }
+                    EntryBody::Revoke {
+                        nonce,
+                        session: it.target?.id,
+                    }
                 }
-                Action::Release(it) => EntryBody::Release { nonce, containment: it.containment_id },
+                Action::Release(it) => EntryBody::Release {
+                    nonce,
+                    containment: it.containment_id,
+                },
                 other => EntryBody::Command {
                     nonce,
                     registers: matches!(other, Action::RegisterCollector(it) if ![RELAY_COLLECTOR, PAYLOAD_COLLECTOR].contains(&it.collector_id.as_str())),
@@ -182,19 +207,47 @@ fn body(entry_body: Recorded, ruling: Ruling) -> Option<EntryBody> {
         }
         Recorded::LaneOpened(it) => {
             let request = it.request?;
-            let lane = LaneId { collector: request.collector_id, lane: request.lane };
-            EntryBody::Opened { lane, epoch: it.epoch, nonce: Nonce(request.nonce.as_slice().try_into().ok()?) }
+            let lane = LaneId {
+                collector: request.collector_id,
+                lane: request.lane,
+            };
+            EntryBody::Opened {
+                lane,
+                epoch: it.epoch,
+                nonce: Nonce(request.nonce.as_slice().try_into().ok()?),
+            }
         }
-        Recorded::LaneClosed(it) => EntryBody::Closed { batch: batch(it.at?) },
+        Recorded::LaneClosed(it) => EntryBody::Closed {
+            batch: batch(it.at?),
+        },
         Recorded::Equivocation(it) => {
             let second = it.second?;
-            let lane = LaneId { collector: second.collector_id, lane: second.lane };
-            EntryBody::Equivocation { batch: BatchId { lane, epoch: second.epoch, sequence: second.sequence } }
+            let lane = LaneId {
+                collector: second.collector_id,
+                lane: second.lane,
+            };
+            EntryBody::Equivocation {
+                batch: BatchId {
+                    lane,
+                    epoch: second.epoch,
+                    sequence: second.sequence,
+                },
+            }
         }
         Recorded::Containment(it) => {
             let is_session = |target: &&v1::Target| target.kind() == v1::TargetKind::Session;
-            let sessions = it.targets.iter().filter(is_session).map(|target| target.id.clone()).collect();
-            EntryBody::Containment { change: it.change(), id: it.containment_id, cause: it.cause_index, sessions }
+            let sessions = it
+                .targets
+                .iter()
+                .filter(is_session)
+                .map(|target| target.id.clone())
+                .collect();
+            EntryBody::Containment {
+                change: it.change(),
+                id: it.containment_id,
+                cause: it.cause_index,
+                sessions,
+            }
         }
         Recorded::Genesis(_)
         | Recorded::LogEnded(_)
@@ -233,7 +286,10 @@ struct PartialSpawn {
 fn event(recorded: v1::RecordedEvent, ruling: Ruling) -> Option<EntryBody> {
     let exact = &recorded.event;
     let glimpse = PartialEvent::decode(exact.as_ref()).ok()?;
-    let (parent, spawned) = (glimpse.session.map(|it| it.parent), glimpse.spawned.map(|it| it.child));
+    let (parent, spawned) = (
+        glimpse.session.map(|it| it.parent),
+        glimpse.spawned.map(|it| it.child),
+    );
     let at = recorded.at?;
     Some(EntryBody::Event {
         offset: at.offset,
@@ -249,7 +305,14 @@ fn event(recorded: v1::RecordedEvent, ruling: Ruling) -> Option<EntryBody> {
 }
 
 fn batch(at: v1::BatchPosition) -> BatchId {
-    BatchId { lane: LaneId { collector: at.collector_id, lane: at.lane }, epoch: at.epoch, sequence: at.sequence }
+    BatchId {
+        lane: LaneId {
+            collector: at.collector_id,
+            lane: at.lane,
+        },
+        epoch: at.epoch,
+        sequence: at.sequence,
+    }
 }
 
 #[cfg(test)]
@@ -260,18 +323,54 @@ mod tests {
 
     #[test]
     fn a_glimpse_shows_what_the_whole_event_says() {
-        let spawned = v1::SubAgentSpawned { child_session_id: "below".to_owned(), ..Default::default() };
+        let spawned = v1::SubAgentSpawned {
+            child_session_id: "below".to_owned(),
+            ..Default::default()
+        };
         let cases = [
-            ("above", Told::SubAgentSpawned(spawned), (Some("above"), Some("below"))),
-            ("", Told::Annotation(v1::Annotation::default()), (None, None)),
+            (
+                "above",
+                Told::SubAgentSpawned(spawned),
+                (Some("above"), Some("below")),
+            ),
+            (
+                "",
+                Told::Annotation(v1::Annotation::default()),
+                (None, None),
+            ),
         ];
         for (parent, told, expected) in cases {
-            let session = v1::SessionRef { session_id: "s".to_owned(), parent_session_id: parent.to_owned(), ..Default::default() };
-            let event = v1::Event { event_id: vec![7; 16], session: Some(session), body: Some(told), ..Default::default() };
-            let recorded =
-                v1::RecordedEvent { event: event.encode_to_vec().into(), at: Some(v1::BatchPosition { count: 1, ..Default::default() }) };
-            let Some(EntryBody::Event { id, parent, spawned, .. }) = super::event(recorded, Ruling::Allow) else { panic!("no event") };
-            assert_eq!((id, (parent.as_deref(), spawned.as_deref())), (EventId([7; 16]), expected));
+            let session = v1::SessionRef {
+                session_id: "s".to_owned(),
+                parent_session_id: parent.to_owned(),
+                ..Default::default()
+            };
+            let event = v1::Event {
+                event_id: vec![7; 16],
+                session: Some(session),
+                body: Some(told),
+                ..Default::default()
+            };
+            let recorded = v1::RecordedEvent {
+                event: event.encode_to_vec().into(),
+                at: Some(v1::BatchPosition {
+                    count: 1,
+                    ..Default::default()
+                }),
+            };
+            let Some(EntryBody::Event {
+                id,
+                parent,
+                spawned,
+                ..
+            }) = super::event(recorded, Ruling::Allow)
+            else {
+                panic!("no event")
+            };
+            assert_eq!(
+                (id, (parent.as_deref(), spawned.as_deref())),
+                (EventId([7; 16]), expected)
+            );
         }
     }
 }

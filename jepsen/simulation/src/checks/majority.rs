@@ -1,4 +1,5 @@
-//! Finds the intervals in which a majority of the members was free of faults, so that the cluster had to accept writes.
+//! Finds the intervals in which a majority of the members was free of faults, so that the cluster
+//! had to accept writes.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +16,23 @@ type TimeIntervals = Vec<(Moment, Moment)>;
 pub(super) fn untouched(reading: &RunIndex<'_>) -> TimeIntervals {
     let history = &reading.case.history;
     let mut nodes = lives(reading);
-    for fault in history.faults.iter().filter(|fault| !fault.fault.is_of_relay()) {
+    for fault in history
+        .faults
+        .iter()
+        .filter(|fault| !fault.fault.is_of_relay())
+    {
         let touches_all = fault.targets.is_empty() || touches_every_link(fault);
         // A leader that could not reach its peers was unavailable only briefly.
-        let for_long = if fault.fault == Fault::CannotCall { 1 } else { usize::MAX };
-        let touches = |node: &NodeId| touches_all || fault.targets.iter().take(for_long).any(|it| it == node);
+        let for_long = if fault.fault == Fault::CannotCall {
+            1
+        } else {
+            usize::MAX
+        };
+        let touches =
+            |node: &NodeId| touches_all || fault.targets.iter().take(for_long).any(|it| it == node);
         for (_, life) in nodes.iter_mut().filter(|(node, _)| touches(node)) {
-            life.touched.push((fault.began, fault.ended.plus_ms(SETTLE_MS)));
+            life.touched
+                .push((fault.began, fault.ended.plus_ms(SETTLE_MS)));
         }
     }
     let mut changes: Vec<(Moment, i64)> = Vec::new();
@@ -46,8 +57,16 @@ pub(super) fn untouched(reading: &RunIndex<'_>) -> TimeIntervals {
 /// Returns those of them in which one node could be called and could not call.
 pub(super) fn untouched_beside_one_that_cannot_call(reading: &RunIndex<'_>) -> TimeIntervals {
     let all = untouched(reading);
-    let faults = reading.case.history.faults.iter().filter(|fault| fault.fault == Fault::CannotCall);
-    let within = faults.flat_map(|fault| all.iter().map(|(from, to)| ((*from).max(fault.began), (*to).min(fault.ended))));
+    let faults = reading
+        .case
+        .history
+        .faults
+        .iter()
+        .filter(|fault| fault.fault == Fault::CannotCall);
+    let within = faults.flat_map(|fault| {
+        all.iter()
+            .map(|(from, to)| ((*from).max(fault.began), (*to).min(fault.ended)))
+    });
     within.filter(|(from, to)| from < to).collect()
 }
 
@@ -92,8 +111,17 @@ impl VoterLifetime {
 /// Returns every node with the times in which it was down.
 fn lives(reading: &RunIndex<'_>) -> BTreeMap<NodeId, VoterLifetime> {
     let history = &reading.case.history;
-    let life = |from| VoterLifetime { from, to: Moment::NEVER, touched: Vec::new() };
-    let mut lives: BTreeMap<NodeId, VoterLifetime> = history.run.nodes.iter().map(|node| (*node, life(Moment::default()))).collect();
+    let life = |from| VoterLifetime {
+        from,
+        to: Moment::NEVER,
+        touched: Vec::new(),
+    };
+    let mut lives: BTreeMap<NodeId, VoterLifetime> = history
+        .run
+        .nodes
+        .iter()
+        .map(|node| (*node, life(Moment::default())))
+        .collect();
     let mut down: BTreeMap<NodeId, Moment> = BTreeMap::new();
     for marked in &history.marks {
         match marked.what {

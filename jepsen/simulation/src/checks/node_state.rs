@@ -1,4 +1,5 @@
-//! A node's final state, as far as it is checked: read from the disk of a real node, or taken from a simulated one.
+//! A node's final state, as far as it is checked: read from the disk of a real node, or taken from
+//! a simulated one.
 
 use prost::bytes::Bytes;
 

@@ -14,8 +14,14 @@ pub(super) fn map<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) 
     let work = &work;
     thread::scope(|scope| {
         let parts = items.chunks(items.len().div_ceil(threads));
-        let workers: Vec<_> = parts.map(|part| scope.spawn(move || part.iter().map(work).collect::<Vec<R>>())).collect();
-        let done = workers.into_iter().map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        let workers: Vec<_> = parts
+            .map(|part| scope.spawn(move || part.iter().map(work).collect::<Vec<R>>()))
+            .collect();
+        let done = workers.into_iter().map(|worker| {
+            worker
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
         done.flatten().collect()
     })
 }
@@ -26,7 +32,10 @@ mod tests {
     fn the_order_is_that_of_the_items() {
         for count in [0, 1, 64, 65, 1_000, 1_001] {
             let items: Vec<u64> = (0..count).collect();
-            assert_eq!(super::map(&items, |it| it * 3), items.iter().map(|it| it * 3).collect::<Vec<_>>());
+            assert_eq!(
+                super::map(&items, |it| it * 3),
+                items.iter().map(|it| it * 3).collect::<Vec<_>>()
+            );
         }
     }
 }

@@ -23,12 +23,28 @@ pub(super) fn none_lost(reading: &RunIndex<'_>) -> Judgement {
     }
 
     let mut found = AnomalyCollector::default();
-    if stored.is_empty() && history.run.scheduled.iter().any(|fault| fault.threatens_payloads()) {
+    if stored.is_empty()
+        && history
+            .run
+            .scheduled
+            .iter()
+            .any(|fault| fault.threatens_payloads())
+    {
         found.open("no payload was stored");
     }
     for node in present(reading).filter(|node| !reporters.contains(node)) {
-        for index in stored.iter().filter(|index| !read.contains(&(node, **index))) {
-            found.add(Anomaly::new("payload-lost-silently", "the node neither returns it nor reports damage").at(*index).on([node]));
+        for index in stored
+            .iter()
+            .filter(|index| !read.contains(&(node, **index)))
+        {
+            found.add(
+                Anomaly::new(
+                    "payload-lost-silently",
+                    "the node neither returns it nor reports damage",
+                )
+                .at(*index)
+                .on([node]),
+            );
         }
     }
     found.judgement()

@@ -7,7 +7,9 @@ use super::{
     anomaly::{Anomaly, AnomalyCollector},
     run_index::RunIndex,
 };
-use crate::history::{Action, Answer, LaneHead, LaneId, Moment, NodeId, Operation, OperationId, Run};
+use crate::history::{
+    Action, Answer, LaneHead, LaneId, Moment, NodeId, Operation, OperationId, Run,
+};
 
 pub(super) fn reads(reading: &RunIndex<'_>) -> Judgement {
     let mut found = AnomalyCollector::default();
@@ -16,18 +18,42 @@ pub(super) fn reads(reading: &RunIndex<'_>) -> Judgement {
         match (&operation.action, operation.answer()) {
             (Action::Read { from, limit }, Some(Answer::Entries(run))) => {
                 found.check(run.first == *from && run.count <= *limit, || {
-                    Anomaly::new("read-of-something-else", format!("{run:?} for {limit} from {from}")).by([operation.id])
+                    Anomaly::new(
+                        "read-of-something-else",
+                        format!("{run:?} for {limit} from {from}"),
+                    )
+                    .by([operation.id])
                 });
                 check_run(reading, &mut found, operation, run);
             }
-            (Action::ReadSession { session }, Some(Answer::Session { entries, published, indexes })) => {
-                let all = by_session.get(session.as_str()).map_or(&[][..], Vec::as_slice);
-                let expected = all.get(..all.partition_point(|index| index < published)).unwrap_or_default();
+            (
+                Action::ReadSession { session },
+                Some(Answer::Session {
+                    entries,
+                    published,
+                    indexes,
+                }),
+            ) => {
+                let all = by_session
+                    .get(session.as_str())
+                    .map_or(&[][..], Vec::as_slice);
+                let expected = all
+                    .get(..all.partition_point(|index| index < published))
+                    .unwrap_or_default();
                 let page = expected.get(..indexes.len());
-                found.check(*entries == expected.len() as u64 && page == Some(indexes.as_slice()), || {
-                    let detail = format!("session {session} under {published} entries: {entries} entries, the log has {}", expected.len());
-                    Anomaly::new("session-read-differs", detail).by([operation.id]).on([operation.node])
-                });
+                found.check(
+                    *entries == expected.len() as u64 && page == Some(indexes.as_slice()),
+                    || {
+                        let detail = format!(
+                            "session {session} under {published} entries: {entries} entries, the \
+                             log has {}",
+                            expected.len()
+                        );
+                        Anomaly::new("session-read-differs", detail)
+                            .by([operation.id])
+                            .on([operation.node])
+                    },
+                );
             }
             _ => {}
         }
@@ -47,11 +73,21 @@ fn positions<'a>(reading: &'a RunIndex<'_>) -> HashMap<&'a str, Vec<u64>> {
 }
 
 /// Compares entries that were read with the log.
-pub(super) fn check_run(reading: &RunIndex<'_>, found: &mut AnomalyCollector, operation: &Operation, run: &Run) {
-    let is_same = reading.leaves_of(run.first, run.count).is_some_and(|leaves| Run::over(run.first, leaves) == *run);
+pub(super) fn check_run(
+    reading: &RunIndex<'_>,
+    found: &mut AnomalyCollector,
+    operation: &Operation,
+    run: &Run,
+) {
+    let is_same = reading
+        .leaves_of(run.first, run.count)
+        .is_some_and(|leaves| Run::over(run.first, leaves) == *run);
     found.check(is_same, || {
         let detail = format!("entries {}..{} are others in the log", run.first, run.end());
-        Anomaly::new("read-differs-from-log", detail).at(run.first).by([operation.id]).on([operation.node])
+        Anomaly::new("read-differs-from-log", detail)
+            .at(run.first)
+            .by([operation.id])
+            .on([operation.node])
     });
 }
 
@@ -69,14 +105,27 @@ fn check_heads(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     let mut said: HashMap<(NodeId, &LaneId), Vec<HeadObservation>> = HashMap::new();
     for operation in reading.operations() {
         let (lane, head, is_read) = match (&operation.action, operation.answer()) {
-            (Action::Append { batch, .. }, Some(Answer::Appended { .. })) => {
-                (&batch.lane, LaneHead { epoch: batch.epoch, sequence: batch.sequence }, false)
-            }
+            (Action::Append { batch, .. }, Some(Answer::Appended { .. })) => (
+                &batch.lane,
+                LaneHead {
+                    epoch: batch.epoch,
+                    sequence: batch.sequence,
+                },
+                false,
+            ),
             (Action::Head { lane }, Some(Answer::Head { last, .. })) => (lane, *last, true),
             _ => continue,
         };
         let (invoked, returned) = (operation.invoked, operation.returned);
-        said.entry((operation.node, lane)).or_default().push(HeadObservation { invoked, returned, head, operation: operation.id, is_read });
+        said.entry((operation.node, lane))
+            .or_default()
+            .push(HeadObservation {
+                invoked,
+                returned,
+                head,
+                operation: operation.id,
+                is_read,
+            });
     }
     for ((node, lane), said) in said {
         check_one_head(reading, found, node, lane, said);
@@ -97,17 +146,27 @@ fn check_one_head(
     let mut newest: Option<&HeadObservation> = None;
     for read in &observations {
         while let Some(before) = ended.next_if(|before| before.returned < read.invoked) {
-            let is_new =
-                newest.is_none_or(|newest| newest.head < before.head || reading.may_have_restarted(node, newest.returned, before.returned));
+            let is_new = newest.is_none_or(|newest| {
+                newest.head < before.head
+                    || reading.may_have_restarted(node, newest.returned, before.returned)
+            });
             if is_new {
                 newest = Some(before);
             }
         }
-        let Some(newest) = newest.filter(|_| read.is_read) else { continue };
-        let goes_back = read.head < newest.head && !reading.may_have_restarted(node, newest.returned, read.returned);
+        let Some(newest) = newest.filter(|_| read.is_read) else {
+            continue;
+        };
+        let goes_back = read.head < newest.head
+            && !reading.may_have_restarted(node, newest.returned, read.returned);
         found.check(!goes_back, || {
-            let detail = format!("lane {} of {}: {:?} after {:?}", lane.lane, lane.collector, read.head, newest.head);
-            Anomaly::new("non-monotonic-read", detail).by([newest.operation, read.operation]).on([node])
+            let detail = format!(
+                "lane {} of {}: {:?} after {:?}",
+                lane.lane, lane.collector, read.head, newest.head
+            );
+            Anomaly::new("non-monotonic-read", detail)
+                .by([newest.operation, read.operation])
+                .on([node])
         });
     }
 }

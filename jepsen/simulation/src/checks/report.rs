@@ -6,8 +6,8 @@ use std::{
 };
 
 use super::{
-    Judgement, Predicate, RecordedRun, RunIndex, availability, checkpoints, containment, corruption, order, payloads, reads, safety,
-    sessions, streams,
+    Judgement, Predicate, RecordedRun, RunIndex, availability, checkpoints, containment,
+    corruption, order, payloads, reads, safety, sessions, streams,
 };
 
 /// The results of all predicates.
@@ -21,14 +21,20 @@ impl CheckReport {
     /// Tells whether every predicate holds.
     #[must_use]
     pub fn passes(&self) -> bool {
-        self.judgements.iter().all(|(_, judgement)| judgement.is_true())
+        self.judgements
+            .iter()
+            .all(|(_, judgement)| judgement.is_true())
     }
 
     /// Returns the predicates that are false.
     #[must_use]
     pub fn violated(&self) -> Vec<Predicate> {
         let is_false = |judgement: &Judgement| matches!(judgement, Judgement::False { .. });
-        self.judgements.iter().filter(|(_, judgement)| is_false(judgement)).map(|(predicate, _)| *predicate).collect()
+        self.judgements
+            .iter()
+            .filter(|(_, judgement)| is_false(judgement))
+            .map(|(predicate, _)| *predicate)
+            .collect()
     }
 }
 
@@ -39,13 +45,21 @@ impl fmt::Display for CheckReport {
                 Judgement::True => writeln!(out, "true     {predicate}")?,
                 Judgement::Unknown(why) => {
                     writeln!(out, "UNKNOWN  {predicate}")?;
-                    why.iter().try_for_each(|why| writeln!(out, "           {why}"))?;
+                    why.iter()
+                        .try_for_each(|why| writeln!(out, "           {why}"))?;
                 }
                 Judgement::False { anomalies, count } => {
-                    writeln!(out, "FALSE    {predicate}: {count} found; {}", predicate.words())?;
+                    writeln!(
+                        out,
+                        "FALSE    {predicate}: {count} found; {}",
+                        predicate.words()
+                    )?;
                     for anomaly in anomalies.iter().take(10) {
-                        let index = anomaly.index.map_or(String::new(), |index| format!(" at entry {index}"));
-                        let operations: Vec<u64> = anomaly.operations.iter().map(|id| id.0).collect();
+                        let index = anomaly
+                            .index
+                            .map_or(String::new(), |index| format!(" at entry {index}"));
+                        let operations: Vec<u64> =
+                            anomaly.operations.iter().map(|id| id.0).collect();
                         let nodes: Vec<u64> = anomaly.nodes.iter().map(|id| id.0).collect();
                         writeln!(
                             out,
@@ -82,7 +96,12 @@ pub fn judge_read(reading: &RunIndex<'_>) -> CheckReport {
         }
         worker();
     });
-    CheckReport { judgements: Predicate::ALL.into_iter().map(|predicate| (predicate, reading.judged(predicate).clone())).collect() }
+    CheckReport {
+        judgements: Predicate::ALL
+            .into_iter()
+            .map(|predicate| (predicate, reading.judged(predicate).clone()))
+            .collect(),
+    }
 }
 
 /// Judges a run by one predicate.

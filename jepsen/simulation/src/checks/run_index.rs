@@ -1,4 +1,5 @@
-//! Indexes a recorded run once: parses the log, groups the attempts of each request, and locates each in the log.
+//! Indexes a recorded run once: parses the log, groups the attempts of each request, and locates
+//! each in the log.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,7 +17,8 @@ use super::{
     tree::MerkleTree,
 };
 use crate::history::{
-    Action, Answer, BatchId, CheckpointSeen, Digest, EventSent, LaneId, Mark, Moment, NodeId, Nonce, Observed, Operation, Outcome, Receipt,
+    Action, Answer, BatchId, CheckpointSeen, Digest, EventSent, LaneId, Mark, Moment, NodeId,
+    Nonce, Observed, Operation, Outcome, Receipt,
 };
 
 /// All attempts of one batch.
@@ -33,9 +35,14 @@ pub(crate) struct BatchAttempts<'a> {
 
 impl<'a> BatchAttempts<'a> {
     /// Returns every acknowledgement: the operation, the first index, the receipts.
-    pub(crate) fn acknowledgements(&self) -> impl Iterator<Item = (&'a Operation, u64, &'a [Receipt])> {
+    pub(crate) fn acknowledgements(
+        &self,
+    ) -> impl Iterator<Item = (&'a Operation, u64, &'a [Receipt])> {
         self.tries.iter().filter_map(|it| match it.answer() {
-            Some(Answer::Appended { first_index, events }) => Some((*it, *first_index, events.as_slice())),
+            Some(Answer::Appended {
+                first_index,
+                events,
+            }) => Some((*it, *first_index, events.as_slice())),
             _ => None,
         })
     }
@@ -64,7 +71,8 @@ impl RequestAttempts<'_> {
 
 fn is_refused(tries: &[&Operation]) -> bool {
     let fails = |it: &Operation| matches!(it.outcome, Outcome::Fail { .. });
-    let fails_for_good = |it: &Operation| matches!(it.outcome, Outcome::Fail { for_good: true, .. });
+    let fails_for_good =
+        |it: &Operation| matches!(it.outcome, Outcome::Fail { for_good: true, .. });
     tries.iter().all(|it| fails(it)) || tries.iter().any(|it| fails_for_good(it))
 }
 
@@ -82,7 +90,10 @@ pub enum ReplayResult {
     },
 }
 
-static NOT_REPLAYED: ReplayResult = ReplayResult::Stopped { index: None, why: String::new() };
+static NOT_REPLAYED: ReplayResult = ReplayResult::Stopped {
+    index: None,
+    why: String::new(),
+};
 
 /// A recorded run and its indexes.
 pub struct RunIndex<'a> {
@@ -113,8 +124,16 @@ impl<'a> RunIndex<'a> {
     /// Reads a case.
     #[must_use]
     pub fn of(case: &'a RecordedRun) -> Self {
-        let log: &[Bytes] = case.finals.nodes.iter().map(|node| node.log.as_slice()).max_by_key(|log| log.len()).unwrap_or_default();
-        let parsed = parallel::map(log, |exact| (*LogHash::leaf(exact).as_bytes(), Entry::parse(exact)));
+        let log: &[Bytes] = case
+            .finals
+            .nodes
+            .iter()
+            .map(|node| node.log.as_slice())
+            .max_by_key(|log| log.len())
+            .unwrap_or_default();
+        let parsed = parallel::map(log, |exact| {
+            (*LogHash::leaf(exact).as_bytes(), Entry::parse(exact))
+        });
         let (leaves, entries) = parsed.into_iter().unzip();
         let mut reading = Self {
             case,
@@ -138,9 +157,13 @@ impl<'a> RunIndex<'a> {
                 reading.request_indexes.insert(nonce, index);
             }
         }
-        case.history.operations.iter().for_each(|operation| reading.take(operation));
+        case.history
+            .operations
+            .iter()
+            .for_each(|operation| reading.take(operation));
         reading.read_restarts();
-        let place = |entry: &Option<Entry>| reading.batch_places.get(entry.as_ref()?.batch()?).copied();
+        let place =
+            |entry: &Option<Entry>| reading.batch_places.get(entry.as_ref()?.batch()?).copied();
         reading.batches_of_entries = reading.entries.iter().map(place).collect();
         reading
     }
@@ -148,15 +171,28 @@ impl<'a> RunIndex<'a> {
     fn take(&mut self, operation: &'a Operation) {
         match &operation.action {
             Action::Append { batch, events, .. } => self.take_append(operation, batch, events),
-            Action::Equivocate { batch, .. } => self.equivocations.entry((&batch.lane, batch.epoch)).or_default().push(operation),
+            Action::Equivocate { batch, .. } => self
+                .equivocations
+                .entry((&batch.lane, batch.epoch))
+                .or_default()
+                .push(operation),
             Action::OpenLane { nonce, .. }
             | Action::Revoke { nonce, .. }
             | Action::Release { nonce, .. }
             | Action::Govern { nonce, .. } => {
-                let place = *self.request_places.entry(*nonce).or_insert(self.requests.len());
+                let place = *self
+                    .request_places
+                    .entry(*nonce)
+                    .or_insert(self.requests.len());
                 if place == self.requests.len() {
                     let (action, invoked) = (&operation.action, operation.invoked);
-                    self.requests.push(RequestAttempts { nonce: *nonce, action, tries: Vec::new(), invoked, acknowledged: Moment::NEVER });
+                    self.requests.push(RequestAttempts {
+                        nonce: *nonce,
+                        action,
+                        tries: Vec::new(),
+                        invoked,
+                        acknowledged: Moment::NEVER,
+                    });
                 }
                 if let Some(request) = self.requests.get_mut(place) {
                     request.tries.push(operation);
@@ -172,7 +208,13 @@ impl<'a> RunIndex<'a> {
         let place = *self.batch_places.entry(id).or_insert(self.batches.len());
         if place == self.batches.len() {
             let invoked = operation.invoked;
-            self.batches.push(BatchAttempts { id, events, tries: Vec::new(), invoked, acknowledged: Moment::NEVER });
+            self.batches.push(BatchAttempts {
+                id,
+                events,
+                tries: Vec::new(),
+                invoked,
+                acknowledged: Moment::NEVER,
+            });
         }
         if let Some(batch) = self.batches.get_mut(place) {
             batch.tries.push(operation);
@@ -187,7 +229,9 @@ impl<'a> RunIndex<'a> {
                 self.restarts.entry(node).or_default().push(marked.at);
             }
         }
-        self.restarts.values_mut().for_each(|moments| moments.sort_unstable());
+        self.restarts
+            .values_mut()
+            .for_each(|moments| moments.sort_unstable());
     }
 
     /// Tells whether a node may have been restarted between two moments.
@@ -226,20 +270,32 @@ impl<'a> RunIndex<'a> {
     /// Returns when the request that became an entry was first sent; `None` if no client sent it.
     pub(crate) fn sent(&self, index: u64) -> Option<Moment> {
         match &self.entry(index)?.body {
-            EntryBody::Event { .. } | EntryBody::Rejected { .. } | EntryBody::Closed { .. } => Some(self.batch_at(index)?.invoked),
+            EntryBody::Event { .. } | EntryBody::Rejected { .. } | EntryBody::Closed { .. } => {
+                Some(self.batch_at(index)?.invoked)
+            }
             EntryBody::Revoke { nonce, .. }
             | EntryBody::Release { nonce, .. }
             | EntryBody::Opened { nonce, .. }
             | EntryBody::Command { nonce, .. } => Some(self.request(nonce)?.invoked),
-            EntryBody::Equivocation { batch } => self.second_at(batch).map(|second| second.invoked).min(),
+            EntryBody::Equivocation { batch } => {
+                self.second_at(batch).map(|second| second.invoked).min()
+            }
             EntryBody::Containment { .. } | EntryBody::Other => None,
         }
     }
 
     /// Returns the operations that sent a second batch for a position.
-    pub(crate) fn second_at<'s>(&'s self, batch_id: &'s BatchId) -> impl Iterator<Item = &'a Operation> + use<'s, 'a> {
-        let of_epoch = self.equivocations.get(&(&batch_id.lane, batch_id.epoch)).map_or(&[][..], Vec::as_slice);
-        of_epoch.iter().copied().filter(move |it| matches!(&it.action, Action::Equivocate { batch, .. } if batch == batch_id))
+    pub(crate) fn second_at<'s>(
+        &'s self,
+        batch_id: &'s BatchId,
+    ) -> impl Iterator<Item = &'a Operation> + use<'s, 'a> {
+        let of_epoch = self
+            .equivocations
+            .get(&(&batch_id.lane, batch_id.epoch))
+            .map_or(&[][..], Vec::as_slice);
+        of_epoch.iter().copied().filter(
+            move |it| matches!(&it.action, Action::Equivocate { batch, .. } if batch == batch_id),
+        )
     }
 
     /// Returns the leaf hashes of some entries; none when the log does not have them all.
@@ -250,35 +306,57 @@ impl<'a> RunIndex<'a> {
 
     /// Returns every checkpoint that anybody saw or that lay on a disk, with who saw it.
     pub(crate) fn checkpoints(&self) -> Vec<(&'a CheckpointSeen, Option<&'a Operation>, NodeId)> {
-        let seen = self.operations().iter().filter_map(|it| match it.answer()? {
-            Answer::Checkpoint(checkpoint) | Answer::Included { checkpoint, .. } => Some((checkpoint, Some(it), it.node)),
-            _ => None,
-        });
-        let kept = self.case.finals.nodes.iter().filter_map(|node| Some((node.checkpoint.as_ref()?, None, node.node)));
+        let seen = self
+            .operations()
+            .iter()
+            .filter_map(|it| match it.answer()? {
+                Answer::Checkpoint(checkpoint) | Answer::Included { checkpoint, .. } => {
+                    Some((checkpoint, Some(it), it.node))
+                }
+                _ => None,
+            });
+        let kept = self
+            .case
+            .finals
+            .nodes
+            .iter()
+            .filter_map(|node| Some((node.checkpoint.as_ref()?, None, node.node)));
         seen.chain(kept).collect()
     }
 
     /// Returns the root over the first entries of the log; none when it has fewer.
     pub(crate) fn root(&self, size: u64) -> Option<Digest> {
-        self.tree.get_or_init(|| MerkleTree::over(self.leaves.iter().map(|leaf| LogHash::from_bytes(*leaf)))).root(size)
+        self.tree
+            .get_or_init(|| {
+                MerkleTree::over(self.leaves.iter().map(|leaf| LogHash::from_bytes(*leaf)))
+            })
+            .root(size)
     }
 
-    /// Runs the ledger's replay over the log and returns the digest of the state that it leads to, or where it stopped and why.
+    /// Runs the ledger's replay over the log and returns the digest of the state that it leads to,
+    /// or where it stopped and why.
     pub fn replayed(&self) -> &ReplayResult {
         self.replayed_to(self.log.len())
     }
 
-    /// As [`replayed`](Self::replayed), over the first entries of the log: as many as some node has.
+    /// As [`replayed`](Self::replayed), over the first entries of the log: as many as some node
+    /// has.
     pub(crate) fn replayed_to(&self, entries: usize) -> &ReplayResult {
         let replays = self.replayed.get_or_init(|| {
             let nodes = self.case.finals.nodes.iter().map(|node| node.log.len());
-            nodes.chain([self.log.len()]).map(|entries| (entries, replay(self.log.get(..entries).unwrap_or_default()))).collect()
+            nodes
+                .chain([self.log.len()])
+                .map(|entries| (entries, replay(self.log.get(..entries).unwrap_or_default())))
+                .collect()
         });
         replays.get(&entries).unwrap_or(&NOT_REPLAYED)
     }
 
-    /// Returns the runs of entries that were read or followed, with who read them and when they were there.
-    pub(crate) fn runs(&self) -> impl Iterator<Item = (&'a Operation, crate::history::Run, Moment)> {
+    /// Returns the runs of entries that were read or followed, with who read them and when they
+    /// were there.
+    pub(crate) fn runs(
+        &self,
+    ) -> impl Iterator<Item = (&'a Operation, crate::history::Run, Moment)> {
         self.operations().iter().flat_map(|it| {
             let read = match it.answer() {
                 Some(Answer::Entries(run)) => Some((it, *run, it.returned)),
@@ -292,16 +370,21 @@ impl<'a> RunIndex<'a> {
         })
     }
 
-    /// Returns the lanes and their batches as the log has them, in its order: first index and batch.
+    /// Returns the lanes and their batches as the log has them, in its order: first index and
+    /// batch.
     pub(crate) fn lanes(&self) -> BTreeMap<&LaneId, Vec<(u64, &Entry)>> {
         let mut lanes: BTreeMap<&LaneId, Vec<(u64, &Entry)>> = BTreeMap::new();
         for (index, entry) in (0..).zip(&self.entries) {
             let Some(entry) = entry else { continue };
             match &entry.body {
-                EntryBody::Event { batch, .. } | EntryBody::Rejected { batch, .. } | EntryBody::Closed { batch } => {
+                EntryBody::Event { batch, .. }
+                | EntryBody::Rejected { batch, .. }
+                | EntryBody::Closed { batch } => {
                     lanes.entry(&batch.lane).or_default().push((index, entry));
                 }
-                EntryBody::Opened { lane, .. } => lanes.entry(lane).or_default().push((index, entry)),
+                EntryBody::Opened { lane, .. } => {
+                    lanes.entry(lane).or_default().push((index, entry))
+                }
                 _ => {}
             }
         }
@@ -310,11 +393,18 @@ impl<'a> RunIndex<'a> {
 }
 
 fn acknowledged(operation: &Operation) -> Moment {
-    if operation.answer().is_some() { operation.returned } else { Moment::NEVER }
+    if operation.answer().is_some() {
+        operation.returned
+    } else {
+        Moment::NEVER
+    }
 }
 
 fn replay(log: &[Bytes]) -> ReplayResult {
-    let stopped = |index, why: &Divergence| ReplayResult::Stopped { index, why: why.to_string() };
+    let stopped = |index, why: &Divergence| ReplayResult::Stopped {
+        index,
+        why: why.to_string(),
+    };
     let mut replay = match Replay::new() {
         Ok(replay) => replay,
         Err(why) => return stopped(None, &why),

@@ -40,41 +40,101 @@ pub(super) fn streams(reading: &RunIndex<'_>) -> Judgement {
     found.judgement()
 }
 
-fn check_tail(reading: &RunIndex<'_>, found: &mut AnomalyCollector, operation: &Operation, from: u64) {
+fn check_tail(
+    reading: &RunIndex<'_>,
+    found: &mut AnomalyCollector,
+    operation: &Operation,
+    from: u64,
+) {
     let mut next = from;
     for seen in &operation.observed {
-        let Observed::Entries(run) = seen.what else { continue };
-        let broken = |name, detail| Anomaly::new(name, detail).at(run.first).by([operation.id]).on([operation.node]);
-        found.check(run.first <= next, || broken("hole-in-stream", format!("entry {} where {next} comes next", run.first)));
-        found.check(run.first >= next, || broken("stream-repeats", format!("entry {} where {next} comes next", run.first)));
+        let Observed::Entries(run) = seen.what else {
+            continue;
+        };
+        let broken = |name, detail| {
+            Anomaly::new(name, detail)
+                .at(run.first)
+                .by([operation.id])
+                .on([operation.node])
+        };
+        found.check(run.first <= next, || {
+            broken(
+                "hole-in-stream",
+                format!("entry {} where {next} comes next", run.first),
+            )
+        });
+        found.check(run.first >= next, || {
+            broken(
+                "stream-repeats",
+                format!("entry {} where {next} comes next", run.first),
+            )
+        });
         check_run(reading, found, operation, &run);
         next = run.end();
     }
 }
 
 /// Every change below what the stream says it sent was sent, once, in order.
-fn check_watch(found: &mut AnomalyCollector, operation: &Operation, from: u64, changes: &[(u64, u64)], size: u64) {
+fn check_watch(
+    found: &mut AnomalyCollector,
+    operation: &Operation,
+    from: u64,
+    changes: &[(u64, u64)],
+    size: u64,
+) {
     let mut next = from;
     let mut place = changes.partition_point(|(index, _)| *index < from);
     for seen in &operation.observed {
         let (sent, up_to) = match seen.what {
-            Observed::Change { index, next, containment } => (Some((index, containment)), next),
+            Observed::Change {
+                index,
+                next,
+                containment,
+            } => (Some((index, containment)), next),
             Observed::Beat { next } => (None, next),
             Observed::Entries(_) => continue,
         };
-        let broken = |name, index, detail| Anomaly::new(name, detail).at(index).by([operation.id]).on([operation.node]);
+        let broken = |name, index, detail| {
+            Anomaly::new(name, detail)
+                .at(index)
+                .by([operation.id])
+                .on([operation.node])
+        };
         if let Some((index, _)) = sent.filter(|(index, _)| *index < next) {
-            found.add(broken("doubled-watch-message", index, format!("everything below {next} was sent before")));
+            found.add(broken(
+                "doubled-watch-message",
+                index,
+                format!("everything below {next} was sent before"),
+            ));
             continue;
         }
-        found.check(up_to >= next && up_to <= size, || broken("watch-goes-back", up_to, format!("{up_to} after {next} of {size}")));
-        while let Some((index, _)) = changes.get(place).filter(|(index, _)| *index < up_to && sent.is_none_or(|sent| *index < sent.0)) {
-            found.add(broken("lost-watch-message", *index, format!("all below {up_to} was said to be sent")));
+        found.check(up_to >= next && up_to <= size, || {
+            broken(
+                "watch-goes-back",
+                up_to,
+                format!("{up_to} after {next} of {size}"),
+            )
+        });
+        while let Some((index, _)) = changes
+            .get(place)
+            .filter(|(index, _)| *index < up_to && sent.is_none_or(|sent| *index < sent.0))
+        {
+            found.add(broken(
+                "lost-watch-message",
+                *index,
+                format!("all below {up_to} was said to be sent"),
+            ));
             place += 1;
         }
         if let Some(sent) = sent {
             let is_change = changes.get(place) == Some(&sent);
-            found.check(is_change, || broken("phantom-watch-message", sent.0, "the log has no such change there".to_owned()));
+            found.check(is_change, || {
+                broken(
+                    "phantom-watch-message",
+                    sent.0,
+                    "the log has no such change there".to_owned(),
+                )
+            });
             place += usize::from(is_change);
         }
         next = next.max(up_to);

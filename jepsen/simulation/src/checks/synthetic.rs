@@ -1,7 +1,8 @@
 //! Synthetic valid runs: generates a history and three nodes from a seed, in milliseconds.
 //!
-//! The ledger's own state machine builds the log, so entries, verdicts and trees are real; times, retries and responses are random. The
-//! checks are tested on such runs: each run must pass, and every mutation of it must fail.
+//! The ledger's own state machine builds the log, so entries, verdicts and trees are real; times,
+//! retries and responses are random. The checks are tested on such runs: each run must pass, and
+//! every mutation of it must fail.
 
 mod commands;
 mod reads;
@@ -10,7 +11,9 @@ mod writes;
 use std::collections::HashMap;
 
 use ed25519_dalek::SigningKey;
-use proofline_ledger::{Ledger, MapStore, Outcome as Applied, PreparedGroup, PreparedItem, UnixNanos};
+use proofline_ledger::{
+    Ledger, MapStore, Outcome as Applied, PreparedGroup, PreparedItem, UnixNanos,
+};
 use proofline_proto::{peer, v1};
 use proofline_verifier::{Frontier, LogHash, TreeHash as _};
 use prost::bytes::Bytes;
@@ -18,8 +21,8 @@ use prost::bytes::Bytes;
 use super::{Bounds, CheckpointForger, Entry, FinalState, NodeState, RecordedRun};
 use crate::{
     history::{
-        Action, Answer, CheckpointSeen, Digest, History, Mark, Moment, NodeId, Observation, Operation, OperationId, Outcome, Process,
-        RunHeader, TimedMark,
+        Action, Answer, CheckpointSeen, Digest, History, Mark, Moment, NodeId, Observation,
+        Operation, OperationId, Outcome, Process, RunHeader, TimedMark,
     },
     random::Random,
 };
@@ -41,7 +44,8 @@ pub struct SyntheticRun {
     pub forgery: CheckpointForger,
 }
 
-/// Makes a run of about `steps` requests; none when a key or name does not fit, which no seed leads to.
+/// Makes a run of about `steps` requests; none when a key or name does not fit, which no seed leads
+/// to.
 #[must_use]
 pub fn synthesise(seed: u64, steps: usize) -> Option<SyntheticRun> {
     let mut world = RunGenerator::new(seed)?;
@@ -66,7 +70,8 @@ struct RunGenerator {
     forgery: CheckpointForger,
     operators: Vec<(String, SigningKey)>,
     published: Option<CheckpointSeen>,
-    /// When a checkpoint is published and read regardless of the random choices, as in a healthy cluster.
+    /// When a checkpoint is published and read regardless of the random choices, as in a healthy
+    /// cluster.
     look_at: u64,
     /// What each witness saw last.
     held: [Option<CheckpointSeen>; 3],
@@ -80,8 +85,16 @@ struct RunGenerator {
 
 impl RunGenerator {
     fn new(seed: u64) -> Option<Self> {
-        let key = |name: &str| SigningKey::from_bytes(&Digest::of(format!("{seed}/{name}").as_bytes()).0);
-        let nodes: Vec<_> = (1..=NODES).map(|node| (format!("proofline.test/node-{node}"), key(&format!("node {node}")))).collect();
+        let key =
+            |name: &str| SigningKey::from_bytes(&Digest::of(format!("{seed}/{name}").as_bytes()).0);
+        let nodes: Vec<_> = (1..=NODES)
+            .map(|node| {
+                (
+                    format!("proofline.test/node-{node}"),
+                    key(&format!("node {node}")),
+                )
+            })
+            .collect();
         let store = MapStore::default();
         let run = RunHeader {
             version: 1,
@@ -104,7 +117,9 @@ impl RunGenerator {
             history: History::of(run),
             lanes: Vec::new(),
             forgery: CheckpointForger::new(ORIGIN, key("log"), nodes.clone()),
-            operators: ["alice", "bob", "rita", "sam"].map(|name| (name.to_owned(), key(name))).to_vec(),
+            operators: ["alice", "bob", "rita", "sam"]
+                .map(|name| (name.to_owned(), key(name)))
+                .to_vec(),
             published: None,
             look_at: 0,
             held: [const { None }; 3],
@@ -115,7 +130,10 @@ impl RunGenerator {
         };
         world.found(key("log"), &nodes)?;
         for place in 0..3 {
-            world.register(&format!("collector-{place}"), key(&format!("collector {place}")))?;
+            world.register(
+                &format!("collector-{place}"),
+                key(&format!("collector {place}")),
+            )?;
         }
         world.publish()?;
         world.open_streams();
@@ -149,15 +167,24 @@ impl RunGenerator {
     /// Applies one item, and takes what it appends into the log.
     fn apply(&mut self, item: peer::item::Item) -> Option<Applied> {
         let item = PreparedItem::new(peer::Item { item: Some(item) }, ORIGIN);
-        let group = PreparedGroup { proposed: UnixNanos(EPOCH_NS + self.now), items: vec![item] };
+        let group = PreparedGroup {
+            proposed: UnixNanos(EPOCH_NS + self.now),
+            items: vec![item],
+        };
         let mut applied = self.ledger.apply(&self.store, &group).ok()?;
         self.store.commit(applied.changes);
-        let (from, to) = (proofline_ledger::EntryIndex(self.log.len() as u64), proofline_ledger::EntryIndex(self.ledger.tree_size().0));
+        let (from, to) = (
+            proofline_ledger::EntryIndex(self.log.len() as u64),
+            proofline_ledger::EntryIndex(self.ledger.tree_size().0),
+        );
         for entry in proofline_ledger::listing::entries(&self.store, from, to, usize::MAX).ok()? {
             let entry = Bytes::from(entry);
             self.tree.push(LogHash::leaf(&entry));
             if let Some(at) = Entry::parse(&entry).and_then(|entry| entry.session) {
-                self.sessions.entry(at.session).or_default().push(self.log.len() as u64);
+                self.sessions
+                    .entry(at.session)
+                    .or_default()
+                    .push(self.log.len() as u64);
             }
             self.log.push(entry);
         }
@@ -168,18 +195,40 @@ impl RunGenerator {
     fn span(&mut self) -> (Moment, Moment) {
         let before = self.rng.between(1, 20 * MILLISECOND);
         let after = self.rng.between(1, 20 * MILLISECOND);
-        (Moment(self.now.saturating_sub(before)), Moment(self.now + after))
+        (
+            Moment(self.now.saturating_sub(before)),
+            Moment(self.now + after),
+        )
     }
 
     fn node(&mut self) -> NodeId {
         NodeId(self.rng.between(1, NODES))
     }
 
-    fn operation(&mut self, node: NodeId, action: Action, (invoked, returned): (Moment, Moment), outcome: Outcome) -> Operation {
+    fn operation(
+        &mut self,
+        node: NodeId,
+        action: Action,
+        (invoked, returned): (Moment, Moment),
+        outcome: Outcome,
+    ) -> Operation {
         let id = OperationId(self.next_operation);
         self.next_operation += 1;
-        let returned = if matches!(outcome, Outcome::Info { .. }) { Moment::NEVER } else { returned };
-        Operation { id, process: Process(id.0), node, action, invoked, returned, outcome, observed: Vec::new() }
+        let returned = if matches!(outcome, Outcome::Info { .. }) {
+            Moment::NEVER
+        } else {
+            returned
+        };
+        Operation {
+            id,
+            process: Process(id.0),
+            node,
+            action,
+            invoked,
+            returned,
+            outcome,
+            observed: Vec::new(),
+        }
     }
 
     fn record(&mut self, node: NodeId, action: Action, span: (Moment, Moment), outcome: Outcome) {
@@ -206,12 +255,29 @@ impl RunGenerator {
         self.close_streams();
         let at = Moment(self.now);
         self.history.marks = vec![
-            TimedMark { at: Moment(1), what: Mark::Leads { node: NodeId(1), term: 1 } },
-            TimedMark { at, what: Mark::Healed },
-            TimedMark { at, what: Mark::Recovered { size: self.log.len() as u64 } },
+            TimedMark {
+                at: Moment(1),
+                what: Mark::Leads {
+                    node: NodeId(1),
+                    term: 1,
+                },
+            },
+            TimedMark {
+                at,
+                what: Mark::Healed,
+            },
+            TimedMark {
+                at,
+                what: Mark::Recovered {
+                    size: self.log.len() as u64,
+                },
+            },
         ];
         self.history.operations.sort_by_key(|it| it.invoked);
-        let signed = self.published.as_ref().map(|published| (published.size, published.root));
+        let signed = self
+            .published
+            .as_ref()
+            .map(|published| (published.size, published.root));
         let node = |node| NodeState {
             node: NodeId(node),
             log: self.log.clone(),
@@ -221,12 +287,29 @@ impl RunGenerator {
             signed,
             journal: None,
         };
-        let finals = FinalState { nodes: (1..=NODES).map(node).collect(), absent: Vec::new(), policies: vec![self.forgery.policy()?] };
-        let bounds = Bounds { acknowledged_min: 10, ..Bounds::default() };
-        Some(SyntheticRun { case: RecordedRun { history: self.history, finals, bounds }, forgery: self.forgery })
+        let finals = FinalState {
+            nodes: (1..=NODES).map(node).collect(),
+            absent: Vec::new(),
+            policies: vec![self.forgery.policy()?],
+        };
+        let bounds = Bounds {
+            acknowledged_min: 10,
+            ..Bounds::default()
+        };
+        Some(SyntheticRun {
+            case: RecordedRun {
+                history: self.history,
+                finals,
+                bounds,
+            },
+            forgery: self.forgery,
+        })
     }
 }
 
 fn verdict(receipt: &v1::EventReceipt) -> crate::history::Receipt {
-    crate::history::Receipt { ruling: receipt.verdict().into(), position: receipt.session_position }
+    crate::history::Receipt {
+        ruling: receipt.verdict().into(),
+        position: receipt.session_position,
+    }
 }

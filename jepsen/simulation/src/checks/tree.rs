@@ -16,7 +16,10 @@ impl MerkleTree {
         while let Some(below) = levels.last().filter(|below| below.len() > 1) {
             let pairs = below.chunks_exact(2);
             levels.push(
-                pairs.filter_map(|pair| pair.split_first().zip(pair.last())).map(|((left, _), right)| LogHash::node(left, right)).collect(),
+                pairs
+                    .filter_map(|pair| pair.split_first().zip(pair.last()))
+                    .map(|((left, _), right)| LogHash::node(left, right))
+                    .collect(),
             );
         }
         Self { levels }
@@ -50,12 +53,25 @@ mod tests {
     #[test]
     fn every_root_is_that_of_the_leaves_one_after_the_other() {
         let leaves: Vec<LogHash> = (0..70_u8).map(|leaf| LogHash::leaf(&[leaf])).collect();
-        let (tree, mut frontier) = (MerkleTree::over(leaves.iter().copied()), Frontier::<LogHash>::default());
+        let (tree, mut frontier) = (
+            MerkleTree::over(leaves.iter().copied()),
+            Frontier::<LogHash>::default(),
+        );
         for (size, leaf) in (0..).zip(&leaves) {
-            assert_eq!(tree.root(size), Some(Digest(*frontier.root().as_bytes())), "{size}");
+            assert_eq!(
+                tree.root(size),
+                Some(Digest(*frontier.root().as_bytes())),
+                "{size}"
+            );
             frontier.push(*leaf);
         }
         assert_eq!(tree.root(70), Some(Digest(*frontier.root().as_bytes())));
-        assert_eq!((tree.root(71), MerkleTree::over([].into_iter()).root(0).is_some()), (None, true));
+        assert_eq!(
+            (
+                tree.root(71),
+                MerkleTree::over([].into_iter()).root(0).is_some()
+            ),
+            (None, true)
+        );
     }
 }

@@ -94,11 +94,13 @@ impl fmt::Display for CampaignSummary {
             ("ledger entries", entries),
             ("seeds with violations", self.failed.len() as u64),
         ];
-        rows.iter().try_for_each(|(name, count)| writeln!(out, "{name:<28}{count:>14}"))
+        rows.iter()
+            .try_for_each(|(name, count)| writeln!(out, "{name:<28}{count:>14}"))
     }
 }
 
-/// Runs every seed of a range, the first `twice` of them two times, and tells `progress` how many are through.
+/// Runs every seed of a range, the first `twice` of them two times, and tells `progress` how many
+/// are through.
 ///
 /// # Errors
 /// [`SimulationError::Start`]. A run that panics is a finding.
@@ -127,24 +129,37 @@ pub fn simulate_all(
     let threads = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(worker)).collect();
-        workers.into_iter().try_for_each(|worker| worker.join().unwrap_or(Ok(())))
+        workers
+            .into_iter()
+            .try_for_each(|worker| worker.join().unwrap_or(Ok(())))
     })?;
     Ok(summary.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-fn one(seed: u64, again: bool, planted: Option<SimulatedBug>) -> Result<SimulatedRun, SimulationError> {
+fn one(
+    seed: u64,
+    again: bool,
+    planted: Option<SimulatedBug>,
+) -> Result<SimulatedRun, SimulationError> {
     let mut run = match simulate(seed, planted, false) {
         Ok(run) => run,
         Err(SimulationError::Panicked { seed, what }) => {
             let found = vec![format!("the run panicked: {what}")];
-            return Ok(SimulatedRun { seed, found, ..SimulatedRun::default() });
+            return Ok(SimulatedRun {
+                seed,
+                found,
+                ..SimulatedRun::default()
+            });
         }
         Err(error) => return Err(error),
     };
     if again {
         let other = simulate(seed, planted, false).map(|other| other.hash);
         if other.as_ref().ok() != Some(&run.hash) {
-            run.found.push(format!("the second run of the seed was another one: {other:?} after {}", run.hash));
+            run.found.push(format!(
+                "the second run of the seed was another one: {other:?} after {}",
+                run.hash
+            ));
         }
     }
     Ok(run)

@@ -1,4 +1,5 @@
-//! Client requests to a simulated cluster, recorded in the same history format as for real processes.
+//! Client requests to a simulated cluster, recorded in the same history format as for real
+//! processes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +14,10 @@ use super::{
     world::{SimulationWorld, open},
 };
 use crate::{
-    history::{Action, Answer, LaneHead, Moment, NodeId, Operation, OperationId, Outcome, Process, Receipt, Run},
+    history::{
+        Action, Answer, LaneHead, Moment, NodeId, Operation, OperationId, Outcome, Process,
+        Receipt, Run,
+    },
     random::Random,
 };
 
@@ -30,12 +34,20 @@ pub(super) struct CallResult {
 
 impl CallResult {
     fn unknown(why: &str) -> Self {
-        Self { outcome: unknown(why), opened: None }
+        Self {
+            outcome: unknown(why),
+            opened: None,
+        }
     }
 }
 
 /// Asks one node once, and records it.
-pub(super) async fn ask(world: &Arc<SimulationWorld>, node: u64, action: Action, item: Item) -> CallResult {
+pub(super) async fn ask(
+    world: &Arc<SimulationWorld>,
+    node: u64,
+    action: Action,
+    item: Item,
+) -> CallResult {
     let place = begin(world, node, action);
     let (sender, answer) = oneshot::channel();
     // The node continues whether or not the client waits.
@@ -49,12 +61,23 @@ pub(super) async fn ask(world: &Arc<SimulationWorld>, node: u64, action: Action,
     asked
 }
 
-async fn answer_of(world: Arc<SimulationWorld>, node: u64, item: Item, sender: oneshot::Sender<CallResult>) {
+async fn answer_of(
+    world: Arc<SimulationWorld>,
+    node: u64,
+    item: Item,
+    sender: oneshot::Sender<CallResult>,
+) {
     if !travel(&world).await {
         return;
     }
     let asked = match world.running(node) {
-        None => CallResult { outcome: Outcome::Fail { reason: "NOT_CONNECTED".to_owned(), for_good: false }, opened: None },
+        None => CallResult {
+            outcome: Outcome::Fail {
+                reason: "NOT_CONNECTED".to_owned(),
+                for_good: false,
+            },
+            opened: None,
+        },
         Some(running) => {
             if running.life.pass().await.is_err() {
                 return;
@@ -67,7 +90,10 @@ async fn answer_of(world: Arc<SimulationWorld>, node: u64, item: Item, sender: o
                 Ok(applied) => opened(&applied.outcome),
                 Err(_) => None,
             };
-            CallResult { outcome: outcome(answer.map(|applied| applied.outcome)), opened }
+            CallResult {
+                outcome: outcome(answer.map(|applied| applied.outcome)),
+                opened,
+            }
         }
     };
     if travel(&world).await {
@@ -91,11 +117,16 @@ async fn travel(world: &SimulationWorld) -> bool {
 }
 
 fn unknown(why: &str) -> Outcome {
-    Outcome::Info { reason: why.to_owned() }
+    Outcome::Info {
+        reason: why.to_owned(),
+    }
 }
 
 fn outcome(answer: Result<Applied, SubmissionError>) -> Outcome {
-    let failed = |reason: &str, for_good| Outcome::Fail { reason: reason.to_owned(), for_good };
+    let failed = |reason: &str, for_good| Outcome::Fail {
+        reason: reason.to_owned(),
+        for_good,
+    };
     let done = |answer| Outcome::Ok { answer };
     match answer {
         Err(SubmissionError::NotLeader) => failed(Reason::NoLeader.as_str(), false),
@@ -103,25 +134,45 @@ fn outcome(answer: Result<Applied, SubmissionError>) -> Outcome {
         Err(SubmissionError::ShuttingDown) => failed(Reason::ShuttingDown.as_str(), false),
         Err(SubmissionError::FateUnknown) => unknown(Reason::FateUnknown.as_str()),
         Ok(Applied::Appended(it)) => {
-            let receipt = |it: &v1::EventReceipt| Receipt { ruling: it.verdict().into(), position: it.session_position };
-            done(Answer::Appended { first_index: it.first_index, events: it.events.iter().map(receipt).collect() })
+            let receipt = |it: &v1::EventReceipt| Receipt {
+                ruling: it.verdict().into(),
+                position: it.session_position,
+            };
+            done(Answer::Appended {
+                first_index: it.first_index,
+                events: it.events.iter().map(receipt).collect(),
+            })
         }
-        Ok(Applied::Opened(it)) => done(Answer::Opened { epoch: it.epoch, last: head(it.last.as_ref()) }),
+        Ok(Applied::Opened(it)) => done(Answer::Opened {
+            epoch: it.epoch,
+            last: head(it.last.as_ref()),
+        }),
         Ok(Applied::Commanded(index)) => done(Answer::Commanded { index: index.0 }),
         // The response to an earlier attempt was lost.
-        Ok(Applied::Refused(Refusal::CommandReplayed { at })) => done(Answer::Commanded { index: at.0 }),
-        Ok(Applied::Refused(Refusal::EpochFenced { .. })) => failed(Reason::EpochFenced.as_str(), true),
+        Ok(Applied::Refused(Refusal::CommandReplayed { at })) => {
+            done(Answer::Commanded { index: at.0 })
+        }
+        Ok(Applied::Refused(Refusal::EpochFenced { .. })) => {
+            failed(Reason::EpochFenced.as_str(), true)
+        }
         Ok(Applied::Refused(Refusal::EpochClosed(_))) => failed(Reason::EpochClosed.as_str(), true),
         Ok(Applied::Refused(Refusal::NotBegun)) => failed(Reason::NotBegun.as_str(), false),
         Ok(Applied::Refused(refusal)) => failed(&refusal.to_string(), false),
-        Ok(Applied::Began | Applied::Published | Applied::Delivered(_) | Applied::Committed(_) | Applied::Recorded(_)) => {
-            unknown("the answer to something else")
-        }
+        Ok(
+            Applied::Began
+            | Applied::Published
+            | Applied::Delivered(_)
+            | Applied::Committed(_)
+            | Applied::Recorded(_),
+        ) => unknown("the answer to something else"),
     }
 }
 
 fn head(last: Option<&v1::LaneHead>) -> LaneHead {
-    last.map_or_else(LaneHead::default, |last| LaneHead { epoch: last.epoch, sequence: last.sequence })
+    last.map_or_else(LaneHead::default, |last| LaneHead {
+        epoch: last.epoch,
+        sequence: last.sequence,
+    })
 }
 
 /// Begins an operation of a process of its own.
@@ -145,10 +196,19 @@ fn begin(world: &SimulationWorld, node: u64, action: Action) -> usize {
 }
 
 fn end(world: &SimulationWorld, position: usize, outcome: Outcome) {
-    let returned = if matches!(outcome, Outcome::Info { .. }) { Moment::NEVER } else { world.moment() };
+    let returned = if matches!(outcome, Outcome::Info { .. }) {
+        Moment::NEVER
+    } else {
+        world.moment()
+    };
     world.note(&format!("operation {position}: {outcome:?}"));
     let mut shared = world.shared();
-    let acknowledged = matches!(outcome, Outcome::Ok { answer: Answer::Appended { .. } });
+    let acknowledged = matches!(
+        outcome,
+        Outcome::Ok {
+            answer: Answer::Appended { .. }
+        }
+    );
     shared.counts.acknowledged += u64::from(acknowledged);
     if let Some(operation) = shared.operations.get_mut(position) {
         (operation.returned, operation.outcome) = (returned, outcome);
@@ -156,8 +216,15 @@ fn end(world: &SimulationWorld, position: usize, outcome: Outcome) {
 }
 
 /// Reads what a node has applied: a lane's head, or entries.
-pub(super) async fn read(world: &Arc<SimulationWorld>, node: u64, lane: Option<crate::history::LaneId>, lot: &mut Random) {
-    let Some(running) = world.running(node) else { return };
+pub(super) async fn read(
+    world: &Arc<SimulationWorld>,
+    node: u64,
+    lane: Option<crate::history::LaneId>,
+    lot: &mut Random,
+) {
+    let Some(running) = world.running(node) else {
+        return;
+    };
     if running.life.pass().await.is_err() {
         return;
     }
@@ -165,19 +232,53 @@ pub(super) async fn read(world: &Arc<SimulationWorld>, node: u64, lane: Option<c
     let Some(lane) = lane else {
         let entries = |from, to| {
             let disk = open(&disk);
-            listing::entries(&disk.live.store, EntryIndex(from), EntryIndex(to), usize::MAX).unwrap_or_default()
+            listing::entries(
+                &disk.live.store,
+                EntryIndex(from),
+                EntryIndex(to),
+                usize::MAX,
+            )
+            .unwrap_or_default()
         };
         let size = open(&disk).live.store_size();
         let from = lot.below(size);
-        let place = begin(world, node, Action::Read { from, limit: READ_MAX });
-        let leaves: Vec<[u8; 32]> = entries(from, size.min(from + READ_MAX)).iter().map(|exact| *LogHash::leaf(exact).as_bytes()).collect();
-        return end(world, place, Outcome::Ok { answer: Answer::Entries(Run::over(from, &leaves)) });
+        let place = begin(
+            world,
+            node,
+            Action::Read {
+                from,
+                limit: READ_MAX,
+            },
+        );
+        let leaves: Vec<[u8; 32]> = entries(from, size.min(from + READ_MAX))
+            .iter()
+            .map(|exact| *LogHash::leaf(exact).as_bytes())
+            .collect();
+        return end(
+            world,
+            place,
+            Outcome::Ok {
+                answer: Answer::Entries(Run::over(from, &leaves)),
+            },
+        );
     };
     let place = begin(world, node, Action::Head { lane: lane.clone() });
-    let answer = listing::collector_head(&open(&disk).live.store, &lane.collector, proofline_ledger::Lane(lane.lane));
+    let answer = listing::collector_head(
+        &open(&disk).live.store,
+        &lane.collector,
+        proofline_ledger::Lane(lane.lane),
+    );
     let outcome = match answer {
-        Ok(answer) => Outcome::Ok { answer: Answer::Head { epoch: answer.epoch, last: head(answer.last.as_ref()) } },
-        Err(fault) => Outcome::Fail { reason: fault.to_string(), for_good: false },
+        Ok(answer) => Outcome::Ok {
+            answer: Answer::Head {
+                epoch: answer.epoch,
+                last: head(answer.last.as_ref()),
+            },
+        },
+        Err(fault) => Outcome::Fail {
+            reason: fault.to_string(),
+            for_good: false,
+        },
     };
     end(world, place, outcome);
 }

@@ -1,7 +1,8 @@
 //! The disk of a simulated node, and what a crash loses of it.
 //!
-//! Invariants: synced data survives. Of unsynced data a crash leaves only a prefix, and the last append may be torn. The state on disk is
-//! that of the database's last flush, as a whole: the Raft log is its only write-ahead log.
+//! Invariants: synced data survives. Of unsynced data a crash leaves only a prefix, and the last
+//! append may be torn. The state on disk is that of the database's last flush, as a whole: the Raft
+//! log is its only write-ahead log.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -63,7 +64,11 @@ impl StoredLog {
         match write {
             LogWrite::Vote(vote) => self.vote = Some(*vote),
             LogWrite::Committed(committed) => self.committed = Some(*committed),
-            LogWrite::Append(entries) => self.entries.extend(entries.iter().map(|entry| (entry.log_id.index, entry.clone()))),
+            LogWrite::Append(entries) => self.entries.extend(
+                entries
+                    .iter()
+                    .map(|entry| (entry.log_id.index, entry.clone())),
+            ),
             LogWrite::Truncate(since) => drop(self.entries.split_off(since)),
             LogWrite::Purge(upto) => self.purge(upto),
         }
@@ -74,17 +79,32 @@ impl StoredLog {
         if self.purged.is_some_and(|at| at.index >= upto.index) {
             return;
         }
-        let contradicts = self.entries.get(&upto.index).is_some_and(|entry| entry.log_id != *upto);
-        self.entries = if contradicts { BTreeMap::new() } else { self.entries.split_off(&upto.index.saturating_add(1)) };
+        let contradicts = self
+            .entries
+            .get(&upto.index)
+            .is_some_and(|entry| entry.log_id != *upto);
+        self.entries = if contradicts {
+            BTreeMap::new()
+        } else {
+            self.entries.split_off(&upto.index.saturating_add(1))
+        };
         self.purged = Some(*upto);
     }
 
     pub(super) fn last(&self) -> Option<LogId<u64>> {
-        self.entries.values().next_back().map(|entry| entry.log_id).or(self.purged)
+        self.entries
+            .values()
+            .next_back()
+            .map(|entry| entry.log_id)
+            .or(self.purged)
     }
 
     fn holds(&self, log_id: &LogId<u64>) -> bool {
-        self.purged == Some(*log_id) || self.entries.get(&log_id.index).is_some_and(|entry| entry.log_id == *log_id)
+        self.purged == Some(*log_id)
+            || self
+                .entries
+                .get(&log_id.index)
+                .is_some_and(|entry| entry.log_id == *log_id)
     }
 }
 
@@ -121,7 +141,10 @@ impl SimulatedDisk {
     pub(super) fn crash(&mut self, lot: &mut Random) -> usize {
         let stays = lot.index_below(self.unsynced.len() + 1);
         let mut writes = std::mem::take(&mut self.unsynced).into_iter();
-        writes.by_ref().take(stays).for_each(|write| self.synced.take(&write));
+        writes
+            .by_ref()
+            .take(stays)
+            .for_each(|write| self.synced.take(&write));
         let lost = writes.len();
         if let Some(LogWrite::Append(entries)) = writes.next() {
             let torn = entries.into_iter().take(lot.index_below(4)).collect();
@@ -138,14 +161,21 @@ impl SimulatedDisk {
         lost
     }
 
-    /// Brings the log in line with the state, as the node does at its start: a snapshot may have been installed just before.
+    /// Brings the log in line with the state, as the node does at its start: a snapshot may have
+    /// been installed just before.
     ///
     /// # Errors
     /// When the log begins after the state, so that entries are missing.
     pub(super) fn follow_state(&mut self) -> Result<(), String> {
         let applied = self.live.applied;
-        if let Some(purged) = self.log.purged.filter(|purged| applied.is_none_or(|applied| applied.index < purged.index)) {
-            return Err(format!("the state ends at {applied:?}, the log begins behind {purged}"));
+        if let Some(purged) = self
+            .log
+            .purged
+            .filter(|purged| applied.is_none_or(|applied| applied.index < purged.index))
+        {
+            return Err(format!(
+                "the state ends at {applied:?}, the log begins behind {purged}"
+            ));
         }
         if let Some(applied) = applied.filter(|applied| !self.log.holds(applied)) {
             self.write(LogWrite::Purge(applied));

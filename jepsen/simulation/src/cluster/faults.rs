@@ -19,7 +19,9 @@ pub(super) async fn inject_faults(world: &Arc<SimulationWorld>) {
     while world.now_ns() < until {
         let every = world.knobs.fault_every_ms;
         tokio::time::sleep(Duration::from_millis(lot.between(every / 2, every * 3 / 2))).await;
-        let Some(fault) = lot.one_of(&world.knobs.faults).copied() else { return };
+        let Some(fault) = lot.one_of(&world.knobs.faults).copied() else {
+            return;
+        };
         inject(world, fault, lot).await;
     }
 }
@@ -39,8 +41,20 @@ async fn inject(world: &Arc<SimulationWorld>, fault: Fault, lot: &mut Random) {
             }
         }
         Fault::Stall => stall(world, any, long),
-        Fault::Isolate => cut(world, others(any).flat_map(|other| [(any, other), (other, any)]).collect(), long),
-        Fault::IsolateLeader => cut(world, others(leader).flat_map(|other| [(leader, other), (other, leader)]).collect(), long),
+        Fault::Isolate => cut(
+            world,
+            others(any)
+                .flat_map(|other| [(any, other), (other, any)])
+                .collect(),
+            long,
+        ),
+        Fault::IsolateLeader => cut(
+            world,
+            others(leader)
+                .flat_map(|other| [(leader, other), (other, leader)])
+                .collect(),
+            long,
+        ),
         Fault::Bridge => {
             let other = any % world.knobs.topology.nodes() + 1;
             cut(world, vec![(any, other), (other, any)], long);
@@ -49,7 +63,8 @@ async fn inject(world: &Arc<SimulationWorld>, fault: Fault, lot: &mut Random) {
         Fault::Split => split(world, leader, lot).await,
         Fault::ClockSet => {
             let most = world.knobs.clock_off_ms_max;
-            let off = i64::try_from(lot.between(0, most)).unwrap_or(0) - i64::try_from(most / 2).unwrap_or(0);
+            let off = i64::try_from(lot.between(0, most)).unwrap_or(0)
+                - i64::try_from(most / 2).unwrap_or(0);
             world.shared().clocks_off.insert(any, off);
         }
     }
@@ -65,7 +80,9 @@ fn crash_for_a_while(world: &Arc<SimulationWorld>, node: u64, long: Duration) {
 }
 
 fn stall(world: &Arc<SimulationWorld>, node: u64, long: Duration) {
-    let Some(running) = world.running(node) else { return };
+    let Some(running) = world.running(node) else {
+        return;
+    };
     world.shared().counts.stalls += 1;
     running.stall.send_replace(true);
     tokio::spawn(async move {
@@ -78,13 +95,24 @@ fn stall(world: &Arc<SimulationWorld>, node: u64, long: Duration) {
 async fn split(world: &Arc<SimulationWorld>, leader: u64, lot: &mut Random) {
     let mut rest: Vec<u64> = world.nodes().filter(|node| *node != leader).collect();
     // A learner has the highest id, and only with it is a pair among three voters a minority.
-    let partner = rest.remove(if lot.below(4) > 0 { rest.len() - 1 } else { lot.index_below(rest.len()) });
-    let links = |node: u64, others: &[u64]| others.iter().flat_map(|other| [(node, *other), (*other, node)]).collect();
+    let partner = rest.remove(if lot.below(4) > 0 {
+        rest.len() - 1
+    } else {
+        lot.index_below(rest.len())
+    });
+    let links = |node: u64, others: &[u64]| {
+        others
+            .iter()
+            .flat_map(|other| [(node, *other), (*other, node)])
+            .collect()
+    };
     let began = Instant::now();
-    let [of_leader, of_partner] = [lot.between(1_800, 2_400), lot.between(2_200, 3_000)].map(Duration::from_millis);
+    let [of_leader, of_partner] =
+        [lot.between(1_800, 2_400), lot.between(2_200, 3_000)].map(Duration::from_millis);
     cut(world, links(leader, &rest), of_leader);
     cut(world, links(partner, &rest), of_partner);
-    // The pair stays together until it has an entry that the others lack, and for about the time that its acknowledgement takes.
+    // The pair stays together until it has an entry that the others lack, and for about the time
+    // that its acknowledgement takes.
     let last = |node: u64| open(&world.disk(node)).log.last();
     let shares_an_entry = async {
         while rest.iter().any(|other| last(*other) >= last(partner)) {
@@ -92,8 +120,16 @@ async fn split(world: &Arc<SimulationWorld>, leader: u64, lot: &mut Random) {
         }
     };
     drop(tokio::time::timeout(Duration::from_millis(300), shares_an_entry).await);
-    tokio::time::sleep(Duration::from_micros(lot.between(1_000, 3_000 + 2 * (world.knobs.delay_us_max + world.knobs.sync_us_max)))).await;
-    cut(world, links(leader, &[partner]), of_leader.saturating_sub(began.elapsed()));
+    tokio::time::sleep(Duration::from_micros(lot.between(
+        1_000,
+        3_000 + 2 * (world.knobs.delay_us_max + world.knobs.sync_us_max),
+    )))
+    .await;
+    cut(
+        world,
+        links(leader, &[partner]),
+        of_leader.saturating_sub(began.elapsed()),
+    );
     tokio::time::sleep_until(began + of_leader.max(of_partner)).await;
 }
 

@@ -48,12 +48,15 @@ impl InvariantChecker {
         self.leaders.len()
     }
 
-    /// Election safety: who won an election leads by it in one life only. The library lets two nodes lead in one term, and ranks
-    /// them by their ids: a term and a node together are what it calls a leader. Returns whether it is a new one.
+    /// Election safety: who won an election leads by it in one life only. The library lets two
+    /// nodes lead in one term, and ranks them by their ids: a term and a node together are what it
+    /// calls a leader. Returns whether it is a new one.
     pub(super) fn leads(&mut self, term: u64, node: u64, life: u64) -> bool {
         match self.leaders.insert((term, node), life) {
             Some(before) if before != life => {
-                self.find(format!("election safety: node {node} leads in term {term} again after a crash"));
+                self.find(format!(
+                    "election safety: node {node} leads in term {term} again after a crash"
+                ));
                 true
             }
             Some(_) => false,
@@ -61,17 +64,31 @@ impl InvariantChecker {
         }
     }
 
-    /// Log matching: what stands under one log id is the same everywhere, and so is the entry before it.
-    pub(super) fn appended(&mut self, node: u64, mut previous: Option<LogId<u64>>, entries: &[Entry<TypeConfig>]) {
+    /// Log matching: what stands under one log id is the same everywhere, and so is the entry
+    /// before it.
+    pub(super) fn appended(
+        &mut self,
+        node: u64,
+        mut previous: Option<LogId<u64>>,
+        entries: &[Entry<TypeConfig>],
+    ) {
         for entry in entries {
             let content = content(entry);
-            let (known, known_previous) = self.contents.entry(key(&entry.log_id)).or_insert_with(|| (content.clone(), previous)).clone();
+            let (known, known_previous) = self
+                .contents
+                .entry(key(&entry.log_id))
+                .or_insert_with(|| (content.clone(), previous))
+                .clone();
             if known != content {
-                self.find(format!("log matching: node {node} has another entry {}", entry.log_id));
+                self.find(format!(
+                    "log matching: node {node} has another entry {}",
+                    entry.log_id
+                ));
             }
             if known_previous != previous {
                 self.find(format!(
-                    "log matching: node {node} has {} after {previous:?}, another node after {known_previous:?}",
+                    "log matching: node {node} has {} after {previous:?}, another node after \
+                     {known_previous:?}",
                     entry.log_id
                 ));
             }
@@ -82,8 +99,14 @@ impl InvariantChecker {
     /// Leader completeness: what was applied anywhere stays in every log that had it.
     pub(super) fn truncated(&mut self, node: u64, removed: impl Iterator<Item = LogId<u64>>) {
         for log_id in removed {
-            if self.states_after.get(&log_id.index).is_some_and(|behind| behind.log_id == log_id) {
-                self.find(format!("leader completeness: node {node} cuts off {log_id}, which was applied"));
+            if self
+                .states_after
+                .get(&log_id.index)
+                .is_some_and(|behind| behind.log_id == log_id)
+            {
+                self.find(format!(
+                    "leader completeness: node {node} cuts off {log_id}, which was applied"
+                ));
             }
         }
     }
@@ -96,7 +119,9 @@ impl InvariantChecker {
         }
         match self.states_after.get(&index) {
             Some(known) if *known != behind => {
-                self.find(format!("state machine safety: node {node} has {behind:?}, another node had {known:?}"));
+                self.find(format!(
+                    "state machine safety: node {node} has {behind:?}, another node had {known:?}"
+                ));
             }
             Some(_) => {}
             None => {
@@ -113,14 +138,22 @@ impl InvariantChecker {
     /// What a node comes back with must be at least what it promised.
     pub(super) fn restarted(&mut self, node: u64, vote: Option<Vote<u64>>) {
         let promised = self.votes.get(&node).copied();
-        if let Some(promised) = promised.filter(|promised| !vote.is_some_and(|vote| vote >= *promised)) {
-            self.find(format!("node {node} promised the vote {promised} and came back with {vote:?}"));
+        if let Some(promised) =
+            promised.filter(|promised| !vote.is_some_and(|vote| vote >= *promised))
+        {
+            self.find(format!(
+                "node {node} promised the vote {promised} and came back with {vote:?}"
+            ));
         }
     }
 }
 
 fn key(log_id: &LogId<u64>) -> (u64, u64, u64) {
-    (log_id.leader_id.term, log_id.leader_id.node_id, log_id.index)
+    (
+        log_id.leader_id.term,
+        log_id.leader_id.node_id,
+        log_id.index,
+    )
 }
 
 /// Hashes what an entry carries.

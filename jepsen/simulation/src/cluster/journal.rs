@@ -1,5 +1,5 @@
-//! The Raft log of a simulated node, under the contract of the real one: acknowledged writes are synced, except for the commit index and
-//! the entry that a leader sends ahead.
+//! The Raft log of a simulated node, under the contract of the real one: acknowledged writes are
+//! synced, except for the commit index and the entry that a leader sends ahead.
 
 use std::{
     fmt::Debug,
@@ -9,7 +9,8 @@ use std::{
 };
 
 use openraft::{
-    AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
+    AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError,
+    Vote,
     storage::{LogFlushed, RaftLogStorage},
 };
 use proofline_node::raft::{log::UnsyncedIndex, replica::TypeConfig};
@@ -41,12 +42,21 @@ pub(super) struct SimulatedJournal {
 impl SimulatedJournal {
     pub(super) fn gate(&self, unless: SimulatedBug) -> UnsyncedIndex {
         let is_open = self.world.planted == Some(unless);
-        UnsyncedIndex(if is_open { watch::channel(None).1 } else { self.unsynced.subscribe() })
+        UnsyncedIndex(if is_open {
+            watch::channel(None).1
+        } else {
+            self.unsynced.subscribe()
+        })
     }
 
     /// Writes once the sync before has ended, as the journal's one thread does.
     async fn write(&self, write: LogWrite) -> Result<(), StorageError<u64>> {
-        self.unsynced.subscribe().wait_for(Option::is_none).await.map(drop).map_err(|_| dead())?;
+        self.unsynced
+            .subscribe()
+            .wait_for(Option::is_none)
+            .await
+            .map(drop)
+            .map_err(|_| dead())?;
         self.life.pass().await.map_err(|_| dead())?;
         open(&self.disk).write(write);
         Ok(())
@@ -74,16 +84,27 @@ impl SimulatedJournal {
             let usual = shared.disks_rng.between(20, knobs.sync_us_max);
             let is_slow = shared.is_broken && shared.disks_rng.happens(knobs.slow_sync);
             let fails = shared.is_broken && shared.disks_rng.happens(knobs.failed_sync);
-            (if is_slow { usual.saturating_mul(100) } else { usual }, fails)
+            (
+                if is_slow {
+                    usual.saturating_mul(100)
+                } else {
+                    usual
+                },
+                fails,
+            )
         };
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         self.life.pass().await.map_err(|_| dead())?;
         // A disk that was healed meanwhile does not fail any more.
         if fails && self.world.shared().is_broken {
-            self.world.note(&format!("node {} fsync fails", self.life.node));
+            self.world
+                .note(&format!("node {} fsync fails", self.life.node));
             self.world.shared().counts.failed_syncs += 1;
             tokio::spawn(must_stop(Arc::clone(&self.world), self.life.clone()));
-            return Err(StorageIOError::write_logs(AnyError::error("the simulated disk failed to sync")).into());
+            return Err(StorageIOError::write_logs(AnyError::error(
+                "the simulated disk failed to sync",
+            ))
+            .into());
         }
         open(&self.disk).sync();
         Ok(())
@@ -94,7 +115,12 @@ impl SimulatedJournal {
         if from >= to {
             return Vec::new();
         }
-        disk.log.entries.range(from..to).take(most).map(|(_, entry)| entry.clone()).collect()
+        disk.log
+            .entries
+            .range(from..to)
+            .take(most)
+            .map(|(_, entry)| entry.clone())
+            .collect()
     }
 }
 
@@ -116,10 +142,23 @@ impl RaftLogReader<TypeConfig> for SimulatedJournal {
         Ok(self.read(from, to, usize::MAX))
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
         // As the journal: nothing after a gap.
         let entries = self.read(start, end, APPEND_ENTRIES_MAX);
-        Ok(if entries.first().is_some_and(|first| first.log_id.index == start) { entries } else { Vec::new() })
+        Ok(
+            if entries
+                .first()
+                .is_some_and(|first| first.log_id.index == start)
+            {
+                entries
+            } else {
+                Vec::new()
+            },
+        )
     }
 }
 
@@ -128,7 +167,10 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
         let disk = open(&self.disk);
-        Ok(LogState { last_purged_log_id: disk.log.purged, last_log_id: disk.log.last() })
+        Ok(LogState {
+            last_purged_log_id: disk.log.purged,
+            last_log_id: disk.log.last(),
+        })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -136,7 +178,10 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        if !matches!(self.world.planted, Some(SimulatedBug::DeposedLeaderSends | SimulatedBug::SenderUnchecked)) {
+        if !matches!(
+            self.world.planted,
+            Some(SimulatedBug::DeposedLeaderSends | SimulatedBug::SenderUnchecked)
+        ) {
             self.vote.send_replace(Some(*vote));
         }
         if self.world.planted == Some(SimulatedBug::VoteNotPersisted) {
@@ -145,7 +190,8 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         } else {
             self.write_through(LogWrite::Vote(*vote)).await?;
         }
-        self.world.note(&format!("node {} votes {vote}", self.life.node));
+        self.world
+            .note(&format!("node {} votes {vote}", self.life.node));
         self.world.shared().watch.voted(self.life.node, *vote);
         Ok(())
     }
@@ -153,15 +199,25 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     /// Returns an own leadership as a mere candidacy, as the real journal does.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = open(&self.disk).log.vote;
-        Ok(vote.map(|vote| match vote.leader_id.node_id == self.life.node {
-            true => Vote::new(vote.leader_id.term, vote.leader_id.node_id),
-            false => vote,
-        }))
+        Ok(
+            vote.map(|vote| match vote.leader_id.node_id == self.life.node {
+                true => Vote::new(vote.leader_id.term, vote.leader_id.node_id),
+                false => vote,
+            }),
+        )
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
-        self.gate(SimulatedBug::CommittedBeforeOwnSync).wait_for(committed).await.map_err(|_| dead())?;
-        let Some(committed) = committed else { return Ok(()) };
+    async fn save_committed(
+        &mut self,
+        committed: Option<LogId<u64>>,
+    ) -> Result<(), StorageError<u64>> {
+        self.gate(SimulatedBug::CommittedBeforeOwnSync)
+            .wait_for(committed)
+            .await
+            .map_err(|_| dead())?;
+        let Some(committed) = committed else {
+            return Ok(());
+        };
         self.life.pass().await.map_err(|_| dead())?;
         open(&self.disk).write(LogWrite::Committed(committed));
         Ok(())
@@ -171,7 +227,11 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         Ok(open(&self.disk).log.committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError<u64>>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: LogFlushed<TypeConfig>,
+    ) -> Result<(), StorageError<u64>>
     where
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -179,8 +239,14 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         let entries: Vec<_> = entries.into_iter().collect();
         self.life.pass().await.map_err(|_| dead())?;
         let previous = open(&self.disk).log.last();
-        self.world.shared().watch.appended(self.life.node, previous, &entries);
-        let (vote, first) = (open(&self.disk).log.vote, entries.first().map(|entry| entry.log_id.index));
+        self.world
+            .shared()
+            .watch
+            .appended(self.life.node, previous, &entries);
+        let (vote, first) = (
+            open(&self.disk).log.vote,
+            entries.first().map(|entry| entry.log_id.index),
+        );
         if self.world.planted == Some(SimulatedBug::AcknowledgedBeforeSync) {
             self.write(LogWrite::Append(entries)).await?;
         } else if UnsyncedIndex::is_allowed(&entries, vote, self.life.node) {
@@ -195,22 +261,37 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     }
 
     async fn truncate(&mut self, since: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.world.note(&format!("node {} truncates from {since}", self.life.node));
-        let removed: Vec<_> = open(&self.disk).log.entries.range(since.index..).map(|(_, entry)| entry.log_id).collect();
+        self.world
+            .note(&format!("node {} truncates from {since}", self.life.node));
+        let removed: Vec<_> = open(&self.disk)
+            .log
+            .entries
+            .range(since.index..)
+            .map(|(_, entry)| entry.log_id)
+            .collect();
         if self.life.is_alive() {
-            self.world.shared().watch.truncated(self.life.node, removed.into_iter());
+            self.world
+                .shared()
+                .watch
+                .truncated(self.life.node, removed.into_iter());
         }
         self.write_through(LogWrite::Truncate(since.index)).await
     }
 
     async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
         self.life.pass().await.map_err(|_| dead())?;
-        self.world.note(&format!("node {} purges to {upto}", self.life.node));
+        self.world
+            .note(&format!("node {} purges to {upto}", self.life.node));
         self.world.shared().counts.purges += 1;
-        // As the journal: the state is on the disk before the entries that lead to it go, and Raft may ask while a snapshot that
-        // brings it is still being installed.
+        // As the journal: the state is on the disk before the entries that lead to it go, and Raft
+        // may ask while a snapshot that brings it is still being installed.
         let waits = self.world.planted != Some(SimulatedBug::CutBeforeInstalled);
-        while waits && open(&self.disk).live.applied.is_none_or(|at| at.index < upto.index) {
+        while waits
+            && open(&self.disk)
+                .live
+                .applied
+                .is_none_or(|at| at.index < upto.index)
+        {
             tokio::time::sleep(INSTALLED_AGAIN).await;
             self.life.pass().await.map_err(|_| dead())?;
         }
@@ -223,7 +304,10 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
 async fn must_stop(world: Arc<SimulationWorld>, life: Incarnation) {
     tokio::time::sleep(STOPPED_WITHIN).await;
     if life.is_alive() {
-        world.find(format!("node {} goes on after an fsync that failed", life.node));
+        world.find(format!(
+            "node {} goes on after an fsync that failed",
+            life.node
+        ));
     }
 }
 

@@ -1,4 +1,5 @@
-//! The parameters that a seed draws before a run: the quality of network and disks, and the frequency of each fault.
+//! The parameters that a seed draws before a run: the quality of network and disks, and the
+//! frequency of each fault.
 
 use crate::random::{PerMille, Random};
 
@@ -23,7 +24,8 @@ pub enum SimulatedFault {
     Deaf,
     /// A clock is set.
     ClockSet,
-    /// The leader and another node lose the others, and a moment later each other. They come back one after the other.
+    /// The leader and another node lose the others, and a moment later each other. They come back
+    /// one after the other.
     Split,
 }
 
@@ -63,7 +65,8 @@ const FAULTS: [SimulatedFault; 9] = [
     SimulatedFault::ClockSet,
 ];
 
-/// The parameters of a run. Each seed draws its own, so that runs differ in kind and not only in detail.
+/// The parameters of a run. Each seed draws its own, so that runs differ in kind and not only in
+/// detail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Knobs {
     /// The members.
@@ -92,7 +95,8 @@ pub struct Knobs {
     pub flush: PerMille,
     /// Raft entries after which a node makes a snapshot.
     pub snapshot_entries: u64,
-    /// How long the files of a snapshot travel, in microseconds: up to twice as long as a node waits for its leader.
+    /// How long the files of a snapshot travel, in microseconds: up to twice as long as a node
+    /// waits for its leader.
     pub transfer_us: u64,
     /// Milliseconds between two faults.
     pub fault_every_ms: u64,
@@ -102,7 +106,8 @@ pub struct Knobs {
     pub safety_ms: u64,
     /// Collectors, each with one lane.
     pub collectors: u64,
-    /// How far the clock of each node is off, in milliseconds: within what the clock guard lets pass.
+    /// How far the clock of each node is off, in milliseconds: within what the clock guard lets
+    /// pass.
     pub clock_off_ms_max: u64,
     /// Whether one node is lost permanently before everything is healed.
     pub leaves_one: bool,
@@ -117,13 +122,17 @@ impl Knobs {
         if faults.is_empty() {
             faults.push(SimulatedFault::Crash);
         }
-        // A split needs a majority that is left alone until it has elected a leader and written, so it gets seeds of its own.
+        // A split needs a majority that is left alone until it has elected a leader and written, so
+        // it gets seeds of its own.
         let splits = lot.below(4) == 0;
         if splits {
             faults = vec![SimulatedFault::Split];
         }
         Self {
-            topology: lot.one_of(&[Topology::Three, Topology::Five, Topology::ThreeAndLearner]).copied().unwrap_or(Topology::Three),
+            topology: lot
+                .one_of(&[Topology::Three, Topology::Five, Topology::ThreeAndLearner])
+                .copied()
+                .unwrap_or(Topology::Three),
             cuts_reject: lot.below(4) > 0,
             long_backoff: sometimes(lot, 1_000),
             lost: sometimes(lot, 50),
@@ -133,7 +142,11 @@ impl Knobs {
             delay_us_max: lot.between(200, 20_000),
             sync_us_max: lot.between(100, 10_000),
             slow_sync: sometimes(lot, 30),
-            failed_sync: if splits { PerMille(0) } else { sometimes(lot, 3) },
+            failed_sync: if splits {
+                PerMille(0)
+            } else {
+                sometimes(lot, 3)
+            },
             flush: PerMille(u16::try_from(lot.between(5, 60)).unwrap_or(5)),
             snapshot_entries: lot.between(10, 50),
             fault_every_ms: lot.between(200, 1_500),
@@ -142,12 +155,20 @@ impl Knobs {
             collectors: lot.between(2, 3),
             clock_off_ms_max: lot.below(4_000),
             leaves_one: lot.below(3) == 0,
-            transfer_us: if lot.below(2) == 0 { lot.between(1_000, 100_000) } else { lot.between(1_000_000, 3_000_000) },
+            transfer_us: if lot.below(2) == 0 {
+                lot.between(1_000, 100_000)
+            } else {
+                lot.between(1_000_000, 3_000_000)
+            },
         }
     }
 }
 
 /// Half of the seeds have none of it.
 fn sometimes(lot: &mut Random, most: u64) -> PerMille {
-    if lot.below(2) == 0 { PerMille(0) } else { PerMille(u16::try_from(lot.between(1, most)).unwrap_or(1)) }
+    if lot.below(2) == 0 {
+        PerMille(0)
+    } else {
+        PerMille(u16::try_from(lot.between(1, most)).unwrap_or(1))
+    }
 }

@@ -6,10 +6,12 @@ use std::{
 };
 
 use openraft::{
-    AnyError, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError, StorageIOError,
-    StoredMembership, storage::RaftStateMachine,
+    AnyError, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
+    SnapshotMeta, StorageError, StorageIOError, StoredMembership, storage::RaftStateMachine,
 };
-use proofline_ledger::{Change, Changes, Direction, KeyRange, Ledger, MapStore, Outcome, Store as _, StoreFault, Table};
+use proofline_ledger::{
+    Change, Changes, Direction, KeyRange, Ledger, MapStore, Outcome, Store as _, StoreFault, Table,
+};
 use proofline_node::{
     raft::replica::{Member, Outcomes, TypeConfig},
     storage::state::SnapshotFiles,
@@ -40,10 +42,20 @@ pub(super) struct SimulatedBuilder {
 
 impl SimulatedMachine {
     /// Starts from what the disk holds.
-    pub(super) fn open(world: &Arc<SimulationWorld>, life: &Incarnation, applied: watch::Sender<Option<u64>>) -> Result<Self, String> {
+    pub(super) fn open(
+        world: &Arc<SimulationWorld>,
+        life: &Incarnation,
+        applied: watch::Sender<Option<u64>>,
+    ) -> Result<Self, String> {
         let disk = world.disk(life.node);
         let ledger = Ledger::open(&open(&disk).live.store).map_err(|fault| fault.to_string())?;
-        Ok(Self { world: Arc::clone(world), life: life.clone(), disk, ledger, applied })
+        Ok(Self {
+            world: Arc::clone(world),
+            life: life.clone(),
+            disk,
+            ledger,
+            applied,
+        })
     }
 
     fn apply_one(&mut self, entry: &Entry<TypeConfig>) -> Result<Outcomes, StoreFault> {
@@ -53,7 +65,9 @@ impl SimulatedMachine {
         let mut outcomes = Vec::new();
         match &entry.payload {
             EntryPayload::Blank => {}
-            EntryPayload::Membership(membership) => live.membership = StoredMembership::new(Some(entry.log_id), membership.clone()),
+            EntryPayload::Membership(membership) => {
+                live.membership = StoredMembership::new(Some(entry.log_id), membership.clone())
+            }
             EntryPayload::Normal(group) => {
                 let prepared = group.prepared(ORIGIN);
                 let applied = self.ledger.apply(&live.store, &prepared)?;
@@ -83,14 +97,25 @@ impl SimulatedMachine {
             root: hex::encode(self.ledger.log_root().0),
             answers: short(&blake3::hash(format!("{outcomes:?}").as_bytes())),
         };
-        let line = format!("node {} applies {log_id}: {} entries, {}", self.life.node, behind.size, behind.digest);
+        let line = format!(
+            "node {} applies {log_id}: {} entries, {}",
+            self.life.node, behind.size, behind.digest
+        );
         self.world.note(&line);
         let voters = self.world.knobs.topology.voters();
-        let copies = (1..=voters).filter(|node| open(&self.world.disk(*node)).keeps(&log_id)).count() as u64;
+        let copies = (1..=voters)
+            .filter(|node| open(&self.world.disk(*node)).keeps(&log_id))
+            .count() as u64;
         if copies * 2 <= voters {
-            self.world.find(format!("node {} applies {log_id}, which only {copies} voters have synced", self.life.node));
+            self.world.find(format!(
+                "node {} applies {log_id}, which only {copies} voters have synced",
+                self.life.node
+            ));
         }
-        self.world.shared().watch.applied(self.life.node, after, behind);
+        self.world
+            .shared()
+            .watch
+            .applied(self.life.node, after, behind);
         self.applied.send_replace(Some(log_id.index));
     }
 }
@@ -98,7 +123,9 @@ impl SimulatedMachine {
 impl RaftStateMachine<TypeConfig> for SimulatedMachine {
     type SnapshotBuilder = SimulatedBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembership<u64, Member>), StorageError<u64>> {
+    async fn applied_state(
+        &mut self,
+    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, Member>), StorageError<u64>> {
         let disk = open(&self.disk);
         Ok((disk.live.applied, disk.live.membership.clone()))
     }
@@ -112,45 +139,72 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
             self.life.pass().await.map_err(|_| dead())?;
-            outcomes.push(self.apply_one(&entry).map_err(|fault| broken(&fault.to_string()))?);
+            outcomes.push(
+                self.apply_one(&entry)
+                    .map_err(|fault| broken(&fault.to_string()))?,
+            );
         }
         Ok(outcomes)
     }
 
     async fn get_snapshot_builder(&mut self) -> SimulatedBuilder {
-        SimulatedBuilder { world: Arc::clone(&self.world), life: self.life.clone(), disk: Arc::clone(&self.disk) }
+        SimulatedBuilder {
+            world: Arc::clone(&self.world),
+            life: self.life.clone(),
+            disk: Arc::clone(&self.disk),
+        }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFiles>, StorageError<u64>> {
-        Ok(Box::new(SnapshotFiles::named(self.world.new_path(self.life.node))))
+        Ok(Box::new(SnapshotFiles::named(
+            self.world.new_path(self.life.node),
+        )))
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, Member>, files: Box<SnapshotFiles>) -> Result<(), StorageError<u64>> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta<u64, Member>,
+        files: Box<SnapshotFiles>,
+    ) -> Result<(), StorageError<u64>> {
         self.life.pass().await.map_err(|_| dead())?;
         let received = self.world.shared().snapshots.get(files.path()).cloned();
         let received = received.ok_or_else(|| broken("a snapshot that nobody received"))?;
         let took_us = self.world.shared().disks_rng.between(1_000, 3_000_000);
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         self.life.pass().await.map_err(|_| dead())?;
-        self.world.note(&format!("node {} installs {meta}", self.life.node));
+        self.world
+            .note(&format!("node {} installs {meta}", self.life.node));
         let mut state = StoredState::clone(&received);
         if self.world.planted == Some(SimulatedBug::SnapshotForgetsBatches) {
-            forget(&mut state.store, Table::Statements).map_err(|fault| broken(&fault.to_string()))?;
+            forget(&mut state.store, Table::Statements)
+                .map_err(|fault| broken(&fault.to_string()))?;
         }
         let mut disk = open(&self.disk);
-        if disk.live.applied.is_some_and(|applied| meta.last_log_id.is_none_or(|last| last.index < applied.index)) {
-            self.world.find(format!("node {} goes back to an older snapshot {meta}", self.life.node));
+        if disk.live.applied.is_some_and(|applied| {
+            meta.last_log_id
+                .is_none_or(|last| last.index < applied.index)
+        }) {
+            self.world.find(format!(
+                "node {} goes back to an older snapshot {meta}",
+                self.life.node
+            ));
         }
         self.ledger = Ledger::open(&state.store).map_err(|fault| broken(&fault.to_string()))?;
         disk.live = state;
         disk.flush();
-        disk.snapshot = Some(StoredSnapshot { meta: meta.clone(), path: files.path().to_owned() });
-        self.applied.send_replace(meta.last_log_id.map(|at| at.index));
+        disk.snapshot = Some(StoredSnapshot {
+            meta: meta.clone(),
+            path: files.path().to_owned(),
+        });
+        self.applied
+            .send_replace(meta.last_log_id.map(|at| at.index));
         self.world.shared().counts.installs += 1;
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError<u64>> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<Snapshot<TypeConfig>>, StorageError<u64>> {
         Ok(open(&self.disk).snapshot.as_ref().map(raft_snapshot))
     }
 }
@@ -167,15 +221,29 @@ impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         self.life.pass().await.map_err(|_| dead())?;
         let path = self.world.new_path(self.life.node);
-        self.world.shared().snapshots.insert(path.clone(), Arc::clone(&state));
-        let snapshot_id = state.applied.map_or_else(|| "empty".to_owned(), |at| at.to_string());
-        let meta = SnapshotMeta { last_log_id: state.applied, last_membership: state.membership.clone(), snapshot_id };
-        self.world.note(&format!("node {} has a snapshot {meta}", self.life.node));
+        self.world
+            .shared()
+            .snapshots
+            .insert(path.clone(), Arc::clone(&state));
+        let snapshot_id = state
+            .applied
+            .map_or_else(|| "empty".to_owned(), |at| at.to_string());
+        let meta = SnapshotMeta {
+            last_log_id: state.applied,
+            last_membership: state.membership.clone(),
+            snapshot_id,
+        };
+        self.world
+            .note(&format!("node {} has a snapshot {meta}", self.life.node));
         let kept = StoredSnapshot { meta, path };
         let snapshot = raft_snapshot(&kept);
         let mut disk = open(&self.disk);
         // One that was installed meanwhile may cover more.
-        if disk.snapshot.as_ref().is_none_or(|held| held.meta.last_log_id < kept.meta.last_log_id) {
+        if disk
+            .snapshot
+            .as_ref()
+            .is_none_or(|held| held.meta.last_log_id < kept.meta.last_log_id)
+        {
             disk.snapshot = Some(kept);
         }
         Ok(snapshot)
@@ -183,15 +251,30 @@ impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
 }
 
 fn raft_snapshot(kept: &StoredSnapshot) -> Snapshot<TypeConfig> {
-    Snapshot { meta: kept.meta.clone(), snapshot: Box::new(SnapshotFiles::named(kept.path.clone())) }
+    Snapshot {
+        meta: kept.meta.clone(),
+        snapshot: Box::new(SnapshotFiles::named(kept.path.clone())),
+    }
 }
 
 /// Removes all rows of a table.
 fn forget(store: &mut MapStore, table: Table) -> Result<(), StoreFault> {
     let behind_all = [0xff; 64];
-    let range = KeyRange { from: &[], to: &behind_all };
+    let range = KeyRange {
+        from: &[],
+        to: &behind_all,
+    };
     let rows = store.scan(table, range, Direction::Ascending, usize::MAX)?;
-    store.commit(Changes { rows: rows.into_iter().map(|row| Change { table, key: row.key, value: None }).collect() });
+    store.commit(Changes {
+        rows: rows
+            .into_iter()
+            .map(|row| Change {
+                table,
+                key: row.key,
+                value: None,
+            })
+            .collect(),
+    });
     Ok(())
 }
 

@@ -1,15 +1,20 @@
-//! The network between simulated nodes: every message has a random delay, and may be lost, duplicated, reordered or blocked by a partition.
+//! The network between simulated nodes: every message has a random delay, and may be lost,
+//! duplicated, reordered or blocked by a partition.
 //!
-//! Raft's RPCs travel as the bytes of the real messages, through the real conversions, to the real handlers. A snapshot is sent whole: its
-//! path represents its files.
+//! Raft's RPCs travel as the bytes of the real messages, through the real conversions, to the real
+//! handlers. A snapshot is sent whole: its path represents its files.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
 use openraft::{
     AnyError, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote,
-    error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
+    error::{
+        Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+    },
     network::{Backoff, RPCOption},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    },
 };
 use proofline_ledger::PreparedItem;
 use proofline_node::{
@@ -76,7 +81,12 @@ impl RaftNetworkFactory<TypeConfig> for LinkFactory {
     type Network = SimulatedLink;
 
     async fn new_client(&mut self, target: u64, _member: &Member) -> SimulatedLink {
-        SimulatedLink { world: Arc::clone(&self.world), life: self.life.clone(), leads: self.leads.clone(), to: target }
+        SimulatedLink {
+            world: Arc::clone(&self.world),
+            life: self.life.clone(),
+            leads: self.leads.clone(),
+            to: target,
+        }
     }
 }
 
@@ -92,23 +102,42 @@ impl PreVoteClient for SimulatedPreVoteClient {
         if self.world.planted == Some(SimulatedBug::SilentWhileSending) {
             return true;
         }
-        let asked = messages::VoteRequest { only_asks: true, ..convert::vote_request(&request) };
-        match call(&self.world, &self.life, voter, RpcRequest::Vote(asked.encode_to_vec())).await {
-            Some(RpcResponse::Vote(bytes)) => messages::VoteResponse::decode(bytes.as_slice()).is_ok_and(|answer| answer.granted),
+        let asked = messages::VoteRequest {
+            only_asks: true,
+            ..convert::vote_request(&request)
+        };
+        match call(
+            &self.world,
+            &self.life,
+            voter,
+            RpcRequest::Vote(asked.encode_to_vec()),
+        )
+        .await
+        {
+            Some(RpcResponse::Vote(bytes)) => {
+                messages::VoteResponse::decode(bytes.as_slice()).is_ok_and(|answer| answer.granted)
+            }
             _ => false,
         }
     }
 }
 
 /// Sends a message and waits for the reply; none when nothing comes back.
-pub(super) async fn call(world: &Arc<SimulationWorld>, life: &Incarnation, to: u64, message: RpcRequest) -> Option<RpcResponse> {
+pub(super) async fn call(
+    world: &Arc<SimulationWorld>,
+    life: &Incarnation,
+    to: u64,
+    message: RpcRequest,
+) -> Option<RpcResponse> {
     life.pass().await.ok()?;
     if world.network_lot(|knobs| knobs.reset) {
         return Some(RpcResponse::Refused("the connection broke".to_owned()));
     }
     let from = life.node;
     if world.knobs.cuts_reject && world.is_cut(from, to) {
-        return Some(RpcResponse::Refused("the connection was refused".to_owned()));
+        return Some(RpcResponse::Refused(
+            "the connection was refused".to_owned(),
+        ));
     }
     if world.network_lot(|knobs| knobs.twice) {
         // The duplicate may arrive much later, and its response is dropped.
@@ -121,7 +150,13 @@ pub(super) async fn call(world: &Arc<SimulationWorld>, life: &Incarnation, to: u
     reply
 }
 
-async fn deliver(world: Arc<SimulationWorld>, from: u64, to: u64, message: RpcRequest, back: Option<oneshot::Sender<RpcResponse>>) {
+async fn deliver(
+    world: Arc<SimulationWorld>,
+    from: u64,
+    to: u64,
+    message: RpcRequest,
+    back: Option<oneshot::Sender<RpcResponse>>,
+) {
     if !travel(&world, from, to).await {
         return;
     }
@@ -146,27 +181,46 @@ async fn travel(world: &SimulationWorld, from: u64, to: u64) -> bool {
     let usual = world.network_between(50, world.knobs.delay_us_max);
     let is_late = world.network_lot(|knobs| knobs.late);
     let is_lost = world.network_lot(|knobs| knobs.lost);
-    tokio::time::sleep(Duration::from_micros(if is_late { usual.saturating_mul(20) } else { usual })).await;
+    tokio::time::sleep(Duration::from_micros(if is_late {
+        usual.saturating_mul(20)
+    } else {
+        usual
+    }))
+    .await;
     let arrives = !is_lost && !world.is_cut(from, to);
-    world.note(&format!("{from}->{to} {}", if arrives { "arrives" } else { "is lost" }));
+    world.note(&format!(
+        "{from}->{to} {}",
+        if arrives { "arrives" } else { "is lost" }
+    ));
     arrives
 }
 
 /// Has a node carry out a message; none when it dies over it.
-async fn serve(world: &Arc<SimulationWorld>, node: &RunningNode, message: RpcRequest) -> Option<RpcResponse> {
+async fn serve(
+    world: &Arc<SimulationWorld>,
+    node: &RunningNode,
+    message: RpcRequest,
+) -> Option<RpcResponse> {
     node.life.pass().await.ok()?;
     let reply = carry_out(world, node, message).await;
     node.life.pass().await.ok()?;
     Some(reply.unwrap_or_else(RpcResponse::Refused))
 }
 
-async fn carry_out(world: &Arc<SimulationWorld>, node: &RunningNode, message: RpcRequest) -> Result<RpcResponse, String> {
+async fn carry_out(
+    world: &Arc<SimulationWorld>,
+    node: &RunningNode,
+    message: RpcRequest,
+) -> Result<RpcResponse, String> {
     let said = |error: PeerError| error.to_string();
     match message {
         RpcRequest::Append(bytes) => {
-            let request = messages::AppendEntriesRequest::decode(bytes.as_slice()).map_err(|error| error.to_string())?;
+            let request = messages::AppendEntriesRequest::decode(bytes.as_slice())
+                .map_err(|error| error.to_string())?;
             let response = match world.planted {
-                Some(SimulatedBug::DeposedLeaderSends | SimulatedBug::ReceiverUnchecked) => append_unchecked(&node.raft, request).await,
+                Some(SimulatedBug::DeposedLeaderSends | SimulatedBug::ReceiverUnchecked) => {
+                    append_unchecked(&node.raft, request).await
+                }
                 _ => transport::append_entries(&node.raft, &Arc::from(ORIGIN), request).await,
             };
             if matches!(response, Err(PeerError::InvalidLog(_))) {
@@ -175,10 +229,18 @@ async fn carry_out(world: &Arc<SimulationWorld>, node: &RunningNode, message: Rp
             Ok(RpcResponse::Append(response.map_err(said)?.encode_to_vec()))
         }
         RpcRequest::Vote(bytes) => {
-            let request = messages::VoteRequest::decode(bytes.as_slice()).map_err(|error| error.to_string())?;
-            Ok(RpcResponse::Vote(transport::request_vote(&node.raft, request).await.map_err(said)?.encode_to_vec()))
+            let request = messages::VoteRequest::decode(bytes.as_slice())
+                .map_err(|error| error.to_string())?;
+            Ok(RpcResponse::Vote(
+                transport::request_vote(&node.raft, request)
+                    .await
+                    .map_err(said)?
+                    .encode_to_vec(),
+            ))
         }
-        RpcRequest::Snapshot(vote, meta, state) => install(world, &node.raft, vote, meta, state).await,
+        RpcRequest::Snapshot(vote, meta, state) => {
+            install(world, &node.raft, vote, meta, state).await
+        }
         RpcRequest::Propose(item) => Ok(RpcResponse::Proposed(match admit(node, *item) {
             Ok(ticket) => ticket.result().await,
             Err(lost) => Err(lost),
@@ -186,8 +248,14 @@ async fn carry_out(world: &Arc<SimulationWorld>, node: &RunningNode, message: Rp
     }
 }
 
-async fn append_unchecked(raft: &Raft, request: messages::AppendEntriesRequest) -> Result<messages::AppendEntriesResponse, PeerError> {
-    convert::append_response(raft.append_entries(convert::parse_append_request(request)?).await?)
+async fn append_unchecked(
+    raft: &Raft,
+    request: messages::AppendEntriesRequest,
+) -> Result<messages::AppendEntriesResponse, PeerError> {
+    convert::append_response(
+        raft.append_entries(convert::parse_append_request(request)?)
+            .await?,
+    )
 }
 
 /// As `transport::install_snapshot` does it with files.
@@ -202,10 +270,26 @@ async fn install(
     if higher > vote {
         return Ok(RpcResponse::Snapshot(higher));
     }
-    let files: Box<SnapshotFiles> = raft.begin_receiving_snapshot().await.map_err(|error| error.to_string())?;
-    world.shared().snapshots.insert(files.path().to_owned(), state);
-    let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot: files }).await;
-    Ok(RpcResponse::Snapshot(installed.map_err(|error| error.to_string())?.vote))
+    let files: Box<SnapshotFiles> = raft
+        .begin_receiving_snapshot()
+        .await
+        .map_err(|error| error.to_string())?;
+    world
+        .shared()
+        .snapshots
+        .insert(files.path().to_owned(), state);
+    let installed = raft
+        .install_full_snapshot(
+            vote,
+            Snapshot {
+                meta,
+                snapshot: files,
+            },
+        )
+        .await;
+    Ok(RpcResponse::Snapshot(
+        installed.map_err(|error| error.to_string())?.vote,
+    ))
 }
 
 impl SimulatedLink {
@@ -237,8 +321,14 @@ impl RaftNetwork<TypeConfig> for SimulatedLink {
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
         let request = convert::append_request(rpc).map_err(|error| NetworkError::new(&error))?;
-        let RpcResponse::Append(bytes) = self.call(RpcRequest::Append(request.encode_to_vec())).await? else { return Err(unusable()) };
-        let response = messages::AppendEntriesResponse::decode(bytes.as_slice()).map_err(|error| NetworkError::new(&error))?;
+        let RpcResponse::Append(bytes) = self
+            .call(RpcRequest::Append(request.encode_to_vec()))
+            .await?
+        else {
+            return Err(unusable());
+        };
+        let response = messages::AppendEntriesResponse::decode(bytes.as_slice())
+            .map_err(|error| NetworkError::new(&error))?;
         Ok(convert::parse_append_response(response).map_err(|error| NetworkError::new(&error))?)
     }
 
@@ -248,8 +338,12 @@ impl RaftNetwork<TypeConfig> for SimulatedLink {
         _option: RPCOption,
     ) -> Result<VoteResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
         let request = convert::vote_request(&rpc);
-        let RpcResponse::Vote(bytes) = self.call(RpcRequest::Vote(request.encode_to_vec())).await? else { return Err(unusable()) };
-        let response = messages::VoteResponse::decode(bytes.as_slice()).map_err(|error| NetworkError::new(&error))?;
+        let RpcResponse::Vote(bytes) = self.call(RpcRequest::Vote(request.encode_to_vec())).await?
+        else {
+            return Err(unusable());
+        };
+        let response = messages::VoteResponse::decode(bytes.as_slice())
+            .map_err(|error| NetworkError::new(&error))?;
         Ok(convert::parse_vote_response(response).map_err(|error| NetworkError::new(&error))?)
     }
 
@@ -260,11 +354,17 @@ impl RaftNetwork<TypeConfig> for SimulatedLink {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
-        let state = self.world.shared().snapshots.get(snapshot.snapshot.path()).cloned();
+        let state = self
+            .world
+            .shared()
+            .snapshots
+            .get(snapshot.snapshot.path())
+            .cloned();
         let state = state.ok_or_else(|| Unreachable::from(AnyError::error("no such snapshot")))?;
         let sending = async {
             tokio::time::sleep(Duration::from_micros(self.world.knobs.transfer_us)).await;
-            self.call(RpcRequest::Snapshot(vote, snapshot.meta, state)).await
+            self.call(RpcRequest::Snapshot(vote, snapshot.meta, state))
+                .await
         };
         tokio::select! {
             reply = sending => match reply? {
@@ -279,7 +379,11 @@ impl RaftNetwork<TypeConfig> for SimulatedLink {
     fn backoff(&self) -> Backoff {
         let world = Arc::clone(&self.world);
         Backoff::new(std::iter::repeat_with(move || {
-            let late_ms = if world.network_lot(|knobs| knobs.long_backoff) { world.network_between(0, 500) } else { 0 };
+            let late_ms = if world.network_lot(|knobs| knobs.long_backoff) {
+                world.network_between(0, 500)
+            } else {
+                0
+            };
             BACKOFF + Duration::from_millis(late_ms)
         }))
     }
@@ -298,11 +402,23 @@ pub(super) fn proposed(reply: Option<RpcResponse>) -> SubmissionResult {
 }
 
 /// Parses an item, checks its signature, and lets it into the inbox.
-pub(super) fn admit(node: &RunningNode, item: item::Item) -> Result<SubmissionTicket, SubmissionError> {
+pub(super) fn admit(
+    node: &RunningNode,
+    item: item::Item,
+) -> Result<SubmissionTicket, SubmissionError> {
     let goes_first = matches!(item, item::Item::Command(_) | item::Item::Genesis(_));
-    let prepared = PreparedItem::new(Item { item: Some(item.clone()) }, ORIGIN);
+    let prepared = PreparedItem::new(
+        Item {
+            item: Some(item.clone()),
+        },
+        ORIGIN,
+    );
     let submission = Submission::new(Item { item: Some(item) }, prepared);
-    let admitted = if goes_first { node.inbox.admit_command(submission) } else { node.inbox.admit(submission) };
+    let admitted = if goes_first {
+        node.inbox.admit_command(submission)
+    } else {
+        node.inbox.admit(submission)
+    };
     admitted.map_err(|refused| match refused {
         AdmissionError::Full => SubmissionError::NotLeader,
         AdmissionError::ShuttingDown => SubmissionError::ShuttingDown,

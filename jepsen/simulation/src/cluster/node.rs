@@ -64,19 +64,34 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
         vote: watch::Sender::new(None),
     };
     let raft_leads = LeaderLiveness::default();
-    let electors = SimulatedPreVoteClient { world: Arc::clone(world), life: life.clone() };
-    let links = LinkFactory { world: Arc::clone(world), life: life.clone(), leads: raft_leads.clone() };
+    let electors = SimulatedPreVoteClient {
+        world: Arc::clone(world),
+        life: life.clone(),
+    };
+    let links = LinkFactory {
+        world: Arc::clone(world),
+        life: life.clone(),
+        leads: raft_leads.clone(),
+    };
     let links = GatedNetwork {
         network: links,
         unsynced: journal.gate(super::SimulatedBug::AnnouncedBeforeOwnSync),
         vote: journal.vote.subscribe(),
     };
     let config = config(world, slice(world, node))?;
-    let raft = Raft::new(node, Arc::new(config), links, journal, machine).await.map_err(|error| error.to_string())?;
+    let raft = Raft::new(node, Arc::new(config), links, journal, machine)
+        .await
+        .map_err(|error| error.to_string())?;
     let silence = LeaderSilence::default();
     let (leads, leadership) = watch::channel(Leadership::default());
     let shutdown = CancellationToken::new();
-    tokio::spawn(leadership::follow(raft.clone(), node, (silence.clone(), watch::channel(false).1), leads, shutdown.clone()));
+    tokio::spawn(leadership::follow(
+        raft.clone(),
+        node,
+        (silence.clone(), watch::channel(false).1),
+        leads,
+        shutdown.clone(),
+    ));
     let (_, stands_aside) = watch::channel(false);
     tokio::spawn(raft_leads.poll_raft(raft.clone(), node, stands_aside.clone(), shutdown.clone()));
     let mut lots = Random::of(world.seed ^ world.now_ns(), "silence");
@@ -92,15 +107,29 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
     let (inbox, outbox) = inbox();
     // The guard itself asks over gRPC, and is not simulated: clocks are off by what it lets pass.
     let (_, clock) = watch::channel(ClockStatus::judged(ClockVerdict::Agrees));
-    let gates = ProposalGates { leadership: leadership.clone(), clock, wall: world.wall(node) };
+    let gates = ProposalGates {
+        leadership: leadership.clone(),
+        clock,
+        wall: world.wall(node),
+    };
     tokio::spawn(propose(raft.clone(), outbox, gates, shutdown.clone()));
-    let running = RunningNode { raft: raft.clone(), life: life.clone(), stall: Arc::new(stall), inbox, leadership, applied, shutdown };
+    let running = RunningNode {
+        raft: raft.clone(),
+        life: life.clone(),
+        stall: Arc::new(stall),
+        inbox,
+        leadership,
+        applied,
+        shutdown,
+    };
     world.shared().running.insert(node, running);
     world.mark(Mark::Started { node: NodeId(node) });
     tokio::spawn(observe(Arc::clone(world), raft.clone(), life));
     if is_new && node <= world.knobs.topology.voters() {
         // Every founder initializes the same members, so later ones find it done.
-        let voters: BTreeMap<_, _> = (1..=world.knobs.topology.voters()).map(|node| (node, member(node))).collect();
+        let voters: BTreeMap<_, _> = (1..=world.knobs.topology.voters())
+            .map(|node| (node, member(node)))
+            .collect();
         drop(raft.initialize(voters).await);
     }
     Ok(())
@@ -108,34 +137,49 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
 
 fn slice(world: &SimulationWorld, node: u64) -> ElectionSlice {
     let nodes = NonZeroU64::new(world.knobs.topology.nodes()).unwrap_or(NonZeroU64::MIN);
-    ElectionSlice { position: node.saturating_sub(1), nodes, timeouts: RaftTimeouts::DEFAULT }
+    ElectionSlice {
+        position: node.saturating_sub(1),
+        nodes,
+        timeouts: RaftTimeouts::DEFAULT,
+    }
 }
 
-/// The real tuning, but for shorter logs, and for the election timeout: the library draws one of its own lot from the range, so
-/// the seed draws it here and leaves no choice.
+/// The real tuning, but for shorter logs, and for the election timeout: the library draws one of
+/// its own lot from the range, so the seed draws it here and leaves no choice.
 fn config(world: &SimulationWorld, slice: ElectionSlice) -> Result<Config, String> {
-    let mut config = raft_config(ORIGIN, slice, SnapshotEntries::DEFAULT).map_err(|error| error.to_string())?;
+    let mut config =
+        raft_config(ORIGIN, slice, SnapshotEntries::DEFAULT).map_err(|error| error.to_string())?;
     let entries = world.knobs.snapshot_entries;
     config.snapshot_policy = SnapshotPolicy::LogsSinceLast(entries);
     config.max_in_snapshot_log_to_keep = entries / 2;
     config.replication_lag_threshold = entries * 2;
     config.purge_batch_size = (entries / 2).max(1);
     let lot = &mut Random::of(world.seed ^ world.now_ns(), "election");
-    config.election_timeout_min = lot.between(config.election_timeout_min, config.election_timeout_max - 1);
+    config.election_timeout_min =
+        lot.between(config.election_timeout_min, config.election_timeout_max - 1);
     config.election_timeout_max = config.election_timeout_min + 1;
     config.validate().map_err(|error| error.to_string())
 }
 
 fn member(node: u64) -> Member {
-    Member { name: format!("proofline.test/node-{node}"), peer_address: format!("node-{node}:1"), client_address: format!("node-{node}:2") }
+    Member {
+        name: format!("proofline.test/node-{node}"),
+        peer_address: format!("node-{node}:1"),
+        client_address: format!("node-{node}:2"),
+    }
 }
 
 /// Asks the current leader to add each non-voter as a learner, and retries until that is committed.
 pub(super) async fn add_learners(world: Arc<SimulationWorld>) {
-    for learner in world.nodes().filter(|node| *node > world.knobs.topology.voters()) {
+    for learner in world
+        .nodes()
+        .filter(|node| *node > world.knobs.topology.voters())
+    {
         loop {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            let Some(leader) = world.leader().and_then(|leader| world.running(leader)) else { continue };
+            let Some(leader) = world.leader().and_then(|leader| world.running(leader)) else {
+                continue;
+            };
             let adding = leader.raft.add_learner(learner, member(learner), false);
             if matches!(tokio::time::timeout(LEADER_WITHIN, adding).await, Ok(Ok(_))) {
                 break;
@@ -158,10 +202,15 @@ async fn observe(world: Arc<SimulationWorld>, raft: Raft, life: Incarnation) {
             return crash(&world, life.node);
         }
         if seen.current_term < term || seen.last_applied < applied {
-            world.find(format!("node {} goes back from term {term}, {applied:?}", life.node));
+            world.find(format!(
+                "node {} goes back from term {term}, {applied:?}",
+                life.node
+            ));
         }
         (term, applied) = (seen.current_term, seen.last_applied);
-        if seen.current_leader == Some(life.node) && world.shared().watch.leads(term, life.node, life.began_ns) {
+        if seen.current_leader == Some(life.node)
+            && world.shared().watch.leads(term, life.node, life.began_ns)
+        {
             world.note(&format!("node {} leads in term {term}", life.node));
         }
         if metrics.changed().await.is_err() {
@@ -170,16 +219,33 @@ async fn observe(world: Arc<SimulationWorld>, raft: Raft, life: Incarnation) {
     }
 }
 
-/// Submits an item as a node does it for a client: here when it leads, else at the leader; the answer comes once this node has
-/// applied it.
-pub(super) async fn submit(world: &Arc<SimulationWorld>, node: &RunningNode, item: item::Item) -> SubmissionResult {
+/// Submits an item as a node does it for a client: here when it leads, else at the leader; the
+/// answer comes once this node has applied it.
+pub(super) async fn submit(
+    world: &Arc<SimulationWorld>,
+    node: &RunningNode,
+    item: item::Item,
+) -> SubmissionResult {
     let known = |seen: &Leadership| matches!(seen, Leadership::Here | Leadership::Other(_));
     let mut leadership = node.leadership.clone();
-    let Ok(Ok(seen)) = tokio::time::timeout(LEADER_WITHIN, leadership.wait_for(known)).await.map(|seen| seen.map(|seen| *seen)) else {
+    let Ok(Ok(seen)) = tokio::time::timeout(LEADER_WITHIN, leadership.wait_for(known))
+        .await
+        .map(|seen| seen.map(|seen| *seen))
+    else {
         return Err(SubmissionError::NotLeader);
     };
-    let Leadership::Other(leader) = seen else { return admit(node, item)?.result().await };
-    let answer = proposed(call(world, &node.life, leader, RpcRequest::Propose(Box::new(item))).await)?;
+    let Leadership::Other(leader) = seen else {
+        return admit(node, item)?.result().await;
+    };
+    let answer = proposed(
+        call(
+            world,
+            &node.life,
+            leader,
+            RpcRequest::Propose(Box::new(item)),
+        )
+        .await,
+    )?;
     let mut applied = node.applied.clone();
     let reached = applied.wait_for(|applied| *applied >= Some(answer.log_index.0));
     match tokio::time::timeout(APPLIED_WITHIN, reached).await {

@@ -52,15 +52,22 @@ pub(super) async fn run(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -
     world.mark(Mark::Healed);
     let answered = until(ANSWERED_WITHIN, || is_answered(&world)).await;
     if !answered {
-        world.find(format!("liveness: a healed cluster did not take a batch of every collector within {ANSWERED_WITHIN:?}"));
+        world.find(format!(
+            "liveness: a healed cluster did not take a batch of every collector within \
+             {ANSWERED_WITHIN:?}"
+        ));
     }
     // Damage left by recovery shows in the work that follows.
     tokio::time::sleep(WORKS_ON).await;
     world.note("the work ends");
     work.end().await;
     match until(AGREEMENT_TIMEOUT, || agreed(&world).is_some()).await {
-        true => world.mark(Mark::Recovered { size: agreed(&world).unwrap_or_default() }),
-        false => world.find(format!("liveness: healed nodes do not have the same state within {AGREEMENT_TIMEOUT:?}")),
+        true => world.mark(Mark::Recovered {
+            size: agreed(&world).unwrap_or_default(),
+        }),
+        false => world.find(format!(
+            "liveness: healed nodes do not have the same state within {AGREEMENT_TIMEOUT:?}"
+        )),
     }
     judge(&world);
     finish(&world)
@@ -78,11 +85,24 @@ async fn until(within: Duration, holds: impl Fn() -> bool) -> bool {
 /// Tells whether every collector had a batch acknowledged that it sent after everything was healed.
 fn is_answered(world: &SimulationWorld) -> bool {
     let shared = world.shared();
-    let Some(healed) = shared.marks.iter().find(|marked| marked.what == Mark::Healed).map(|marked| marked.at) else { return false };
-    let fresh = shared.operations.iter().rev().take_while(|it| it.invoked > healed);
+    let Some(healed) = shared
+        .marks
+        .iter()
+        .find(|marked| marked.what == Mark::Healed)
+        .map(|marked| marked.at)
+    else {
+        return false;
+    };
+    let fresh = shared
+        .operations
+        .iter()
+        .rev()
+        .take_while(|it| it.invoked > healed);
     let lanes: std::collections::BTreeSet<String> = fresh
         .filter_map(|it| match (&it.action, it.answer()) {
-            (crate::history::Action::Append { batch, .. }, Some(_)) => Some(batch.lane.collector.clone()),
+            (crate::history::Action::Append { batch, .. }, Some(_)) => {
+                Some(batch.lane.collector.clone())
+            }
             _ => None,
         })
         .collect();
@@ -97,7 +117,11 @@ fn agreed(world: &SimulationWorld) -> Option<u64> {
         let disk = world.disk(*node);
         let disk = open(&disk);
         let ledger = Ledger::open(&disk.live.store).ok()?;
-        Some((ledger.tree_size().0, ledger.state_digest().0, disk.live.applied.map(|at| at.index)))
+        Some((
+            ledger.tree_size().0,
+            ledger.state_digest().0,
+            disk.live.applied.map(|at| at.index),
+        ))
     };
     let states = live.iter().map(state).collect::<Option<Vec<_>>>()?;
     let first = states.first()?;
@@ -109,14 +133,25 @@ fn judge(world: &SimulationWorld) {
     for predicate in PREDICATES {
         match judge_one(&case, predicate) {
             Judgement::True => {}
-            Judgement::Unknown(why) => world.find(format!("{predicate} is unknown: {}", why.join("; "))),
+            Judgement::Unknown(why) => {
+                world.find(format!("{predicate} is unknown: {}", why.join("; ")))
+            }
             Judgement::False { anomalies, count } => {
-                let first = anomalies.first().map(|it| format!("{}: {}", it.name, it.detail)).unwrap_or_default();
+                let first = anomalies
+                    .first()
+                    .map(|it| format!("{}: {}", it.name, it.detail))
+                    .unwrap_or_default();
                 world.find(format!("{predicate}: {count} found; first: {first}"));
             }
         }
     }
-    let entries = case.finals.nodes.iter().map(|node| node.log.len() as u64).max().unwrap_or_default();
+    let entries = case
+        .finals
+        .nodes
+        .iter()
+        .map(|node| node.log.len() as u64)
+        .max()
+        .unwrap_or_default();
     if entries < 10 || world.shared().counts.acknowledged < 10 {
         world.find(format!("the run proves nothing: {entries} entries"));
     }
@@ -129,7 +164,11 @@ fn judge(world: &SimulationWorld) {
 fn case(world: &SimulationWorld) -> RecordedRun {
     let (operations, marks, gone) = {
         let shared = world.shared();
-        (shared.operations.clone(), shared.marks.clone(), shared.gone.clone())
+        (
+            shared.operations.clone(),
+            shared.marks.clone(),
+            shared.gone.clone(),
+        )
     };
     let run = RunHeader {
         version: 1,
@@ -141,20 +180,47 @@ fn case(world: &SimulationWorld) -> RecordedRun {
         began_unix_ns: EPOCH_NS,
         subject: "simulated".to_owned(),
     };
-    let nodes = world.nodes().filter(|node| !gone.contains(node)).map(|node| node_state(world, node)).collect();
-    let absent = gone.iter().map(|node| (NodeId(*node), "it is gone for good".to_owned())).collect();
-    // Time is no promise in a simulation: the library's timers are real, what nodes wait for is drawn.
-    let bounds = Bounds { revoked_ms: u64::MAX, ..Bounds::default() };
-    let history = History { run, operations, faults: Vec::new(), marks };
-    RecordedRun { history, finals: FinalState { nodes, absent, policies: Vec::new() }, bounds }
+    let nodes = world
+        .nodes()
+        .filter(|node| !gone.contains(node))
+        .map(|node| node_state(world, node))
+        .collect();
+    let absent = gone
+        .iter()
+        .map(|node| (NodeId(*node), "it is gone for good".to_owned()))
+        .collect();
+    // Time is no promise in a simulation: the library's timers are real, what nodes wait for is
+    // drawn.
+    let bounds = Bounds {
+        revoked_ms: u64::MAX,
+        ..Bounds::default()
+    };
+    let history = History {
+        run,
+        operations,
+        faults: Vec::new(),
+        marks,
+    };
+    RecordedRun {
+        history,
+        finals: FinalState {
+            nodes,
+            absent,
+            policies: Vec::new(),
+        },
+        bounds,
+    }
 }
 
 fn node_state(world: &SimulationWorld, node: u64) -> NodeState {
     let disk = world.disk(node);
     let disk = open(&disk);
     let store = &disk.live.store;
-    let log = listing::entries(store, EntryIndex(0), EntryIndex(u64::MAX), usize::MAX).unwrap_or_default();
-    let digest = Ledger::open(store).map(|ledger| ledger.state_digest().0).unwrap_or_default();
+    let log = listing::entries(store, EntryIndex(0), EntryIndex(u64::MAX), usize::MAX)
+        .unwrap_or_default();
+    let digest = Ledger::open(store)
+        .map(|ledger| ledger.state_digest().0)
+        .unwrap_or_default();
     NodeState {
         node: NodeId(node),
         log: log.into_iter().map(Bytes::from).collect(),

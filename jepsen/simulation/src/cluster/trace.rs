@@ -9,7 +9,10 @@ pub(super) struct RunTrace {
 
 impl RunTrace {
     pub(super) fn new(keeps: bool) -> Self {
-        Self { hasher: blake3::Hasher::new(), kept: keeps.then(Vec::new) }
+        Self {
+            hasher: blake3::Hasher::new(),
+            kept: keeps.then(Vec::new),
+        }
     }
 
     pub(super) fn line(&mut self, at_ns: u64, what: &str) {

@@ -1,4 +1,5 @@
-//! The simulated clients: collectors that retry each batch until its outcome is known, and a responder that revokes concurrently.
+//! The simulated clients: collectors that retry each batch until its outcome is known, and a
+//! responder that revokes concurrently.
 
 use std::{
     collections::VecDeque,
@@ -49,10 +50,15 @@ impl ClientTasks {
         let families = SessionFamilies::new("s-");
         let mut tasks = vec![
             tokio::spawn(found(Arc::clone(world), Arc::clone(&stops))),
-            tokio::spawn(respond(Arc::clone(world), families.clone(), Arc::clone(&stops))),
+            tokio::spawn(respond(
+                Arc::clone(world),
+                families.clone(),
+                Arc::clone(&stops),
+            )),
         ];
         for place in 0..world.knobs.collectors {
-            let collector = SimulatedCollector::new(world, place, families.clone(), Arc::clone(&stops));
+            let collector =
+                SimulatedCollector::new(world, place, families.clone(), Arc::clone(&stops));
             tasks.push(tokio::spawn(collector.run()));
         }
         Self { stops, tasks }
@@ -70,13 +76,21 @@ impl ClientTasks {
 fn nonce(lot: &mut Random) -> Nonce {
     let mut bytes = [0; 16];
     for (place, byte) in bytes.iter_mut().enumerate() {
-        *byte = lot.next().to_be_bytes().get(place % 8).copied().unwrap_or(0);
+        *byte = lot
+            .next()
+            .to_be_bytes()
+            .get(place % 8)
+            .copied()
+            .unwrap_or(0);
     }
     Nonce(bytes)
 }
 
 async fn pause(lot: &mut Random, from_ms: u64, to_ms: u64) {
-    tokio::time::sleep(Duration::from_micros(lot.between(from_ms * 1_000, to_ms * 1_000))).await;
+    tokio::time::sleep(Duration::from_micros(
+        lot.between(from_ms * 1_000, to_ms * 1_000),
+    ))
+    .await;
 }
 
 fn any_node(world: &SimulationWorld, lot: &mut Random) -> u64 {
@@ -86,7 +100,13 @@ fn any_node(world: &SimulationWorld, lot: &mut Random) -> u64 {
 /// Proposes the genesis until the ledger has begun.
 async fn found(world: Arc<SimulationWorld>, stops: Arc<AtomicBool>) {
     let public = |name: &str| world.key(name).verifying_key().to_bytes().to_vec();
-    let role = |name: &str| if matches!(name, "alice" | "bob") { v1::OperatorRole::Registrar } else { v1::OperatorRole::Responder };
+    let role = |name: &str| {
+        if matches!(name, "alice" | "bob") {
+            v1::OperatorRole::Registrar
+        } else {
+            v1::OperatorRole::Responder
+        }
+    };
     let operator = |name: &str| v1::OperatorKey {
         operator_id: name.to_owned(),
         public_key: public(name),
@@ -109,7 +129,9 @@ async fn found(world: Arc<SimulationWorld>, stops: Arc<AtomicBool>) {
     };
     while !stops.load(Ordering::Relaxed) {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let Some(leader) = world.leader().and_then(|leader| world.running(leader)) else { continue };
+        let Some(leader) = world.leader().and_then(|leader| world.running(leader)) else {
+            continue;
+        };
         if open(&world.disk(leader.life.node)).live.store_size() > 0 {
             return;
         }
@@ -120,21 +142,35 @@ async fn found(world: Arc<SimulationWorld>, stops: Arc<AtomicBool>) {
 }
 
 /// Signs a command.
-fn command(world: &SimulationWorld, by: &[&str], command: Command, nonce: Nonce) -> Option<v1::SignedCommand> {
+fn command(
+    world: &SimulationWorld,
+    by: &[&str],
+    command: Command,
+    nonce: Nonce,
+) -> Option<v1::SignedCommand> {
     let mut signed = v1::SignedCommand {
         origin: ORIGIN.to_owned(),
         nonce: nonce.0.to_vec(),
         expires_unix_ns: EPOCH_NS + world.now_ns() + 600_000_000_000,
-        command: v1::Command { action: Some(command) }.encode_to_vec(),
+        command: v1::Command {
+            action: Some(command),
+        }
+        .encode_to_vec(),
         signatures: Vec::new(),
     };
     for name in by {
-        Signatory { operator_id: (*name).to_owned(), key: world.key(name) }.sign(&mut signed).ok()?;
+        Signatory {
+            operator_id: (*name).to_owned(),
+            key: world.key(name),
+        }
+        .sign(&mut signed)
+        .ok()?;
     }
     Some(signed)
 }
 
-/// Retries one command on one node after another until its outcome is known. Returns the node that responded, and the entry.
+/// Retries one command on one node after another until its outcome is known. Returns the node that
+/// responded, and the entry.
 async fn submit_with_retry(
     world: &Arc<SimulationWorld>,
     stops: &AtomicBool,
@@ -144,10 +180,17 @@ async fn submit_with_retry(
 ) -> Option<(u64, u64)> {
     while !stops.load(Ordering::Relaxed) {
         let node = any_node(world, lot);
-        match ask(world, node, action.clone(), Item::Command(signed.clone())).await.outcome {
-            Outcome::Ok { answer: Answer::Commanded { index } } => return Some((node, index)),
+        match ask(world, node, action.clone(), Item::Command(signed.clone()))
+            .await
+            .outcome
+        {
+            Outcome::Ok {
+                answer: Answer::Commanded { index },
+            } => return Some((node, index)),
             Outcome::Fail { reason, .. } if is_final(&reason) => return None,
-            Outcome::Ok { .. } | Outcome::Fail { .. } | Outcome::Info { .. } => pause(lot, 20, 100).await,
+            Outcome::Ok { .. } | Outcome::Fail { .. } | Outcome::Info { .. } => {
+                pause(lot, 20, 100).await
+            }
         }
     }
     None
@@ -155,7 +198,9 @@ async fn submit_with_retry(
 
 /// Retryable errors are in capitals; the ledger's permanent refusals are sentences.
 fn is_final(reason: &str) -> bool {
-    !reason.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_')
+    !reason
+        .bytes()
+        .all(|byte| byte.is_ascii_uppercase() || byte == b'_')
 }
 
 /// Revokes sessions of the newest family while events of them come in, and sometimes releases them.
@@ -164,7 +209,11 @@ async fn respond(world: Arc<SimulationWorld>, families: SessionFamilies, stops: 
     while !stops.load(Ordering::Relaxed) {
         pause(lot, 300, 1_200).await;
         let session = families.to_revoke(lot).id;
-        let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: TENANT.to_owned(), id: session.clone() };
+        let target = v1::Target {
+            kind: v1::TargetKind::Session.into(),
+            tenant_id: TENANT.to_owned(),
+            id: session.clone(),
+        };
         let contain = Command::Contain(v1::Contain {
             target: Some(target),
             action: v1::ContainmentAction::RevokeSession.into(),
@@ -173,8 +222,20 @@ async fn respond(world: Arc<SimulationWorld>, families: SessionFamilies, stops: 
             ..Default::default()
         });
         let number = nonce(lot);
-        let Some(signed) = command(&world, &["rita"], contain, number) else { return };
-        let revoked = submit_with_retry(&world, &stops, lot, signed, Action::Revoke { session, nonce: number }).await;
+        let Some(signed) = command(&world, &["rita"], contain, number) else {
+            return;
+        };
+        let revoked = submit_with_retry(
+            &world,
+            &stops,
+            lot,
+            signed,
+            Action::Revoke {
+                session,
+                nonce: number,
+            },
+        )
+        .await;
         if let Some((node, index)) = revoked
             && lot.below(5) == 0
         {
@@ -185,14 +246,49 @@ async fn respond(world: Arc<SimulationWorld>, families: SessionFamilies, stops: 
     }
 }
 
-async fn release(world: &Arc<SimulationWorld>, stops: &AtomicBool, lot: &mut Random, node: u64, index: u64) {
+async fn release(
+    world: &Arc<SimulationWorld>,
+    stops: &AtomicBool,
+    lot: &mut Random,
+    node: u64,
+    index: u64,
+) {
     pause(lot, 50, 400).await;
-    let cases = listing::containments(&open(&world.disk(node)).live.store, "*", ListFilter::Everything, 0, usize::MAX).unwrap_or_default();
-    let Some(containment) = cases.iter().find(|it| it.cause_index == index).map(|it| it.containment_id) else { return };
-    let release = Command::Release(v1::Release { containment_id: containment, reason: "simulated".to_owned(), ..Default::default() });
+    let cases = listing::containments(
+        &open(&world.disk(node)).live.store,
+        "*",
+        ListFilter::Everything,
+        0,
+        usize::MAX,
+    )
+    .unwrap_or_default();
+    let Some(containment) = cases
+        .iter()
+        .find(|it| it.cause_index == index)
+        .map(|it| it.containment_id)
+    else {
+        return;
+    };
+    let release = Command::Release(v1::Release {
+        containment_id: containment,
+        reason: "simulated".to_owned(),
+        ..Default::default()
+    });
     let number = nonce(lot);
-    let Some(signed) = command(world, &["rita", "sam"], release, number) else { return };
-    submit_with_retry(world, stops, lot, signed, Action::Release { containment, nonce: number }).await;
+    let Some(signed) = command(world, &["rita", "sam"], release, number) else {
+        return;
+    };
+    submit_with_retry(
+        world,
+        stops,
+        lot,
+        signed,
+        Action::Release {
+            containment,
+            nonce: number,
+        },
+    )
+    .await;
 }
 
 /// The outcome of a batch.
@@ -215,7 +311,12 @@ struct SimulatedCollector {
 }
 
 impl SimulatedCollector {
-    fn new(world: &Arc<SimulationWorld>, number: u64, families: SessionFamilies, stops: Arc<AtomicBool>) -> Self {
+    fn new(
+        world: &Arc<SimulationWorld>,
+        number: u64,
+        families: SessionFamilies,
+        stops: Arc<AtomicBool>,
+    ) -> Self {
         let name = format!("collector-{number}");
         let key = Arc::new(world.key(&name));
         Self {
@@ -260,8 +361,13 @@ impl SimulatedCollector {
         });
         let nonce = nonce(&mut self.rng);
         let signed = command(&self.world, &["alice"], registration, nonce)?;
-        let action = Action::Govern { what: format!("register {}", self.chain.id.collector), nonce };
-        submit_with_retry(&self.world, &self.stops, &mut self.rng, signed, action).await.map(drop)
+        let action = Action::Govern {
+            what: format!("register {}", self.chain.id.collector),
+            nonce,
+        };
+        submit_with_retry(&self.world, &self.stops, &mut self.rng, signed, action)
+            .await
+            .map(drop)
     }
 
     async fn step(&mut self) {
@@ -286,7 +392,11 @@ impl SimulatedCollector {
         let mut events = Vec::new();
         for _ in 0..count {
             let session = self.families.session(&mut self.rng);
-            let kind = if self.rng.below(4) == 0 { EventKind::Intent } else { EventKind::Note };
+            let kind = if self.rng.below(4) == 0 {
+                EventKind::Intent
+            } else {
+                EventKind::Note
+            };
             events.push(self.maker.make(now, kind, &session, &mut self.rng));
         }
         self.chain.sign(events).ok().flatten()
@@ -294,7 +404,9 @@ impl SimulatedCollector {
 
     /// Sees a batch through. One that is fenced is given up: the events of the next one are others.
     async fn deliver(&mut self, count: u64) {
-        let Some(signed) = self.sign(count) else { return };
+        let Some(signed) = self.sign(count) else {
+            return;
+        };
         match self.settle(&signed).await {
             BatchOutcome::Acknowledged => self.remember(signed),
             BatchOutcome::Fenced | BatchOutcome::Open => self.chain.abandon(),
@@ -332,9 +444,17 @@ impl SimulatedCollector {
         let mut nodes: Vec<u64> = self.world.nodes().collect();
         self.rng.shuffle(&mut nodes);
         for node in nodes.into_iter().take(count) {
-            let (world, sender, batch) = (Arc::clone(&self.world), sender.clone(), signed.batch.clone());
+            let (world, sender, batch) = (
+                Arc::clone(&self.world),
+                sender.clone(),
+                signed.batch.clone(),
+            );
             let events = signed.events.iter().map(|made| made.sent.clone()).collect();
-            let action = Action::Append { batch: signed.id.clone(), way: Way::Append, events };
+            let action = Action::Append {
+                batch: signed.id.clone(),
+                way: Way::Append,
+                events,
+            };
             tokio::spawn(async move {
                 let outcome = ask(&world, node, action, Item::Batch(batch)).await.outcome;
                 // The receiver is gone if another node responded first.
@@ -347,11 +467,19 @@ impl SimulatedCollector {
     /// Opens the lane, by one opening that is sent again until it is answered.
     async fn open(&mut self) {
         let nonce = nonce(&mut self.rng);
-        let Some(open) = self.chain.opening(nonce) else { return };
+        let Some(open) = self.chain.opening(nonce) else {
+            return;
+        };
         while !self.is_stopping() {
             let node = any_node(&self.world, &mut self.rng);
-            let action = Action::OpenLane { lane: self.chain.id.clone(), nonce };
-            if let Some(answer) = ask(&self.world, node, action, Item::OpenLane(open.clone())).await.opened {
+            let action = Action::OpenLane {
+                lane: self.chain.id.clone(),
+                nonce,
+            };
+            if let Some(answer) = ask(&self.world, node, action, Item::OpenLane(open.clone()))
+                .await
+                .opened
+            {
                 return self.chain.opened(&answer);
             }
             pause(&mut self.rng, 20, 150).await;
@@ -359,7 +487,8 @@ impl SimulatedCollector {
         self.chain.abandon();
     }
 
-    /// Opens the lane anew while a batch of the old epoch is on its way: it must be in the log once, or never.
+    /// Opens the lane anew while a batch of the old epoch is on its way: it must be in the log
+    /// once, or never.
     async fn race_an_opening(&mut self) {
         let Some(signed) = self.sign(2) else { return };
         let answers = self.launch(&signed, 2);

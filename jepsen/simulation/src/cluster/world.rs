@@ -12,7 +12,9 @@ use std::{
 
 use ed25519_dalek::SigningKey;
 use proofline_ledger::UnixNanos;
-use proofline_node::raft::{clock_guard::WallClock, inbox::Inbox, leadership::Leadership, replica::Raft};
+use proofline_node::raft::{
+    clock_guard::WallClock, inbox::Inbox, leadership::Leadership, replica::Raft,
+};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -32,7 +34,8 @@ pub(super) const TENANT: &str = "acme";
 /// When a simulated run begins, in nanoseconds since 1970.
 pub(super) const EPOCH_NS: u64 = 1_700_000_000_000_000_000;
 
-/// One incarnation of a node, from a start to a crash. Whatever a crashed incarnation still does has no effect.
+/// One incarnation of a node, from a start to a crash. Whatever a crashed incarnation still does
+/// has no effect.
 #[derive(Clone, Debug)]
 pub(super) struct Incarnation {
     pub(super) node: u64,
@@ -49,7 +52,15 @@ pub(super) struct NodeCrashed;
 impl Incarnation {
     pub(super) fn new(node: u64, began_ns: u64) -> (Self, watch::Sender<bool>) {
         let (sender, stalled) = watch::channel(false);
-        (Self { node, began_ns, alive: Arc::new(AtomicBool::new(true)), stalled }, sender)
+        (
+            Self {
+                node,
+                began_ns,
+                alive: Arc::new(AtomicBool::new(true)),
+                stalled,
+            },
+            sender,
+        )
     }
 
     pub(super) fn is_alive(&self) -> bool {
@@ -65,7 +76,11 @@ impl Incarnation {
         let mut stalled = self.stalled.clone();
         // A crashed node cannot be stalled.
         drop(stalled.wait_for(|stalled| !*stalled).await);
-        if self.is_alive() { Ok(()) } else { Err(NodeCrashed) }
+        if self.is_alive() {
+            Ok(())
+        } else {
+            Err(NodeCrashed)
+        }
     }
 }
 
@@ -148,7 +163,9 @@ impl SimulationWorld {
         let knobs = Knobs::draw(seed);
         let mut lot = Random::of(seed, "clocks");
         let off = knobs.clock_off_ms_max;
-        let offset = |lot: &mut Random| i64::try_from(lot.between(0, off)).unwrap_or(0) - i64::try_from(off / 2).unwrap_or(0);
+        let offset = |lot: &mut Random| {
+            i64::try_from(lot.between(0, off)).unwrap_or(0) - i64::try_from(off / 2).unwrap_or(0)
+        };
         let shared = SharedState {
             trace: RunTrace::new(keeps),
             watch: InvariantChecker::default(),
@@ -161,12 +178,23 @@ impl SimulationWorld {
             operations: Vec::new(),
             marks: Vec::new(),
             snapshots: BTreeMap::new(),
-            clocks_off: (1..=knobs.topology.nodes()).map(|node| (node, offset(&mut lot))).collect(),
+            clocks_off: (1..=knobs.topology.nodes())
+                .map(|node| (node, offset(&mut lot)))
+                .collect(),
             is_broken: true,
             last: 0,
         };
-        let disks = (1..=knobs.topology.nodes()).map(|node| (node, Arc::default())).collect();
-        Self { seed, knobs, planted, began: Instant::now(), shared: Mutex::new(shared), disks }
+        let disks = (1..=knobs.topology.nodes())
+            .map(|node| (node, Arc::default()))
+            .collect();
+        Self {
+            seed,
+            knobs,
+            planted,
+            began: Instant::now(),
+            shared: Mutex::new(shared),
+            disks,
+        }
     }
 
     pub(super) fn shared(&self) -> MutexGuard<'_, SharedState> {
@@ -215,7 +243,11 @@ impl SimulationWorld {
     /// Returns who leads, as far as a node that leads knows.
     pub(super) fn leader(&self) -> Option<u64> {
         let shared = self.shared();
-        shared.running.iter().find(|(_, it)| *it.leadership.borrow() == Leadership::Here).map(|(node, _)| *node)
+        shared
+            .running
+            .iter()
+            .find(|(_, it)| *it.leadership.borrow() == Leadership::Here)
+            .map(|(node, _)| *node)
     }
 
     /// Draws whether a fault of the network happens: none does once everything is healed.
@@ -229,7 +261,10 @@ impl SimulationWorld {
     }
 
     pub(super) fn is_cut(&self, from: u64, to: u64) -> bool {
-        self.shared().cut.get(&(from, to)).is_some_and(|cuts| *cuts > 0)
+        self.shared()
+            .cut
+            .get(&(from, to))
+            .is_some_and(|cuts| *cuts > 0)
     }
 
     /// Returns what a node dates its groups by.
@@ -237,7 +272,9 @@ impl SimulationWorld {
         let world = Arc::clone(self);
         WallClock::of(move || {
             let off = world.shared().clocks_off.get(&node).copied().unwrap_or(0);
-            UnixNanos((EPOCH_NS + world.now_ns()).saturating_add_signed(off.saturating_mul(1_000_000)))
+            UnixNanos(
+                (EPOCH_NS + world.now_ns()).saturating_add_signed(off.saturating_mul(1_000_000)),
+            )
         })
     }
 
@@ -268,7 +305,9 @@ const STOPPED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Crashes a node between two instructions. Each unsynced write survives or is lost at random.
 pub(super) fn crash(world: &Arc<SimulationWorld>, node: u64) {
-    let Some(running) = world.shared().running.remove(&node) else { return };
+    let Some(running) = world.shared().running.remove(&node) else {
+        return;
+    };
     running.life.end();
     running.stall.send_replace(false);
     running.shutdown.cancel();
@@ -281,7 +320,10 @@ pub(super) fn crash(world: &Arc<SimulationWorld>, node: u64) {
         lost
     };
     world.note(&format!("node {node} crashes, {lost} writes are lost"));
-    world.mark(Mark::Ended { node: NodeId(node), code: None });
+    world.mark(Mark::Ended {
+        node: NodeId(node),
+        code: None,
+    });
     tokio::spawn(async move {
         let stopped = tokio::time::timeout(STOPPED_WITHIN, running.raft.shutdown()).await;
         // Nothing of a dead life reaches anybody; whether its tasks have ended only costs memory.

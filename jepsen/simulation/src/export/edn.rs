@@ -21,7 +21,8 @@ fn put(out: &mut String, value: &Value) {
         Value::Null => out.push_str("nil"),
         Value::Bool(it) => out.push_str(if *it { "true" } else { "false" }),
         Value::Number(it) => out.push_str(&it.to_string()),
-        // A JSON string is an EDN string, but for escapes of control characters, which no name here has.
+        // A JSON string is an EDN string, but for escapes of control characters, which no name here
+        // has.
         Value::String(it) => out.push_str(&Value::from(it.as_str()).to_string()),
         Value::Array(items) => {
             out.push('[');

@@ -1,7 +1,8 @@
-//! Sessions as lists: an event is an element that is appended, a read of a session is a read of its list.
+//! Sessions as lists: an event is an element that is appended, a read of a session is a read of its
+//! list.
 //!
-//! All attempts of a batch are one transaction. Reads return published entries, which may lag behind acknowledgements: so check the model
-//! `serializable`, not `strict-serializable`.
+//! All attempts of a batch are one transaction. Reads return published entries, which may lag
+//! behind acknowledgements: so check the model `serializable`, not `strict-serializable`.
 
 use std::collections::HashMap;
 
@@ -25,7 +26,11 @@ struct Transaction {
 pub(super) fn lines(reading: &RunIndex<'_>) -> Vec<String> {
     let mut numbers: HashMap<(&BatchId, u32), usize> = HashMap::new();
     let mut transactions = Vec::new();
-    for batch in reading.batches.iter().filter(|batch| !batch.events.is_empty()) {
+    for batch in reading
+        .batches
+        .iter()
+        .filter(|batch| !batch.events.is_empty())
+    {
         let mut steps = Vec::new();
         for (offset, event) in (0..).zip(batch.events) {
             let next = numbers.len();
@@ -40,11 +45,27 @@ pub(super) fn lines(reading: &RunIndex<'_>) -> Vec<String> {
         } else {
             "info"
         };
-        let last = batch.tries.iter().map(|it| it.returned).filter(|at| *at != Moment::NEVER).max();
-        let returned = if is_acknowledged { Some(batch.acknowledged) } else { last.filter(|_| kind == "fail") };
+        let last = batch
+            .tries
+            .iter()
+            .map(|it| it.returned)
+            .filter(|at| *at != Moment::NEVER)
+            .max();
+        let returned = if is_acknowledged {
+            Some(batch.acknowledged)
+        } else {
+            last.filter(|_| kind == "fail")
+        };
         let process = batch.tries.first().map_or(Process(0), |it| it.process);
         let value = format!("[{}]", steps.join(" "));
-        transactions.push(Transaction { invoked: batch.invoked, returned, kind, process, asked: value.clone(), answered: value });
+        transactions.push(Transaction {
+            invoked: batch.invoked,
+            returned,
+            kind,
+            process,
+            asked: value.clone(),
+            answered: value,
+        });
     }
     transactions.extend(reads(reading, &numbers));
     written(transactions)
@@ -53,11 +74,18 @@ pub(super) fn lines(reading: &RunIndex<'_>) -> Vec<String> {
 /// Reads of whole sessions, as the lists of the events that they gave.
 fn reads(reading: &RunIndex<'_>, numbers: &HashMap<(&BatchId, u32), usize>) -> Vec<Transaction> {
     let element = |index: &u64| match &reading.entry(*index)?.body {
-        EntryBody::Event { batch, offset, .. } => numbers.get(&(batch, *offset)).map(ToString::to_string),
+        EntryBody::Event { batch, offset, .. } => {
+            numbers.get(&(batch, *offset)).map(ToString::to_string)
+        }
         _ => None,
     };
     let read = reading.operations().iter().filter_map(|operation| {
-        let (Action::ReadSession { session }, Some(Answer::Session { entries, indexes, .. })) = (&operation.action, operation.answer())
+        let (
+            Action::ReadSession { session },
+            Some(Answer::Session {
+                entries, indexes, ..
+            }),
+        ) = (&operation.action, operation.answer())
         else {
             return None;
         };
@@ -75,17 +103,35 @@ fn reads(reading: &RunIndex<'_>, numbers: &HashMap<(&BatchId, u32), usize>) -> V
     read.collect()
 }
 
-/// Gives every transaction a process that has nothing else open, and writes them in the order of time.
+/// Gives every transaction a process that has nothing else open, and writes them in the order of
+/// time.
 fn written(mut transactions: Vec<Transaction>) -> Vec<String> {
     transactions.sort_by_key(|it| it.invoked);
-    let end = transactions.iter().filter_map(|it| it.returned).max().unwrap_or_default().0 + 1;
+    let end = transactions
+        .iter()
+        .filter_map(|it| it.returned)
+        .max()
+        .unwrap_or_default()
+        .0
+        + 1;
     let mut lines: Vec<(Moment, String)> = Vec::new();
     for (number, it) in transactions.iter().enumerate() {
-        let about =
-            |kind: &str, value: &str| format!(":type :{kind}, :process {number}, :f :txn, :value {value}, :asked-by {}", it.process.0);
+        let about = |kind: &str, value: &str| {
+            format!(
+                ":type :{kind}, :process {number}, :f :txn, :value {value}, :asked-by {}",
+                it.process.0
+            )
+        };
         lines.push((it.invoked, about("invoke", &it.asked)));
-        lines.push((it.returned.unwrap_or(Moment(end)), about(it.kind, &it.answered)));
+        lines.push((
+            it.returned.unwrap_or(Moment(end)),
+            about(it.kind, &it.answered),
+        ));
     }
     lines.sort_by_key(|(at, _)| *at);
-    lines.iter().enumerate().map(|(index, (at, line))| format!("{{:index {index}, :time {}, {line}}}", at.0)).collect()
+    lines
+        .iter()
+        .enumerate()
+        .map(|(index, (at, line))| format!("{{:index {index}, :time {}, {line}}}", at.0))
+        .collect()
 }

@@ -13,7 +13,9 @@ use super::value::{Moment, NodeId};
 pub struct FaultId(pub u64);
 
 /// A fault that is injected into the nodes, the network or the files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, ValueEnum, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, ValueEnum, Serialize, Deserialize,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
     /// A node hears no other, and no other hears it
@@ -60,7 +62,8 @@ pub enum Fault {
     PauseLeader,
     /// A node's standard error is a pipe whose reader has gone
     BrokenLogPipe,
-    /// `kill -9` of a node after `status` has said for some seconds that one may fail; another one's disk may be stuck meanwhile
+    /// `kill -9` of a node after `status` has said for some seconds that one may fail; another
+    /// one's disk may be stuck meanwhile
     KillSpare,
     /// A node loses power: what is not on its disk is gone
     PowerLoss,
@@ -84,7 +87,8 @@ pub enum Fault {
     ClockRate,
     /// The wall clocks of a majority jump ahead by 2 to 25 days while the nodes run
     ClocksStep,
-    /// The nodes of a majority restart with clocks that are ahead by as much, and then with right ones; comes last
+    /// The nodes of a majority restart with clocks that are ahead by as much, and then with right
+    /// ones; comes last
     ClocksRestart,
     /// One bit of a file of a killed node is flipped
     BitFlip,
@@ -104,13 +108,15 @@ pub enum Fault {
     RemoveLeader,
     /// A node loses its disk, and another one joins in its place
     ReplaceNode,
-    /// A node loses its disk, and is prepared again under its old id, while half of the other voters lag and the rest are down
+    /// A node loses its disk, and is prepared again under its old id, while half of the other
+    /// voters lag and the rest are down
     InitAgain,
     /// A node is away until the others have cut their logs, and gets a snapshot
     SnapshotInstall,
     /// All nodes are stopped and started, one after the other
     RollingRestart,
-    /// The same, and then the apply version is raised; with --from an earlier release is replaced by today's on the way
+    /// The same, and then the apply version is raised; with --from an earlier release is replaced
+    /// by today's on the way
     Upgrade,
     /// The relay is sent an event and an outcome that exceed the ledger's limits
     RelayOversized,
@@ -132,32 +138,54 @@ impl Fault {
     pub const fn is_of_relay(self) -> bool {
         matches!(
             self,
-            Self::RelayOversized | Self::RelayOldCopy | Self::RelayClone | Self::RelayDiskFull | Self::RelayPowerLoss | Self::RelayBitFlip
+            Self::RelayOversized
+                | Self::RelayOldCopy
+                | Self::RelayClone
+                | Self::RelayDiskFull
+                | Self::RelayPowerLoss
+                | Self::RelayBitFlip
         )
     }
 
     /// Tells whether it could cost payloads, so that a run with it must have stored some.
     #[must_use]
     pub const fn threatens_payloads(self) -> bool {
-        matches!(self, Self::ClocksStep | Self::ClocksRestart | Self::PayloadBitFlip)
+        matches!(
+            self,
+            Self::ClocksStep | Self::ClocksRestart | Self::PayloadBitFlip
+        )
     }
 
     /// Tells whether the leader must change by it, so that a run with it must have seen that.
     #[must_use]
     pub const fn changes_leader(self) -> bool {
-        matches!(self, Self::KillLeader | Self::RemoveLeader | Self::RollingRestart | Self::Upgrade)
+        matches!(
+            self,
+            Self::KillLeader | Self::RemoveLeader | Self::RollingRestart | Self::Upgrade
+        )
     }
 
     /// Tells whether disks lose what was not synced.
     #[must_use]
     pub const fn loses_power(self) -> bool {
-        matches!(self, Self::PowerLoss | Self::PowerLossTwo | Self::PowerLossAll)
+        matches!(
+            self,
+            Self::PowerLoss | Self::PowerLossTwo | Self::PowerLossAll
+        )
     }
 
     /// Tells whether files are damaged.
     #[must_use]
     pub const fn damages(self) -> bool {
-        matches!(self, Self::BitFlip | Self::Truncate | Self::OldCopy | Self::Delete | Self::LostTails | Self::Helix)
+        matches!(
+            self,
+            Self::BitFlip
+                | Self::Truncate
+                | Self::OldCopy
+                | Self::Delete
+                | Self::LostTails
+                | Self::Helix
+        )
     }
 }
 
@@ -173,7 +201,8 @@ pub enum Installed {
     Indeterminate,
 }
 
-/// Named counts that show that a fault took effect: messages dropped, bytes lost, the term before and after.
+/// Named counts that show that a fault took effect: messages dropped, bytes lost, the term before
+/// and after.
 pub type FaultEvidence = BTreeMap<String, u64>;
 
 /// One fault, from its beginning to its end.
@@ -221,7 +250,8 @@ pub enum Mark {
         /// Its exit code; none when a signal ended it.
         code: Option<i32>,
     },
-    /// A node is wiped, and another one takes over its slot and address: from here on, requests to that address reach the new node.
+    /// A node is wiped, and another one takes over its slot and address: from here on, requests to
+    /// that address reach the new node.
     Follows {
         /// The new one.
         node: NodeId,
@@ -242,7 +272,8 @@ pub enum Mark {
     },
     /// All faults are healed: from here on the cluster must recover.
     Healed,
-    /// A majority is connected and stable, also with faults elsewhere: from here on the cluster must take writes.
+    /// A majority is connected and stable, also with faults elsewhere: from here on the cluster
+    /// must take writes.
     Stable,
     /// The cluster is no longer stable.
     Unstable,
@@ -256,7 +287,8 @@ pub enum Mark {
         /// Entries.
         size: u64,
     },
-    /// A majority can cosign again. Since everything was healed, too many nodes were verifying the snapshots that they had installed.
+    /// A majority can cosign again. Since everything was healed, too many nodes were verifying the
+    /// snapshots that they had installed.
     SnapshotsVerified,
     /// All nodes that should run had the same applied size and state digest.
     Recovered {
@@ -270,7 +302,8 @@ pub enum Mark {
         /// How much.
         bytes: u64,
     },
-    /// A node whose file was damaged served on, and had the same log and state as all others: the damage did no harm.
+    /// A node whose file was damaged served on, and had the same log and state as all others: the
+    /// damage did no harm.
     DamageHarmless {
         /// Which node.
         node: NodeId,
@@ -294,7 +327,8 @@ pub enum Mark {
         /// The entry that commits to it.
         index: u64,
     },
-    /// At the end, a node's status said that it has damaged payloads which no other node has given it.
+    /// At the end, a node's status said that it has damaged payloads which no other node has given
+    /// it.
     PayloadLossReported {
         /// Which node.
         node: NodeId,

@@ -29,7 +29,14 @@ pub struct RunHeader {
 impl RunHeader {
     /// Begins the header of a run that starts now.
     #[must_use]
-    pub fn now(seed: u64, origin: &str, tenant: &str, nodes: Vec<NodeId>, scheduled: Vec<Fault>, subject: &str) -> Self {
+    pub fn now(
+        seed: u64,
+        origin: &str,
+        tenant: &str,
+        nodes: Vec<NodeId>,
+        scheduled: Vec<Fault>,
+        subject: &str,
+    ) -> Self {
         let began = clock::since_epoch().as_nanos();
         Self {
             version: 1,

@@ -16,15 +16,40 @@ pub(super) enum Line {
     /// The first line.
     Run(RunHeader),
     /// An operation begins.
-    Invoke { id: OperationId, process: Process, node: NodeId, at: Moment, action: Action },
+    Invoke {
+        id: OperationId,
+        process: Process,
+        node: NodeId,
+        at: Moment,
+        action: Action,
+    },
     /// An operation ends.
-    Return { id: OperationId, at: Moment, outcome: Outcome },
+    Return {
+        id: OperationId,
+        at: Moment,
+        outcome: Outcome,
+    },
     /// A stream brought something.
-    Observe { id: OperationId, at: Moment, what: Observed },
+    Observe {
+        id: OperationId,
+        at: Moment,
+        what: Observed,
+    },
     /// A fault begins.
-    Fault { id: FaultId, fault: Fault, targets: Vec<NodeId>, detail: String, at: Moment },
+    Fault {
+        id: FaultId,
+        fault: Fault,
+        targets: Vec<NodeId>,
+        detail: String,
+        at: Moment,
+    },
     /// A fault ends.
-    FaultEnd { id: FaultId, at: Moment, installed: Installed, evidence: FaultEvidence },
+    FaultEnd {
+        id: FaultId,
+        at: Moment,
+        installed: Installed,
+        evidence: FaultEvidence,
+    },
     /// Something was seen from outside.
     Mark { at: Moment, what: Mark },
 }

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::value::{
-    BatchId, CheckpointSeen, Digest, EventSent, LaneHead, LaneId, Moment, NodeId, Nonce, OperationId, Process, Receipt, Run, Way,
+    BatchId, CheckpointSeen, Digest, EventSent, LaneHead, LaneId, Moment, NodeId, Nonce,
+    OperationId, Process, Receipt, Run, Way,
 };
 
 /// The collector as which a run's relay is registered.
@@ -45,7 +46,8 @@ pub enum Action {
         /// Its events, in order. None close the epoch.
         events: Vec<EventSent>,
     },
-    /// Append a second batch at a position where another one was acknowledged, which no honest collector does.
+    /// Append a second batch at a position where another one was acknowledged, which no honest
+    /// collector does.
     Equivocate {
         /// The position of both.
         batch: BatchId,
@@ -271,7 +273,8 @@ pub struct Operation {
     pub action: Action,
     /// When, before anything was sent.
     pub invoked: Moment,
-    /// When the response arrived; [`Moment::NEVER`] if it is unknown whether the operation took effect.
+    /// When the response arrived; [`Moment::NEVER`] if it is unknown whether the operation took
+    /// effect.
     pub returned: Moment,
     /// How it ended.
     pub outcome: Outcome,

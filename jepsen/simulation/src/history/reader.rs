@@ -59,17 +59,28 @@ impl History {
     /// Begins an empty history.
     #[must_use]
     pub const fn of(run: RunHeader) -> Self {
-        Self { run, operations: Vec::new(), faults: Vec::new(), marks: Vec::new() }
+        Self {
+            run,
+            operations: Vec::new(),
+            faults: Vec::new(),
+            marks: Vec::new(),
+        }
     }
 
-    /// Names in every operation the node that was there when it was asked: clients know addresses, and a node that was wiped is
-    /// followed by another one at the same address.
+    /// Names in every operation the node that was there when it was asked: clients know addresses,
+    /// and a node that was wiped is followed by another one at the same address.
     #[must_use]
     pub fn by_tenant(mut self) -> Self {
         for operation in &mut self.operations {
-            for marked in self.marks.iter().filter(|marked| marked.at <= operation.invoked) {
+            for marked in self
+                .marks
+                .iter()
+                .filter(|marked| marked.at <= operation.invoked)
+            {
                 match marked.what {
-                    Mark::Follows { node, after } if after == operation.node => operation.node = node,
+                    Mark::Follows { node, after } if after == operation.node => {
+                        operation.node = node
+                    }
                     _ => (),
                 }
             }
@@ -88,18 +99,27 @@ impl History {
         loop {
             text.clear();
             if lines.read_line(&mut text)? == 0 {
-                return building.map(|building| building.history).ok_or(HistoryError::NoHeader);
+                return building
+                    .map(|building| building.history)
+                    .ok_or(HistoryError::NoHeader);
             }
             number += 1;
             let line = match serde_json::from_str(&text) {
                 Ok(line) => line,
                 Err(_) if !text.ends_with('\n') => continue,
-                Err(source) => return Err(HistoryError::Line { line: number, source }),
+                Err(source) => {
+                    return Err(HistoryError::Line {
+                        line: number,
+                        source,
+                    });
+                }
             };
             match (&mut building, line) {
                 (None, Line::Run(run)) => building = Some(HistoryBuilder::of(run)),
                 (None, _) => return Err(HistoryError::NoHeader),
-                (Some(building), line) => building.take(line).ok_or(HistoryError::OutOfPlace { line: number })?,
+                (Some(building), line) => building
+                    .take(line)
+                    .ok_or(HistoryError::OutOfPlace { line: number })?,
             }
         }
     }
@@ -114,39 +134,82 @@ struct HistoryBuilder {
 
 impl HistoryBuilder {
     fn of(run: RunHeader) -> Self {
-        Self { history: History::of(run), open: HashMap::new(), faults: HashMap::new() }
+        Self {
+            history: History::of(run),
+            open: HashMap::new(),
+            faults: HashMap::new(),
+        }
     }
 
     /// Adds one line. Returns `None` if it is out of order.
     fn take(&mut self, line: Line) -> Option<()> {
         match line {
             Line::Run(_) => return None,
-            Line::Invoke { id, process, node, at, action } => {
-                let unknown = Outcome::Info { reason: "the history ends before it".to_owned() };
-                let operation =
-                    Operation { id, process, node, action, invoked: at, returned: Moment::NEVER, outcome: unknown, observed: Vec::new() };
+            Line::Invoke {
+                id,
+                process,
+                node,
+                at,
+                action,
+            } => {
+                let unknown = Outcome::Info {
+                    reason: "the history ends before it".to_owned(),
+                };
+                let operation = Operation {
+                    id,
+                    process,
+                    node,
+                    action,
+                    invoked: at,
+                    returned: Moment::NEVER,
+                    outcome: unknown,
+                    observed: Vec::new(),
+                };
                 let place = self.history.operations.len();
                 self.history.operations.push(operation);
                 return self.open.insert(id, place).is_none().then_some(());
             }
             Line::Return { id, at, outcome } => {
                 let operation = self.history.operations.get_mut(self.open.remove(&id)?)?;
-                operation.returned = if matches!(outcome, Outcome::Info { .. }) { Moment::NEVER } else { at };
+                operation.returned = if matches!(outcome, Outcome::Info { .. }) {
+                    Moment::NEVER
+                } else {
+                    at
+                };
                 operation.outcome = outcome;
             }
             Line::Observe { id, at, what } => {
                 let operation = self.history.operations.get_mut(*self.open.get(&id)?)?;
                 operation.observed.push(Observation { at, what });
             }
-            Line::Fault { id, fault, targets, detail, at } => {
+            Line::Fault {
+                id,
+                fault,
+                targets,
+                detail,
+                at,
+            } => {
                 let installed = Installed::Indeterminate;
-                let fault =
-                    FaultRecord { id, fault, targets, detail, began: at, ended: Moment::NEVER, installed, evidence: FaultEvidence::new() };
+                let fault = FaultRecord {
+                    id,
+                    fault,
+                    targets,
+                    detail,
+                    began: at,
+                    ended: Moment::NEVER,
+                    installed,
+                    evidence: FaultEvidence::new(),
+                };
                 let place = self.history.faults.len();
                 self.history.faults.push(fault);
                 return self.faults.insert(id, place).is_none().then_some(());
             }
-            Line::FaultEnd { id, at, installed, evidence } => {
+            Line::FaultEnd {
+                id,
+                at,
+                installed,
+                evidence,
+            } => {
                 let fault = self.history.faults.get_mut(*self.faults.get(&id)?)?;
                 (fault.ended, fault.installed, fault.evidence) = (at, installed, evidence);
             }

@@ -1,7 +1,8 @@
 //! Writes a history as it happens.
 //!
-//! A line is queued for the file before the operation that it announces is sent, so a crash of the harness leaves a history whose open
-//! operations are known. Memory is bounded: with [`QUEUE_CAPACITY`] lines queued, the workload blocks.
+//! A line is queued for the file before the operation that it announces is sent, so a crash of the
+//! harness leaves a history whose open operations are known. Memory is bounded: with
+//! [`QUEUE_CAPACITY`] lines queued, the workload blocks.
 
 use std::{
     fs::File,
@@ -66,11 +67,21 @@ impl Recorder {
     pub fn create(path: &Path, header: RunHeader) -> io::Result<Self> {
         let file = File::options().write(true).create_new(true).open(path)?;
         let (lines, waiting) = mpsc::channel(QUEUE_CAPACITY);
-        let mut writer = HistoryWriter { out: BufWriter::new(file), written: WriteStats { lines: 0, bytes: 0 }, failed: None };
+        let mut writer = HistoryWriter {
+            out: BufWriter::new(file),
+            written: WriteStats { lines: 0, bytes: 0 },
+            failed: None,
+        };
         writer.write(&Line::Run(header))?;
         writer.out.flush()?;
-        let _: JoinHandle<()> = std::thread::Builder::new().name("history".to_owned()).spawn(move || writer.run(waiting))?;
-        Ok(Self { lines, began: Instant::now(), numbers: Arc::default() })
+        let _: JoinHandle<()> = std::thread::Builder::new()
+            .name("history".to_owned())
+            .spawn(move || writer.run(waiting))?;
+        Ok(Self {
+            lines,
+            began: Instant::now(),
+            numbers: Arc::default(),
+        })
     }
 
     /// Returns the moment that it is now.
@@ -82,7 +93,11 @@ impl Recorder {
     /// Begins a new process.
     #[must_use]
     pub fn actor(&self) -> Actor {
-        Actor { process: self.next_process(), recorder: self.clone(), has_open_operation: false }
+        Actor {
+            process: self.next_process(),
+            recorder: self.clone(),
+            has_open_operation: false,
+        }
     }
 
     fn next_process(&self) -> Process {
@@ -93,13 +108,27 @@ impl Recorder {
     pub async fn fault(&self, fault: Fault, targets: &[NodeId], detail: &str) -> OpenFault {
         let id = FaultId(self.numbers.fault.fetch_add(1, Ordering::Relaxed));
         let (targets, detail) = (targets.to_vec(), detail.to_owned());
-        self.line(Line::Fault { id, fault, targets, detail, at: self.now() }).await;
-        OpenFault { id, recorder: self.clone() }
+        self.line(Line::Fault {
+            id,
+            fault,
+            targets,
+            detail,
+            at: self.now(),
+        })
+        .await;
+        OpenFault {
+            id,
+            recorder: self.clone(),
+        }
     }
 
     /// Records something that was seen from outside.
     pub async fn mark(&self, what: Mark) {
-        self.line(Line::Mark { at: self.now(), what }).await;
+        self.line(Line::Mark {
+            at: self.now(),
+            what,
+        })
+        .await;
     }
 
     /// Ends the recording. What is recorded later is lost.
@@ -111,7 +140,10 @@ impl Recorder {
     pub async fn finish(&self) -> io::Result<WriteStats> {
         let (sender, answer) = oneshot::channel();
         let ended = || io::Error::other("the recorder ended before");
-        self.lines.send(WriterCommand::Finish(sender)).await.map_err(|_| ended())?;
+        self.lines
+            .send(WriterCommand::Finish(sender))
+            .await
+            .map_err(|_| ended())?;
         answer.await.map_err(|_| ended())?
     }
 
@@ -149,9 +181,22 @@ impl Actor {
         if std::mem::replace(&mut self.has_open_operation, true) {
             self.process = self.recorder.next_process();
         }
-        let id = OperationId(self.recorder.numbers.operation.fetch_add(1, Ordering::Relaxed));
+        let id = OperationId(
+            self.recorder
+                .numbers
+                .operation
+                .fetch_add(1, Ordering::Relaxed),
+        );
         let (process, at) = (self.process, self.recorder.now());
-        self.recorder.line(Line::Invoke { id, process, node, at, action }).await;
+        self.recorder
+            .line(Line::Invoke {
+                id,
+                process,
+                node,
+                at,
+                action,
+            })
+            .await;
         id
     }
 
@@ -179,18 +224,31 @@ impl OpenOperation<'_> {
     /// Records what a stream brought.
     pub async fn observe(&self, what: Observed) {
         let recorder = &self.actor.recorder;
-        recorder.line(Line::Observe { id: self.id, at: recorder.now(), what }).await;
+        recorder
+            .line(Line::Observe {
+                id: self.id,
+                at: recorder.now(),
+                what,
+            })
+            .await;
     }
 
     /// Records that the operation ended: call it as soon as the answer is there.
     pub async fn end(self, outcome: Outcome) {
         self.actor.has_open_operation = matches!(outcome, Outcome::Info { .. });
         let recorder = &self.actor.recorder;
-        recorder.line(Line::Return { id: self.id, at: recorder.now(), outcome }).await;
+        recorder
+            .line(Line::Return {
+                id: self.id,
+                at: recorder.now(),
+                outcome,
+            })
+            .await;
     }
 }
 
-/// An operation that owns its actor, so that it can end elsewhere. If it is dropped without an end, its outcome is unknown.
+/// An operation that owns its actor, so that it can end elsewhere. If it is dropped without an end,
+/// its outcome is unknown.
 #[derive(Debug)]
 pub struct DetachedOperation {
     id: OperationId,
@@ -200,7 +258,12 @@ pub struct DetachedOperation {
 impl DetachedOperation {
     /// Records that the operation ended, and gives the process back.
     pub async fn end(mut self, outcome: Outcome) -> Actor {
-        OpenOperation { id: self.id, actor: &mut self.actor }.end(outcome).await;
+        OpenOperation {
+            id: self.id,
+            actor: &mut self.actor,
+        }
+        .end(outcome)
+        .await;
         self.actor
     }
 }
@@ -215,7 +278,14 @@ pub struct OpenFault {
 impl OpenFault {
     /// Records the end of the fault, with its outcome and evidence.
     pub async fn end(self, installed: Installed, evidence: FaultEvidence) {
-        self.recorder.line(Line::FaultEnd { id: self.id, at: self.recorder.now(), installed, evidence }).await;
+        self.recorder
+            .line(Line::FaultEnd {
+                id: self.id,
+                at: self.recorder.now(),
+                installed,
+                evidence,
+            })
+            .await;
     }
 }
 

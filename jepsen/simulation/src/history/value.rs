@@ -22,7 +22,9 @@ pub struct Process(pub u64);
 pub struct NodeId(pub u64);
 
 /// Nanoseconds since the history began, by CLOCK_MONOTONIC.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(transparent)]
 pub struct Moment(pub u64);
 
@@ -33,7 +35,10 @@ impl Moment {
     /// Returns the moment so many milliseconds later.
     #[must_use]
     pub const fn plus_ms(self, milliseconds: u64) -> Self {
-        Self(self.0.saturating_add(milliseconds.saturating_mul(1_000_000)))
+        Self(
+            self.0
+                .saturating_add(milliseconds.saturating_mul(1_000_000)),
+        )
     }
 
     /// Returns how many milliseconds this is after `earlier`.
@@ -83,7 +88,8 @@ hexadecimal!(
     Digest, 32
 );
 hexadecimal!(
-    /// What a workload calls an event: unique in a run, so that the log can be matched with what was sent.
+    /// What a workload calls an event: unique in a run, so that the log can be matched with what
+    /// was sent.
     EventId, 16
 );
 hexadecimal!(
@@ -122,7 +128,11 @@ pub struct BatchId {
 
 impl fmt::Display for BatchId {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}/{}/{}/{}", self.lane.collector, self.lane.lane, self.epoch, self.sequence)
+        write!(
+            out,
+            "{}/{}/{}/{}",
+            self.lane.collector, self.lane.lane, self.epoch, self.sequence
+        )
     }
 }
 
@@ -195,7 +205,8 @@ pub struct Receipt {
     pub position: u64,
 }
 
-/// Consecutive entries that were read, as one digest: SHA-256 over their concatenated log leaf hashes.
+/// Consecutive entries that were read, as one digest: SHA-256 over their concatenated log leaf
+/// hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     /// Index of the first entry.
@@ -215,7 +226,11 @@ impl Run {
             hasher.update(leaf);
             count += 1;
         }
-        Self { first, count, digest: Digest(hasher.finalize().into()) }
+        Self {
+            first,
+            count,
+            digest: Digest(hasher.finalize().into()),
+        }
     }
 
     /// Returns the index after the last entry.

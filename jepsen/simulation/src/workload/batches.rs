@@ -37,7 +37,15 @@ impl LaneChain {
     /// Names a lane that is not open yet.
     #[must_use]
     pub fn new(origin: &str, collector: &str, lane: u32, key: Arc<SigningKey>) -> Self {
-        Self { id: LaneId { collector: collector.to_owned(), lane }, origin: origin.to_owned(), key, open: None }
+        Self {
+            id: LaneId {
+                collector: collector.to_owned(),
+                lane,
+            },
+            origin: origin.to_owned(),
+            key,
+            open: None,
+        }
     }
 
     /// Tells whether a batch can be signed.
@@ -52,7 +60,11 @@ impl LaneChain {
     }
 
     fn signer(&self) -> LaneSigner {
-        let name = LaneName { origin: self.origin.clone(), collector_id: self.id.collector.clone(), lane: self.id.lane };
+        let name = LaneName {
+            origin: self.origin.clone(),
+            collector_id: self.id.collector.clone(),
+            lane: self.id.lane,
+        };
         LaneSigner::new(name, Arc::clone(&self.key))
     }
 
@@ -66,23 +78,54 @@ impl LaneChain {
     /// # Errors
     /// [`LaneError`] when the events are no batch.
     pub fn sign(&mut self, events: Vec<GeneratedEvent>) -> Result<Option<SignedBatch>, LaneError> {
-        let Some(lane) = &mut self.open else { return Ok(None) };
+        let Some(lane) = &mut self.open else {
+            return Ok(None);
+        };
         let at = lane.next().clone();
-        let batch = lane.sign(events.iter().map(|made| Bytes::clone(&made.exact)).collect())?;
-        let id = BatchId { lane: self.id.clone(), epoch: batch.epoch, sequence: batch.sequence };
+        let batch = lane.sign(
+            events
+                .iter()
+                .map(|made| Bytes::clone(&made.exact))
+                .collect(),
+        )?;
+        let id = BatchId {
+            lane: self.id.clone(),
+            epoch: batch.epoch,
+            sequence: batch.sequence,
+        };
         if events.is_empty() {
             self.open = None;
         }
-        Ok(Some(SignedBatch { id, at, batch, events }))
+        Ok(Some(SignedBatch {
+            id,
+            at,
+            batch,
+            events,
+        }))
     }
 
     /// Signs other events at the position of a batch, which no honest collector does.
     ///
     /// # Errors
     /// [`LaneError`] when the events are no batch.
-    pub fn sign_again(&self, first: &SignedBatch, events: Vec<GeneratedEvent>) -> Result<SignedBatch, LaneError> {
-        let (batch, _) = self.signer().sign(&first.at, events.iter().map(|made| Bytes::clone(&made.exact)).collect())?;
-        Ok(SignedBatch { id: first.id.clone(), at: first.at.clone(), batch, events })
+    pub fn sign_again(
+        &self,
+        first: &SignedBatch,
+        events: Vec<GeneratedEvent>,
+    ) -> Result<SignedBatch, LaneError> {
+        let (batch, _) = self.signer().sign(
+            &first.at,
+            events
+                .iter()
+                .map(|made| Bytes::clone(&made.exact))
+                .collect(),
+        )?;
+        Ok(SignedBatch {
+            id: first.id.clone(),
+            at: first.at.clone(),
+            batch,
+            events,
+        })
     }
 
     /// Signs an opening of the lane.
@@ -95,7 +138,10 @@ impl LaneChain {
             nonce: nonce.0.to_vec(),
             signature: Vec::new(),
         };
-        open.signature = self.key.sign(&open_lane_signed_bytes(&self.origin, &open).ok()?).to_vec();
+        open.signature = self
+            .key
+            .sign(&open_lane_signed_bytes(&self.origin, &open).ok()?)
+            .to_vec();
         Some(open)
     }
 }

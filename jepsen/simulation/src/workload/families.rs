@@ -1,4 +1,5 @@
-//! Families of sessions: one root and three generations below it, of which any may be revoked while events come.
+//! Families of sessions: one root and three generations below it, of which any may be revoked while
+//! events come.
 
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -34,7 +35,10 @@ impl SessionFamilies {
     /// Begins the first family; all names begin with the prefix.
     #[must_use]
     pub fn new(prefix: &str) -> Self {
-        Self { prefix: prefix.to_owned(), newest: Arc::new(watch::Sender::new(1)) }
+        Self {
+            prefix: prefix.to_owned(),
+            newest: Arc::new(watch::Sender::new(1)),
+        }
     }
 
     /// Begins the next family.
@@ -42,10 +46,15 @@ impl SessionFamilies {
         self.newest.send_modify(|newest| *newest += 1);
     }
 
-    /// Returns a session to write to: mostly of the newest family, sometimes of one that may be revoked already.
+    /// Returns a session to write to: mostly of the newest family, sometimes of one that may be
+    /// revoked already.
     pub fn session(&self, lot: &mut Random) -> FamilySession {
         let newest = *self.newest.borrow();
-        let family = if lot.below(4) > 0 { newest } else { newest.saturating_sub(lot.below(KEPT)).max(1) };
+        let family = if lot.below(4) > 0 {
+            newest
+        } else {
+            newest.saturating_sub(lot.below(KEPT)).max(1)
+        };
         let mut path = Vec::new();
         for _ in 0..lot.below(GENERATIONS + 1) {
             path.push(lot.below(CHILDREN));
@@ -63,12 +72,30 @@ impl SessionFamilies {
     }
 
     fn named(&self, family: u64, path: &[u64]) -> FamilySession {
-        let id = |path: &[u64]| path.iter().fold(format!("{}f{family}", self.prefix), |id, child| format!("{id}.{child}"));
-        let parent = path.split_last().map(|(_, above)| id(above)).unwrap_or_default();
+        let id = |path: &[u64]| {
+            path.iter()
+                .fold(format!("{}f{family}", self.prefix), |id, child| {
+                    format!("{id}.{child}")
+                })
+        };
+        let parent = path
+            .split_last()
+            .map(|(_, above)| id(above))
+            .unwrap_or_default();
         let own = id(path);
         let is_youngest = path.len() as u64 >= GENERATIONS;
-        let spawns = if is_youngest { Vec::new() } else { (0..CHILDREN).map(|child| format!("{own}.{child}")).collect() };
-        FamilySession { id: own, parent, spawns }
+        let spawns = if is_youngest {
+            Vec::new()
+        } else {
+            (0..CHILDREN)
+                .map(|child| format!("{own}.{child}"))
+                .collect()
+        };
+        FamilySession {
+            id: own,
+            parent,
+            spawns,
+        }
     }
 }
 
@@ -80,7 +107,10 @@ mod tests {
     fn every_session_but_the_root_names_the_one_that_spawns_it() {
         let families = SessionFamilies::new("a-");
         let child = families.named(7, &[2, 0]);
-        assert_eq!((child.id.as_str(), child.parent.as_str()), ("a-f7.2.0", "a-f7.2"));
+        assert_eq!(
+            (child.id.as_str(), child.parent.as_str()),
+            ("a-f7.2.0", "a-f7.2")
+        );
         assert!(families.named(7, &[2]).spawns.contains(&child.id));
         assert!(families.named(7, &[0, 0, 0]).spawns.is_empty());
         assert!(families.named(7, &[]).parent.is_empty());

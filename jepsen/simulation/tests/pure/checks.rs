@@ -6,10 +6,13 @@ use std::collections::BTreeSet;
 
 use proofline_simulation::{
     checks::{
-        Entry, EntryBody, Judgement, MUTATIONS, MutationResult, Predicate, RecordedRun, SyntheticRun, judge, judge_one, mutate_all,
-        second_opinion, synthesise, table,
+        Entry, EntryBody, Judgement, MUTATIONS, MutationResult, Predicate, RecordedRun,
+        SyntheticRun, judge, judge_one, mutate_all, second_opinion, synthesise, table,
     },
-    history::{Action, Answer, Mark, Moment, NodeId, Observation, Observed, Operation, Outcome, Ruling, Run, TimedMark},
+    history::{
+        Action, Answer, Mark, Moment, NodeId, Observation, Observed, Operation, Outcome, Ruling,
+        Run, TimedMark,
+    },
 };
 use proofline_verifier::{LogHash, TreeHash as _};
 use proptest::prelude::*;
@@ -38,7 +41,10 @@ proptest! {
 
 #[test]
 fn every_predicate_is_named_for_an_alteration() {
-    let named: BTreeSet<Predicate> = MUTATIONS.iter().map(|mutation| mutation.caught_by).collect();
+    let named: BTreeSet<Predicate> = MUTATIONS
+        .iter()
+        .map(|mutation| mutation.caught_by)
+        .collect();
     assert_eq!(named, Predicate::ALL.into_iter().collect());
 }
 
@@ -60,16 +66,26 @@ fn a_checker_of_somebody_elses_finds_right_runs_linearizable() {
     for seed in 1..=4 {
         let SyntheticRun { case, .. } = made_up(seed);
         let opinion = second_opinion(&case);
-        assert_eq!((opinion.linearizable, opinion.refuted.len()), (3, 0), "seed {seed}: {opinion:?}");
+        assert_eq!(
+            (opinion.linearizable, opinion.refuted.len()),
+            (3, 0),
+            "seed {seed}: {opinion:?}"
+        );
     }
 }
 
 #[test]
 fn a_checker_of_somebody_elses_refutes_a_stale_opening_as_ours_does() {
     let SyntheticRun { case, forgery } = made_up(3);
-    let stale = MUTATIONS.iter().find(|mutation| mutation.caught_by == Predicate::Linearizable).unwrap();
+    let stale = MUTATIONS
+        .iter()
+        .find(|mutation| mutation.caught_by == Predicate::Linearizable)
+        .unwrap();
     let altered = stale.altered(&case, &forgery, 3).unwrap();
-    assert!(matches!(judge_one(&altered, Predicate::Linearizable), Judgement::False { .. }));
+    assert!(matches!(
+        judge_one(&altered, Predicate::Linearizable),
+        Judgement::False { .. }
+    ));
     assert_eq!(second_opinion(&altered).refuted.len(), 1);
 }
 
@@ -78,15 +94,27 @@ fn a_checker_of_somebody_elses_refutes_a_stale_opening_as_ours_does() {
 fn a_checker_of_somebody_elses_refutes_an_answer_against_real_time_as_ours_does() {
     let SyntheticRun { mut case, .. } = made_up(4);
     let of = |operation: &Operation, wanted: u64| match &operation.action {
-        Action::Append { batch, .. } => batch.lane.collector == "collector-1" && batch.epoch == 1 && batch.sequence == wanted,
+        Action::Append { batch, .. } => {
+            batch.lane.collector == "collector-1" && batch.epoch == 1 && batch.sequence == wanted
+        }
         _ => false,
     };
-    let first = case.history.operations.iter().filter(|it| of(it, 1)).map(|it| it.invoked).min().unwrap();
+    let first = case
+        .history
+        .operations
+        .iter()
+        .filter(|it| of(it, 1))
+        .map(|it| it.invoked)
+        .min()
+        .unwrap();
     for operation in case.history.operations.iter_mut().filter(|it| of(it, 2)) {
         operation.invoked.0 = first.0 - 2;
         operation.returned.0 = first.0 - 1;
     }
-    assert!(matches!(judge_one(&case, Predicate::RealTime), Judgement::False { .. }));
+    assert!(matches!(
+        judge_one(&case, Predicate::RealTime),
+        Judgement::False { .. }
+    ));
     assert_eq!(second_opinion(&case).refuted.len(), 1);
 }
 
@@ -95,12 +123,25 @@ fn only_a_timely_snapshot_before_the_nodes_have_caught_up_extends_the_recovery()
     let anomalies = |installed_ms: Option<u64>, caught_up_ms: u64| {
         let SyntheticRun { mut case, .. } = made_up(1);
         let marks = &mut case.history.marks;
-        let healed = marks.iter().rfind(|marked| marked.what == Mark::Healed).unwrap().at;
-        marks.iter_mut().rfind(|marked| matches!(marked.what, Mark::Recovered { .. })).unwrap().at = healed.plus_ms(caught_up_ms);
-        marks.extend(installed_ms.map(|ms| TimedMark { at: healed.plus_ms(ms), what: Mark::SnapshotInstalled { node: NodeId(1) } }));
+        let healed = marks
+            .iter()
+            .rfind(|marked| marked.what == Mark::Healed)
+            .unwrap()
+            .at;
+        marks
+            .iter_mut()
+            .rfind(|marked| matches!(marked.what, Mark::Recovered { .. }))
+            .unwrap()
+            .at = healed.plus_ms(caught_up_ms);
+        marks.extend(installed_ms.map(|ms| TimedMark {
+            at: healed.plus_ms(ms),
+            what: Mark::SnapshotInstalled { node: NodeId(1) },
+        }));
         match judge_one(&case, Predicate::Recovery) {
             Judgement::True => Vec::new(),
-            Judgement::False { anomalies, .. } => anomalies.iter().map(|anomaly| anomaly.name).collect(),
+            Judgement::False { anomalies, .. } => {
+                anomalies.iter().map(|anomaly| anomaly.name).collect()
+            }
             Judgement::Unknown(why) => panic!("{why:?}"),
         }
     };
@@ -113,26 +154,47 @@ fn only_a_timely_snapshot_before_the_nodes_have_caught_up_extends_the_recovery()
 
 #[test]
 fn only_a_timely_verification_of_snapshots_excuses_late_checkpoints() {
-    // Healed at the first acknowledgement. Nobody sees a checkpoint with an event for 8 s, and from then on all are current.
+    // Healed at the first acknowledgement. Nobody sees a checkpoint with an event for 8 s, and from
+    // then on all are current.
     let anomalies = |verified_ms: Option<u64>, verified_per_s: u64| {
         let SyntheticRun { mut case, .. } = synthesise(1, 2 * STEPS).unwrap();
         let history = &mut case.history;
-        let is_acknowledged = |it: &&Operation| matches!(it.answer(), Some(Answer::Appended { .. }));
-        let healed = history.operations.iter().filter(is_acknowledged).map(|it| it.returned).min().unwrap();
+        let is_acknowledged =
+            |it: &&Operation| matches!(it.answer(), Some(Answer::Appended { .. }));
+        let healed = history
+            .operations
+            .iter()
+            .filter(is_acknowledged)
+            .map(|it| it.returned)
+            .min()
+            .unwrap();
         let is_checkpoint = |it: &Operation| matches!(it.answer(), Some(Answer::Checkpoint(_)));
         let resumed = healed.plus_ms(8_000);
-        history.operations.retain(|it| !(is_checkpoint(it) && (healed..resumed).contains(&it.returned)));
-        history.marks = vec![TimedMark { at: healed, what: Mark::Healed }];
-        history.marks.extend(verified_ms.map(|ms| TimedMark { at: healed.plus_ms(ms), what: Mark::SnapshotsVerified }));
+        history
+            .operations
+            .retain(|it| !(is_checkpoint(it) && (healed..resumed).contains(&it.returned)));
+        history.marks = vec![TimedMark {
+            at: healed,
+            what: Mark::Healed,
+        }];
+        history.marks.extend(verified_ms.map(|ms| TimedMark {
+            at: healed.plus_ms(ms),
+            what: Mark::SnapshotsVerified,
+        }));
         case.bounds.verified_per_s = verified_per_s;
         match judge_one(&case, Predicate::CheckpointProgress) {
             Judgement::True => BTreeSet::new(),
-            Judgement::False { anomalies, .. } => anomalies.iter().map(|anomaly| anomaly.name).collect(),
+            Judgement::False { anomalies, .. } => {
+                anomalies.iter().map(|anomaly| anomaly.name).collect()
+            }
             Judgement::Unknown(why) => panic!("{why:?}"),
         }
     };
     assert_eq!(anomalies(None, 1), ["not-covered-in-time"].into());
     assert_eq!(anomalies(Some(7_000), 1), [].into());
     assert_eq!(anomalies(Some(1_000), 1), ["not-covered-in-time"].into());
-    assert_eq!(anomalies(Some(7_000), 1_000_000), ["late-verification"].into());
+    assert_eq!(
+        anomalies(Some(7_000), 1_000_000),
+        ["late-verification"].into()
+    );
 }

@@ -6,7 +6,10 @@ use clojure_reader::edn::{self, Edn};
 use proofline_simulation::{
     checks::{SyntheticRun, judge, synthesise},
     export,
-    history::{Action, History, Moment, NodeId, Observation, Observed, Operation, OperationId, Outcome, Process},
+    history::{
+        Action, History, Moment, NodeId, Observation, Observed, Operation, OperationId, Outcome,
+        Process,
+    },
 };
 use serde_json::{Value as Json, json};
 
@@ -18,16 +21,24 @@ fn exported(directory: &Path) -> (SyntheticRun, export::ExportCounts) {
 
 fn read(path: &Path) -> Vec<BTreeMap<String, Edn<'static>>> {
     let text = std::fs::read_to_string(path).unwrap();
-    text.lines().map(|line| fields(&edn::read_string(line).unwrap().into_owned())).collect()
+    text.lines()
+        .map(|line| fields(&edn::read_string(line).unwrap().into_owned()))
+        .collect()
 }
 
 fn fields(value: &Edn<'static>) -> BTreeMap<String, Edn<'static>> {
-    let Edn::Map(map) = value else { panic!("not a map: {value:?}") };
-    map.iter().map(|(key, value)| (keyword(key), value.clone())).collect()
+    let Edn::Map(map) = value else {
+        panic!("not a map: {value:?}")
+    };
+    map.iter()
+        .map(|(key, value)| (keyword(key), value.clone()))
+        .collect()
 }
 
 fn keyword(value: &Edn<'static>) -> String {
-    let Edn::Key(keyword) = value else { panic!("not a keyword: {value:?}") };
+    let Edn::Key(keyword) = value else {
+        panic!("not a keyword: {value:?}")
+    };
     keyword.clone().into_owned()
 }
 
@@ -38,7 +49,11 @@ fn json_of(value: &Edn<'static>) -> Json {
         Edn::Int(it) => json!(it),
         Edn::Str(it) => json!(it),
         Edn::Vector(items) => items.iter().map(json_of).collect(),
-        Edn::Map(_) => fields(value).iter().map(|(key, value)| (key.clone(), json_of(value))).collect::<serde_json::Map<_, _>>().into(),
+        Edn::Map(_) => fields(value)
+            .iter()
+            .map(|(key, value)| (key.clone(), json_of(value)))
+            .collect::<serde_json::Map<_, _>>()
+            .into(),
         other => panic!("not expected: {other:?}"),
     }
 }
@@ -50,8 +65,15 @@ fn number(map: &BTreeMap<String, Edn<'static>>, name: &str) -> u64 {
 /// Makes the operations again out of the lines of `history.edn`.
 fn operations(lines: &[BTreeMap<String, Edn<'static>>]) -> Vec<Operation> {
     let mut operations: BTreeMap<u64, Operation> = BTreeMap::new();
-    for line in lines.iter().filter(|line| matches!(line["process"], Edn::Int(_))) {
-        let (id, at, value) = (number(line, "id"), Moment(number(line, "time")), json_of(&line["value"]));
+    for line in lines
+        .iter()
+        .filter(|line| matches!(line["process"], Edn::Int(_)))
+    {
+        let (id, at, value) = (
+            number(line, "id"),
+            Moment(number(line, "time")),
+            json_of(&line["value"]),
+        );
         if keyword(&line["type"]) == "invoke" {
             let operation = Operation {
                 id: OperationId(id),
@@ -60,7 +82,9 @@ fn operations(lines: &[BTreeMap<String, Edn<'static>>]) -> Vec<Operation> {
                 action: serde_json::from_value::<Action>(value["request"].clone()).unwrap(),
                 invoked: at,
                 returned: Moment::NEVER,
-                outcome: Outcome::Info { reason: String::new() },
+                outcome: Outcome::Info {
+                    reason: String::new(),
+                },
                 observed: Vec::new(),
             };
             assert!(operations.insert(id, operation).is_none());
@@ -68,12 +92,21 @@ fn operations(lines: &[BTreeMap<String, Edn<'static>>]) -> Vec<Operation> {
         }
         let operation = operations.get_mut(&id).unwrap();
         operation.outcome = serde_json::from_value(value["outcome"].clone()).unwrap();
-        operation.returned = if keyword(&line["type"]) == "info" { Moment::NEVER } else { at };
+        operation.returned = if keyword(&line["type"]) == "info" {
+            Moment::NEVER
+        } else {
+            at
+        };
         let seen = |it: &Json| Observation {
             at: serde_json::from_value(it["at"].clone()).unwrap(),
             what: serde_json::from_value::<Observed>(it["what"].clone()).unwrap(),
         };
-        operation.observed = value["observed"].as_array().unwrap().iter().map(seen).collect();
+        operation.observed = value["observed"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(seen)
+            .collect();
     }
     operations.into_values().collect()
 }
@@ -91,7 +124,10 @@ fn the_history_comes_back_from_edn_and_is_judged_alike() {
     assert_eq!(found, expected);
 
     let native = judge(&case);
-    case.history = History { operations: found, ..case.history };
+    case.history = History {
+        operations: found,
+        ..case.history
+    };
     assert_eq!(judge(&case), native);
 }
 
@@ -106,7 +142,9 @@ fn no_process_has_two_operations_open() {
             assert_eq!(number(line, "index"), index as u64);
             assert!(time <= number(line, "time"));
             time = number(line, "time");
-            let Edn::Int(process) = line["process"] else { continue };
+            let Edn::Int(process) = line["process"] else {
+                continue;
+            };
             let is_invoke = keyword(&line["type"]) == "invoke";
             assert_eq!(open.contains(&process), !is_invoke, "{file} line {index}");
             if is_invoke {
@@ -129,11 +167,17 @@ fn lists_that_elle_reads_hold_what_was_appended_to_them_in_order() {
     for line in &lines {
         for step in json_of_steps(&line["value"]) {
             match step {
-                (true, session, elements) if keyword(&line["type"]) == "invoke" => appended.entry(session).or_default().extend(elements),
+                (true, session, elements) if keyword(&line["type"]) == "invoke" => {
+                    appended.entry(session).or_default().extend(elements)
+                }
                 (false, session, elements) => {
                     let known = longest.entry(session).or_default();
                     let common = known.len().min(elements.len());
-                    assert_eq!(known[..common], elements[..common], "one list is the beginning of the other");
+                    assert_eq!(
+                        known[..common],
+                        elements[..common],
+                        "one list is the beginning of the other"
+                    );
                     if elements.len() > known.len() {
                         *known = elements;
                     }
@@ -144,22 +188,39 @@ fn lists_that_elle_reads_hold_what_was_appended_to_them_in_order() {
     }
     assert!(longest.values().any(|list| list.len() > 3));
     for (session, list) in longest {
-        assert!(list.iter().all(|element| appended[&session].contains(element)), "{session}");
+        assert!(
+            list.iter()
+                .all(|element| appended[&session].contains(element)),
+            "{session}"
+        );
     }
 }
 
 /// Steps of a transaction: whether it appends, the list, and the elements.
 fn json_of_steps(value: &Edn<'static>) -> Vec<(bool, String, Vec<i64>)> {
-    let Edn::Vector(steps) = value else { panic!("{value:?}") };
+    let Edn::Vector(steps) = value else {
+        panic!("{value:?}")
+    };
     let step = |step: &Edn<'static>| {
-        let Edn::Vector(parts) = step else { panic!("{step:?}") };
-        let Edn::Str(session) = &parts[1] else { panic!("{step:?}") };
+        let Edn::Vector(parts) = step else {
+            panic!("{step:?}")
+        };
+        let Edn::Str(session) = &parts[1] else {
+            panic!("{step:?}")
+        };
         let elements = match &parts[2] {
             Edn::Int(element) => vec![*element],
-            Edn::Vector(elements) => elements.iter().map(|it| json_of(it).as_i64().unwrap()).collect(),
+            Edn::Vector(elements) => elements
+                .iter()
+                .map(|it| json_of(it).as_i64().unwrap())
+                .collect(),
             _ => Vec::new(),
         };
-        (keyword(&parts[0]) == "append", session.clone().into_owned(), elements)
+        (
+            keyword(&parts[0]) == "append",
+            session.clone().into_owned(),
+            elements,
+        )
     };
     steps.iter().map(step).collect()
 }
@@ -169,15 +230,33 @@ fn porcupine_lines_and_notes_are_whole() {
     let directory = tempfile::tempdir().unwrap();
     let (made_up, exported) = exported(directory.path());
     let text = std::fs::read_to_string(directory.path().join("porcupine.jsonl")).unwrap();
-    let lines: Vec<Json> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines: Vec<Json> = text
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
     assert_eq!(lines.len(), exported.porcupine);
-    assert!(lines.iter().all(|line| line["call"].as_i64().unwrap() <= line["return"].as_i64().unwrap()));
-    assert!(lines.iter().any(|line| line["return"] == i64::MAX), "an operation of unknown fate returns never");
-    let notes: Vec<_> = std::fs::read_dir(directory.path().join("checkpoints")).unwrap().map(|it| it.unwrap().path()).collect();
+    assert!(
+        lines
+            .iter()
+            .all(|line| line["call"].as_i64().unwrap() <= line["return"].as_i64().unwrap())
+    );
+    assert!(
+        lines.iter().any(|line| line["return"] == i64::MAX),
+        "an operation of unknown fate returns never"
+    );
+    let notes: Vec<_> = std::fs::read_dir(directory.path().join("checkpoints"))
+        .unwrap()
+        .map(|it| it.unwrap().path())
+        .collect();
     assert_eq!(notes.len(), exported.checkpoints);
-    let policy = proofline_verifier::Policy::parse(&std::fs::read(directory.path().join("policy.txt")).unwrap()).unwrap();
+    let policy = proofline_verifier::Policy::parse(
+        &std::fs::read(directory.path().join("policy.txt")).unwrap(),
+    )
+    .unwrap();
     assert_eq!(policy.encode(), made_up.case.finals.policies[0].encode());
     for note in notes {
-        policy.verify_checkpoint(&std::fs::read(&note).unwrap()).unwrap();
+        policy
+            .verify_checkpoint(&std::fs::read(&note).unwrap())
+            .unwrap();
     }
 }

@@ -12,20 +12,47 @@ fn a_hundred_seeds_keep_every_promise_and_five_of_them_run_the_same_twice() {
     assert_eq!((summary.seeds, summary.twice), (SEEDS, 5));
     let seen = summary.counts;
     // A campaign in which nothing happens proves nothing.
-    let counts = [seen.crashes, seen.partitions, seen.stalls, seen.failed_syncs, seen.installs, seen.purges, seen.lost_writes];
+    let counts = [
+        seen.crashes,
+        seen.partitions,
+        seen.stalls,
+        seen.failed_syncs,
+        seen.installs,
+        seen.purges,
+        seen.lost_writes,
+    ];
     assert!(counts.iter().all(|count| *count > 10), "{summary}");
-    assert_eq!(seen.rejected_appends, 0, "receivers reject nothing that a correct leader sends");
+    assert_eq!(
+        seen.rejected_appends, 0,
+        "receivers reject nothing that a correct leader sends"
+    );
     for topology in [Topology::Three, Topology::Five, Topology::ThreeAndLearner] {
-        assert!((0..SEEDS).filter(|seed| Knobs::draw(*seed).topology == topology).count() > 10, "{topology:?}");
+        assert!(
+            (0..SEEDS)
+                .filter(|seed| Knobs::draw(*seed).topology == topology)
+                .count()
+                > 10,
+            "{topology:?}"
+        );
     }
-    assert!(seen.terms > 3 * SEEDS && seen.acknowledged > 50 * SEEDS, "{summary}");
+    assert!(
+        seen.terms > 3 * SEEDS && seen.acknowledged > 50 * SEEDS,
+        "{summary}"
+    );
 }
 
 #[test]
 fn the_whole_trace_of_a_seed_is_the_same_each_time_and_another_seed_has_another() {
     let [one, again, other] = [7, 7, 8].map(|seed| simulate(seed, None, true).unwrap());
-    let first = one.trace.iter().zip(&again.trace).position(|(left, right)| left != right);
-    assert_eq!(first.and_then(|at| Some((one.trace.get(at)?, again.trace.get(at)?))), None);
+    let first = one
+        .trace
+        .iter()
+        .zip(&again.trace)
+        .position(|(left, right)| left != right);
+    assert_eq!(
+        first.and_then(|at| Some((one.trace.get(at)?, again.trace.get(at)?))),
+        None
+    );
     assert_eq!(one, again);
     assert_ne!(one.hash, other.hash);
 }

@@ -49,17 +49,27 @@ pub struct FleetPlan<'a> {
 }
 
 impl Fleet {
-    /// Makes keys, certificates, configurations and disks for nodes in `namespaces`. Nothing runs yet.
+    /// Makes keys, certificates, configurations and disks for nodes in `namespaces`. Nothing runs
+    /// yet.
     ///
     /// # Errors
     /// When files or disks cannot be made.
-    pub fn prepare(fleet_plan: FleetPlan<'_>, namespaces: Vec<Namespace>, recorder: Recorder) -> Result<Self> {
-        let mut nodes: Vec<PlannedNode> = (0..namespaces.len()).map(|slot| planned(Place(slot), slot as u64 + 1)).collect();
+    pub fn prepare(
+        fleet_plan: FleetPlan<'_>,
+        namespaces: Vec<Namespace>,
+        recorder: Recorder,
+    ) -> Result<Self> {
+        let mut nodes: Vec<PlannedNode> = (0..namespaces.len())
+            .map(|slot| planned(Place(slot), slot as u64 + 1))
+            .collect();
         let voters = nodes.len().saturating_sub(fleet_plan.learners);
         let learners = nodes.split_off(voters);
         let mut plan = Plan::create_at(&fleet_plan.directory.join("cluster"), nodes, Tls::Mutual)?;
         plan.begin_under(fleet_plan.apply_version)?;
-        let learner_keys = learners.iter().map(|node| plan.add_node_at(node)).collect::<Result<_>>()?;
+        let learner_keys = learners
+            .iter()
+            .map(|node| plan.add_node_at(node))
+            .collect::<Result<_>>()?;
         plan.write_profiles()?;
         for directory in ["logs", "disks", "clocks"] {
             fs::create_dir_all(fleet_plan.directory.join(directory))?;
@@ -82,7 +92,12 @@ impl Fleet {
             plan,
         };
         for (slot, namespace) in namespaces.into_iter().enumerate() {
-            let station = fleet.station(Place(slot), namespace, fleet_plan.disk_mebibytes, fleet_plan.clocks)?;
+            let station = fleet.station(
+                Place(slot),
+                namespace,
+                fleet_plan.disk_mebibytes,
+                fleet_plan.clocks,
+            )?;
             fleet.stations.push(station);
         }
         if fleet_plan.learners > 0 {
@@ -91,13 +106,29 @@ impl Fleet {
         Ok(fleet)
     }
 
-    fn station(&self, slot: Place, namespace: Namespace, mebibytes: u64, clocks: WallClocks) -> Result<NodeHost> {
-        let node = self.plan.nodes.get(slot.0).context("a place without a node")?.clone();
-        let image = self.directory.join("disks").join(format!("place-{}.img", slot.0));
+    fn station(
+        &self,
+        slot: Place,
+        namespace: Namespace,
+        mebibytes: u64,
+        clocks: WallClocks,
+    ) -> Result<NodeHost> {
+        let node = self
+            .plan
+            .nodes
+            .get(slot.0)
+            .context("a place without a node")?
+            .clone();
+        let image = self
+            .directory
+            .join("disks")
+            .join(format!("place-{}.img", slot.0));
         let disk = Disk::create(&image, &self.plan.root.join(&node.name), mebibytes)?;
         let clock = match clocks {
             WallClocks::Machine => None,
-            WallClocks::Own => Some(Clock::right(&self.directory.join("clocks").join(slot.0.to_string()))?),
+            WallClocks::Own => Some(Clock::right(
+                &self.directory.join("clocks").join(slot.0.to_string()),
+            )?),
         };
         let station = NodeHost {
             slot,
@@ -116,6 +147,9 @@ impl Fleet {
     }
 
     pub(in crate::nodes) fn configure(&self, node: &PlannedNode) -> Result<()> {
-        self.plan.configure(node, &format!("snapshot_entries = {}", self.snapshot_entries))
+        self.plan.configure(
+            node,
+            &format!("snapshot_entries = {}", self.snapshot_entries),
+        )
     }
 }

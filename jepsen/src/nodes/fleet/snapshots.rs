@@ -20,8 +20,17 @@ pub(super) struct SnapshotWatch {
 impl SnapshotWatch {
     fn observe(&mut self, node_id: u64, database: u64, signed: u64) {
         let is_same_state = (node_id, database) == (self.node_id, self.database);
-        let is_verifying = if is_same_state { self.is_verifying && signed == self.signed } else { database != FIRST_DATABASE };
-        *self = Self { node_id, database, signed, is_verifying };
+        let is_verifying = if is_same_state {
+            self.is_verifying && signed == self.signed
+        } else {
+            database != FIRST_DATABASE
+        };
+        *self = Self {
+            node_id,
+            database,
+            signed,
+            is_verifying,
+        };
     }
 }
 
@@ -38,21 +47,30 @@ impl NodeHost {
 
     fn database(&self) -> Option<u64> {
         let bytes = fs::read(self.disk.path().join("state/CURRENT")).ok()?;
-        serde_json::from_slice::<serde_json::Value>(&bytes).ok()?.get("database")?.as_u64()
+        serde_json::from_slice::<serde_json::Value>(&bytes)
+            .ok()?
+            .get("database")?
+            .as_u64()
     }
 }
 
 impl Fleet {
-    /// Returns which database of the replicated state the node in a slot uses: an installed snapshot brings another one.
+    /// Returns which database of the replicated state the node in a slot uses: an installed
+    /// snapshot brings another one.
     #[must_use]
     pub fn database(&self, slot: Place) -> Option<u64> {
         self.stations.get(slot.0)?.database()
     }
 
-    /// Returns the IDs of the nodes that, at the last look, had not cosigned since they installed a snapshot.
+    /// Returns the IDs of the nodes that, at the last look, had not cosigned since they installed a
+    /// snapshot.
     #[must_use]
     pub fn verifying(&self) -> BTreeSet<u64> {
-        self.stations.iter().filter(|station| station.snapshots.is_verifying).map(|station| station.node.node_id).collect()
+        self.stations
+            .iter()
+            .filter(|station| station.snapshots.is_verifying)
+            .map(|station| station.node.node_id)
+            .collect()
     }
 }
 
@@ -67,9 +85,18 @@ mod tests {
             watch.observe(node_id, database, signed);
             watch.is_verifying
         };
-        assert!(!is_verifying(1, 1, 0) && !is_verifying(1, 1, 50), "a founder");
-        assert!(is_verifying(1, 4, 60) && is_verifying(1, 4, 60), "it installed a snapshot");
-        assert!(!is_verifying(1, 4, 900) && !is_verifying(1, 4, 900), "it signed, and then was not asked");
+        assert!(
+            !is_verifying(1, 1, 0) && !is_verifying(1, 1, 50),
+            "a founder"
+        );
+        assert!(
+            is_verifying(1, 4, 60) && is_verifying(1, 4, 60),
+            "it installed a snapshot"
+        );
+        assert!(
+            !is_verifying(1, 4, 900) && !is_verifying(1, 4, 900),
+            "it signed, and then was not asked"
+        );
         assert!(is_verifying(2, 4, 0), "its replacement");
     }
 }

@@ -24,9 +24,14 @@ pub(crate) struct LoggedEvent {
 impl LoggedEvent {
     fn of(exact: &[u8]) -> Option<Self> {
         let core = v1::EntryCore::decode(v1::Entry::decode(exact).unwrap().core).unwrap();
-        let Some(v1::entry_core::Body::Event(recorded)) = core.body else { return None };
+        let Some(v1::entry_core::Body::Event(recorded)) = core.body else {
+            return None;
+        };
         let text = String::from_utf8_lossy(&recorded.event).into_owned();
-        let correlation = v1::Event::decode(recorded.event).unwrap().correlation.unwrap();
+        let correlation = v1::Event::decode(recorded.event)
+            .unwrap()
+            .correlation
+            .unwrap();
         let decision = core.decision.unwrap();
         Some(Self {
             index: core.index,
@@ -50,47 +55,100 @@ impl LoggedEvent {
 impl Gateway {
     /// Puts the airline's rules in force, as two registrars do it.
     pub(crate) fn activate(&self) {
-        let (pack, report) = (rules().join("airline.cedar"), self.root.path().join("simulation.json"));
-        run(self.proofline("admin").args(["rules", "simulate"]).arg(&pack).arg("--out").arg(&report));
-        run(self.proofline("admin").args(["rules", "activate"]).arg(&pack).arg("--simulation").arg(&report).args([
-            "--reason",
-            "the airline's pack",
-            "--signer",
-            &self.signer("alice"),
-            "--signer",
-            &self.signer("bob"),
-        ]));
+        let (pack, report) = (
+            rules().join("airline.cedar"),
+            self.root.path().join("simulation.json"),
+        );
+        run(self
+            .proofline("admin")
+            .args(["rules", "simulate"])
+            .arg(&pack)
+            .arg("--out")
+            .arg(&report));
+        run(self
+            .proofline("admin")
+            .args(["rules", "activate"])
+            .arg(&pack)
+            .arg("--simulation")
+            .arg(&report)
+            .args([
+                "--reason",
+                "the airline's pack",
+                "--signer",
+                &self.signer("alice"),
+                "--signer",
+                &self.signer("bob"),
+            ]));
     }
 
     /// Imports runs with the airline's tool map.
     pub(crate) fn import_lines(&self, lines: &[impl AsRef<str>]) {
         let mut import = self.import("-");
-        import.args(["--history-after", "never", "--tools"]).arg(rules().join("airline-tools.toml"));
-        let mut child = import.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        import
+            .args(["--history-after", "never", "--tools"])
+            .arg(rules().join("airline-tools.toml"));
+        let mut child = import
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         let mut input = child.stdin.take().unwrap();
-        lines.iter().for_each(|line| writeln!(input, "{}", line.as_ref()).unwrap());
+        lines
+            .iter()
+            .for_each(|line| writeln!(input, "{}", line.as_ref()).unwrap());
         drop(input);
         let output = child.wait_with_output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
 
     /// Reads every event back.
     pub(crate) async fn recorded(&self) -> Vec<LoggedEvent> {
         let client = self.client();
-        let size = self.status().await.nodes.iter().map(|node| node.tree_size).max().unwrap();
-        // A proof of the newest entry is given once it is published: then the read below covers everything.
+        let size = self
+            .status()
+            .await
+            .nodes
+            .iter()
+            .map(|node| node.tree_size)
+            .max()
+            .unwrap();
+        // A proof of the newest entry is given once it is published: then the read below covers
+        // everything.
         client.tlog_proof(EntryIndex(size - 1)).await.unwrap();
-        let request = v1::ReadEntriesRequest { from_index: 0, limit: 0, follow: false };
-        let mut chunks = client.audit_api().read_entries(request).await.unwrap().into_inner();
+        let request = v1::ReadEntriesRequest {
+            from_index: 0,
+            limit: 0,
+            follow: false,
+        };
+        let mut chunks = client
+            .audit_api()
+            .read_entries(request)
+            .await
+            .unwrap()
+            .into_inner();
         let mut recorded = Vec::new();
         while let Some(chunk) = chunks.message().await.unwrap() {
-            recorded.extend(chunk.entries.iter().filter_map(|entry| LoggedEvent::of(entry)));
+            recorded.extend(
+                chunk
+                    .entries
+                    .iter()
+                    .filter_map(|entry| LoggedEvent::of(entry)),
+            );
         }
         recorded
     }
 
     pub(crate) async fn containments(&self) -> Vec<v1::ContainmentSummary> {
-        let request = v1::ListContainmentsRequest { tenant_id: TENANT.to_owned(), released: true, ..Default::default() };
+        let request = v1::ListContainmentsRequest {
+            tenant_id: TENANT.to_owned(),
+            released: true,
+            ..Default::default()
+        };
         let list = |link: proofline_client::Link| {
             let request = request.clone();
             async move { link.control_api().list_containments(request).await }

@@ -9,12 +9,24 @@ async fn a_leader_that_drops_a_revocation_cannot_prove_it_and_no_follower_passes
     world.append(HONEST, "run-1", &["look"]).expect(0, "ALLOW");
     let dropped = world.suspend(EVIL, "run-3");
     // Proven wrong if another entry has taken the index by now, else without a proof.
-    assert!([3, 4].contains(&dropped.code) && dropped.out.contains("NOT PROVEN: do not rely on it"), "{dropped:?}");
-    world.suspend(HONEST, "run-4").expect(5, "acknowledged what is not in this node's log");
-    world.logged(HONEST, "the leader acknowledged what is not in this node's log").await;
+    assert!(
+        [3, 4].contains(&dropped.code) && dropped.out.contains("NOT PROVEN: do not rely on it"),
+        "{dropped:?}"
+    );
+    world
+        .suspend(HONEST, "run-4")
+        .expect(5, "acknowledged what is not in this node's log");
+    world
+        .logged(
+            HONEST,
+            "the leader acknowledged what is not in this node's log",
+        )
+        .await;
     // Without the liar the same commands are taken and proven.
     world.cluster.kill(EVIL).unwrap();
-    world.suspend(HONEST, "run-3").expect(0, "proven in the tree");
+    world
+        .suspend(HONEST, "run-3")
+        .expect(0, "proven in the tree");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,10 +35,13 @@ async fn a_leader_that_drops_events_is_found_out_by_the_collector_at_its_next_st
     world.lead().await;
     // The liar gives receipts; the lane is opened by the ledger, and says where it ends.
     world.append(EVIL, "run-1", &["pay"]).expect(0, "ALLOW");
-    let lost = "LOST: batch 2 of epoch 1 was acknowledged, but the lane ends with batch 0 of epoch 0";
+    let lost =
+        "LOST: batch 2 of epoch 1 was acknowledged, but the lane ends with batch 0 of epoch 0";
     world.append(HONEST, "run-1", &["read"]).expect(3, lost);
     // Said once. No honest follower passes the lie on.
-    world.append(HONEST, "run-1", &["read"]).expect(5, "acknowledged what is not in this node's log");
+    world
+        .append(HONEST, "run-1", &["read"])
+        .expect(5, "acknowledged what is not in this node's log");
     world.cluster.kill(EVIL).unwrap();
     world.append(HONEST, "run-1", &["leave"]).expect(0, "ALLOW");
 }
@@ -39,13 +54,23 @@ async fn a_leader_that_does_not_apply_a_revocation_is_contradicted_by_every_foll
     world.suspend(EVIL, "run-1").expect(0, "proven in the tree");
     // Only one node's claim: no other node cosigns it.
     world.append(EVIL, "run-1", &["pay"]).expect(0, "ALLOW");
-    world.logged(HONEST, "this node and the leader do not agree on the log").await;
-    world.ask(HONEST, &["status"]).expect(3, "DIVERGED: node-1 differs from node-2, node-3");
-    world.append(HONEST, "run-1", &["pay again"]).expect(5, "acknowledged what is not in this node's log");
+    world
+        .logged(HONEST, "this node and the leader do not agree on the log")
+        .await;
+    world
+        .ask(HONEST, &["status"])
+        .expect(3, "DIVERGED: node-1 differs from node-2, node-3");
+    world
+        .append(HONEST, "run-1", &["pay again"])
+        .expect(5, "acknowledged what is not in this node's log");
     // The followers' own comparison needs no answer of the liar any more.
-    world.has_metric(HONEST, "proofline_members_diverged 1").await;
+    world
+        .has_metric(HONEST, "proofline_members_diverged 1")
+        .await;
     world.cluster.kill(EVIL).unwrap();
-    world.ask(HONEST, &["status", "-o", "json"]).expect(3, r#""state": "diverged""#);
+    world
+        .ask(HONEST, &["status", "-o", "json"])
+        .expect(3, r#""state": "diverged""#);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,15 +79,25 @@ async fn a_leader_that_alters_or_reorders_what_was_signed_is_refused_by_every_fo
         let mut world = EvilCluster::found(behaviour).await;
         world.lead().await;
         // An acknowledgement that no follower passes on: the batch is only in the leader's log.
-        world.append(HONEST, "run-1", &["look", "pay"]).expect(5, "acknowledged what is not in this node's log");
+        world
+            .append(HONEST, "run-1", &["look", "pay"])
+            .expect(5, "acknowledged what is not in this node's log");
         for place in [HONEST, 2] {
-            world.logged(place, "the leader proposed what nobody signed; it was refused here").await;
+            world
+                .logged(
+                    place,
+                    "the leader proposed what nobody signed; it was refused here",
+                )
+                .await;
         }
         // Every later entry has another root there, which no other node cosigns.
         let command = world.suspend(EVIL, "run-2");
         assert_eq!(command.code, 4, "{command:?}");
-        // The followers' trees are shorter, so they may never reach a size that they are asked to cosign.
-        world.logged(HONEST, "a member's state differs from this node's").await;
+        // The followers' trees are shorter, so they may never reach a size that they are asked to
+        // cosign.
+        world
+            .logged(HONEST, "a member's state differs from this node's")
+            .await;
         // Without the liar the collector appends what it signed.
         world.cluster.kill(EVIL).unwrap();
         world.append(HONEST, "run-1", &["leave"]).expect(0, "");

@@ -5,8 +5,12 @@ use super::world::{CommandOutput, EVIL, EvilCluster, HONEST};
 /// A session with four entries, published, followed by a containment.
 async fn story(behaviour: &str) -> EvilCluster {
     let world = EvilCluster::committing_every(200, behaviour).await;
-    world.append(HONEST, "run-1", &["look", "read", "pay"]).expect(0, "");
-    world.suspend(HONEST, "run-1").expect(0, "proven in the tree");
+    world
+        .append(HONEST, "run-1", &["look", "read", "pay"])
+        .expect(0, "");
+    world
+        .suspend(HONEST, "run-1")
+        .expect(0, "proven in the tree");
     world.settled().await;
     world
 }
@@ -20,22 +24,64 @@ async fn become_evil(world: &mut EvilCluster, behaviour: &str) {
 /// Everything that a reader asks, of one node: each ends well with an honest one.
 fn questions(world: &EvilCluster) -> Vec<(&'static str, Vec<String>)> {
     let file = |name: &str| world.path(name).display().to_string();
-    let of = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
+    let of = |words: &[&str]| {
+        words
+            .iter()
+            .map(|word| (*word).to_owned())
+            .collect::<Vec<_>>()
+    };
     vec![
         ("checkpoint", of(&["checkpoint"])),
         ("entry", of(&["entry", "5"])),
-        ("prove", of(&["prove", "--index", "5", "--force", "--out", &file("5.tlog-proof")])),
-        ("session", of(&["prove", "--session", "run-1", "--force", "--out", &file("run-1.session-evidence")])),
-        ("export", of(&["evidence", "export", "--session", "run-1", "--force", "--out", &file("run-1.evidence.zip")])),
+        (
+            "prove",
+            of(&[
+                "prove",
+                "--index",
+                "5",
+                "--force",
+                "--out",
+                &file("5.tlog-proof"),
+            ]),
+        ),
+        (
+            "session",
+            of(&[
+                "prove",
+                "--session",
+                "run-1",
+                "--force",
+                "--out",
+                &file("run-1.session-evidence"),
+            ]),
+        ),
+        (
+            "export",
+            of(&[
+                "evidence",
+                "export",
+                "--session",
+                "run-1",
+                "--force",
+                "--out",
+                &file("run-1.evidence.zip"),
+            ]),
+        ),
         ("replay", of(&["replay"])),
         ("archive", of(&["archive", &file("archive")])),
     ]
 }
 
 fn ask(world: &EvilCluster, node_index: usize, name: &str) -> CommandOutput {
-    let (_, arguments) = questions(world).into_iter().find(|(known, _)| *known == name).unwrap();
+    let (_, arguments) = questions(world)
+        .into_iter()
+        .find(|(known, _)| *known == name)
+        .unwrap();
     let _ = std::fs::remove_dir_all(world.path("archive"));
-    world.ask(node_index, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
+    world.ask(
+        node_index,
+        &arguments.iter().map(String::as_str).collect::<Vec<_>>(),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,7 +93,10 @@ async fn a_node_that_lies_to_readers_is_found_out_by_the_first_who_asks() {
     }
 
     become_evil(&mut world, "evil-forked-note").await;
-    ask(&world, EVIL, "checkpoint").expect(3, "quorum \"nodes\" is not met by the cosignatures of [\"proofline.local/node-1\"]");
+    ask(&world, EVIL, "checkpoint").expect(
+        3,
+        "quorum \"nodes\" is not met by the cosignatures of [\"proofline.local/node-1\"]",
+    );
     ask(&world, EVIL, "entry").expect(3, "is not met by the cosignatures of");
 
     become_evil(&mut world, "evil-forged-entry").await;
@@ -65,7 +114,10 @@ async fn a_node_that_lies_to_readers_is_found_out_by_the_first_who_asks() {
 
     become_evil(&mut world, "evil-short-session").await;
     // The entries of an unsealed session cannot show whether it continues, and the report says so.
-    ask(&world, EVIL, "session").expect(0, "that the session ended here: it is not sealed, and entries may follow the last one shown");
+    ask(&world, EVIL, "session").expect(
+        0,
+        "that the session ended here: it is not sealed, and entries may follow the last one shown",
+    );
     // The question for everything around it is answered from the lists that are committed to.
     ask(&world, EVIL, "export").expect(0, "");
     world.accuses_nobody();
@@ -77,7 +129,9 @@ async fn a_node_that_goes_back_is_found_out_by_whoever_remembers() {
     // What it shows from now on.
     ask(&world, EVIL, "checkpoint").expect(0, "");
     world.append(HONEST, "run-2", &["look"]).expect(0, "");
-    world.suspend(HONEST, "run-2").expect(0, "proven in the tree");
+    world
+        .suspend(HONEST, "run-2")
+        .expect(0, "proven in the tree");
     world.append(HONEST, "run-2", &["read"]).expect(0, "");
     ask(&world, HONEST, "checkpoint").expect(0, "");
     ask(&world, EVIL, "checkpoint").expect(4, "the ledger shows");
@@ -91,7 +145,9 @@ async fn a_node_that_goes_back_is_found_out_by_whoever_remembers() {
     world.append(HONEST, "run-3", &["look"]).expect(0, "");
     world.settled().await;
     // A path that proves nothing accuses the node that gave it, and not the log.
-    world.ask_all(&["checkpoint"]).expect(0, "extends the held checkpoint");
+    world
+        .ask_all(&["checkpoint"])
+        .expect(0, "extends the held checkpoint");
     world.accuses_nobody();
 }
 
@@ -100,8 +156,14 @@ async fn a_list_is_the_word_of_the_node_that_gives_it() {
     let mut world = story("none").await;
     world.ask(EVIL, &["containment", "list"]).expect(0, "run-1");
     become_evil(&mut world, "evil-hidden-revoke").await;
-    // Nothing proves that a list is whole: another node has to be asked, or the question put to the lists that are committed to.
+    // Nothing proves that a list is whole: another node has to be asked, or the question put to the
+    // lists that are committed to.
     let hidden = world.ask(EVIL, &["containment", "list"]);
-    assert!(hidden.code == 0 && !hidden.out.contains("run-1"), "{hidden:?}");
-    world.ask(HONEST, &["containment", "list"]).expect(0, "run-1");
+    assert!(
+        hidden.code == 0 && !hidden.out.contains("run-1"),
+        "{hidden:?}"
+    );
+    world
+        .ask(HONEST, &["containment", "list"])
+        .expect(0, "run-1");
 }

@@ -40,18 +40,22 @@ impl CommandOutput {
     #[track_caller]
     pub(crate) fn expect(&self, code: i32, text: &str) {
         assert_eq!(self.code, code, "{self:?}");
-        assert!(self.out.contains(text) || self.error.contains(text), "{text:?} is not in {self:?}");
+        assert!(
+            self.out.contains(text) || self.error.contains(text),
+            "{text:?} is not in {self:?}"
+        );
     }
 }
 
 impl EvilCluster {
-    /// Founds a cluster that commits to its state hardly ever; the first node runs the program with the lies, of which
-    /// `behaviour` is chosen.
+    /// Founds a cluster that commits to its state hardly ever; the first node runs the program with
+    /// the lies, of which `behaviour` is chosen.
     pub(crate) async fn found(behaviour: &str) -> Self {
         Self::committing_every(60_000, behaviour).await
     }
 
-    /// The same for a cluster that commits to its state so often, in milliseconds, while entries with keys come.
+    /// The same for a cluster that commits to its state so often, in milliseconds, while entries
+    /// with keys come.
     pub(crate) async fn committing_every(milliseconds: u64, behaviour: &str) -> Self {
         let root = tempfile::tempdir().unwrap();
         let binaries = Binaries::beside_current().unwrap();
@@ -61,10 +65,16 @@ impl EvilCluster {
         for node in cluster.plan.nodes.clone() {
             cluster.initialise(&node, &["--bootstrap"]).unwrap();
         }
-        cluster.start_program(EVIL, PROGRAM, &[(VARIABLE, behaviour)]).unwrap();
+        cluster
+            .start_program(EVIL, PROGRAM, &[(VARIABLE, behaviour)])
+            .unwrap();
         cluster.start(HONEST).unwrap();
         cluster.start(2).unwrap();
-        let mut world = Self { cluster, binaries, root };
+        let mut world = Self {
+            cluster,
+            binaries,
+            root,
+        };
         for node_index in 0..3 {
             world.cluster.ready(node_index).await.unwrap();
         }
@@ -87,22 +97,39 @@ impl EvilCluster {
 
     /// A profile that knows one node only, beside the one that knows all.
     pub(crate) fn profile(&self, node_index: usize) -> PathBuf {
-        self.plan().root.join(format!("clients/only-{node_index}.toml"))
+        self.plan()
+            .root
+            .join(format!("clients/only-{node_index}.toml"))
     }
 
     fn write_profiles(&self) {
         let all = fs::read_to_string(self.plan().profile("admin")).unwrap();
         for node_index in 0..3 {
-            let only = format!("endpoints = [\"http://{}\"]\ndiscover = false", self.node(node_index).client);
-            let lines = all.lines().map(|line| if line.starts_with("endpoints") { only.as_str() } else { line });
-            fs::write(self.profile(node_index), lines.collect::<Vec<_>>().join("\n") + "\n").unwrap();
+            let only = format!(
+                "endpoints = [\"http://{}\"]\ndiscover = false",
+                self.node(node_index).client
+            );
+            let lines = all.lines().map(|line| {
+                if line.starts_with("endpoints") {
+                    only.as_str()
+                } else {
+                    line
+                }
+            });
+            fs::write(
+                self.profile(node_index),
+                lines.collect::<Vec<_>>().join("\n") + "\n",
+            )
+            .unwrap();
         }
     }
 
     /// Starts the first node again, with another lie.
     pub(crate) async fn become_evil(&mut self, behaviour: &str) {
         self.cluster.kill(EVIL).unwrap();
-        self.cluster.start_program(EVIL, PROGRAM, &[(VARIABLE, behaviour)]).unwrap();
+        self.cluster
+            .start_program(EVIL, PROGRAM, &[(VARIABLE, behaviour)])
+            .unwrap();
         self.cluster.ready(EVIL).await.unwrap();
     }
 
@@ -112,10 +139,21 @@ impl EvilCluster {
         loop {
             let mut sizes = BTreeSet::new();
             for node_index in 0..3 {
-                let text = http::get(self.plan(), self.node(node_index), "/metrics").await.map(|answer| answer.body).unwrap_or_default();
+                let text = http::get(self.plan(), self.node(node_index), "/metrics")
+                    .await
+                    .map(|answer| answer.body)
+                    .unwrap_or_default();
                 let text = String::from_utf8(text).unwrap();
-                for gauge in ["proofline_tree_size_entries ", "proofline_checkpoint_size_entries "] {
-                    sizes.insert(text.lines().find_map(|line| line.strip_prefix(gauge)).unwrap_or("none").to_owned());
+                for gauge in [
+                    "proofline_tree_size_entries ",
+                    "proofline_checkpoint_size_entries ",
+                ] {
+                    sizes.insert(
+                        text.lines()
+                            .find_map(|line| line.strip_prefix(gauge))
+                            .unwrap_or("none")
+                            .to_owned(),
+                    );
                 }
             }
             if sizes.len() == 1 {
@@ -126,20 +164,26 @@ impl EvilCluster {
         }
     }
 
-    /// Makes the first node the leader: any other leader is killed, and restarted once another is elected. Of the remaining nodes, the
-    /// first has the shortest election timeout.
+    /// Makes the first node the leader: any other leader is killed, and restarted once another is
+    /// elected. Of the remaining nodes, the first has the shortest election timeout.
     pub(crate) async fn lead(&mut self) {
         let until = Instant::now() + PATIENCE;
         loop {
             let leader = self.leader().await;
-            assert!(Instant::now() < until, "the evil node does not come to lead");
+            assert!(
+                Instant::now() < until,
+                "the evil node does not come to lead"
+            );
             match leader {
                 Some(EVIL) => return,
                 None => tokio::time::sleep(Duration::from_millis(20)).await,
                 Some(other) => {
                     self.cluster.kill(other).unwrap();
                     while self.leader().await.is_none_or(|now| now == other) {
-                        assert!(Instant::now() < until, "nobody follows the leader that was killed");
+                        assert!(
+                            Instant::now() < until,
+                            "nobody follows the leader that was killed"
+                        );
                         tokio::time::sleep(Duration::from_millis(20)).await;
                     }
                     self.cluster.start(other).unwrap();
@@ -152,11 +196,25 @@ impl EvilCluster {
     /// Returns who leads, as a node says that answers.
     pub(crate) async fn leader(&self) -> Option<usize> {
         for node_index in 0..3 {
-            let retry = RetryPolicy { within: Duration::from_secs(3), attempt: Duration::from_secs(3) };
-            let client = Client::connect(&Profile::load(&self.profile(node_index)).unwrap(), retry).unwrap();
-            let asked = client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await;
+            let retry = RetryPolicy {
+                within: Duration::from_secs(3),
+                attempt: Duration::from_secs(3),
+            };
+            let client =
+                Client::connect(&Profile::load(&self.profile(node_index)).unwrap(), retry).unwrap();
+            let asked = client
+                .call(|link| async move {
+                    link.control_api()
+                        .cluster_status(v1::ClusterStatusRequest {})
+                        .await
+                })
+                .await;
             if let Some(leader) = asked.ok().filter(|status| status.leader_id != 0) {
-                return self.plan().nodes.iter().position(|node| node.node_id == leader.leader_id);
+                return self
+                    .plan()
+                    .nodes
+                    .iter()
+                    .position(|node| node.node_id == leader.leader_id);
             }
         }
         None
@@ -175,8 +233,7 @@ impl EvilCluster {
     /// Appends events by the command line tool, through one node.
     pub(crate) fn append(&self, node_index: usize, session: &str, tools: &[&str]) -> CommandOutput {
         let line = |tool: &&str| {
-            let attribution =
-                r#"{"initiator":{"kind":"human","issuer":"https://idp.example","subject":"u1"},"agent":{"agent_id":"billing-01"}}"#;
+            let attribution = r#"{"initiator":{"kind":"human","issuer":"https://idp.example","subject":"u1"},"agent":{"agent_id":"billing-01"}}"#;
             format!(
                 r#"{{"session":{{"session_id":"{session}"}},"attribution":{attribution},"action_intent":{{"verb":"tool_call","tool":{{"name":"{tool}"}}}}}}"#
             )
@@ -184,39 +241,102 @@ impl EvilCluster {
         let lines = tools.iter().map(line).collect::<Vec<_>>().join("\n") + "\n";
         let key = self.path("gateway.key.pem");
         let journals = self.path("journals");
-        let arguments = ["append", "-", "--vantage", "gateway-observed", "--collector", COLLECTOR, "--key"];
-        let own = [key.to_str().unwrap(), "--journals", journals.to_str().unwrap()];
-        self.run(&self.profile(node_index), &[&arguments[..], &own[..]].concat(), &lines)
+        let arguments = [
+            "append",
+            "-",
+            "--vantage",
+            "gateway-observed",
+            "--collector",
+            COLLECTOR,
+            "--key",
+        ];
+        let own = [
+            key.to_str().unwrap(),
+            "--journals",
+            journals.to_str().unwrap(),
+        ];
+        self.run(
+            &self.profile(node_index),
+            &[&arguments[..], &own[..]].concat(),
+            &lines,
+        )
     }
 
     fn run(&self, profile: &Path, arguments: &[&str], input: &str) -> CommandOutput {
         let mut command = Command::new(self.binaries.path("proofline"));
-        command.arg("--profile").arg(profile).args(["--timeout", "6", "--held"]).arg(self.path("held.json"));
-        command.args(arguments).env("PROOFLINE_TENANT", TENANT).env("NO_COLOR", "1");
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        command
+            .arg("--profile")
+            .arg(profile)
+            .args(["--timeout", "6", "--held"])
+            .arg(self.path("held.json"));
+        command
+            .args(arguments)
+            .env("PROOFLINE_TENANT", TENANT)
+            .env("NO_COLOR", "1");
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        child
+            .stdin
+            .take()
+            .unwrap()
+            .write_all(input.as_bytes())
+            .unwrap();
         let output = child.wait_with_output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        CommandOutput { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), error: text(&output.stderr) }
+        CommandOutput {
+            code: output.status.code().unwrap_or(-1),
+            out: text(&output.stdout),
+            error: text(&output.stderr),
+        }
     }
 
     fn register(&self) {
         let key = self.path("gateway.key.pem");
-        self.ask(HONEST, &["keys", "generate", key.to_str().unwrap()]).expect(0, "");
+        self.ask(HONEST, &["keys", "generate", key.to_str().unwrap()])
+            .expect(0, "");
         let identity = proofline_cluster::spiffe("admin");
-        let arguments = ["collector", "register", COLLECTOR, "--spiffe-id", &identity, "--vantage", "gateway-observed", "--key"];
+        let arguments = [
+            "collector",
+            "register",
+            COLLECTOR,
+            "--spiffe-id",
+            &identity,
+            "--vantage",
+            "gateway-observed",
+            "--key",
+        ];
         let signer = self.signer("alice");
-        self.ask(HONEST, &[&arguments[..], &[key.to_str().unwrap(), "--signer", &signer]].concat()).expect(0, "proven in the tree");
+        self.ask(
+            HONEST,
+            &[
+                &arguments[..],
+                &[key.to_str().unwrap(), "--signer", &signer],
+            ]
+            .concat(),
+        )
+        .expect(0, "proven in the tree");
     }
 
     pub(crate) fn signer(&self, operator: &str) -> String {
-        format!("{operator}={}", self.plan().operator_key(operator).display())
+        format!(
+            "{operator}={}",
+            self.plan().operator_key(operator).display()
+        )
     }
 
     /// Suspends a session through one node.
     pub(crate) fn suspend(&self, node_index: usize, session: &str) -> CommandOutput {
         let signer = self.signer("rita");
-        self.ask(node_index, &["contain", "suspend", session, "--reason", "drill", "--signer", &signer])
+        self.ask(
+            node_index,
+            &[
+                "contain", "suspend", session, "--reason", "drill", "--signer", &signer,
+            ],
+        )
     }
 
     /// What a node wrote into its log file.
@@ -228,7 +348,11 @@ impl EvilCluster {
     pub(crate) async fn logged(&self, node_index: usize, text: &str) {
         let until = Instant::now() + PATIENCE;
         while !self.log(node_index).contains(text) {
-            assert!(Instant::now() < until, "node {node_index} does not say {text:?}:\n{}", self.log(node_index));
+            assert!(
+                Instant::now() < until,
+                "node {node_index} does not say {text:?}:\n{}",
+                self.log(node_index)
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -237,11 +361,20 @@ impl EvilCluster {
     pub(crate) async fn has_metric(&self, node_index: usize, line: &str) {
         let until = Instant::now() + PATIENCE;
         loop {
-            let text = String::from_utf8(http::get(self.plan(), self.node(node_index), "/metrics").await.unwrap().body).unwrap();
+            let text = String::from_utf8(
+                http::get(self.plan(), self.node(node_index), "/metrics")
+                    .await
+                    .unwrap()
+                    .body,
+            )
+            .unwrap();
             if text.lines().any(|it| it == line) {
                 return;
             }
-            assert!(Instant::now() < until, "node {node_index} has no {line:?}:\n{text}");
+            assert!(
+                Instant::now() < until,
+                "node {node_index} has no {line:?}:\n{text}"
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -258,7 +391,10 @@ impl EvilCluster {
                 "state differs",
                 "differs from the published",
             ] {
-                assert!(!log.contains(accusation), "node {node_index} says {accusation:?}:\n{log}");
+                assert!(
+                    !log.contains(accusation),
+                    "node {node_index} says {accusation:?}:\n{log}"
+                );
             }
         }
     }
@@ -268,5 +404,9 @@ impl EvilCluster {
 fn every_behaviour_of_the_program_is_named_once() {
     let names = proofline_jepsen::planted::EVIL.map(|behaviour| behaviour.name);
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
-    assert!(names.iter().all(|name| name.starts_with("evil-") && *name != NONE));
+    assert!(
+        names
+            .iter()
+            .all(|name| name.starts_with("evil-") && *name != NONE)
+    );
 }

@@ -16,13 +16,20 @@ pub(crate) fn note_spawn<S: Store>(
     event: &v1::Event,
     spawned: &v1::SubAgentSpawned,
 ) -> Result<(), StoreFault> {
-    let Some(claim) = SessionClaim::of(event) else { return Ok(()) };
+    let Some(claim) = SessionClaim::of(event) else {
+        return Ok(());
+    };
     if !is_identifier(&spawned.child_session_id) || spawned.child_session_id == claim.id {
         return Ok(());
     }
     let key = key::scoped(&facts_tenant(event), &spawned.child_session_id);
-    let mut row = writes.read::<SpawnsRow>(Table::Spawns, &key)?.unwrap_or_default();
-    let spawner = Spawner { session_id: claim.id.to_owned(), child_agent: spawned.child_agent_id.clone() };
+    let mut row = writes
+        .read::<SpawnsRow>(Table::Spawns, &key)?
+        .unwrap_or_default();
+    let spawner = Spawner {
+        session_id: claim.id.to_owned(),
+        child_agent: spawned.child_agent_id.clone(),
+    };
     if row.spawners.len() < SPAWNERS_MAX && !row.spawners.contains(&spawner) {
         row.spawners.push(spawner);
         writes.put(Table::Spawns, key, &row);
@@ -30,7 +37,8 @@ pub(crate) fn note_spawn<S: Store>(
     Ok(())
 }
 
-/// Returns a claim's session and its ancestors, nearest first. If there are more than the limit, returns one extra.
+/// Returns a claim's session and its ancestors, nearest first. If there are more than the limit,
+/// returns one extra.
 pub(crate) fn with_ancestors<S: Store>(
     sessions: &mut SessionCache,
     writes: &WriteSet<'_, S>,
@@ -62,7 +70,10 @@ fn parents<S: Store>(
 ) -> Result<Vec<String>, StoreFault> {
     let key = key::scoped(claim.tenant, id);
     let (mut parents, agent) = match sessions.find(writes, &key)? {
-        Some(session) => (vec![session.parent().to_owned()], Some(session.agent().to_owned())),
+        Some(session) => (
+            vec![session.parent().to_owned()],
+            Some(session.agent().to_owned()),
+        ),
         None => (Vec::new(), None),
     };
     if let Some(row) = writes.read::<SpawnsRow>(Table::Spawns, &key)? {

@@ -1,7 +1,7 @@
 //! Which containments cover an event or a session.
 //!
-//! This is the only implementation of that rule. Apply calls it for verdicts, and nodes call it for the status that they report to the
-//! CLI, the console and relays.
+//! This is the only implementation of that rule. Apply calls it for verdicts, and nodes call it for
+//! the status that they report to the CLI, the console and relays.
 
 use std::collections::BTreeSet;
 
@@ -54,30 +54,61 @@ pub(crate) fn cover<S: Store>(
     if ledger.log.contained == 0 {
         return Ok(Coverage::default());
     }
-    CoverageLookup { sessions: &mut ledger.sessions, generation: ledger.generation, writes }.event(event, agent)
+    CoverageLookup {
+        sessions: &mut ledger.sessions,
+        generation: ledger.generation,
+        writes,
+    }
+    .event(event, agent)
 }
 
-/// Finds what would cover an event that names nothing but `subject`. `sessions` must be a cache of this one state.
+/// Finds what would cover an event that names nothing but `subject`. `sessions` must be a cache of
+/// this one state.
 pub(crate) fn cover_of_subject<S: Store>(
     sessions: &mut SessionCache,
     writes: &WriteSet<'_, S>,
     subject: &v1::Target,
 ) -> Result<Coverage, StoreFault> {
-    let mut event = v1::Event { tenant_id: subject.tenant_id.clone(), ..Default::default() };
+    let mut event = v1::Event {
+        tenant_id: subject.tenant_id.clone(),
+        ..Default::default()
+    };
     let mut agent = "";
     match subject.kind() {
-        TargetKind::Session => event.session = Some(v1::SessionRef { session_id: subject.id.clone(), ..Default::default() }),
-        TargetKind::AgentInstance => agent = subject.id.split_once('/').map_or("", |(agent, _)| agent),
-        TargetKind::Agent | TargetKind::Credential | TargetKind::Server | TargetKind::Tenant | TargetKind::Unspecified => {}
+        TargetKind::Session => {
+            event.session = Some(v1::SessionRef {
+                session_id: subject.id.clone(),
+                ..Default::default()
+            })
+        }
+        TargetKind::AgentInstance => {
+            agent = subject.id.split_once('/').map_or("", |(agent, _)| agent)
+        }
+        TargetKind::Agent
+        | TargetKind::Credential
+        | TargetKind::Server
+        | TargetKind::Tenant
+        | TargetKind::Unspecified => {}
     }
-    let mut cover = CoverageLookup { sessions, generation: 0, writes }.event(&event, agent)?;
+    let mut cover = CoverageLookup {
+        sessions,
+        generation: 0,
+        writes,
+    }
+    .event(&event, agent)?;
     cover.add(cases(writes, subject)?);
     Ok(cover)
 }
 
 /// Returns the containments that name a target itself.
-pub(super) fn cases<S: Store>(writes: &WriteSet<'_, S>, target: &v1::Target) -> Result<Vec<u64>, StoreFault> {
-    Ok(writes.read::<TargetRow>(Table::Contained, &target_key(target))?.map(|row| row.cases).unwrap_or_default())
+pub(super) fn cases<S: Store>(
+    writes: &WriteSet<'_, S>,
+    target: &v1::Target,
+) -> Result<Vec<u64>, StoreFault> {
+    Ok(writes
+        .read::<TargetRow>(Table::Contained, &target_key(target))?
+        .map(|row| row.cases)
+        .unwrap_or_default())
 }
 
 struct CoverageLookup<'a, 'w, S> {
@@ -93,7 +124,9 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
         for target in event_targets(event, agent) {
             cover.add(cases(self.writes, &target)?);
         }
-        let Some(claim) = SessionClaim::of(event) else { return Ok(cover) };
+        let Some(claim) = SessionClaim::of(event) else {
+            return Ok(cover);
+        };
         let sessions = with_ancestors(self.sessions, self.writes, claim)?;
         cover.is_too_wide = sessions.len() > SESSIONS_ABOVE_MAX;
         for id in &sessions {
@@ -102,14 +135,23 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
         Ok(Coverage { sessions, ..cover })
     }
 
-    /// Adds the containments of one session, its agent, and the credentials and instances that it used.
+    /// Adds the containments of one session, its agent, and the credentials and instances that it
+    /// used.
     fn session(&mut self, tenant: &str, id: &str, cover: &mut Coverage) -> Result<(), StoreFault> {
         let writes = self.writes;
-        let cases_of = |kind, id: &str| if id.is_empty() { Ok(Vec::new()) } else { cases(writes, &target(kind, tenant, id)) };
+        let cases_of = |kind, id: &str| {
+            if id.is_empty() {
+                Ok(Vec::new())
+            } else {
+                cases(writes, &target(kind, tenant, id))
+            }
+        };
         let own = cases_of(TargetKind::Session, id)?;
         cover.of_sessions.extend(&own);
         cover.add(own);
-        let Some(session) = self.sessions.find(writes, &key::scoped(tenant, id))? else { return Ok(()) };
+        let Some(session) = self.sessions.find(writes, &key::scoped(tenant, id))? else {
+            return Ok(());
+        };
         cover.add(cases_of(TargetKind::Agent, session.agent())?);
         let shared = match session.shared(self.generation) {
             Some(known) => known,

@@ -6,7 +6,9 @@ use v1::event::Body;
 use super::ancestors::spread;
 use super::{SECOND_NS, SessionState, add};
 use crate::act::{self, EventSummary};
-use crate::fact_rows::{AgentCounts, CredentialRow, MemoryRow, ReportedChange, ToolRow, TrackedRow};
+use crate::fact_rows::{
+    AgentCounts, CredentialRow, MemoryRow, ReportedChange, ToolRow, TrackedRow,
+};
 use crate::hash::Member;
 use crate::ids::UnixNanos;
 use crate::key;
@@ -39,7 +41,8 @@ pub(super) struct AccessTracker<'w, 's, 'e, S> {
 }
 
 impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
-    /// Inserts resources, systems, tool and server into the sets of the session, its ancestors and the agent.
+    /// Inserts resources, systems, tool and server into the sets of the session, its ancestors and
+    /// the agent.
     pub(super) fn sets(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         for uri in &facts.resources {
             let member = self.writes.member(uri);
@@ -54,22 +57,32 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
             facts.first_seen_tool = self.is_first(Set::AgentTools, member)?;
         }
         if !facts.server.is_empty() {
-            facts.first_seen_server = self.is_first(Set::AgentServers, self.writes.member(&facts.server))?;
+            facts.first_seen_server =
+                self.is_first(Set::AgentServers, self.writes.member(&facts.server))?;
         }
         Ok(())
     }
 
-    /// Inserts the resources that are not in development into a set of their own, which has its own budget.
+    /// Inserts the resources that are not in development into a set of their own, which has its own
+    /// budget.
     pub(super) fn outside_development(&mut self) -> Result<(), StoreFault> {
         self.budget = MEMBERS_PER_EVENT_MAX;
         let act = self.act;
-        for resource in act.resources.iter().filter(|it| it.environment() != v1::Environment::Development && !it.uri.is_empty()) {
-            self.reach(Set::SessionOutsideDevelopment, self.writes.member(&resource.uri))?;
+        for resource in act
+            .resources
+            .iter()
+            .filter(|it| it.environment() != v1::Environment::Development && !it.uri.is_empty())
+        {
+            self.reach(
+                Set::SessionOutsideDevelopment,
+                self.writes.member(&resource.uri),
+            )?;
         }
         Ok(())
     }
 
-    /// Returns whether a name is new to the agent. It is recorded only if the event is allowed, so a retry is still a first use.
+    /// Returns whether a name is new to the agent. It is recorded only if the event is allowed, so
+    /// a retry is still a first use.
     fn is_first(&mut self, set: Set, member: Member) -> Result<bool, StoreFault> {
         if self.row.is_none() {
             return Ok(false);
@@ -81,9 +94,12 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         Ok(is_first)
     }
 
-    /// Inserts a resource or system into the reach of the session and its ancestors. Once an ancestor has it, all higher ones do.
+    /// Inserts a resource or system into the reach of the session and its ancestors. Once an
+    /// ancestor has it, all higher ones do.
     fn reach(&mut self, set: Set, member: Member) -> Result<InsertOutcome, StoreFault> {
-        let Some(session) = &mut self.session else { return Ok(InsertOutcome::New) };
+        let Some(session) = &mut self.session else {
+            return Ok(InsertOutcome::New);
+        };
         let before = sets::touched(self.writes, set, &session.key, member)?;
         if before == Some(AccessScope::Here) {
             return Ok(InsertOutcome::Known);
@@ -106,23 +122,44 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         Ok(InsertOutcome::New)
     }
 
-    /// Determines resource owners. They are learned from the results of reads and writes, not from the agent's own claims.
+    /// Determines resource owners. They are learned from the results of reads and writes, not from
+    /// the agent's own claims.
     pub(super) fn owners(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
-        let initiator = self.event.attribution.as_ref().and_then(|it| it.initiator.as_ref()).map(|it| it.subject.as_str());
-        let learns = (self.act.has_read() || self.act.has_written()) && self.event.vantage() != v1::Vantage::SelfReported;
+        let initiator = self
+            .event
+            .attribution
+            .as_ref()
+            .and_then(|it| it.initiator.as_ref())
+            .map(|it| it.subject.as_str());
+        let learns = (self.act.has_read() || self.act.has_written())
+            && self.event.vantage() != v1::Vantage::SelfReported;
         for resource in &self.act.resources {
-            let told = resource.tags.iter().find_map(|tag| tag.strip_prefix("owner:"));
+            let told = resource
+                .tags
+                .iter()
+                .find_map(|tag| tag.strip_prefix("owner:"));
             let key = sets::named(self.writes, self.tenant, &resource.uri);
-            let known = self.writes.look(Table::ResourceOwners, &key, |row| Ok(row.and_then(|it| String::from_utf8(it.to_vec()).ok())))?;
+            let known = self.writes.look(Table::ResourceOwners, &key, |row| {
+                Ok(row.and_then(|it| String::from_utf8(it.to_vec()).ok()))
+            })?;
             // An agent's claim in advance does not override the known owner.
             let told = told.map(sets::short);
-            let owner = if learns { told.clone().or_else(|| known.clone()) } else { known.clone().or_else(|| told.clone()) };
+            let owner = if learns {
+                told.clone().or_else(|| known.clone())
+            } else {
+                known.clone().or_else(|| told.clone())
+            };
             let Some(owner) = owner else {
                 facts.owner_unknown |= resource.kind() == v1::ResourceKind::Record;
                 continue;
             };
-            if learns && told.is_some() && known.as_ref() != Some(&owner) && !resource.uri.is_empty() {
-                self.writes.put_bytes(Table::ResourceOwners, key, owner.clone().into_bytes());
+            if learns
+                && told.is_some()
+                && known.as_ref() != Some(&owner)
+                && !resource.uri.is_empty()
+            {
+                self.writes
+                    .put_bytes(Table::ResourceOwners, key, owner.clone().into_bytes());
             }
             facts.foreign_owner |= initiator.is_some_and(|it| it != owner);
             if let Some(session) = &mut self.session {
@@ -138,20 +175,35 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
 
     /// Tracks taint through memory stores that other sessions read.
     pub(super) fn memory(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
-        let Some(Body::MemoryAccess(it)) = &self.event.body else { return Ok(()) };
+        let Some(Body::MemoryAccess(it)) = &self.event.body else {
+            return Ok(());
+        };
         // A search names no record, so it may return anything that tainted the store.
-        let key = sets::named(self.writes, self.tenant, &sets::joined(&it.store_id, &it.record_id));
+        let key = sets::named(
+            self.writes,
+            self.tenant,
+            &sets::joined(&it.store_id, &it.record_id),
+        );
         let mut row = TrackedRow::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
         facts.memory_tainted = row.now.tainted;
         facts.memory_foreign = !row.now.agent.is_empty() && row.now.agent != self.agent;
-        if matches!(it.verb(), v1::MemoryVerb::Create | v1::MemoryVerb::Update | v1::MemoryVerb::Upsert) {
-            let above_tainted = |session: &SessionState| session.known.traits.tainted || session.ancestors.iter().any(|it| it.tainted);
-            row.now = MemoryRow { agent: self.agent.to_owned(), tainted: self.session.as_deref().is_some_and(above_tainted) };
+        if matches!(
+            it.verb(),
+            v1::MemoryVerb::Create | v1::MemoryVerb::Update | v1::MemoryVerb::Upsert
+        ) {
+            let above_tainted = |session: &SessionState| {
+                session.known.traits.tainted || session.ancestors.iter().any(|it| it.tainted)
+            };
+            row.now = MemoryRow {
+                agent: self.agent.to_owned(),
+                tainted: self.session.as_deref().is_some_and(above_tainted),
+            };
             // A session's own write to a record does not taint the session.
             facts.memory_tainted = false;
             if row.now.tainted && !it.record_id.is_empty() {
                 let key = sets::named(self.writes, self.tenant, &sets::joined(&it.store_id, ""));
-                let mut store = TrackedRow::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
+                let mut store =
+                    TrackedRow::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
                 store.now = row.now.clone();
                 store.write(self.writes);
             }
@@ -164,33 +216,64 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
     pub(super) fn tools(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         if !self.act.server.is_empty() {
             let key = key::scoped(&self.event.tenant_id, self.act.server);
-            match self.writes.shared::<ServerRow>(self.writes.find(Table::Servers, &key)?)? {
-                Some(row) => facts.server_known = row.registration.as_ref().is_some_and(|it| it.approved),
+            match self
+                .writes
+                .shared::<ServerRow>(self.writes.find(Table::Servers, &key)?)?
+            {
+                Some(row) => {
+                    facts.server_known = row.registration.as_ref().is_some_and(|it| it.approved)
+                }
                 None => {
-                    let row = ServerRow { registration: None, first_seen_unix_ns: self.now.0 };
+                    let row = ServerRow {
+                        registration: None,
+                        first_seen_unix_ns: self.now.0,
+                    };
                     self.writes.put(Table::Servers, key, &row);
                 }
             }
         }
         let (name, definition) = match &self.event.body {
             Some(Body::ToolDefined(it)) => (it.name.as_str(), it.definition_sha256.as_slice()),
-            _ => (self.act.tool_name(), self.act.tool.map_or(&[][..], |tool| &tool.definition_sha256)),
+            _ => (
+                self.act.tool_name(),
+                self.act
+                    .tool
+                    .map_or(&[][..], |tool| &tool.definition_sha256),
+            ),
         };
         if name.is_empty() {
             return Ok(());
         }
-        let member = self.tool.unwrap_or_else(|| self.writes.member(&sets::joined(self.act.server, name)));
-        let found = self.writes.find(Table::ToolDefinitions, &sets::of_member(self.tenant, member))?;
+        let member = self
+            .tool
+            .unwrap_or_else(|| self.writes.member(&sets::joined(self.act.server, name)));
+        let found = self.writes.find(
+            Table::ToolDefinitions,
+            &sets::of_member(self.tenant, member),
+        )?;
         let known = self.writes.shared::<ToolRow>(found)?;
         if self.version >= 3 && self.event.vantage() == v1::Vantage::SelfReported {
             let shared = known.as_deref().cloned().unwrap_or_default();
             facts.tool_drift = self.reported_tool((name, member), definition, &shared, found)?;
             return Ok(());
         }
-        // A call without a definition is assumed to use the latest one seen. Self-reported events do not update it.
-        let teaches = !definition.is_empty() && definition.len() <= 32 && self.event.vantage() != v1::Vantage::SelfReported;
-        if !teaches || known.as_ref().is_some_and(|row| !row.first.is_empty() && row.newest == definition) {
-            facts.tool_drift = known.is_some_and(|row| row.drifts(if definition.is_empty() { &row.newest } else { definition }));
+        // A call without a definition is assumed to use the latest one seen. Self-reported events
+        // do not update it.
+        let teaches = !definition.is_empty()
+            && definition.len() <= 32
+            && self.event.vantage() != v1::Vantage::SelfReported;
+        if !teaches
+            || known
+                .as_ref()
+                .is_some_and(|row| !row.first.is_empty() && row.newest == definition)
+        {
+            facts.tool_drift = known.is_some_and(|row| {
+                row.drifts(if definition.is_empty() {
+                    &row.newest
+                } else {
+                    definition
+                })
+            });
             return Ok(());
         }
         let mut row = known.as_deref().cloned().unwrap_or_default();
@@ -207,8 +290,9 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         Ok(())
     }
 
-    /// Returns whether a tool drifts for the agent that reports it. Unless a definition is pinned or was observed, that is judged by what
-    /// the same agent reported first, so that no agent can make a tool drift for another.
+    /// Returns whether a tool drifts for the agent that reports it. Unless a definition is pinned
+    /// or was observed, that is judged by what the same agent reported first, so that no agent can
+    /// make a tool drift for another.
     fn reported_tool(
         &mut self,
         (name, member): (&str, Member),
@@ -217,28 +301,61 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         handle: RowHandle,
     ) -> Result<bool, StoreFault> {
         // No tenant's id has a line break, so no list of tools has this row.
-        let found = self.writes.find(Table::ToolDefinitions, &sets::of_member(&format!("{}\n{}", self.tenant, self.agent), member))?;
-        let mut own = self.writes.shared::<ToolRow>(found)?.as_deref().cloned().unwrap_or_default();
+        let found = self.writes.find(
+            Table::ToolDefinitions,
+            &sets::of_member(&format!("{}\n{}", self.tenant, self.agent), member),
+        )?;
+        let mut own = self
+            .writes
+            .shared::<ToolRow>(found)?
+            .as_deref()
+            .cloned()
+            .unwrap_or_default();
         if !definition.is_empty() && definition.len() <= 32 && own.newest != definition {
             let is_changed = !own.first.is_empty();
-            own = ToolRow { first: if is_changed { own.first } else { definition.to_vec() }, newest: definition.to_vec(), ..own };
+            own = ToolRow {
+                first: if is_changed {
+                    own.first
+                } else {
+                    definition.to_vec()
+                },
+                newest: definition.to_vec(),
+                ..own
+            };
             self.writes.update(found, &own);
             if is_changed || shared.drifts(definition) {
                 let (first, newest) = (own.first.clone(), own.newest.clone());
                 let mut row = ToolRow {
-                    reported: Some(ReportedChange { agent: self.agent.to_owned(), first, newest, unix_ns: self.now.0 }),
+                    reported: Some(ReportedChange {
+                        agent: self.agent.to_owned(),
+                        first,
+                        newest,
+                        unix_ns: self.now.0,
+                    }),
                     ..shared.clone()
                 };
                 row.call(self.act.server, name);
                 self.writes.update(handle, &row);
             }
         }
-        let judge = if shared.pinned.is_empty() && shared.first.is_empty() { &own } else { shared };
-        Ok(if definition.is_empty() { shared.drifts(&shared.newest) || judge.drifts(&own.newest) } else { judge.drifts(definition) })
+        let judge = if shared.pinned.is_empty() && shared.first.is_empty() {
+            &own
+        } else {
+            shared
+        };
+        Ok(if definition.is_empty() {
+            shared.drifts(&shared.newest) || judge.drifts(&own.newest)
+        } else {
+            judge.drifts(definition)
+        })
     }
 
     /// `inherited` is the session's credential, if the event names none.
-    pub(super) fn credential(&mut self, inherited: Option<&v1::Credential>, facts: &mut v1::Facts) -> Result<(), StoreFault> {
+    pub(super) fn credential(
+        &mut self,
+        inherited: Option<&v1::Credential>,
+        facts: &mut v1::Facts,
+    ) -> Result<(), StoreFault> {
         if let Some(Body::CredentialIssued(it)) = &self.event.body
             && let Some(issued) = &it.credential
             && self.event.vantage() == v1::Vantage::IdpObserved
@@ -248,20 +365,34 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         if let Some(Body::SubAgentSpawned(it)) = &self.event.body {
             self.spawn(it, inherited, facts);
         }
-        let Some(credential) = inherited.or(self.named_credential()) else { return Ok(()) };
+        let Some(credential) = inherited.or(self.named_credential()) else {
+            return Ok(());
+        };
         act::credential_kind_name(credential.kind()).clone_into(&mut facts.credential_kind);
         facts.credential_audience.clone_from(&credential.audience);
-        super::distinct(&mut facts.credential_scopes, credential.scopes.iter().map(String::as_str));
+        super::distinct(
+            &mut facts.credential_scopes,
+            credential.scopes.iter().map(String::as_str),
+        );
         facts.human_credential = credential.kind() == v1::CredentialKind::HumanDelegated;
         let first_seen = self.seen(credential, facts)?;
         // Only the event that names a credential can show it in the wrong session.
         facts.credential_replayed &= inherited.is_none();
-        let began = if credential.not_before_unix_ns == 0 { first_seen } else { credential.not_before_unix_ns };
+        let began = if credential.not_before_unix_ns == 0 {
+            first_seen
+        } else {
+            credential.not_before_unix_ns
+        };
         let ends = credential.not_after_unix_ns;
         facts.credential_age_s = self.now.0.saturating_sub(began) / SECOND_NS;
-        facts.credential_ttl_s = if ends == 0 { COUNT_MAX } else { ends.saturating_sub(began) / SECOND_NS };
+        facts.credential_ttl_s = if ends == 0 {
+            COUNT_MAX
+        } else {
+            ends.saturating_sub(began) / SECOND_NS
+        };
         facts.credential_expired = ends != 0 && self.now.0 > ends;
-        facts.standing_credential = credential.kind() != v1::CredentialKind::None && facts.credential_ttl_s > STANDING_CREDENTIAL_S;
+        facts.standing_credential = credential.kind() != v1::CredentialKind::None
+            && facts.credential_ttl_s > STANDING_CREDENTIAL_S;
         Ok(())
     }
 
@@ -270,51 +401,105 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
     }
 
     fn issue(&mut self, id: &str) -> Result<(), StoreFault> {
-        let Some(session) = self.event.session.as_ref().filter(|_| !id.is_empty()) else { return Ok(()) };
-        let mut row = TrackedRow::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &sets::named(self.writes, self.tenant, id))?;
+        let Some(session) = self.event.session.as_ref().filter(|_| !id.is_empty()) else {
+            return Ok(());
+        };
+        let mut row = TrackedRow::<CredentialRow>::read(
+            self.writes,
+            Table::CredentialsSeen,
+            &sets::named(self.writes, self.tenant, id),
+        )?;
         // The issuer sets a credential's session only once.
         if row.now.first_seen_unix_ns == 0 {
-            row.now = CredentialRow { session: session.session_id.clone(), first_seen_unix_ns: self.now.0 };
+            row.now = CredentialRow {
+                session: session.session_id.clone(),
+                first_seen_unix_ns: self.now.0,
+            };
         }
         row.write(self.writes);
         Ok(())
     }
 
     /// Records a credential and returns when it was first seen.
-    fn seen(&mut self, credential: &v1::Credential, facts: &mut v1::Facts) -> Result<u64, StoreFault> {
+    fn seen(
+        &mut self,
+        credential: &v1::Credential,
+        facts: &mut v1::Facts,
+    ) -> Result<u64, StoreFault> {
         if credential.credential_id.is_empty() {
             return Ok(self.now.0);
         }
         let key = sets::named(self.writes, self.tenant, &credential.credential_id);
         let mut row = TrackedRow::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &key)?;
-        let teaches = self.event.vantage() != v1::Vantage::SelfReported && !facts.session.is_empty();
+        let teaches =
+            self.event.vantage() != v1::Vantage::SelfReported && !facts.session.is_empty();
         if row.now.first_seen_unix_ns == 0 && teaches {
-            row.now = CredentialRow { session: facts.session.clone(), first_seen_unix_ns: self.now.0 };
+            row.now = CredentialRow {
+                session: facts.session.clone(),
+                first_seen_unix_ns: self.now.0,
+            };
         }
-        let first_seen = if row.now.first_seen_unix_ns == 0 { self.now.0 } else { row.now.first_seen_unix_ns };
+        let first_seen = if row.now.first_seen_unix_ns == 0 {
+            self.now.0
+        } else {
+            row.now.first_seen_unix_ns
+        };
         let issued_to = row.now.session.clone();
         row.write(self.writes);
         let member = self.writes.member(&credential.credential_id);
         self.is_first(Set::AgentCredentials, member)?;
         if let Some(session) = &mut self.session {
-            let is_above = session.ancestors.iter().any(|it| it.is_vouched && it.id == issued_to);
-            facts.credential_replayed = !issued_to.is_empty() && issued_to != facts.session && !is_above;
+            let is_above = session
+                .ancestors
+                .iter()
+                .any(|it| it.is_vouched && it.id == issued_to);
+            facts.credential_replayed =
+                !issued_to.is_empty() && issued_to != facts.session && !is_above;
             let counts = &mut session.counts.now;
-            let entered = sets::enter(self.writes, Set::SessionCredentials, &session.key, member, counts.credentials)?;
+            let entered = sets::enter(
+                self.writes,
+                Set::SessionCredentials,
+                &session.key,
+                member,
+                counts.credentials,
+            )?;
             counts.credentials = add(counts.credentials, u64::from(entered == InsertOutcome::New));
             for scope in &facts.credential_scopes {
-                let entered = sets::enter(self.writes, Set::SessionScopes, &session.key, self.writes.member(scope), counts.scopes)?;
+                let entered = sets::enter(
+                    self.writes,
+                    Set::SessionScopes,
+                    &session.key,
+                    self.writes.member(scope),
+                    counts.scopes,
+                )?;
                 counts.scopes = add(counts.scopes, u64::from(entered == InsertOutcome::New));
             }
         }
         Ok(first_seen)
     }
 
-    fn spawn(&self, spawned: &v1::SubAgentSpawned, inherited: Option<&v1::Credential>, facts: &mut v1::Facts) {
+    fn spawn(
+        &self,
+        spawned: &v1::SubAgentSpawned,
+        inherited: Option<&v1::Credential>,
+        facts: &mut v1::Facts,
+    ) {
         facts.child_agent.clone_from(&spawned.child_agent_id);
-        let given = spawned.child_credential.as_ref().map_or(&[][..], |credential| &credential.scopes);
-        let is_widened = |own: &v1::Credential| spawned.inherited_scopes.iter().chain(given).any(|scope| !own.scopes.contains(scope));
+        let given = spawned
+            .child_credential
+            .as_ref()
+            .map_or(&[][..], |credential| &credential.scopes);
+        let is_widened = |own: &v1::Credential| {
+            spawned
+                .inherited_scopes
+                .iter()
+                .chain(given)
+                .any(|scope| !own.scopes.contains(scope))
+        };
         // A credential that is bound by its id alone says nothing about scopes.
-        facts.scopes_widened = inherited.filter(|own| !own.scopes.is_empty()).or(self.named_credential()).is_some_and(is_widened);
+        facts.scopes_widened = inherited
+            .filter(|own| !own.scopes.is_empty())
+            .or(self.named_credential())
+            .is_some_and(is_widened);
     }
 }

@@ -15,13 +15,13 @@ pub(super) struct Ancestor {
     pub(super) key: RowKey,
     pub(super) tainted: bool,
     pub(super) classification: u64,
-    /// The link to the child is confirmed: this session recorded the spawn, has the same agent, or has not started yet. Otherwise the
-    /// parent is only the child's claim.
+    /// The link to the child is confirmed: this session recorded the spawn, has the same agent, or
+    /// has not started yet. Otherwise the parent is only the child's claim.
     pub(super) is_vouched: bool,
 }
 
-/// Inserts a member into the ancestors' sets along confirmed spawns, up to the first that has it. Returns the remaining budget; `None` if
-/// it ran out.
+/// Inserts a member into the ancestors' sets along confirmed spawns, up to the first that has it.
+/// Returns the remaining budget; `None` if it ran out.
 pub(super) fn spread<S: Store>(
     writes: &mut WriteSet<'_, S>,
     set: Set,
@@ -37,7 +37,8 @@ pub(super) fn spread<S: Store>(
             return Ok(None);
         }
         budget -= 1;
-        let mut counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
+        let mut counts =
+            TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
         let (_, reach) = counts.now.counters(set);
         if *reach >= SESSION_SET_MAX {
             counts.now.overflow = true;
@@ -51,11 +52,19 @@ pub(super) fn spread<S: Store>(
 }
 
 /// When a session starts after its descendants, propagates their accesses to its ancestors.
-pub(super) fn reach_from_below<S: Store>(writes: &mut WriteSet<'_, S>, key: &[u8], above: &[Ancestor]) -> Result<(), StoreFault> {
+pub(super) fn reach_from_below<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    key: &[u8],
+    above: &[Ancestor],
+) -> Result<(), StoreFault> {
     if above.is_empty() || !writes.has(Table::SessionCounts, key)? {
         return Ok(());
     }
-    for set in [Set::SessionResources, Set::SessionSystems, Set::SessionOutsideDevelopment] {
+    for set in [
+        Set::SessionResources,
+        Set::SessionSystems,
+        Set::SessionOutsideDevelopment,
+    ] {
         for member in sets::members(writes, set, key)? {
             spread(writes, set, member, above, above.len())?;
         }
@@ -69,7 +78,10 @@ impl SessionCounts {
         if set == Set::SessionResources {
             (&mut self.resources, &mut self.reach_resources)
         } else if set == Set::SessionOutsideDevelopment {
-            (&mut self.outside_development, &mut self.reach_outside_development)
+            (
+                &mut self.outside_development,
+                &mut self.reach_outside_development,
+            )
         } else {
             (&mut self.systems, &mut self.reach_systems)
         }

@@ -1,4 +1,5 @@
-//! Facts from declarations and registrations: an event's purpose, its agent, and the agent's owners.
+//! Facts from declarations and registrations: an event's purpose, its agent, and the agent's
+//! owners.
 
 use proofline_proto::v1;
 
@@ -12,12 +13,29 @@ use crate::store::{Store, StoreFault, Table};
 use crate::writes::{RowHandle, WriteSet};
 
 /// Compares an event with every declared purpose that limits it.
-pub(super) fn purposes(context: &SessionContext<'_>, act: &EventSummary<'_>, facts: &mut v1::Facts, (now, version): (UnixNanos, u32)) {
+pub(super) fn purposes(
+    context: &SessionContext<'_>,
+    act: &EventSummary<'_>,
+    facts: &mut v1::Facts,
+    (now, version): (UnixNanos, u32),
+) {
     facts.purpose.clone_from(&context.purpose);
     facts.purpose_declared = !context.limits.is_empty();
-    facts.purpose_expired = context.limits.iter().any(|declared| declared.expires_unix_ns != 0 && now.0 > declared.expires_unix_ns);
-    let action = PurposeCheck { tool: act.tool_name(), resources: &act.resources, amount_minor: act.amount };
-    let keeps = |limit| context.limits.iter().all(|declared| !action.exceeds(declared, limit));
+    facts.purpose_expired = context
+        .limits
+        .iter()
+        .any(|declared| declared.expires_unix_ns != 0 && now.0 > declared.expires_unix_ns);
+    let action = PurposeCheck {
+        tool: act.tool_name(),
+        resources: &act.resources,
+        amount_minor: act.amount,
+    };
+    let keeps = |limit| {
+        context
+            .limits
+            .iter()
+            .all(|declared| !action.exceeds(declared, limit))
+    };
     facts.tool_in_purpose = keeps(PurposeLimit::Tools);
     facts.resources_in_purpose = keeps(PurposeLimit::Resources);
     facts.classification_in_purpose = keeps(PurposeLimit::Classification);
@@ -25,8 +43,8 @@ pub(super) fn purposes(context: &SessionContext<'_>, act: &EventSummary<'_>, fac
     facts.amount_in_purpose = (version >= 3).then(|| keeps(PurposeLimit::Amount));
 }
 
-/// Fills in the agent's registration facts and returns its state. Ownership is inherited from the agents of ancestor sessions that spawned
-/// it.
+/// Fills in the agent's registration facts and returns its state. Ownership is inherited from the
+/// agents of ancestor sessions that spawned it.
 pub(super) fn agent<S: Store>(
     writes: &WriteSet<'_, S>,
     event: &v1::Event,
@@ -42,9 +60,16 @@ pub(super) fn agent<S: Store>(
         if facts.owned {
             break;
         }
-        let Some(bound) = writes.read::<SessionRow>(Table::Sessions, &key::scoped(&event.tenant_id, &session.id))? else { break };
+        let Some(bound) = writes
+            .read::<SessionRow>(Table::Sessions, &key::scoped(&event.tenant_id, &session.id))?
+        else {
+            break;
+        };
         let key = key::scoped(&event.tenant_id, &bound.agent_id);
-        facts.owned = writes.read::<AgentRow>(Table::Agents, &key)?.as_ref().is_some_and(AgentRow::is_owned);
+        facts.owned = writes
+            .read::<AgentRow>(Table::Agents, &key)?
+            .as_ref()
+            .is_some_and(AgentRow::is_owned);
     }
     Ok(state)
 }

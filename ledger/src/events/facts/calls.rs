@@ -1,8 +1,9 @@
-//! Deduplication of calls with several reporters, such as a hook, a proxy and later telemetry. Such a call counts once and gets one
-//! decision.
+//! Deduplication of calls with several reporters, such as a hook, a proxy and later telemetry. Such
+//! a call counts once and gets one decision.
 //!
-//! Invariants: a call counts as often as any single reporter saw it, so reusing an id cannot hide calls; and a report that claims more than
-//! the first is a separate call, so a call cannot be understated in advance.
+//! Invariants: a call counts as often as any single reporter saw it, so reusing an id cannot hide
+//! calls; and a report that claims more than the first is a separate call, so a call cannot be
+//! understated in advance.
 
 use proofline_proto::v1;
 use prost::Message;
@@ -70,7 +71,8 @@ pub(crate) struct FirstReport {
     pub(crate) index: EntryIndex,
     /// The original decision, if it also applies to this report.
     pub(crate) decision: Option<v1::Decision>,
-    /// That decision was ALLOW and the call has not run yet, so rules that only this report matches can still stop it.
+    /// That decision was ALLOW and the call has not run yet, so rules that only this report matches
+    /// can still stop it.
     pub(crate) can_be_stopped: bool,
 }
 
@@ -87,17 +89,29 @@ pub(crate) struct IntentRecord {
 impl IntentRecord {
     /// Returns the intent that an outcome resolves: the call's first report.
     pub(crate) fn resolves(&self) -> EntryIndex {
-        if self.same_call_as == 0 { self.index } else { EntryIndex(self.same_call_as) }
+        if self.same_call_as == 0 {
+            self.index
+        } else {
+            EntryIndex(self.same_call_as)
+        }
     }
 
     /// Returns the first report if the call already has an outcome.
-    pub(crate) fn first<S: Store>(&self, writes: &WriteSet<'_, S>, tenant: &str) -> Result<Option<FirstReport>, StoreFault> {
+    pub(crate) fn first<S: Store>(
+        &self,
+        writes: &WriteSet<'_, S>,
+        tenant: &str,
+    ) -> Result<Option<FirstReport>, StoreFault> {
         let first = self.resolves();
         let is_open = || writes.has(Table::Unresolved, &sets::unresolved(tenant, first));
         Ok(if self.same_call_as == 0 || is_open()? {
             None
         } else {
-            Some(FirstReport { index: first, decision: None, can_be_stopped: false })
+            Some(FirstReport {
+                index: first,
+                decision: None,
+                can_be_stopped: false,
+            })
         })
     }
 }
@@ -117,32 +131,52 @@ pub(super) fn report<S: Store>(
     (tenant, session): (&str, &str),
     recording: Recording,
 ) -> Result<Option<FirstReport>, StoreFault> {
-    let Some(Body::ActionIntent(intent)) = &event.body else { return Ok(None) };
+    let Some(Body::ActionIntent(intent)) = &event.body else {
+        return Ok(None);
+    };
     let tool = intent.tool.as_ref();
     let id = tool.map_or("", |tool| tool.call_id.as_str());
     if id.is_empty() && intent.action_digest.len() != DIGEST_BYTES {
         return Ok(None);
     }
-    let reporter = Reporter { vantage: event.vantage, protocol: sets::short(event.correlation.as_ref().map_or("", |it| &it.protocol)) };
+    let reporter = Reporter {
+        vantage: event.vantage,
+        protocol: sets::short(event.correlation.as_ref().map_or("", |it| &it.protocol)),
+    };
     let open = |key: RowKey| -> Result<_, StoreFault> {
         let mut calls = Vec::new();
-        for call in writes.read::<CallsRow>(Table::Members, &key)?.unwrap_or_default().calls {
+        for call in writes
+            .read::<CallsRow>(Table::Members, &key)?
+            .unwrap_or_default()
+            .calls
+        {
             calls.extend(super::is_remembered(ledger, writes, tenant, call.first)?.then_some(call));
         }
         Ok((key, CallsRow { calls }))
     };
-    let [of_id, of_content] = keys(writes, &key::scoped(tenant, session), intent).map(|key| key.map(open).transpose());
+    let [of_id, of_content] =
+        keys(writes, &key::scoped(tenant, session), intent).map(|key| key.map(open).transpose());
     let (of_id, of_content) = (of_id?, of_content?);
     // A reporter that cannot be stored could otherwise match without limit.
-    let is_new_to = |it: &CallRecord| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
+    let is_new_to =
+        |it: &CallRecord| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
     let is_alike = |it: &CallRecord| {
         let is_together = it.observed_unix_ns.abs_diff(event.observed_unix_ns) <= DEDUP_WINDOW_NS;
         // Different ids are different calls, and so are two reports from one vantage.
-        (id.is_empty() || !it.has_id) && is_new_to(it) && is_together && it.reporters.iter().all(|by| by.vantage != event.vantage)
+        (id.is_empty() || !it.has_id)
+            && is_new_to(it)
+            && is_together
+            && it.reporters.iter().all(|by| by.vantage != event.vantage)
     };
     // Take the latest: of a retried call, the last attempt is the one that ran.
-    let by_id = of_id.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_new_to(it)));
-    let by_content = || of_content.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_alike(it)));
+    let by_id = of_id
+        .as_ref()
+        .and_then(|(_, row)| row.calls.iter().rfind(|it| is_new_to(it)));
+    let by_content = || {
+        of_content
+            .as_ref()
+            .and_then(|(_, row)| row.calls.iter().rfind(|it| is_alike(it)))
+    };
     let first = match by_id.or_else(by_content) {
         Some(it) => FirstReport::read(ledger, writes, EntryIndex(it.first), event, intent)?,
         None => None,
@@ -153,7 +187,11 @@ pub(super) fn report<S: Store>(
         reporters: vec![reporter],
         has_id: !id.is_empty(),
     };
-    for (key, mut row) in [of_id, of_content].into_iter().flatten().filter(|_| recording == Recording::Yes) {
+    for (key, mut row) in [of_id, of_content]
+        .into_iter()
+        .flatten()
+        .filter(|_| recording == Recording::Yes)
+    {
         row.note(&seen);
         writes.put(Table::Members, key, &row);
     }
@@ -161,11 +199,21 @@ pub(super) fn report<S: Store>(
 }
 
 /// Returns a call's row keys: by id, and by content.
-fn keys<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], intent: &v1::ActionIntent) -> [Option<RowKey>; 2] {
-    let (id, name) = intent.tool.as_ref().map_or(("", ""), |tool| (&tool.call_id, &tool.name));
+fn keys<S: Store>(
+    writes: &WriteSet<'_, S>,
+    scope: &[u8],
+    intent: &v1::ActionIntent,
+) -> [Option<RowKey>; 2] {
+    let (id, name) = intent
+        .tool
+        .as_ref()
+        .map_or(("", ""), |tool| (&tool.call_id, &tool.name));
     let key = |kind: &str, name: &str| sets::calls(writes, scope, &sets::joined(kind, name));
     let is_known = intent.action_digest.len() == DIGEST_BYTES;
-    [(!id.is_empty()).then(|| key("id", id)), is_known.then(|| key(&blake3::hash(&intent.action_digest).to_hex(), name))]
+    [
+        (!id.is_empty()).then(|| key("id", id)),
+        is_known.then(|| key(&blake3::hash(&intent.action_digest).to_hex(), name)),
+    ]
 }
 
 impl CallsRow {
@@ -200,7 +248,9 @@ impl FirstReport {
         again: &v1::ActionIntent,
     ) -> Result<Option<Self>, StoreFault> {
         let version = ledger.log.version;
-        let Some((decision, first)) = intent_in(ledger, writes, index)?.filter(|(_, first)| says_no_more(again, first, version)) else {
+        let Some((decision, first)) = intent_in(ledger, writes, index)?
+            .filter(|(_, first)| says_no_more(again, first, version))
+        else {
             return Ok(None);
         };
         let holds = match decision.verdict() {
@@ -208,31 +258,48 @@ impl FirstReport {
             v1::Verdict::Unspecified if event.history => true,
             v1::Verdict::Allow if is_inexact(event, again) => true,
             // An ALLOW applies to one exact action.
-            v1::Verdict::Allow => first.action_digest == again.action_digest && again.action_digest.len() == DIGEST_BYTES,
+            v1::Verdict::Allow => {
+                first.action_digest == again.action_digest
+                    && again.action_digest.len() == DIGEST_BYTES
+            }
             // An approval or a step-up may have happened since.
             v1::Verdict::Unspecified | v1::Verdict::RequireApproval | v1::Verdict::StepUp => false,
         };
-        let can_be_stopped = version >= 3 && decision.verdict() == v1::Verdict::Allow && !is_telemetry(event);
-        Ok(Some(Self { index, decision: Some(decision).filter(|_| holds), can_be_stopped }))
+        let can_be_stopped =
+            version >= 3 && decision.verdict() == v1::Verdict::Allow && !is_telemetry(event);
+        Ok(Some(Self {
+            index,
+            decision: Some(decision).filter(|_| holds),
+            can_be_stopped,
+        }))
     }
 }
 
-/// Returns whether a report is telemetry with unreliable arguments: exporters omit them, and agents' exporters also truncate and rewrite
-/// them.
+/// Returns whether a report is telemetry with unreliable arguments: exporters omit them, and
+/// agents' exporters also truncate and rewrite them.
 fn is_inexact(event: &v1::Event, intent: &v1::ActionIntent) -> bool {
-    is_telemetry(event) && (intent.action_digest.is_empty() || event.vantage() == v1::Vantage::SelfReported)
+    is_telemetry(event)
+        && (intent.action_digest.is_empty() || event.vantage() == v1::Vantage::SelfReported)
 }
 
 fn is_telemetry(event: &v1::Event) -> bool {
-    event.correlation.as_ref().is_some_and(|it| it.protocol == TELEMETRY)
+    event
+        .correlation
+        .as_ref()
+        .is_some_and(|it| it.protocol == TELEMETRY)
 }
 
-/// Returns whether a report claims nothing that the first did not: telemetry often knows less than a hook or a proxy.
+/// Returns whether a report claims nothing that the first did not: telemetry often knows less than
+/// a hook or a proxy.
 fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent, version: u32) -> bool {
     let tool = |of: &v1::ActionIntent| of.tool.clone().unwrap_or_default();
     let (tool, known) = (tool(again), tool(first));
-    let is_same_tool = tool.name == known.name && (tool.server_id.is_empty() || tool.server_id == known.server_id);
-    let is_plain = matches!(again.verb(), v1::ActionVerb::Unspecified | v1::ActionVerb::ToolCall);
+    let is_same_tool =
+        tool.name == known.name && (tool.server_id.is_empty() || tool.server_id == known.server_id);
+    let is_plain = matches!(
+        again.verb(),
+        v1::ActionVerb::Unspecified | v1::ActionVerb::ToolCall
+    );
     is_same_tool
         && tool.tier <= known.tier
         && (is_plain || again.verb == first.verb)
@@ -241,15 +308,25 @@ fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent, version: u32
         && again.requested_records <= first.requested_records
         && if version >= 3 {
             let definitions = [&tool.definition_sha256, &known.definition_sha256];
-            (definitions.iter().any(|it| it.is_empty()) || tool.definition_sha256 == known.definition_sha256)
+            (definitions.iter().any(|it| it.is_empty())
+                || tool.definition_sha256 == known.definition_sha256)
                 && (!act::sends_out(again) || act::sends_out(first))
-                && again.resources.iter().all(|it| first.resources.iter().any(|known| is_no_stricter(it, known)))
+                && again.resources.iter().all(|it| {
+                    first
+                        .resources
+                        .iter()
+                        .any(|known| is_no_stricter(it, known))
+                })
         } else {
-            again.resources.iter().all(|it| first.resources.contains(it))
+            again
+                .resources
+                .iter()
+                .all(|it| first.resources.contains(it))
         }
 }
 
-/// Returns whether a resource is the one that the first report named, with no attribute added or raised. Reporters may have different maps.
+/// Returns whether a resource is the one that the first report named, with no attribute added or
+/// raised. Reporters may have different maps.
 fn is_no_stricter(again: &v1::Resource, first: &v1::Resource) -> bool {
     let agrees = |again: &str, first: &str| again.is_empty() || again == first;
     again.uri == first.uri

@@ -1,7 +1,8 @@
-//! A session's context: the purpose and the credential that apply to its later events and to its descendants, from apply version 3 on.
+//! A session's context: the purpose and the credential that apply to its later events and to its
+//! descendants, from apply version 3 on.
 //!
-//! Invariant: nothing that an agent reports takes a declared purpose away from its session. Only a gateway replaces one, and then the
-//! purposes of the ancestors still apply.
+//! Invariant: nothing that an agent reports takes a declared purpose away from its session. Only a
+//! gateway replaces one, and then the purposes of the ancestors still apply.
 
 use proofline_proto::v1;
 use v1::event::Body;
@@ -37,7 +38,8 @@ pub(crate) struct InheritedContext {
 }
 
 impl<'a> SessionContext<'a> {
-    /// Binds what an event names to its session, and returns what applies to the event. `tenant` is that of the session's rows.
+    /// Binds what an event names to its session, and returns what applies to the event. `tenant` is
+    /// that of the session's rows.
     pub(super) fn bind<S: Store>(
         ledger: &mut Ledger,
         writes: &mut WriteSet<'_, S>,
@@ -45,7 +47,10 @@ impl<'a> SessionContext<'a> {
         tenant: &str,
         session: Option<&mut SessionState>,
     ) -> Result<Self, StoreFault> {
-        let mut context = Self { named_purpose: attributed_purpose(event), ..Self::default() };
+        let mut context = Self {
+            named_purpose: attributed_purpose(event),
+            ..Self::default()
+        };
         let mut is_declared = context.limit_by(writes, event, context.named_purpose)?;
         if let Some(Body::IntentDeclared(intent)) = &event.body
             && ledger.log.version >= 3
@@ -55,7 +60,9 @@ impl<'a> SessionContext<'a> {
             (context.named_purpose, is_declared) = (&intent.declared_purpose, true);
         }
         context.named_purpose.clone_into(&mut context.purpose);
-        let Some(session) = session else { return Ok(context) };
+        let Some(session) = session else {
+            return Ok(context);
+        };
         let traits = &mut session.known.traits;
         if traits.purpose.is_empty() {
             traits.purpose = sets::short(context.named_purpose);
@@ -72,16 +79,28 @@ impl<'a> SessionContext<'a> {
 
         let mut holder = (!traits.credential_id.is_empty()).then(|| session.key.clone());
         for key in ancestors(ledger, writes, event, session)? {
-            let traits: SessionTraits = writes.read(Table::SessionTraits, &key)?.unwrap_or_default();
+            let traits: SessionTraits =
+                writes.read(Table::SessionTraits, &key)?.unwrap_or_default();
             context.limit_by(writes, event, traits.bound_purpose())?;
             if context.purpose.is_empty() {
                 traits.bound_purpose().clone_into(&mut context.purpose);
             }
             holder = holder.or((!traits.credential_id.is_empty()).then_some(key));
         }
-        match (event.attribution.as_ref().and_then(|by| by.credential.as_ref()), holder) {
-            (Some(named), _) => bind_credential(writes, &session.key, &mut session.known.traits, named),
-            (None, Some(holder)) => context.inherited_credential = writes.read(Table::Members, &sets::bound_credential(&holder))?,
+        match (
+            event
+                .attribution
+                .as_ref()
+                .and_then(|by| by.credential.as_ref()),
+            holder,
+        ) {
+            (Some(named), _) => {
+                bind_credential(writes, &session.key, &mut session.known.traits, named)
+            }
+            (None, Some(holder)) => {
+                context.inherited_credential =
+                    writes.read(Table::Members, &sets::bound_credential(&holder))?
+            }
             (None, None) => {}
         }
         bind_child(writes, event, tenant)?;
@@ -90,18 +109,32 @@ impl<'a> SessionContext<'a> {
 
     pub(super) fn into_inherited(self, event: &v1::Event) -> InheritedContext {
         InheritedContext {
-            purpose_id: if self.purpose == attributed_purpose(event) { String::new() } else { self.purpose },
-            credential_id: self.inherited_credential.map(|credential| credential.credential_id).unwrap_or_default(),
+            purpose_id: if self.purpose == attributed_purpose(event) {
+                String::new()
+            } else {
+                self.purpose
+            },
+            credential_id: self
+                .inherited_credential
+                .map(|credential| credential.credential_id)
+                .unwrap_or_default(),
         }
     }
 
     /// Adds the limits of a purpose, and returns whether it is declared.
-    fn limit_by<S: Store>(&mut self, writes: &WriteSet<'_, S>, event: &v1::Event, purpose: &str) -> Result<bool, StoreFault> {
+    fn limit_by<S: Store>(
+        &mut self,
+        writes: &WriteSet<'_, S>,
+        event: &v1::Event,
+        purpose: &str,
+    ) -> Result<bool, StoreFault> {
         if purpose.is_empty() || self.limits.iter().any(|known| known.purpose_id == purpose) {
             return Ok(!purpose.is_empty());
         }
         let declared = writes.read(Table::Purposes, &key::scoped(&event.tenant_id, purpose))?;
-        Ok(declared.map(|declared| self.limits.push(declared)).is_some())
+        Ok(declared
+            .map(|declared| self.limits.push(declared))
+            .is_some())
     }
 }
 
@@ -109,22 +142,37 @@ fn attributed_purpose(event: &v1::Event) -> &str {
     event.attribution.as_ref().map_or("", |by| &by.purpose_id)
 }
 
-/// Returns the keys of a session's ancestors, nearest first. As for containment, every session that spawned it counts beside the parent
-/// that it names, so that naming another parent is no escape.
+/// Returns the keys of a session's ancestors, nearest first. As for containment, every session that
+/// spawned it counts beside the parent that it names, so that naming another parent is no escape.
 fn ancestors<S: Store>(
     ledger: &mut Ledger,
     writes: &WriteSet<'_, S>,
     event: &v1::Event,
     session: &SessionState,
 ) -> Result<Vec<RowKey>, StoreFault> {
-    let Some(claim) = SessionClaim::of(event).filter(|_| !session.ancestors.is_empty() && !event.history) else {
-        return Ok(session.ancestors.iter().map(|ancestor| ancestor.key.clone()).collect());
+    let Some(claim) =
+        SessionClaim::of(event).filter(|_| !session.ancestors.is_empty() && !event.history)
+    else {
+        return Ok(session
+            .ancestors
+            .iter()
+            .map(|ancestor| ancestor.key.clone())
+            .collect());
     };
-    Ok(with_ancestors(&mut ledger.sessions, writes, claim)?.iter().skip(1).map(|id| key::scoped(claim.tenant, id)).collect())
+    Ok(with_ancestors(&mut ledger.sessions, writes, claim)?
+        .iter()
+        .skip(1)
+        .map(|id| key::scoped(claim.tenant, id))
+        .collect())
 }
 
 /// Tokens are renewed, so the newest credential applies.
-fn bind_credential<S: Store>(writes: &mut WriteSet<'_, S>, session: &[u8], traits: &mut SessionTraits, credential: &v1::Credential) {
+fn bind_credential<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    session: &[u8],
+    traits: &mut SessionTraits,
+    credential: &v1::Credential,
+) {
     if !credential.credential_id.is_empty() && credential.credential_id != traits.credential_id {
         traits.credential_id.clone_from(&credential.credential_id);
         writes.put(Table::Members, sets::bound_credential(session), credential);
@@ -132,11 +180,25 @@ fn bind_credential<S: Store>(writes: &mut WriteSet<'_, S>, session: &[u8], trait
 }
 
 /// A child that is spawned with a credential of its own does not inherit its parent's.
-fn bind_child<S: Store>(writes: &mut WriteSet<'_, S>, event: &v1::Event, tenant: &str) -> Result<(), StoreFault> {
-    let Some(Body::SubAgentSpawned(v1::SubAgentSpawned { child_session_id, child_credential: Some(credential), .. })) = &event.body else {
+fn bind_child<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    event: &v1::Event,
+    tenant: &str,
+) -> Result<(), StoreFault> {
+    let Some(Body::SubAgentSpawned(v1::SubAgentSpawned {
+        child_session_id,
+        child_credential: Some(credential),
+        ..
+    })) = &event.body
+    else {
         return Ok(());
     };
-    if child_session_id.is_empty() || writes.has(Table::Sessions, &key::scoped(&event.tenant_id, child_session_id))? {
+    if child_session_id.is_empty()
+        || writes.has(
+            Table::Sessions,
+            &key::scoped(&event.tenant_id, child_session_id),
+        )?
+    {
         return Ok(());
     }
     let key = key::scoped(tenant, child_session_id);

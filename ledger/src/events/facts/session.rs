@@ -30,7 +30,8 @@ pub(super) struct SessionState {
 }
 
 impl SessionState {
-    /// Opens the session in a slot for an event of `agent`. Its rows are those of `tenant`: see [`crate::event::facts_tenant`].
+    /// Opens the session in a slot for an event of `agent`. Its rows are those of `tenant`: see
+    /// [`crate::event::facts_tenant`].
     pub(super) fn open<S: Store>(
         ledger: &mut Ledger,
         writes: &mut WriteSet<'_, S>,
@@ -39,7 +40,9 @@ impl SessionState {
         slot: Option<Slot>,
         now: UnixNanos,
     ) -> Result<Option<Self>, StoreFault> {
-        let Some((claim, slot)) = SessionClaim::of(event).zip(slot) else { return Ok(None) };
+        let Some((claim, slot)) = SessionClaim::of(event).zip(slot) else {
+            return Ok(None);
+        };
         let key = key::scoped(tenant, claim.id);
         let mut known = ledger.sessions.take_traits(slot);
         known.read(writes, writes.find(Table::SessionTraits, &key)?)?;
@@ -54,7 +57,14 @@ impl SessionState {
         if was_alone && !above.is_empty() {
             reach_from_below(writes, &key, &above)?;
         }
-        Ok(Some(Self { key, counts, known, ancestors: above, now, slot }))
+        Ok(Some(Self {
+            key,
+            counts,
+            known,
+            ancestors: above,
+            now,
+            slot,
+        }))
     }
 
     /// Writes the rows that changed.
@@ -72,10 +82,13 @@ impl SessionState {
         named_purpose: &str,
         facts: &mut v1::Facts,
     ) -> Result<(), StoreFault> {
-        facts.purpose_changed = !named_purpose.is_empty() && *sets::shortened(named_purpose) != self.known.traits.purpose;
+        facts.purpose_changed = !named_purpose.is_empty()
+            && *sets::shortened(named_purpose) != self.known.traits.purpose;
         self.turn(writes, act, facts)?;
         self.refusals(facts);
-        facts.session_tool_names.clone_from(&self.known.traits.tools);
+        facts
+            .session_tool_names
+            .clone_from(&self.known.traits.tools);
         facts.session_tags.clone_from(&self.known.traits.tags);
         self.note(writes, event, act, facts)?;
         if act.is_duplicate {
@@ -97,16 +110,23 @@ impl SessionState {
         counts.tokens = add(counts.tokens, act.tokens);
         counts.failed = add(counts.failed, u64::from(act.has_failed()));
         counts.writes = add(counts.writes, u64::from(act.has_written()));
-        counts.writes_failed = add(counts.writes_failed, u64::from(act.has_failed() && act.writes()));
+        counts.writes_failed = add(
+            counts.writes_failed,
+            u64::from(act.has_failed() && act.writes()),
+        );
         counts.turn_writes = add(counts.turn_writes, u64::from(act.has_written()));
         let has_deleted = act.has_written() && act.verb == v1::ActionVerb::ResourceDelete;
         counts.deletes = add(counts.deletes, u64::from(has_deleted));
         counts.egress = add(counts.egress, u64::from(act.egress && act.is_intent));
-        counts.spawned = add(counts.spawned, u64::from(matches!(event.body, Some(Body::SubAgentSpawned(_)))));
+        counts.spawned = add(
+            counts.spawned,
+            u64::from(matches!(event.body, Some(Body::SubAgentSpawned(_)))),
+        );
         if act.has_read() && facts.classification > counts.classification {
             counts.classification = facts.classification;
             for above in self.ancestors.iter().take_while(|it| it.is_vouched) {
-                let mut row = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &above.key)?;
+                let mut row =
+                    TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &above.key)?;
                 row.now.classification = row.now.classification.max(facts.classification);
                 row.write(writes);
             }
@@ -119,8 +139,14 @@ impl SessionState {
         Ok(())
     }
 
-    /// Computes the turn facts of a write: whether its target was ever read, and whether it was first read in this same turn.
-    fn turn<S: Store>(&self, writes: &WriteSet<'_, S>, act: &EventSummary<'_>, facts: &mut v1::Facts) -> Result<(), StoreFault> {
+    /// Computes the turn facts of a write: whether its target was ever read, and whether it was
+    /// first read in this same turn.
+    fn turn<S: Store>(
+        &self,
+        writes: &WriteSet<'_, S>,
+        act: &EventSummary<'_>,
+        facts: &mut v1::Facts,
+    ) -> Result<(), StoreFault> {
         if act.writes() {
             for uri in &facts.resources {
                 match sets::turn_of_read(writes, &self.key, uri)? {
@@ -138,12 +164,15 @@ impl SessionState {
         }
         let resources: Vec<String> = facts.resources.iter().map(|uri| sets::short(uri)).collect();
         let tool = sets::short(&facts.tool);
-        let is_here = |it: &RefusedTool| it.resource.is_empty() && resources.is_empty() || resources.contains(&it.resource);
+        let is_here = |it: &RefusedTool| {
+            it.resource.is_empty() && resources.is_empty() || resources.contains(&it.resource)
+        };
         let here = || self.known.traits.refusals.iter().filter(|it| is_here(it));
         let by_this_tool = || here().filter(|it| it.tool == tool);
         facts.refusals_here = by_this_tool().fold(0, |sum, it| add(sum, it.times));
         facts.failures_here = by_this_tool().fold(0, |sum, it| add(sum, it.failures));
-        facts.denied_by_other_tool = here().any(|it| it.denied && it.tool != tool && !it.resource.is_empty());
+        facts.denied_by_other_tool =
+            here().any(|it| it.denied && it.tool != tool && !it.resource.is_empty());
     }
 
     /// Updates the session's traits from this event.
@@ -171,14 +200,20 @@ impl SessionState {
         if let Some(Body::ActionOutcome(it)) = &event.body
             && act.has_written()
         {
-            for shown in it.accesses.iter().filter_map(|access| access.resource.as_ref()).filter(|it| !it.uri.is_empty()) {
+            for shown in it
+                .accesses
+                .iter()
+                .filter_map(|access| access.resource.as_ref())
+                .filter(|it| !it.uri.is_empty())
+            {
                 sets::note_shown(writes, &self.key, &shown.uri)?;
             }
         }
         if !traits.tainted && (act.has_read_untrusted() || facts.memory_tainted) {
             traits.tainted = true;
             for above in self.ancestors.iter().take_while(|it| it.is_vouched) {
-                let mut row = TrackedRow::<SessionTraits>::read(writes, Table::SessionTraits, &above.key)?;
+                let mut row =
+                    TrackedRow::<SessionTraits>::read(writes, Table::SessionTraits, &above.key)?;
                 row.now.tainted = true;
                 row.write(writes);
             }
@@ -215,7 +250,13 @@ impl SessionState {
         facts.session_credentials = counts.credentials;
         facts.session_scopes = counts.scopes;
         facts.session_spawned = counts.spawned;
-        facts.session_classification = self.ancestors.iter().map(|it| it.classification).max().unwrap_or(0).max(counts.classification);
+        facts.session_classification = self
+            .ancestors
+            .iter()
+            .map(|it| it.classification)
+            .max()
+            .unwrap_or(0)
+            .max(counts.classification);
         facts.session_egress = counts.egress;
         facts.turn_calls = counts.turn_calls;
         facts.turn_writes = counts.turn_writes;
@@ -223,7 +264,12 @@ impl SessionState {
         facts.reach_systems = counts.reach_systems;
         facts.overflow = counts.overflow;
         facts.depth = self.ancestors.len() as u64;
-        let reads_here = traits.reads.iter().filter(|it| facts.systems.contains(&it.system)).map(|it| it.resources).max();
+        let reads_here = traits
+            .reads
+            .iter()
+            .filter(|it| facts.systems.contains(&it.system))
+            .map(|it| it.resources)
+            .max();
         facts.reads_here = reads_here.unwrap_or_default();
         facts.tainted = traits.tainted || self.ancestors.iter().any(|it| it.tainted);
         facts.session_purpose.clone_from(&traits.purpose);
@@ -233,14 +279,20 @@ impl SessionState {
         }
     }
 
-    /// Counts the event if it is a spawn. Returns the recent denials, the recent spawns, and the reach outside development.
+    /// Counts the event if it is a spawn. Returns the recent denials, the recent spawns, and the
+    /// reach outside development.
     pub(super) fn count_recent(&mut self, event: &v1::Event) -> (u64, u64, u64) {
         let (traits, now) = (&mut self.known.traits, self.now);
         if matches!(event.body, Some(Body::SubAgentSpawned(_))) {
             push_time(&mut traits.spawned_unix_ns, now);
         }
-        let recent = |times: &[u64]| times.iter().filter(|time| is_recent(**time, now)).count() as u64;
-        (recent(&traits.denied_unix_ns), recent(&traits.spawned_unix_ns), self.counts.now.reach_outside_development)
+        let recent =
+            |times: &[u64]| times.iter().filter(|time| is_recent(**time, now)).count() as u64;
+        (
+            recent(&traits.denied_unix_ns),
+            recent(&traits.spawned_unix_ns),
+            self.counts.now.reach_outside_development,
+        )
     }
 
     pub(super) fn note_denial(&mut self) {
@@ -249,15 +301,26 @@ impl SessionState {
 
     pub(super) fn refuse(&mut self, refused: &RefusedTool, tool: &str, resources: &[String]) {
         let none = [String::new()];
-        for resource in if resources.is_empty() { &none } else { resources } {
+        for resource in if resources.is_empty() {
+            &none
+        } else {
+            resources
+        } {
             let refusals = &mut self.known.traits.refusals;
             let (tool, resource) = (sets::short(tool), sets::short(resource));
-            if let Some(known) = refusals.iter_mut().find(|it| it.tool == tool && it.resource == resource) {
+            if let Some(known) = refusals
+                .iter_mut()
+                .find(|it| it.tool == tool && it.resource == resource)
+            {
                 known.times = add(known.times, refused.times);
                 known.failures = add(known.failures, refused.failures);
                 known.denied |= refused.denied;
             } else if refusals.len() < SESSION_LIST_MAX {
-                refusals.push(RefusedTool { tool, resource, ..refused.clone() });
+                refusals.push(RefusedTool {
+                    tool,
+                    resource,
+                    ..refused.clone()
+                });
             } else {
                 self.counts.now.overflow = true;
             }
@@ -279,12 +342,24 @@ fn push_time(times: &mut Vec<u64>, now: UnixNanos) {
 }
 
 /// Returns a new session's parent: the declared one, or the session that reported spawning it.
-fn above_of<S: Store>(writes: &WriteSet<'_, S>, claim: SessionClaim<'_>, key: &[u8], agent: &str) -> Result<String, StoreFault> {
+fn above_of<S: Store>(
+    writes: &WriteSet<'_, S>,
+    claim: SessionClaim<'_>,
+    key: &[u8],
+    agent: &str,
+) -> Result<String, StoreFault> {
     if !claim.parent.is_empty() {
         return Ok(claim.parent.to_owned());
     }
-    let spawns = writes.read::<SpawnsRow>(Table::Spawns, key)?.unwrap_or_default();
-    Ok(spawns.spawners.into_iter().find(|it| it.child_agent == agent).map(|it| it.session_id).unwrap_or_default())
+    let spawns = writes
+        .read::<SpawnsRow>(Table::Spawns, key)?
+        .unwrap_or_default();
+    Ok(spawns
+        .spawners
+        .into_iter()
+        .find(|it| it.child_agent == agent)
+        .map(|it| it.session_id)
+        .unwrap_or_default())
 }
 
 fn load_ancestors<S: Store>(
@@ -297,32 +372,60 @@ fn load_ancestors<S: Store>(
     if first.is_empty() {
         return Ok(found);
     }
-    let (mut next, mut below, mut agent) = (first.to_owned(), claim.id.to_owned(), agent.to_owned());
+    let (mut next, mut below, mut agent) =
+        (first.to_owned(), claim.id.to_owned(), agent.to_owned());
     // Spawn records may contradict declared parents, so stop at a cycle.
-    while is_identifier(&next) && found.len() < SESSION_DEPTH_MAX as usize && found.iter().all(|it| it.id != next) {
+    while is_identifier(&next)
+        && found.len() < SESSION_DEPTH_MAX as usize
+        && found.iter().all(|it| it.id != next)
+    {
         let key = key::scoped(tenant, &next);
         let traits: SessionTraits = writes.read(Table::SessionTraits, &key)?.unwrap_or_default();
         let counts: SessionCounts = writes.read(Table::SessionCounts, &key)?.unwrap_or_default();
-        let bound = writes.read::<SessionRow>(Table::Sessions, &key::scoped(claim.tenant, &next))?.map(|row| row.agent_id);
+        let bound = writes
+            .read::<SessionRow>(Table::Sessions, &key::scoped(claim.tenant, &next))?
+            .map(|row| row.agent_id);
         let is_vouched = found.last().is_none_or(|it| it.is_vouched)
-            && (bound.as_ref().is_none_or(|bound| *bound == agent && !agent.is_empty())
+            && (bound
+                .as_ref()
+                .is_none_or(|bound| *bound == agent && !agent.is_empty())
                 || is_spawned(writes, tenant, &next, &below, &agent)?);
         // A spawned session that has not started does not hide its ancestors.
         let above = match &bound {
             Some(_) => traits.above,
-            None => writes.read::<SpawnsRow>(Table::Spawns, &key)?.and_then(|row| row.above(None).next()).unwrap_or_default(),
+            None => writes
+                .read::<SpawnsRow>(Table::Spawns, &key)?
+                .and_then(|row| row.above(None).next())
+                .unwrap_or_default(),
         };
         (below, agent) = (next.clone(), bound.unwrap_or_default());
-        found.push(Ancestor { id: next, key, tainted: traits.tainted, classification: counts.classification, is_vouched });
+        found.push(Ancestor {
+            id: next,
+            key,
+            tainted: traits.tainted,
+            classification: counts.classification,
+            is_vouched,
+        });
         next = above;
     }
     Ok(found)
 }
 
 /// Returns whether a session recorded that it spawned another for its agent.
-fn is_spawned<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, above: &str, below: &str, agent: &str) -> Result<bool, StoreFault> {
-    let spawns = writes.read::<SpawnsRow>(Table::Spawns, &key::scoped(tenant, below))?.unwrap_or_default();
-    Ok(spawns.spawners.iter().any(|it| it.session_id == above && it.child_agent == agent))
+fn is_spawned<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    above: &str,
+    below: &str,
+    agent: &str,
+) -> Result<bool, StoreFault> {
+    let spawns = writes
+        .read::<SpawnsRow>(Table::Spawns, &key::scoped(tenant, below))?
+        .unwrap_or_default();
+    Ok(spawns
+        .spawners
+        .iter()
+        .any(|it| it.session_id == above && it.child_agent == agent))
 }
 
 /// Inserts into a bounded sorted list, and returns whether it was full.

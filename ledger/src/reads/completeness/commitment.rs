@@ -24,13 +24,25 @@ pub struct CommitmentAt {
 impl CommitmentAt {
     pub(crate) fn read(store: &impl Store, index: EntryIndex) -> Result<Option<Self>, StoreFault> {
         let at = key::entry(index).to_vec();
-        store.get(Table::StateCommitments, &at)?.map(|value| Self::of(&Row { key: at, value })).transpose()
+        store
+            .get(Table::StateCommitments, &at)?
+            .map(|value| Self::of(&Row { key: at, value }))
+            .transpose()
     }
 
     fn of(found: &Row) -> Result<Self, StoreFault> {
-        let damaged = || StoreFault::Damaged { table: Table::StateCommitments, key: found.key.clone() };
-        let index = found.key.as_slice().try_into().map(u64::from_be_bytes).map_err(|_| damaged())?;
-        let said: v1::StateCommitment = row::decode(Table::StateCommitments, &found.key, &found.value)?;
+        let damaged = || StoreFault::Damaged {
+            table: Table::StateCommitments,
+            key: found.key.clone(),
+        };
+        let index = found
+            .key
+            .as_slice()
+            .try_into()
+            .map(u64::from_be_bytes)
+            .map_err(|_| damaged())?;
+        let said: v1::StateCommitment =
+            row::decode(Table::StateCommitments, &found.key, &found.value)?;
         let hash = |bytes: &[u8]| Hash::from_slice(bytes).ok_or_else(damaged);
         Ok(Self {
             index: EntryIndex(index),
@@ -45,19 +57,42 @@ impl CommitmentAt {
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn newest_commitment(store: &impl Store, size: TreeSize) -> Result<Option<CommitmentAt>, StoreFault> {
-    within(store, EntryIndex(0), EntryIndex(size.0), Direction::Descending)
+pub fn newest_commitment(
+    store: &impl Store,
+    size: TreeSize,
+) -> Result<Option<CommitmentAt>, StoreFault> {
+    within(
+        store,
+        EntryIndex(0),
+        EntryIndex(size.0),
+        Direction::Descending,
+    )
 }
 
 /// Returns the first state commitment at or after an index.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn next_commitment(store: &impl Store, from: EntryIndex) -> Result<Option<CommitmentAt>, StoreFault> {
+pub fn next_commitment(
+    store: &impl Store,
+    from: EntryIndex,
+) -> Result<Option<CommitmentAt>, StoreFault> {
     within(store, from, EntryIndex(u64::MAX), Direction::Ascending)
 }
 
-fn within(store: &impl Store, from: EntryIndex, to: EntryIndex, direction: Direction) -> Result<Option<CommitmentAt>, StoreFault> {
-    let range = KeyRange { from: &key::entry(from), to: &key::entry(to) };
-    store.scan(Table::StateCommitments, range, direction, 1)?.first().map(CommitmentAt::of).transpose()
+fn within(
+    store: &impl Store,
+    from: EntryIndex,
+    to: EntryIndex,
+    direction: Direction,
+) -> Result<Option<CommitmentAt>, StoreFault> {
+    let range = KeyRange {
+        from: &key::entry(from),
+        to: &key::entry(to),
+    };
+    store
+        .scan(Table::StateCommitments, range, direction, 1)?
+        .first()
+        .map(CommitmentAt::of)
+        .transpose()
 }

@@ -1,7 +1,7 @@
 //! Advances the key lists and the map from one log size to another.
 //!
-//! Invariant: a [`KeyIndex`] is a function of the entries below its size alone, regardless of the steps taken. It buffers changes until
-//! they are written.
+//! Invariant: a [`KeyIndex`] is a function of the entries below its size alone, regardless of the
+//! steps taken. It buffers changes until they are written.
 
 use prost::Message;
 
@@ -23,7 +23,8 @@ pub(crate) struct KeyIndexRow {
     size: u64,
     #[prost(uint64, tag = "2")]
     keys: u64,
-    /// The latest verified commitment. The rows are its map if both cover the same number of entries.
+    /// The latest verified commitment. The rows are its map if both cover the same number of
+    /// entries.
     #[prost(uint64, optional, tag = "3")]
     confirmed: Option<u64>,
 }
@@ -46,8 +47,17 @@ impl KeyIndex {
     pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let row = stored(store)?;
         let pending = PendingRows::default();
-        let (size, root) = (TreeSize(row.size).max(crate::reads::listing::head(store)?.size.start()), map::root(&pending, store)?);
-        Ok(Self { size, stored: size, keys: row.keys, root, pending })
+        let (size, root) = (
+            TreeSize(row.size).max(crate::reads::listing::head(store)?.size.start()),
+            map::root(&pending, store)?,
+        );
+        Ok(Self {
+            size,
+            stored: size,
+            keys: row.keys,
+            root,
+            pending,
+        })
     }
 
     /// Returns how many entries it covers.
@@ -80,8 +90,8 @@ impl KeyIndex {
         self.pending.bytes()
     }
 
-    /// Advances one step towards `to`, bounded by the memory that the entries' keys need. The index never moves backwards. Step boundaries
-    /// do not affect the map.
+    /// Advances one step towards `to`, bounded by the memory that the entries' keys need. The index
+    /// never moves backwards. Step boundaries do not affect the map.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails, or lacks entries below `to`.
@@ -89,11 +99,17 @@ impl KeyIndex {
         self.advance_with(store, &RecentKeys::default(), to)
     }
 
-    /// Like [`Self::advance`], but uses the postings queued by apply where available instead of reading those entries.
+    /// Like [`Self::advance`], but uses the postings queued by apply where available instead of
+    /// reading those entries.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails, or lacks entries that have to be read.
-    pub fn advance_with(&mut self, store: &impl Store, recent: &RecentKeys, to: TreeSize) -> Result<(), StoreFault> {
+    pub fn advance_with(
+        &mut self,
+        store: &impl Store,
+        recent: &RecentKeys,
+        to: TreeSize,
+    ) -> Result<(), StoreFault> {
         if to <= self.size {
             return Ok(());
         }
@@ -105,7 +121,11 @@ impl KeyIndex {
             let mut list = ListHead::read(&self.pending, store, &of)?;
             self.keys += u64::from(list.count() == 0);
             list.append(&mut self.pending, &of, &indexes, &hashes);
-            leaves.push(Leaf { key: of, count: list.count(), root: list.root() });
+            leaves.push(Leaf {
+                key: of,
+                count: list.count(),
+                root: list.root(),
+            });
         }
         leaves.sort_unstable_by_key(|leaf| leaf.key);
         if !leaves.is_empty() {
@@ -115,13 +135,21 @@ impl KeyIndex {
         Ok(())
     }
 
-    /// Takes all unwritten changes, to be committed atomically, with the latest verified commitment. Queries are served from the rows while
-    /// both cover the same number of entries.
+    /// Takes all unwritten changes, to be committed atomically, with the latest verified
+    /// commitment. Queries are served from the rows while both cover the same number of entries.
     #[must_use]
     pub fn take_changes(&mut self, confirmed: Option<EntryIndex>) -> Changes {
-        let row = KeyIndexRow { size: self.size.0, keys: self.keys, confirmed: confirmed.map(|index| index.0) };
+        let row = KeyIndexRow {
+            size: self.size.0,
+            keys: self.keys,
+            confirmed: confirmed.map(|index| index.0),
+        };
         let mut rows = self.pending.take();
-        rows.push(Change { table: Table::KeyIndex, key: key::SINGLE.to_vec(), value: Some(row.encode_to_vec()) });
+        rows.push(Change {
+            table: Table::KeyIndex,
+            key: key::SINGLE.to_vec(),
+            value: Some(row.encode_to_vec()),
+        });
         self.stored = self.size;
         Changes { rows }
     }
@@ -132,12 +160,20 @@ impl KeyIndex {
 /// # Errors
 /// [`StoreFault`] when the store fails or holds damaged rows.
 pub fn confirmed_commitment(store: &impl Store) -> Result<Option<CommitmentAt>, StoreFault> {
-    let Some(index) = stored(store)?.confirmed else { return Ok(None) };
-    let damaged = || StoreFault::Damaged { table: Table::KeyIndex, key: Vec::new() };
-    CommitmentAt::read(store, EntryIndex(index))?.ok_or_else(damaged).map(Some)
+    let Some(index) = stored(store)?.confirmed else {
+        return Ok(None);
+    };
+    let damaged = || StoreFault::Damaged {
+        table: Table::KeyIndex,
+        key: Vec::new(),
+    };
+    CommitmentAt::read(store, EntryIndex(index))?
+        .ok_or_else(damaged)
+        .map(Some)
 }
 
-/// Returns the state commitment whose map the stored rows represent; `None` while they are between commitments.
+/// Returns the state commitment whose map the stored rows represent; `None` while they are between
+/// commitments.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails or holds damaged rows.

@@ -1,7 +1,8 @@
-//! Executes a lineage query over the key lists, page by page: docs/reference/formats.md, sections 17.5 and 17.6.
+//! Executes a lineage query over the key lists, page by page: docs/reference/formats.md, sections
+//! 17.5 and 17.6.
 //!
-//! Invariants: a page is full before the next one starts, and holds everything needed to verify it. Memory is bounded by the visited states
-//! plus one page.
+//! Invariants: a page is full before the next one starts, and holds everything needed to verify it.
+//! Memory is bounded by the visited states plus one page.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -35,7 +36,9 @@ pub enum LineageFault {
     #[error("no state commitment is published here yet: the ledger may have no events")]
     NothingCommitted,
     /// The query reaches more keys than one result can hold.
-    #[error("the query reaches more than {LINEAGE_STATES_MAX} keys: narrow it by depth, kinds or time")]
+    #[error(
+        "the query reaches more than {LINEAGE_STATES_MAX} keys: narrow it by depth, kinds or time"
+    )]
     TooWide,
     /// The caller cancelled the query.
     #[error("the page was cancelled")]
@@ -45,7 +48,8 @@ pub enum LineageFault {
     Store(#[from] StoreFault),
 }
 
-/// The checkpoint and commitment that a result is proven against. The store must not change during the query.
+/// The checkpoint and commitment that a result is proven against. The store must not change during
+/// the query.
 #[derive(Clone, Debug)]
 pub struct LineageBasis {
     /// The published checkpoint, as a signed note.
@@ -107,10 +111,17 @@ impl<'a, S: Store> Lineage<'a, S> {
     ///
     /// # Errors
     /// [`LineageFault`] if the query is invalid, or there is nothing to serve it from.
-    pub fn begin(store: &'a S, question: v1::LineageQuestion, basis: LineageBasis) -> Result<Self, LineageFault> {
+    pub fn begin(
+        store: &'a S,
+        question: v1::LineageQuestion,
+        basis: LineageBasis,
+    ) -> Result<Self, LineageFault> {
         check_question(&question)?;
         let by_key = !question.starts.is_empty();
-        let basis = LineageBasis { commitment: basis.commitment.filter(|_| by_key), ..basis };
+        let basis = LineageBasis {
+            commitment: basis.commitment.filter(|_| by_key),
+            ..basis
+        };
         let covered = match basis.commitment {
             Some(commitment) => commitment.size,
             None if by_key => return Err(LineageFault::NothingCommitted),
@@ -151,31 +162,48 @@ impl<'a, S: Store> Lineage<'a, S> {
         let starts: Vec<Key> = self.question.starts.iter().map(Key::of).collect();
         for key in starts {
             for direction in directions {
-                self.reach(TraversalState { key: key.clone(), direction: *direction }, 0)?;
+                self.reach(
+                    TraversalState {
+                        key: key.clone(),
+                        direction: *direction,
+                    },
+                    0,
+                )?;
             }
         }
         Ok(())
     }
 
-    /// Returns the next page, or `None` after the last. Skipping entries that were already emitted can take long, so `should_continue` is
-    /// polled for cancellation.
+    /// Returns the next page, or `None` after the last. Skipping entries that were already emitted
+    /// can take long, so `should_continue` is polled for cancellation.
     ///
     /// # Errors
-    /// [`LineageFault`] if the result is too wide, the query is cancelled, or the store fails. No further page follows.
-    pub fn next_page(&mut self, should_continue: &mut dyn FnMut() -> bool) -> Result<Option<v1::LineagePage>, LineageFault> {
+    /// [`LineageFault`] if the result is too wide, the query is cancelled, or the store fails. No
+    /// further page follows.
+    pub fn next_page(
+        &mut self,
+        should_continue: &mut dyn FnMut() -> bool,
+    ) -> Result<Option<v1::LineagePage>, LineageFault> {
         if self.is_done {
             return Ok(None);
         }
         self.is_done = true;
         let mut page = PageBuilder::new(self.under.page_entries);
         self.open(&mut page)?;
-        let is_last = if self.dense.is_some() { self.fill_densely(&mut page)? } else { self.fill(&mut page, should_continue)? };
+        let is_last = if self.dense.is_some() {
+            self.fill_densely(&mut page)?
+        } else {
+            self.fill(&mut page, should_continue)?
+        };
         let frame = v1::LineagePage {
             number: self.number,
             last: is_last,
             question: Some(self.question.clone()),
             checkpoint: self.under.note.clone(),
-            commitment_index: self.under.commitment.map_or(0, |commitment| commitment.index.0),
+            commitment_index: self
+                .under
+                .commitment
+                .map_or(0, |commitment| commitment.index.0),
             ..v1::LineagePage::default()
         };
         let made = page.finish(self.store, self.under.size, frame)?;
@@ -186,13 +214,21 @@ impl<'a, S: Store> Lineage<'a, S> {
 
     /// Adds the content that a page holds regardless of the lists.
     fn open(&mut self, page: &mut PageBuilder) -> Result<(), LineageFault> {
-        // After a loss, the last commitment is in the registrars' `EndLog` command, not in an entry.
-        if let Some(commitment) = self.under.commitment.filter(|it| self.under.size.contains(it.index)) {
+        // After a loss, the last commitment is in the registrars' `EndLog` command, not in an
+        // entry.
+        if let Some(commitment) = self
+            .under
+            .commitment
+            .filter(|it| self.under.size.contains(it.index))
+        {
             page.add(commitment.index.0, self.entry(commitment.index.0)?);
         }
         if self.number == 0 && (self.question.from_unix_ns != 0 || self.question.to_unix_ns != 0) {
             let (from, to) = (self.question.from_index, self.question.to_index);
-            for index in [from.checked_sub(1), Some(from), to.checked_sub(1), Some(to)].into_iter().flatten() {
+            for index in [from.checked_sub(1), Some(from), to.checked_sub(1), Some(to)]
+                .into_iter()
+                .flatten()
+            {
                 if self.under.size.contains(EntryIndex(index)) && self.give(index) {
                     page.add(index, self.entry(index)?);
                 }
@@ -217,7 +253,11 @@ impl<'a, S: Store> Lineage<'a, S> {
     }
 
     /// Fills a page from the lists. Returns whether the query is done.
-    fn fill(&mut self, page: &mut PageBuilder, should_continue: &mut dyn FnMut() -> bool) -> Result<bool, LineageFault> {
+    fn fill(
+        &mut self,
+        page: &mut PageBuilder,
+        should_continue: &mut dyn FnMut() -> bool,
+    ) -> Result<bool, LineageFault> {
         loop {
             if let Some(mut reading) = self.lists.pop_front() {
                 let read = self.read(&mut reading, page, should_continue)?;
@@ -236,17 +276,34 @@ impl<'a, S: Store> Lineage<'a, S> {
     /// Opens the lists of the next state.
     fn open_lists(&mut self, state: &TraversalState, distance: u32) -> Result<(), LineageFault> {
         let leads = EdgeKind::of(state.key.dimension, state.direction);
-        let next_distance = (leads != EdgeKind::Nowhere && distance < self.question.depth).then_some(distance + 1);
-        let with_parents = state.key.dimension == Dimension::Session && state.direction == LineageDirection::Down;
-        let dimensions = [Some(state.key.dimension), with_parents.then_some(Dimension::ParentSession)];
+        let next_distance =
+            (leads != EdgeKind::Nowhere && distance < self.question.depth).then_some(distance + 1);
+        let with_parents =
+            state.key.dimension == Dimension::Session && state.direction == LineageDirection::Down;
+        let dimensions = [
+            Some(state.key.dimension),
+            with_parents.then_some(Dimension::ParentSession),
+        ];
         for dimension in dimensions.into_iter().flatten() {
-            let key = Key { dimension, ..state.key.clone() };
+            let key = Key {
+                dimension,
+                ..state.key.clone()
+            };
             let hash = key.hash();
             let mut list = KeyList::open(self.store, hash)?;
-            let next = list.position_of(self.question.from_index)?.saturating_sub(1);
-            let end = list.count().min(list.position_of(self.question.to_index)? + 1);
+            let next = list
+                .position_of(self.question.from_index)?
+                .saturating_sub(1);
+            let end = list
+                .count()
+                .min(list.position_of(self.question.to_index)? + 1);
             self.lists.push_back(ListCursor {
-                listed: ListSummary { key, hash, count: list.count(), root: list.root() },
+                listed: ListSummary {
+                    key,
+                    hash,
+                    count: list.count(),
+                    root: list.root(),
+                },
                 list,
                 node: state.key.clone(),
                 leads,
@@ -279,7 +336,8 @@ impl<'a, S: Store> Lineage<'a, S> {
         }
         let mut has_listed = false;
         while cursor.next < cursor.end {
-            // A range without an index would prove nothing, so its first index always goes on the page where it began.
+            // A range without an index would prove nothing, so its first index always goes on the
+            // page where it began.
             if !cursor.was_given && has_listed && page.is_full() {
                 // The next page continues with a new range.
                 page.end_range(&mut cursor.list)?;
@@ -304,11 +362,20 @@ impl<'a, S: Store> Lineage<'a, S> {
 
     fn ask(&mut self, should_continue: &mut dyn FnMut() -> bool) -> Result<(), LineageFault> {
         self.looked += 1;
-        if self.looked.is_multiple_of(CANCEL_CHECK_INTERVAL) && !should_continue() { Err(LineageFault::Stopped) } else { Ok(()) }
+        if self.looked.is_multiple_of(CANCEL_CHECK_INTERVAL) && !should_continue() {
+            Err(LineageFault::Stopped)
+        } else {
+            Ok(())
+        }
     }
 
     /// Emits an entry of the window, and follows its edges.
-    fn visit(&mut self, cursor: &ListCursor<'a, S>, index: u64, page: &mut PageBuilder) -> Result<(), LineageFault> {
+    fn visit(
+        &mut self,
+        cursor: &ListCursor<'a, S>,
+        index: u64,
+        page: &mut PageBuilder,
+    ) -> Result<(), LineageFault> {
         let is_new = !cursor.was_given && self.give(index);
         if !is_new && cursor.next_distance.is_none() {
             return Ok(());
@@ -318,28 +385,48 @@ impl<'a, S: Store> Lineage<'a, S> {
             page.add(index, entry.clone());
             page.count_entry();
         }
-        let Some(distance) = cursor.next_distance else { return Ok(()) };
+        let Some(distance) = cursor.next_distance else {
+            return Ok(());
+        };
         let carrier = ParsedEntry::parse(entry).ok_or_else(|| damaged(index))?;
-        let next = carrier.event.map(|event| cursor.leads.next(&cursor.node, cursor.listed.key.dimension, &event));
+        let next = carrier.event.map(|event| {
+            cursor
+                .leads
+                .next(&cursor.node, cursor.listed.key.dimension, &event)
+        });
         for key in next.into_iter().flatten() {
-            self.reach(TraversalState { key, direction: cursor.direction }, distance)?;
+            self.reach(
+                TraversalState {
+                    key,
+                    direction: cursor.direction,
+                },
+                distance,
+            )?;
         }
         Ok(())
     }
 
     fn reach(&mut self, state: TraversalState, distance: u32) -> Result<(), LineageFault> {
         let (dimension, direction) = (state.key.dimension, state.direction);
-        let is_wanted = distance == 0 || self.question.kinds.is_empty() || self.question.kinds.contains(&dimension.into());
+        let is_wanted = distance == 0
+            || self.question.kinds.is_empty()
+            || self.question.kinds.contains(&dimension.into());
         if !is_wanted || !self.reached.insert((state.key.hash(), direction)) {
             return Ok(());
         }
         if self.reached.len() > LINEAGE_STATES_MAX {
             return Err(LineageFault::TooWide);
         }
-        let is_followed = dimension == Dimension::Session && direction == LineageDirection::Up && distance > 0;
+        let is_followed =
+            dimension == Dimension::Session && direction == LineageDirection::Up && distance > 0;
         let also_down = is_followed && self.question.direction() == LineageDirection::Both;
-        let down = also_down.then(|| TraversalState { direction: LineageDirection::Down, ..state.clone() });
-        let is_read = distance == 0 || (EdgeKind::of(dimension, direction) != EdgeKind::Nowhere && distance < self.question.depth);
+        let down = also_down.then(|| TraversalState {
+            direction: LineageDirection::Down,
+            ..state.clone()
+        });
+        let is_read = distance == 0
+            || (EdgeKind::of(dimension, direction) != EdgeKind::Nowhere
+                && distance < self.question.depth);
         if is_read {
             self.queue.push_back((state, distance));
         }
@@ -348,14 +435,19 @@ impl<'a, S: Store> Lineage<'a, S> {
 
     /// Marks an entry as emitted, and returns whether it is new.
     fn give(&mut self, index: u64) -> bool {
-        let (word, bit) = (self.entries_given.entry(index / 64).or_default(), 1 << (index % 64));
+        let (word, bit) = (
+            self.entries_given.entry(index / 64).or_default(),
+            1 << (index % 64),
+        );
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new
     }
 
     fn entry(&self, index: u64) -> Result<Bytes, StoreFault> {
-        listing::entry(self.store, EntryIndex(index))?.map(Bytes::from).ok_or_else(|| damaged(index))
+        listing::entry(self.store, EntryIndex(index))?
+            .map(Bytes::from)
+            .ok_or_else(|| damaged(index))
     }
 }
 
@@ -367,11 +459,17 @@ enum ReadProgress {
 }
 
 fn damaged(index: u64) -> StoreFault {
-    StoreFault::Damaged { table: Table::Entries, key: crate::key::entry(EntryIndex(index)).to_vec() }
+    StoreFault::Damaged {
+        table: Table::Entries,
+        key: crate::key::entry(EntryIndex(index)).to_vec(),
+    }
 }
 
 impl<S> std::fmt::Debug for Lineage<'_, S> {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("Lineage").field("question", &self.question).field("number", &self.number).finish_non_exhaustive()
+        out.debug_struct("Lineage")
+            .field("question", &self.question)
+            .field("number", &self.number)
+            .finish_non_exhaustive()
     }
 }

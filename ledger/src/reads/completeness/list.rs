@@ -1,7 +1,8 @@
 //! The list of one key: the indexes of the entries that carry it, as an append-only tree.
 //!
-//! The head row has the count, the frontier and the indexes of the block that is not full; 64 indexes that are complete are
-//! one row, and so is every root of 64^level leaves. An interval writes the head once, and what it completed.
+//! The head row has the count, the frontier and the indexes of the block that is not full; 64
+//! indexes that are complete are one row, and so is every root of 64^level leaves. An interval
+//! writes the head once, and what it completed.
 
 use std::collections::HashMap;
 
@@ -29,7 +30,11 @@ pub(crate) struct ListHead {
 
 impl ListHead {
     /// Reads the head of a list; empty for a key that no entry carries.
-    pub(crate) fn read(pending: &PendingRows, store: &impl Store, hashed_key: &Hash) -> Result<Self, StoreFault> {
+    pub(crate) fn read(
+        pending: &PendingRows,
+        store: &impl Store,
+        hashed_key: &Hash,
+    ) -> Result<Self, StoreFault> {
         match pending.get(store, Table::KeyHeads, &hashed_key.0)? {
             None => Ok(Self::default()),
             Some(row) => Self::decode(&row).ok_or_else(|| damaged(Table::KeyHeads, &hashed_key.0)),
@@ -39,7 +44,8 @@ impl ListHead {
     fn decode(row: &[u8]) -> Option<Self> {
         let (count, rest) = row.split_first_chunk::<8>()?;
         let count = u64::from_be_bytes(*count);
-        let (peaks, tail) = rest.split_at_checked(usize::try_from(count.count_ones()).ok()? * 32)?;
+        let (peaks, tail) =
+            rest.split_at_checked(usize::try_from(count.count_ones()).ok()? * 32)?;
         let tail = numbers(tail)?;
         let tree = Frontier::restore(count, row::split(peaks)?)?;
         (tail.len() as u64 == count % BLOCK).then_some(Self { tree, tail })
@@ -61,17 +67,34 @@ impl ListHead {
     }
 
     /// Appends ascending indexes to the list.
-    pub(crate) fn append(&mut self, pending: &mut PendingRows, hashed_key: &Hash, indexes: &[u64], hashes: &Leaves) {
+    pub(crate) fn append(
+        &mut self,
+        pending: &mut PendingRows,
+        hashed_key: &Hash,
+        indexes: &[u64],
+        hashes: &Leaves,
+    ) {
         let first_block = self.tree.size() / BLOCK;
-        self.tree.extend(hashes.at(indexes), |height, number, root| {
-            if let (Ok(level @ 1..), 0) = (u8::try_from(height / BLOCK_HEIGHT), height % BLOCK_HEIGHT) {
-                pending.put(Table::KeyHashes, key::key_hash(hashed_key, level, number), root.0.to_vec());
-            }
-        });
+        self.tree
+            .extend(hashes.at(indexes), |height, number, root| {
+                if let (Ok(level @ 1..), 0) =
+                    (u8::try_from(height / BLOCK_HEIGHT), height % BLOCK_HEIGHT)
+                {
+                    pending.put(
+                        Table::KeyHashes,
+                        key::key_hash(hashed_key, level, number),
+                        root.0.to_vec(),
+                    );
+                }
+            });
         self.tail.extend(indexes);
         let (full, rest) = self.tail.as_chunks::<BLOCK_INDEXES>();
         for (number, block) in (first_block..).zip(full) {
-            pending.put(Table::KeyBlocks, key::key_block(hashed_key, number), block.iter().copied().flat_map(u64::to_be_bytes).collect());
+            pending.put(
+                Table::KeyBlocks,
+                key::key_block(hashed_key, number),
+                block.iter().copied().flat_map(u64::to_be_bytes).collect(),
+            );
         }
         self.tail = rest.to_vec();
         pending.put(Table::KeyHeads, hashed_key.0.to_vec(), self.encode());
@@ -87,22 +110,41 @@ pub(crate) struct Leaves {
 impl Leaves {
     /// Hashes the indexes from `from` on, below `to`.
     pub(crate) fn of(from: TreeSize, to: TreeSize) -> Self {
-        Self { first: from.0, hashes: (from.0..to.0).map(key_entry).collect() }
+        Self {
+            first: from.0,
+            hashes: (from.0..to.0).map(key_entry).collect(),
+        }
     }
 
     fn at(&self, indexes: &[u64]) -> Vec<Hash> {
-        let at = |index: &u64| usize::try_from(index.checked_sub(self.first)?).ok().and_then(|at| self.hashes.get(at)).copied();
-        indexes.iter().map(|index| at(index).unwrap_or_else(|| key_entry(*index))).collect()
+        let at = |index: &u64| {
+            usize::try_from(index.checked_sub(self.first)?)
+                .ok()
+                .and_then(|at| self.hashes.get(at))
+                .copied()
+        };
+        indexes
+            .iter()
+            .map(|index| at(index).unwrap_or_else(|| key_entry(*index)))
+            .collect()
     }
 }
 
 fn numbers(bytes: &[u8]) -> Option<Vec<u64>> {
     let (chunks, rest) = bytes.as_chunks::<8>();
-    rest.is_empty().then(|| chunks.iter().map(|chunk| u64::from_be_bytes(*chunk)).collect())
+    rest.is_empty().then(|| {
+        chunks
+            .iter()
+            .map(|chunk| u64::from_be_bytes(*chunk))
+            .collect()
+    })
 }
 
 fn damaged(table: Table, key: &[u8]) -> StoreFault {
-    StoreFault::Damaged { table, key: key.to_vec() }
+    StoreFault::Damaged {
+        table,
+        key: key.to_vec(),
+    }
 }
 
 /// A key's list, with random access and range proofs.
@@ -119,7 +161,12 @@ const BLOCKS_CACHED: usize = 256;
 impl<'a, S: Store> KeyList<'a, S> {
     pub(crate) fn open(store: &'a S, hashed_key: Hash) -> Result<Self, StoreFault> {
         let head = ListHead::read(&PendingRows::default(), store, &hashed_key)?;
-        Ok(Self { store, key_hash: hashed_key, head, blocks: HashMap::new() })
+        Ok(Self {
+            store,
+            key_hash: hashed_key,
+            head,
+            blocks: HashMap::new(),
+        })
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -168,7 +215,10 @@ impl<'a, S: Store> KeyList<'a, S> {
         if !self.blocks.contains_key(&number) {
             let at = key::key_block(&self.key_hash, number);
             let row = self.store.get(Table::KeyBlocks, &at)?;
-            let block = row.as_deref().and_then(numbers).ok_or_else(|| damaged(Table::KeyBlocks, &at))?;
+            let block = row
+                .as_deref()
+                .and_then(numbers)
+                .ok_or_else(|| damaged(Table::KeyBlocks, &at))?;
             self.blocks.insert(number, block);
         }
         Ok(self.blocks.get(&number).map_or(&[], Vec::as_slice))
@@ -184,22 +234,43 @@ impl<'a, S: Store> KeyList<'a, S> {
         let level = u8::try_from(height / BLOCK_HEIGHT).unwrap_or(u8::MAX);
         let hashes = match level {
             0 => self.leaves(span)?,
-            _ => self.roots(level, span.first >> (u32::from(level) * BLOCK_HEIGHT), 1 << (height % BLOCK_HEIGHT))?,
+            _ => self.roots(
+                level,
+                span.first >> (u32::from(level) * BLOCK_HEIGHT),
+                1 << (height % BLOCK_HEIGHT),
+            )?,
         };
         root_over(&hashes).ok_or_else(|| damaged(Table::KeyHashes, &self.key_hash.0))
     }
 
     /// Hashes at most one block of indexes.
     fn leaves(&mut self, span: Subtree) -> Result<Vec<Hash>, StoreFault> {
-        (span.first..span.first + span.count).map(|position| Ok(key_entry(self.index(position)?))).collect()
+        (span.first..span.first + span.count)
+            .map(|position| Ok(key_entry(self.index(position)?)))
+            .collect()
     }
 
     fn roots(&self, level: u8, first: u64, count: u64) -> Result<Vec<Hash>, StoreFault> {
-        let (from, to) = (key::key_hash(&self.key_hash, level, first), key::key_hash(&self.key_hash, level, first + count));
-        let range = KeyRange { from: &from, to: &to };
-        let rows = self.store.scan(Table::KeyHashes, range, Direction::Ascending, usize::MAX)?;
-        let roots: Vec<Hash> = rows.iter().filter_map(|row| Hash::from_slice(&row.value)).collect();
-        if roots.len() as u64 == count { Ok(roots) } else { Err(damaged(Table::KeyHashes, &from)) }
+        let (from, to) = (
+            key::key_hash(&self.key_hash, level, first),
+            key::key_hash(&self.key_hash, level, first + count),
+        );
+        let range = KeyRange {
+            from: &from,
+            to: &to,
+        };
+        let rows = self
+            .store
+            .scan(Table::KeyHashes, range, Direction::Ascending, usize::MAX)?;
+        let roots: Vec<Hash> = rows
+            .iter()
+            .filter_map(|row| Hash::from_slice(&row.value))
+            .collect();
+        if roots.len() as u64 == count {
+            Ok(roots)
+        } else {
+            Err(damaged(Table::KeyHashes, &from))
+        }
     }
 }
 
@@ -224,8 +295,17 @@ mod tests {
     }
 
     /// The definition of section 17.2.
-    fn set_root(lo: u64, n: u64, listed: &[(u64, Hash)], path: &mut impl Iterator<Item = Hash>) -> Option<Hash> {
-        let within: Vec<_> = listed.iter().copied().filter(|(at, _)| (lo..lo + n).contains(at)).collect();
+    fn set_root(
+        lo: u64,
+        n: u64,
+        listed: &[(u64, Hash)],
+        path: &mut impl Iterator<Item = Hash>,
+    ) -> Option<Hash> {
+        let within: Vec<_> = listed
+            .iter()
+            .copied()
+            .filter(|(at, _)| (lo..lo + n).contains(at))
+            .collect();
         if within.is_empty() {
             return path.next();
         }
@@ -234,7 +314,10 @@ mod tests {
         }
         let k = n.next_power_of_two() / 2;
         let left = set_root(lo, k, &within, path)?;
-        Some(ContentHash::node(&left, &set_root(lo + k, n - k, &within, path)?))
+        Some(ContentHash::node(
+            &left,
+            &set_root(lo + k, n - k, &within, path)?,
+        ))
     }
 
     fn stored(groups: &[Vec<u64>], hashed_key: &Hash) -> MapStore {
@@ -243,8 +326,15 @@ mod tests {
             let mut pending = PendingRows::default();
             let mut head = ListHead::read(&pending, &store, hashed_key).unwrap();
             let (from, to) = (group.first().unwrap(), group.last().unwrap() + 1);
-            head.append(&mut pending, hashed_key, group, &Leaves::of(TreeSize(*from), TreeSize(to)));
-            store.commit(Changes { rows: pending.take() });
+            head.append(
+                &mut pending,
+                hashed_key,
+                group,
+                &Leaves::of(TreeSize(*from), TreeSize(to)),
+            );
+            store.commit(Changes {
+                rows: pending.take(),
+            });
         }
         store
     }
@@ -286,7 +376,11 @@ mod tests {
         let mut list = KeyList::open(&store, of).unwrap();
         for at in [0, 63, 64, 4_095, 4_096, 262_143, 262_144, 299_999] {
             let mut path = list.range_path(at, 1).unwrap().into_iter();
-            assert_eq!(set_root(0, 300_000, &[(at, key_entry(at))], &mut path), Some(list.root()), "position {at}");
+            assert_eq!(
+                set_root(0, 300_000, &[(at, key_entry(at))], &mut path),
+                Some(list.root()),
+                "position {at}"
+            );
         }
     }
 
@@ -295,9 +389,18 @@ mod tests {
         let of = Hash([9; 32]);
         let store = stored(&[(0..100).collect()], &of);
         let row = store.get(Table::KeyHeads, &of.0).unwrap().unwrap();
-        assert!(ListHead::decode(&row[..row.len() - 8]).is_none() && ListHead::decode(&row[..7]).is_none());
+        assert!(
+            ListHead::decode(&row[..row.len() - 8]).is_none()
+                && ListHead::decode(&row[..7]).is_none()
+        );
         let mut without = MapStore::default();
-        without.commit(Changes { rows: vec![crate::Change { table: Table::KeyHeads, key: of.0.to_vec(), value: Some(row) }] });
+        without.commit(Changes {
+            rows: vec![crate::Change {
+                table: Table::KeyHeads,
+                key: of.0.to_vec(),
+                value: Some(row),
+            }],
+        });
         KeyList::open(&without, of).unwrap().index(3).unwrap_err();
     }
 }

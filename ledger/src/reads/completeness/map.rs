@@ -1,7 +1,8 @@
-//! The map over all keys: a binary trie over the bits of their hashes, in which a subtree with one key is that key's leaf.
+//! The map over all keys: a binary trie over the bits of their hashes, in which a subtree with one
+//! key is that key's leaf.
 //!
-//! A page holds four levels as sixteen slots, each empty, a leaf, or the root of a child page. The map depends only on the keys, never on
-//! insertion order.
+//! A page holds four levels as sixteen slots, each empty, a leaf, or the root of a child page. The
+//! map depends only on the keys, never on insertion order.
 
 use super::pending::PendingRows;
 use crate::hash::{Hash, map_leaf, map_node};
@@ -56,8 +57,11 @@ impl Subtree {
 
     fn join(left: Self, right: Self) -> Self {
         match (left, right) {
-            (Self::Empty, other @ (Self::Empty | Self::One(_))) | (other @ Self::One(_), Self::Empty) => other,
-            (Self::Empty | Self::One(_) | Self::Many(_), _) => Self::Many(map_node(&left.hash(), &right.hash())),
+            (Self::Empty, other @ (Self::Empty | Self::One(_)))
+            | (other @ Self::One(_), Self::Empty) => other,
+            (Self::Empty | Self::One(_) | Self::Many(_), _) => {
+                Self::Many(map_node(&left.hash(), &right.hash()))
+            }
         }
     }
 }
@@ -73,7 +77,10 @@ impl Page {
     fn read(pending: &PendingRows, store: &impl Store, at: &[u8]) -> Result<Self, StoreFault> {
         match pending.get(store, Table::KeyMap, at)? {
             None => Ok(Self::default()),
-            Some(row) => Self::decode(&row).ok_or_else(|| StoreFault::Damaged { table: Table::KeyMap, key: at.to_vec() }),
+            Some(row) => Self::decode(&row).ok_or_else(|| StoreFault::Damaged {
+                table: Table::KeyMap,
+                key: at.to_vec(),
+            }),
         }
     }
 
@@ -86,7 +93,14 @@ impl Page {
                 LEAF => {
                     let (count, rest) = rest.split_first_chunk::<8>()?;
                     let (root, rest) = rest.split_first_chunk::<32>()?;
-                    (PageSlot::Leaf(Leaf { key: Hash(*hash), count: u64::from_be_bytes(*count), root: Hash(*root) }), rest)
+                    (
+                        PageSlot::Leaf(Leaf {
+                            key: Hash(*hash),
+                            count: u64::from_be_bytes(*count),
+                            root: Hash(*root),
+                        }),
+                        rest,
+                    )
                 }
                 _ => return None,
             };
@@ -142,7 +156,11 @@ fn fold(subtrees: &[Subtree]) -> Subtree {
 
 fn half_byte(key: &Hash, depth: usize) -> usize {
     let byte = usize::from(key.0.get(depth / 2).copied().unwrap_or_default());
-    if depth.is_multiple_of(2) { byte >> 4 } else { byte & 15 }
+    if depth.is_multiple_of(2) {
+        byte >> 4
+    } else {
+        byte & 15
+    }
 }
 
 /// Returns the row key of the page that holds `key` at `depth`.
@@ -155,16 +173,25 @@ fn page_key(key: &Hash, depth: usize) -> Vec<u8> {
     at
 }
 
-/// Upserts leaves into the map and returns its root. `leaves` must be sorted by key, without duplicates.
-pub(crate) fn update(pending: &mut PendingRows, store: &impl Store, leaves: &[Leaf]) -> Result<Hash, StoreFault> {
-    let Some(first) = leaves.first() else { return root(pending, store) };
+/// Upserts leaves into the map and returns its root. `leaves` must be sorted by key, without
+/// duplicates.
+pub(crate) fn update(
+    pending: &mut PendingRows,
+    store: &impl Store,
+    leaves: &[Leaf],
+) -> Result<Hash, StoreFault> {
+    let Some(first) = leaves.first() else {
+        return root(pending, store);
+    };
     let page = Page::read(pending, store, &page_key(&first.key, 0))?;
     Ok(update_page(pending, store, page, 0, leaves)?.hash())
 }
 
 /// Returns the current root of the map.
 pub(crate) fn root(pending: &PendingRows, store: &impl Store) -> Result<Hash, StoreFault> {
-    Ok(Page::read(pending, store, &page_key(&Hash::ZERO, 0))?.root().hash())
+    Ok(Page::read(pending, store, &page_key(&Hash::ZERO, 0))?
+        .root()
+        .hash())
 }
 
 /// Updates the page at `depth` that holds all of `leaves`, which must not be empty.
@@ -175,14 +202,28 @@ fn update_page(
     depth: usize,
     leaves: &[Leaf],
 ) -> Result<Subtree, StoreFault> {
-    let Some(first) = leaves.first() else { return Ok(page.root()) };
-    for of_place in leaves.chunk_by(|one, other| half_byte(&one.key, depth) == half_byte(&other.key, depth)) {
-        let Some(leaf) = of_place.first() else { continue };
-        let Some(place) = page.0.get_mut(half_byte(&leaf.key, depth)) else { continue };
+    let Some(first) = leaves.first() else {
+        return Ok(page.root());
+    };
+    for of_place in
+        leaves.chunk_by(|one, other| half_byte(&one.key, depth) == half_byte(&other.key, depth))
+    {
+        let Some(leaf) = of_place.first() else {
+            continue;
+        };
+        let Some(place) = page.0.get_mut(half_byte(&leaf.key, depth)) else {
+            continue;
+        };
         *place = match (*place, of_place) {
             (PageSlot::Empty, [one]) => PageSlot::Leaf(*one),
             (PageSlot::Leaf(former), [one]) if former.key == one.key => PageSlot::Leaf(*one),
-            (PageSlot::Leaf(former), _) => below(pending, store, Page::default(), depth + 1, &with(former, of_place))?,
+            (PageSlot::Leaf(former), _) => below(
+                pending,
+                store,
+                Page::default(),
+                depth + 1,
+                &with(former, of_place),
+            )?,
             (PageSlot::Empty, _) => below(pending, store, Page::default(), depth + 1, of_place)?,
             (PageSlot::Inner(_), _) => {
                 let lower = Page::read(pending, store, &page_key(&leaf.key, depth + 1))?;
@@ -194,10 +235,19 @@ fn update_page(
     Ok(page.root())
 }
 
-fn below(pending: &mut PendingRows, store: &impl Store, page: Page, depth: usize, leaves: &[Leaf]) -> Result<PageSlot, StoreFault> {
-    // Keys with equal hashes are the same key, so distinct keys differ by the last nibble at the latest.
+fn below(
+    pending: &mut PendingRows,
+    store: &impl Store,
+    page: Page,
+    depth: usize,
+    leaves: &[Leaf],
+) -> Result<PageSlot, StoreFault> {
+    // Keys with equal hashes are the same key, so distinct keys differ by the last nibble at the
+    // latest.
     debug_assert!(depth < DEPTH_MAX, "two keys have the same hash");
-    Ok(PageSlot::Inner(update_page(pending, store, page, depth, leaves)?.hash()))
+    Ok(PageSlot::Inner(
+        update_page(pending, store, page, depth, leaves)?.hash(),
+    ))
 }
 
 /// Returns `leaves` with one more, unless they have its key.
@@ -227,11 +277,16 @@ pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFau
         let (mut subtrees, mut places) = (&subtrees[..], &page.0[..]);
         while let (Subtree::Many(_), 2..) = (fold(subtrees), subtrees.len()) {
             let half = subtrees.len() / 2;
-            let ((left, right), (left_places, right_places)) = (subtrees.split_at(half), places.split_at(half));
+            let ((left, right), (left_places, right_places)) =
+                (subtrees.split_at(half), places.split_at(half));
             let is_right = half_byte(key, depth) & half != 0;
             let there = if is_right { left } else { right };
             path.push(fold(there).hash());
-            (subtrees, places) = if is_right { (right, right_places) } else { (left, left_places) };
+            (subtrees, places) = if is_right {
+                (right, right_places)
+            } else {
+                (left, left_places)
+            };
         }
         if let Subtree::Empty | Subtree::One(_) = fold(subtrees) {
             path.reverse();
@@ -242,12 +297,19 @@ pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFau
             return Ok(MapProof { path, leaf });
         }
     }
-    Err(StoreFault::Damaged { table: Table::KeyMap, key: key.0.to_vec() })
+    Err(StoreFault::Damaged {
+        table: Table::KeyMap,
+        key: key.0.to_vec(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation)]
+    #![allow(
+        clippy::unwrap_used,
+        clippy::indexing_slicing,
+        clippy::cast_possible_truncation
+    )]
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
@@ -261,7 +323,8 @@ mod tests {
             [] => Hash::ZERO,
             [one] => one.hash(),
             _ => {
-                let (left, right): (Vec<Leaf>, Vec<Leaf>) = leaves.iter().partition(|leaf| bit(&leaf.key, depth) == 0);
+                let (left, right): (Vec<Leaf>, Vec<Leaf>) =
+                    leaves.iter().partition(|leaf| bit(&leaf.key, depth) == 0);
                 map_node(&naive(&left, depth + 1), &naive(&right, depth + 1))
             }
         }
@@ -275,15 +338,24 @@ mod tests {
     fn folded(key: &Hash, leaf: Option<Leaf>, path: &[Hash]) -> Hash {
         let begin = leaf.map_or(Hash::ZERO, |leaf| leaf.hash());
         let depths = (0..path.len()).rev();
-        depths.zip(path).fold(begin, |hash, (depth, sibling)| match bit(key, depth) {
-            0 => map_node(&hash, sibling),
-            _ => map_node(sibling, &hash),
-        })
+        depths
+            .zip(path)
+            .fold(begin, |hash, (depth, sibling)| match bit(key, depth) {
+                0 => map_node(&hash, sibling),
+                _ => map_node(sibling, &hash),
+            })
     }
 
     /// Keys with shared prefixes of every length, and nibbles of every value.
     fn key() -> impl Strategy<Value = Hash> {
-        let prefix = prop_oneof![Just(0_u8), Just(1), Just(0x10), Just(0xf0), Just(0xff), any::<u8>()];
+        let prefix = prop_oneof![
+            Just(0_u8),
+            Just(1),
+            Just(0x10),
+            Just(0xf0),
+            Just(0xff),
+            any::<u8>()
+        ];
         (prop::collection::vec(prefix, 1..4), any::<u8>()).prop_map(|(prefix, last)| {
             let mut key = [0x55; 32];
             key[..prefix.len()].copy_from_slice(&prefix);
@@ -325,7 +397,12 @@ mod tests {
 
     #[test]
     fn a_row_that_no_page_encodes_to_is_damaged() {
-        for row in [vec![16, INNER], [vec![16, INNER], vec![0; 32]].concat(), [vec![0, 3], vec![0; 32]].concat(), vec![0]] {
+        for row in [
+            vec![16, INNER],
+            [vec![16, INNER], vec![0; 32]].concat(),
+            [vec![0, 3], vec![0; 32]].concat(),
+            vec![0],
+        ] {
             assert!(Page::decode(&row).is_none(), "{row:?}");
         }
     }

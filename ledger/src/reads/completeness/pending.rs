@@ -19,7 +19,12 @@ impl PendingRows {
         }
     }
 
-    pub(crate) fn get(&self, store: &impl Store, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
+    pub(crate) fn get(
+        &self,
+        store: &impl Store,
+        table: Table,
+        key: &[u8],
+    ) -> Result<Option<Vec<u8>>, StoreFault> {
         match self.tables.get(&table).and_then(|rows| rows.get(key)) {
             Some(value) => Ok(Some(value.clone())),
             None => store.get(table, key),
@@ -38,7 +43,11 @@ impl PendingRows {
         for (table, rows) in std::mem::take(&mut self.tables) {
             let mut rows: Vec<_> = rows.into_iter().collect();
             rows.sort_unstable();
-            changes.extend(rows.into_iter().map(|(key, value)| Change { table, key, value: Some(value) }));
+            changes.extend(rows.into_iter().map(|(key, value)| Change {
+                table,
+                key,
+                value: Some(value),
+            }));
         }
         changes
     }

@@ -20,21 +20,32 @@ pub enum QueryCoverage {
     Nothing,
 }
 
-/// Returns whether an open-ended key query would miss part of a log of `size` entries. An invalid query counts as fully covered; it is
-/// refused when it starts.
+/// Returns whether an open-ended key query would miss part of a log of `size` entries. An invalid
+/// query counts as fully covered; it is refused when it starts.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails, holds damaged rows, or has fewer entries.
-pub fn reach(store: &impl Store, query: &v1::LineageQuestion, size: TreeSize) -> Result<QueryCoverage, StoreFault> {
+pub fn reach(
+    store: &impl Store,
+    query: &v1::LineageQuestion,
+    size: TreeSize,
+) -> Result<QueryCoverage, StoreFault> {
     let has_edge_twice = query.from_unix_ns != 0 && query.from_index != 0;
     if query.to_index != 0 || has_edge_twice || check_question(query).is_err() {
         return Ok(QueryCoverage::Whole);
     }
-    let Some(commitment) = indexed_commitment(store)? else { return Ok(QueryCoverage::Nothing) };
+    let Some(commitment) = indexed_commitment(store)? else {
+        return Ok(QueryCoverage::Nothing);
+    };
     let covered = commitment.size;
     // A window that ends at a time is covered if a covered entry is at least that late.
-    let ends_before = query.to_unix_ns != 0 && first_at(store, query.to_unix_ns, covered)? < covered.0;
-    Ok(if ends_before || !carries_keys(store, covered, size)? { QueryCoverage::Whole } else { QueryCoverage::Short(covered) })
+    let ends_before =
+        query.to_unix_ns != 0 && first_at(store, query.to_unix_ns, covered)? < covered.0;
+    Ok(if ends_before || !carries_keys(store, covered, size)? {
+        QueryCoverage::Whole
+    } else {
+        QueryCoverage::Short(covered)
+    })
 }
 
 /// Resolves a query's times to indexes, within the `covered` entries that can be queried.
@@ -43,7 +54,9 @@ pub(super) fn resolve(
     mut query: v1::LineageQuestion,
     covered: TreeSize,
 ) -> Result<Result<v1::LineageQuestion, QuestionProblem>, StoreFault> {
-    if (query.from_unix_ns != 0 && query.from_index != 0) || (query.to_unix_ns != 0 && query.to_index != 0) {
+    if (query.from_unix_ns != 0 && query.from_index != 0)
+        || (query.to_unix_ns != 0 && query.to_index != 0)
+    {
         return Ok(Err(QuestionProblem::EdgeTwice));
     }
     if query.from_unix_ns != 0 {
@@ -61,7 +74,10 @@ pub(super) fn resolve(
     } else if to > covered {
         Err(QuestionProblem::BeyondCommitment { to, covered })
     } else if query.from_index > query.to_index {
-        Err(QuestionProblem::Backwards { from: query.from_index, to: query.to_index })
+        Err(QuestionProblem::Backwards {
+            from: query.from_index,
+            to: query.to_index,
+        })
     } else {
         Ok(query)
     })
@@ -75,13 +91,21 @@ pub fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u
     let (mut low, mut high) = (covered.start().0, covered.0);
     while low < high {
         let middle = low + (high - low) / 2;
-        if committed(store, middle)? < unix_ns { low = middle + 1 } else { high = middle }
+        if committed(store, middle)? < unix_ns {
+            low = middle + 1
+        } else {
+            high = middle
+        }
     }
     Ok(low)
 }
 
 pub(super) fn committed(store: &impl Store, index: u64) -> Result<u64, StoreFault> {
     let found = entry::entry(store, EntryIndex(index))?;
-    let core = found.as_deref().and_then(entry::parse).map(|(_, core)| core);
-    core.map(|core| core.committed_unix_ns).ok_or_else(|| damaged(EntryIndex(index)))
+    let core = found
+        .as_deref()
+        .and_then(entry::parse)
+        .map(|(_, core)| core);
+    core.map(|core| core.committed_unix_ns)
+        .ok_or_else(|| damaged(EntryIndex(index)))
 }

@@ -1,7 +1,9 @@
-//! The record of one tenant in a period, page by page: docs/reference/formats.md, sections 22.2 and 22.3.
+//! The record of one tenant in a period, page by page: docs/reference/formats.md, sections 22.2 and
+//! 22.3.
 //!
-//! Invariants: no page holds an entry of another tenant, and the period's edges are proven by entries of no tenant, or else by the
-//! tenant's nearest entry. Memory is one integer for each entry that is sent, plus one page.
+//! Invariants: no page holds an entry of another tenant, and the period's edges are proven by
+//! entries of no tenant, or else by the tenant's nearest entry. Memory is one integer for each
+//! entry that is sent, plus one page.
 
 mod chain;
 mod unkeyed;
@@ -48,8 +50,8 @@ pub struct TenantRecord<'a, S> {
 }
 
 impl<'a, S: Store> TenantRecord<'a, S> {
-    /// Selects the entries and ranges for a request that [`crate::tenant_query_problem`] accepts. It polls `should_continue`, because it
-    /// may read every entry from before apply version 3.
+    /// Selects the entries and ranges for a request that [`crate::tenant_query_problem`] accepts.
+    /// It polls `should_continue`, because it may read every entry from before apply version 3.
     ///
     /// # Errors
     /// [`LineageFault`] if there is no commitment, the request is cancelled, or the store fails.
@@ -62,11 +64,28 @@ impl<'a, S: Store> TenantRecord<'a, S> {
         let query = request.query.clone().unwrap_or_default();
         let mut plan = Plan::new(store, &query, &basis)?;
         let unkeyed_end = plan.keyed.start.min(plan.period.end);
-        let unkeyed = UnkeyedEntries::read(store, request, unkeyed_end, &plan.period, basis.size, should_continue)?;
-        let sample_end = if request.sample_before_index == 0 { plan.period.end } else { request.sample_before_index.min(plan.period.end) };
-        let unkeyed_actions = unkeyed.actions.get(..unkeyed.actions.partition_point(|index| *index < sample_end)).unwrap_or_default();
+        let unkeyed = UnkeyedEntries::read(
+            store,
+            request,
+            unkeyed_end,
+            &plan.period,
+            basis.size,
+            should_continue,
+        )?;
+        let sample_end = if request.sample_before_index == 0 {
+            plan.period.end
+        } else {
+            request.sample_before_index.min(plan.period.end)
+        };
+        let unkeyed_actions = unkeyed
+            .actions
+            .get(..unkeyed.actions.partition_point(|index| *index < sample_end))
+            .unwrap_or_default();
         let mut actions = plan.list(&kind_key(&query.tenant_id, EntryKind::Action))?;
-        let keyed_actions = positions(&mut actions, &plan.keyed_part(plan.period.start..sample_end))?;
+        let keyed_actions = positions(
+            &mut actions,
+            &plan.keyed_part(plan.period.start..sample_end),
+        )?;
         let mut record = Self {
             store,
             basis,
@@ -78,7 +97,11 @@ impl<'a, S: Store> TenantRecord<'a, S> {
         };
         if request.count_only {
             let actions = unkeyed_actions.len() as u64 + (keyed_actions.end - keyed_actions.start);
-            record.population = Some(v1::Population { actions, size: plan.keyed.end, period_ended: plan.period.end < plan.keyed.end });
+            record.population = Some(v1::Population {
+                actions,
+                size: plan.keyed.end,
+                period_ended: plan.period.end < plan.keyed.end,
+            });
             return Ok(record);
         }
 
@@ -86,22 +109,36 @@ impl<'a, S: Store> TenantRecord<'a, S> {
         if query.activity {
             plan.add_activity(should_continue)?;
 
-            // The verifier counts the actions of the whole period, and those that the sample is drawn from.
+            // The verifier counts the actions of the whole period, and those that the sample is
+            // drawn from.
             for end in [plan.period.end, sample_end] {
-                plan.add_count(kind_key(&query.tenant_id, EntryKind::Action), plan.period.start..end)?;
+                plan.add_count(
+                    kind_key(&query.tenant_id, EntryKind::Action),
+                    plan.period.start..end,
+                )?;
             }
         }
         for offset in &request.sample_offsets {
-            let index = match offset.checked_sub(unkeyed_actions.len() as u64).map(|offset| keyed_actions.start.saturating_add(offset)) {
-                None => usize::try_from(*offset).ok().and_then(|offset| unkeyed_actions.get(offset)).copied(),
+            let index = match offset
+                .checked_sub(unkeyed_actions.len() as u64)
+                .map(|offset| keyed_actions.start.saturating_add(offset))
+            {
+                None => usize::try_from(*offset)
+                    .ok()
+                    .and_then(|offset| unkeyed_actions.get(offset))
+                    .copied(),
                 Some(position) if keyed_actions.contains(&position) => {
-                    plan.want(kind_key(&query.tenant_id, EntryKind::Action), position..position + 1);
+                    plan.want(
+                        kind_key(&query.tenant_id, EntryKind::Action),
+                        position..position + 1,
+                    );
                     Some(actions.index(position)?)
                 }
                 Some(_) => None,
             };
             if let Some(index) = index {
-                plan.entries.extend(chain::of_action(store, index, record.basis.size)?);
+                plan.entries
+                    .extend(chain::of_action(store, index, record.basis.size)?);
             }
             check_cancelled(should_continue)?;
         }
@@ -117,11 +154,14 @@ impl<'a, S: Store> TenantRecord<'a, S> {
     /// # Errors
     /// [`StoreFault`] when the store fails. No further page follows.
     pub fn next_page(&mut self) -> Result<Option<v1::TenantRecordPage>, StoreFault> {
-        let Some(number) = self.number.take() else { return Ok(None) };
+        let Some(number) = self.number.take() else {
+            return Ok(None);
+        };
         let mut page = PageBuilder::new(self.basis.page_entries);
         while !page.is_full() {
             if let Some(index) = self.entries.pop_front() {
-                let exact = entry::entry(self.store, EntryIndex(index))?.ok_or_else(|| damaged(EntryIndex(index)))?;
+                let exact = entry::entry(self.store, EntryIndex(index))?
+                    .ok_or_else(|| damaged(EntryIndex(index)))?;
                 page.add(index, Bytes::from(exact));
                 page.count_entry();
             } else if let Some((key, positions)) = self.ranges.pop_front() {
@@ -131,32 +171,57 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             }
         }
         let (mut unproven_activity, mut bytes) = (Vec::new(), 0);
-        while let Some(count) = self.unproven_activity.pop_front_if(|_| bytes < ACTIVITY_BYTES_MAX) {
+        while let Some(count) = self
+            .unproven_activity
+            .pop_front_if(|_| bytes < ACTIVITY_BYTES_MAX)
+        {
             bytes += count.activity.len() + size_of::<v1::ActivityCount>();
             unproven_activity.push(count);
         }
-        let last = self.entries.is_empty() && self.ranges.is_empty() && self.unproven_activity.is_empty();
+        let last =
+            self.entries.is_empty() && self.ranges.is_empty() && self.unproven_activity.is_empty();
         let frame = v1::LineagePage {
             number,
             last,
             checkpoint: self.basis.note.clone(),
-            commitment_index: self.basis.commitment.map_or(0, |commitment| commitment.index.0),
+            commitment_index: self
+                .basis
+                .commitment
+                .map_or(0, |commitment| commitment.index.0),
             ..v1::LineagePage::default()
         };
         let proof = page.finish(self.store, self.basis.size, frame)?;
         self.number = (!last).then_some(number + 1);
-        Ok(Some(v1::TenantRecordPage { proof: Some(proof), unproven_activity, population: self.population.take() }))
+        Ok(Some(v1::TenantRecordPage {
+            proof: Some(proof),
+            unproven_activity,
+            population: self.population.take(),
+        }))
     }
 
     /// Adds as much of a range as one page holds, and queues the rest.
-    fn add_range(&mut self, page: &mut PageBuilder, key: Key, positions: Range<u64>) -> Result<(), StoreFault> {
+    fn add_range(
+        &mut self,
+        page: &mut PageBuilder,
+        key: Key,
+        positions: Range<u64>,
+    ) -> Result<(), StoreFault> {
         let end = positions.end.min(positions.start + RANGE_INDEXES_MAX);
         if end < positions.end {
             self.ranges.push_front((key.clone(), end..positions.end));
         }
         let hash = key.hash();
         let mut list = KeyList::open(self.store, hash)?;
-        page.begin_range(self.store, &ListSummary { key, hash, count: list.count(), root: list.root() }, positions.start)?;
+        page.begin_range(
+            self.store,
+            &ListSummary {
+                key,
+                hash,
+                count: list.count(),
+                root: list.root(),
+            },
+            positions.start,
+        )?;
         for position in positions.start..end {
             page.list(list.index(position)?);
         }
@@ -170,7 +235,8 @@ struct Plan<'a, 'q, S> {
     query: &'q v1::TenantQuery,
     /// The indexes of the period in this log.
     period: Range<u64>,
-    /// The entries whose kinds the commitment proves. Without any, it is empty and at the end of the log.
+    /// The entries whose kinds the commitment proves. Without any, it is empty and at the end of
+    /// the log.
     keyed: Range<u64>,
     entries: Vec<u64>,
     positions: BTreeMap<Key, Vec<Range<u64>>>,
@@ -180,17 +246,41 @@ struct Plan<'a, 'q, S> {
 }
 
 impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
-    fn new(store: &'a S, query: &'q v1::TenantQuery, basis: &LineageBasis) -> Result<Self, LineageFault> {
+    fn new(
+        store: &'a S,
+        query: &'q v1::TenantQuery,
+        basis: &LineageBasis,
+    ) -> Result<Self, LineageFault> {
         let size = basis.size;
-        let from = first_at(store, query.from_unix_ns, size)?.max(query.from_index).min(size.0);
-        let by_time = if query.to_unix_ns == 0 { size.0 } else { first_at(store, query.to_unix_ns, size)? };
-        let to = if query.to_index == 0 { by_time } else { by_time.min(query.to_index) }.max(from);
+        let from = first_at(store, query.from_unix_ns, size)?
+            .max(query.from_index)
+            .min(size.0);
+        let by_time = if query.to_unix_ns == 0 {
+            size.0
+        } else {
+            first_at(store, query.to_unix_ns, size)?
+        };
+        let to = if query.to_index == 0 {
+            by_time
+        } else {
+            by_time.min(query.to_index)
+        }
+        .max(from);
         let keyed = match (kinds_from(store)?.max(size.start().0), basis.commitment) {
             (first, _) if first >= size.0 => size.0..size.0,
             (first, Some(commitment)) => first..commitment.size.0.max(first),
             (_, None) => return Err(LineageFault::NothingCommitted),
         };
-        Ok(Self { store, query, period: from..to, keyed, entries: Vec::new(), positions: BTreeMap::new(), before: None, after: None })
+        Ok(Self {
+            store,
+            query,
+            period: from..to,
+            keyed,
+            entries: Vec::new(),
+            positions: BTreeMap::new(),
+            before: None,
+            after: None,
+        })
     }
 
     fn list(&self, key: &Key) -> Result<KeyList<'a, S>, StoreFault> {
@@ -208,7 +298,8 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         }
     }
 
-    /// Adds the ranges that show where a window begins and ends in a list, and returns its positions there.
+    /// Adds the ranges that show where a window begins and ends in a list, and returns its
+    /// positions there.
     fn add_count(&mut self, key: Key, window: Range<u64>) -> Result<Range<u64>, StoreFault> {
         let mut list = self.list(&key)?;
         let span = positions(&mut list, &self.keyed_part(window))?;
@@ -216,8 +307,14 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
             let around = edge.saturating_sub(1)..list.count().min(edge + 1);
             for position in around.clone() {
                 let index = list.index(position)?;
-                self.before = self.before.max(Some(index).filter(|index| *index < self.period.start));
-                self.after = self.after.into_iter().chain(Some(index).filter(|index| *index >= self.period.end)).min();
+                self.before = self
+                    .before
+                    .max(Some(index).filter(|index| *index < self.period.start));
+                self.after = self
+                    .after
+                    .into_iter()
+                    .chain(Some(index).filter(|index| *index >= self.period.end))
+                    .min();
             }
             self.want(key.clone(), around);
         }
@@ -236,7 +333,11 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
                     let index = list.index(position)?;
                     self.entries.push(index);
                     if kind == EntryKind::Gap {
-                        self.entries.extend(chain::around_gap(self.store, index, TreeSize(self.keyed.end))?);
+                        self.entries.extend(chain::around_gap(
+                            self.store,
+                            index,
+                            TreeSize(self.keyed.end),
+                        )?);
                     }
                 }
                 if !span.is_empty() {
@@ -247,12 +348,18 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         Ok(())
     }
 
-    /// Counts the events of each activity. Every event has exactly one, so an event that no known activity lists reveals the next, and
-    /// only one entry is read for each.
-    fn add_activity(&mut self, should_continue: &mut dyn FnMut() -> bool) -> Result<(), LineageFault> {
+    /// Counts the events of each activity. Every event has exactly one, so an event that no known
+    /// activity lists reveals the next, and only one entry is read for each.
+    fn add_activity(
+        &mut self,
+        should_continue: &mut dyn FnMut() -> bool,
+    ) -> Result<(), LineageFault> {
         let key = kind_key(&self.query.tenant_id, EntryKind::Event);
         let (mut events, span) = (self.list(&key)?, self.add_count(key, self.period.clone())?);
-        for edge in [span.clone().next(), span.clone().next_back()].into_iter().flatten() {
+        for edge in [span.clone().next(), span.clone().next_back()]
+            .into_iter()
+            .flatten()
+        {
             self.entries.push(events.index(edge)?);
         }
         let (mut counted, mut activities) = (HashMap::<u64, u64>::new(), 0);
@@ -261,7 +368,10 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
                 check_cancelled(should_continue)?;
             }
             let index = events.index(position)?;
-            if counted.get(&(index / 64)).is_some_and(|word| word & (1 << (index % 64)) != 0) {
+            if counted
+                .get(&(index / 64))
+                .is_some_and(|word| word & (1 << (index % 64)) != 0)
+            {
                 continue;
             }
             if activities == ACTIVITIES_MAX {
@@ -270,8 +380,16 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
             activities += 1;
             let ParsedEntry { core, event } = ParsedEntry::read(self.store, index)?;
             let mut value = String::new();
-            write_activity(&event.ok_or_else(|| damaged(EntryIndex(index)))?, &core.decision.unwrap_or_default(), &mut value);
-            let key = Key { dimension: Dimension::Activity, tenant: self.query.tenant_id.clone(), value };
+            write_activity(
+                &event.ok_or_else(|| damaged(EntryIndex(index)))?,
+                &core.decision.unwrap_or_default(),
+                &mut value,
+            );
+            let key = Key {
+                dimension: Dimension::Activity,
+                tenant: self.query.tenant_id.clone(),
+                value,
+            };
             let (mut list, mut last) = (self.list(&key)?, index);
             for position in self.add_count(key, self.period.clone())? {
                 last = list.index(position)?;
@@ -286,13 +404,31 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
     fn add_anchors(&mut self, basis: &LineageBasis) -> Result<(), StoreFault> {
         let is_entry = |index: &u64| basis.size.contains(EntryIndex(*index));
         let commitment = basis.commitment.map(|commitment| commitment.index.0);
-        let before = newest_commitment(self.store, TreeSize(self.period.start))?.map(|it| it.index.0).filter(is_entry);
-        let after = next_commitment(self.store, EntryIndex(self.period.end))?.map(|it| it.index.0).filter(is_entry);
+        let before = newest_commitment(self.store, TreeSize(self.period.start))?
+            .map(|it| it.index.0)
+            .filter(is_entry);
+        let after = next_commitment(self.store, EntryIndex(self.period.end))?
+            .map(|it| it.index.0)
+            .filter(is_entry);
         // The first keyed entry is the genesis, or the command that raised the apply version.
+        self.entries.extend(
+            [
+                Some(basis.size.start().0),
+                Some(self.keyed.start),
+                commitment,
+                before,
+                after,
+            ]
+            .into_iter()
+            .flatten()
+            .filter(is_entry),
+        );
         self.entries
-            .extend([Some(basis.size.start().0), Some(self.keyed.start), commitment, before, after].into_iter().flatten().filter(is_entry));
-        self.entries.extend(self.before.filter(|nearest| Some(*nearest) > before));
-        self.entries.extend(self.after.filter(|nearest| after.is_none_or(|after| *nearest < after)));
+            .extend(self.before.filter(|nearest| Some(*nearest) > before));
+        self.entries.extend(
+            self.after
+                .filter(|nearest| after.is_none_or(|after| *nearest < after)),
+        );
         // The entry that records this read shows how far the commitment reaches in time.
         let mut reads = self.list(&kind_key(&self.query.tenant_id, EntryKind::Read))?;
         if after.is_none_or(|after| after > self.keyed.end)
@@ -311,7 +447,10 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         for (key, mut wanted) in self.positions {
             wanted.sort_unstable_by_key(|range| range.start);
             for range in wanted {
-                match ranges.back_mut().filter(|(last_key, last)| *last_key == key && range.start <= last.end) {
+                match ranges
+                    .back_mut()
+                    .filter(|(last_key, last)| *last_key == key && range.start <= last.end)
+                {
                     Some((_, last)) => last.end = last.end.max(range.end),
                     None => ranges.push_back((key.clone(), range)),
                 }
@@ -321,8 +460,8 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
     }
 }
 
-/// Returns the indexes from which a record holds the entries of a kind. Changes and incidents explain what was in force, and a review is
-/// signed off after its period.
+/// Returns the indexes from which a record holds the entries of a kind. Changes and incidents
+/// explain what was in force, and a review is signed off after its period.
 fn window_of(kind: EntryKind, period: &Range<u64>) -> Range<u64> {
     match kind {
         EntryKind::Change | EntryKind::Incident => 0..period.end,
@@ -332,13 +471,24 @@ fn window_of(kind: EntryKind, period: &Range<u64>) -> Range<u64> {
 }
 
 fn kind_key(tenant: &str, kind: EntryKind) -> Key {
-    Key { dimension: Dimension::Kind, tenant: tenant.to_owned(), value: kind.label().to_owned() }
+    Key {
+        dimension: Dimension::Kind,
+        tenant: tenant.to_owned(),
+        value: kind.label().to_owned(),
+    }
 }
 
-fn positions(list: &mut KeyList<'_, impl Store>, window: &Range<u64>) -> Result<Range<u64>, StoreFault> {
+fn positions(
+    list: &mut KeyList<'_, impl Store>,
+    window: &Range<u64>,
+) -> Result<Range<u64>, StoreFault> {
     Ok(list.position_of(window.start)?..list.position_of(window.end)?)
 }
 
 fn check_cancelled(should_continue: &mut dyn FnMut() -> bool) -> Result<(), LineageFault> {
-    if should_continue() { Ok(()) } else { Err(LineageFault::Stopped) }
+    if should_continue() {
+        Ok(())
+    } else {
+        Err(LineageFault::Stopped)
+    }
 }

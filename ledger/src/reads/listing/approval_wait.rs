@@ -14,46 +14,83 @@ use crate::lists::{ListKind, ListPosition, ListState};
 use crate::reads::session_proof::{session_at, session_entries};
 use crate::store::{Store, StoreFault, Table};
 
-/// Session entries scanned after an approval request. An action that ends later still counts as pending.
+/// Session entries scanned after an approval request. An action that ends later still counts as
+/// pending.
 const LOOKED_AT_MAX: usize = 128;
 
-/// Returns the entry that ended the wait for an approval: the action ran or was abandoned, or its run or session ended. `None` if the agent
-/// may still be waiting, if the request is resolved, or if the event was recorded long after it happened.
+/// Returns the entry that ended the wait for an approval: the action ran or was abandoned, or its
+/// run or session ended. `None` if the agent may still be waiting, if the request is resolved, or
+/// if the event was recorded long after it happened.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn over_by(store: &impl Store, approval: &v1::Approval) -> Result<Option<EntryIndex>, StoreFault> {
-    let is_past = approval.asked_unix_ns.saturating_sub(approval.observed_unix_ns) > APPROVAL_WAITS_NS;
+pub fn over_by(
+    store: &impl Store,
+    approval: &v1::Approval,
+) -> Result<Option<EntryIndex>, StoreFault> {
+    let is_past = approval
+        .asked_unix_ns
+        .saturating_sub(approval.observed_unix_ns)
+        > APPROVAL_WAITS_NS;
     if approval.verdict() != v1::Verdict::Unspecified || is_past {
         return Ok(None);
     }
     let (core, event) = recorded_at(store, EntryIndex(approval.intent_index))?;
-    let place = ListPosition { list: ListKind::Over, tenant: &approval.tenant_id, state: ListState::Closed, number: approval.intent_index };
-    if let Some(index) = store.get(Table::Listed, &place.key())?.and_then(|value| value.try_into().ok()) {
+    let place = ListPosition {
+        list: ListKind::Over,
+        tenant: &approval.tenant_id,
+        state: ListState::Closed,
+        number: approval.intent_index,
+    };
+    if let Some(index) = store
+        .get(Table::Listed, &place.key())?
+        .and_then(|value| value.try_into().ok())
+    {
         return Ok(Some(EntryIndex(u64::from_be_bytes(index))));
     }
     let size = super::head(store)?.size;
-    let Some(session) = session_at(store, &approval.tenant_id, &approval.session_id, size)? else { return Ok(None) };
-    let next = Position(core.session.filter(|_| size.contains(EntryIndex(core.index))).map_or(0, |at| at.position + 1));
+    let Some(session) = session_at(store, &approval.tenant_id, &approval.session_id, size)? else {
+        return Ok(None);
+    };
+    let next = Position(
+        core.session
+            .filter(|_| size.contains(EntryIndex(core.index)))
+            .map_or(0, |at| at.position + 1),
+    );
     let mut callers = Callers::new(event.event_id, approval.intent_index);
     let mut over = None;
     for (index, _) in session_entries(store, &session, next, LOOKED_AT_MAX)? {
-        let Some((_, core)) = super::entry(store, index)?.and_then(|exact| entry::parse(&exact)) else { continue };
+        let Some((_, core)) = super::entry(store, index)?.and_then(|exact| entry::parse(&exact))
+        else {
+            continue;
+        };
         match core.body {
             Some(entry_core::Body::Event(recorded)) => {
-                let Ok(event) = v1::Event::decode(recorded.event) else { continue };
-                callers.hear(index.0, event, &core.decision.unwrap_or_default(), &approval.action_digest);
+                let Ok(event) = v1::Event::decode(recorded.event) else {
+                    continue;
+                };
+                callers.hear(
+                    index.0,
+                    event,
+                    &core.decision.unwrap_or_default(),
+                    &approval.action_digest,
+                );
             }
             // The only command in a session is its seal.
             Some(entry_core::Body::Command(_)) => return Ok(Some(index)),
             _ => (),
         }
-        over = if callers.waiting.is_empty() { over.or(Some(index)) } else { None };
+        over = if callers.waiting.is_empty() {
+            over.or(Some(index))
+        } else {
+            None
+        };
     }
     Ok(over)
 }
 
-/// The intents for one action: an agent may retry it, and other collectors may report the same call.
+/// The intents for one action: an agent may retry it, and other collectors may report the same
+/// call.
 struct Callers {
     /// The waiting intents, by entry index.
     waiting: BTreeSet<u64>,
@@ -63,16 +100,30 @@ struct Callers {
 
 impl Callers {
     fn new(event_id: Vec<u8>, intent: u64) -> Self {
-        Self { waiting: BTreeSet::from([intent]), intents: BTreeMap::from([(event_id, intent)]) }
+        Self {
+            waiting: BTreeSet::from([intent]),
+            intents: BTreeMap::from([(event_id, intent)]),
+        }
     }
 
-    fn hear(&mut self, index: u64, event: v1::Event, decision: &v1::Decision, action_digest: &[u8]) {
+    fn hear(
+        &mut self,
+        index: u64,
+        event: v1::Event,
+        decision: &v1::Decision,
+        action_digest: &[u8],
+    ) {
         match event.body {
             Some(event::Body::ActionIntent(_)) if decision.action_digest == action_digest => {
                 self.waiting.insert(index);
                 self.intents.insert(event.event_id, index);
             }
-            Some(event::Body::ActionIntent(_)) if self.intents.values().any(|intent| *intent == decision.same_call_as) => {
+            Some(event::Body::ActionIntent(_))
+                if self
+                    .intents
+                    .values()
+                    .any(|intent| *intent == decision.same_call_as) =>
+            {
                 self.intents.insert(event.event_id, decision.same_call_as);
             }
             Some(event::Body::ActionOutcome(it)) => {

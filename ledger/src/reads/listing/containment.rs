@@ -13,20 +13,46 @@ use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::target::target;
 use crate::writes::{RowCache, WriteSet};
 
-/// Returns the active containments that cover each subject of a tenant, using the same function as verdicts.
+/// Returns the active containments that cover each subject of a tenant, using the same function as
+/// verdicts.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn containment_statuses(store: &impl Store, tenant: &str, subjects: &[v1::Target]) -> Result<Vec<v1::ContainmentStatus>, StoreFault> {
+pub fn containment_statuses(
+    store: &impl Store,
+    tenant: &str,
+    subjects: &[v1::Target],
+) -> Result<Vec<v1::ContainmentStatus>, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-    let (mut memory, mut sessions) = (RowCache::default(), SessionCache::of_log(TreeSize(head.size).log()));
+    let (mut memory, mut sessions) = (
+        RowCache::default(),
+        SessionCache::of_log(TreeSize(head.size).log()),
+    );
     let writes = WriteSet::new(store, &mut memory);
-    let covering = |containment_id| Ok(v1::CoveringContainment { containment_id, action: containment(store, containment_id)?.action });
+    let covering = |containment_id| {
+        Ok(v1::CoveringContainment {
+            containment_id,
+            action: containment(store, containment_id)?.action,
+        })
+    };
     let status = |subject: &v1::Target| {
-        let cover = cover_of_subject(&mut sessions, &writes, &target(subject.kind(), tenant, &subject.id))?;
-        let session = cover.sessions.first().map(|id| sessions.find(&writes, &key::scoped(tenant, id))).transpose()?.flatten();
+        let cover = cover_of_subject(
+            &mut sessions,
+            &writes,
+            &target(subject.kind(), tenant, &subject.id),
+        )?;
+        let session = cover
+            .sessions
+            .first()
+            .map(|id| sessions.find(&writes, &key::scoped(tenant, id)))
+            .transpose()?
+            .flatten();
         Ok(v1::ContainmentStatus {
-            containments: cover.all.into_iter().map(covering).collect::<Result<_, StoreFault>>()?,
+            containments: cover
+                .all
+                .into_iter()
+                .map(covering)
+                .collect::<Result<_, StoreFault>>()?,
             // While nothing is contained, apply does not visit the ancestors at all.
             too_wide: cover.is_too_wide && head.contained > 0,
             ancestors: cover.sessions.into_iter().skip(1).collect(),
@@ -57,22 +83,38 @@ pub fn containment_changes(
     to: EntryIndex,
     limit: usize,
 ) -> Result<Vec<ContainmentEntry>, StoreFault> {
-    let range = KeyRange { from: &key::entry(from), to: &key::entry(to) };
+    let range = KeyRange {
+        from: &key::entry(from),
+        to: &key::entry(to),
+    };
     let rows = store.scan(Table::ContainmentLog, range, Direction::Ascending, limit)?;
-    rows.into_iter().map(|row| containment_change(store, row.key)).collect()
+    rows.into_iter()
+        .map(|row| containment_change(store, row.key))
+        .collect()
 }
 
 fn containment_change(store: &impl Store, key: Vec<u8>) -> Result<ContainmentEntry, StoreFault> {
-    let core = store.get(Table::Entries, &key)?.and_then(|entry| entry::parse(&entry)).map(|(_, core)| core);
+    let core = store
+        .get(Table::Entries, &key)?
+        .and_then(|entry| entry::parse(&entry))
+        .map(|(_, core)| core);
     match core.map(|core| (core.index, core.committed_unix_ns, core.body)) {
         Some((index, committed, Some(v1::entry_core::Body::Containment(containment)))) => {
-            Ok(ContainmentEntry { index: EntryIndex(index), committed: UnixNanos(committed), containment })
+            Ok(ContainmentEntry {
+                index: EntryIndex(index),
+                committed: UnixNanos(committed),
+                containment,
+            })
         }
-        Some(_) | None => Err(StoreFault::Damaged { table: Table::ContainmentLog, key }),
+        Some(_) | None => Err(StoreFault::Damaged {
+            table: Table::ContainmentLog,
+            key,
+        }),
     }
 }
 
-/// Lists at most `limit` containments of a tenant, including global ones, by number, after `after`. The tenant `*` lists all.
+/// Lists at most `limit` containments of a tenant, including global ones, by number, after `after`.
+/// The tenant `*` lists all.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -84,14 +126,35 @@ pub fn containments(
     limit: usize,
 ) -> Result<Vec<v1::ContainmentSummary>, StoreFault> {
     let found = match tenant {
-        "*" => lists::page(store, ListKind::ContainmentsOfAll, &["*"], wanted, after, limit)?,
-        _ => lists::page(store, ListKind::Containments, &["*", tenant], wanted, after, limit)?,
+        "*" => lists::page(
+            store,
+            ListKind::ContainmentsOfAll,
+            &["*"],
+            wanted,
+            after,
+            limit,
+        )?,
+        _ => lists::page(
+            store,
+            ListKind::Containments,
+            &["*", tenant],
+            wanted,
+            after,
+            limit,
+        )?,
     };
-    found.into_iter().map(|(id, _)| containment(store, id)).collect()
+    found
+        .into_iter()
+        .map(|(id, _)| containment(store, id))
+        .collect()
 }
 
 fn containment(store: &impl Store, id: u64) -> Result<v1::ContainmentSummary, StoreFault> {
-    let damaged = || StoreFault::Damaged { table: Table::ContainmentCases, key: id.to_be_bytes().to_vec() };
-    let case: CaseRow = row::read(store, Table::ContainmentCases, &id.to_be_bytes())?.ok_or_else(damaged)?;
+    let damaged = || StoreFault::Damaged {
+        table: Table::ContainmentCases,
+        key: id.to_be_bytes().to_vec(),
+    };
+    let case: CaseRow =
+        row::read(store, Table::ContainmentCases, &id.to_be_bytes())?.ok_or_else(damaged)?;
     Ok(case.summary(id))
 }

@@ -1,4 +1,5 @@
-//! Reads decision-related state: facts, rule sets, approvals, unresolved intents, servers, tools and holds.
+//! Reads decision-related state: facts, rule sets, approvals, unresolved intents, servers, tools
+//! and holds.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -20,23 +21,41 @@ use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 /// [`StoreFault`] when the store fails.
 pub fn facts(store: &impl Store, index: EntryIndex) -> Result<Option<v1::Facts>, StoreFault> {
     let key = key::entry(index);
-    store.get(Table::DecisionFacts, &key)?.map(|exact| decode(Table::DecisionFacts, &key, &exact)).transpose()
+    store
+        .get(Table::DecisionFacts, &key)?
+        .map(|exact| decode(Table::DecisionFacts, &key, &exact))
+        .transpose()
 }
 
 /// Returns at most `limit` activated rule sets, newest first.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn rule_sets(store: &impl Store, limit: usize) -> Result<Vec<(v1::RuleSetSummary, String)>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
+pub fn rule_sets(
+    store: &impl Store,
+    limit: usize,
+) -> Result<Vec<(v1::RuleSetSummary, String)>, StoreFault> {
+    let range = KeyRange {
+        from: &[],
+        to: &key::prefix_end(&[]),
+    };
     let rows = store.scan(Table::RuleSets, range, Direction::Descending, limit)?;
     rows.into_iter()
         .map(|row| {
             let set: RuleSetRow = decode(Table::RuleSets, &row.key, &row.value)?;
             let index = row.key.as_slice().try_into().map(u64::from_be_bytes);
-            let activated_index = index.map_err(|_| StoreFault::Damaged { table: Table::RuleSets, key: row.key.clone() })?;
-            let activated_by = match entry::entry(store, EntryIndex(activated_index))?.and_then(|exact| entry::parse(&exact)?.1.body) {
-                Some(v1::entry_core::Body::Command(signed)) => signed.signatures.into_iter().map(|it| it.operator_id).collect(),
+            let activated_index = index.map_err(|_| StoreFault::Damaged {
+                table: Table::RuleSets,
+                key: row.key.clone(),
+            })?;
+            let activated_by = match entry::entry(store, EntryIndex(activated_index))?
+                .and_then(|exact| entry::parse(&exact)?.1.body)
+            {
+                Some(v1::entry_core::Body::Command(signed)) => signed
+                    .signatures
+                    .into_iter()
+                    .map(|it| it.operator_id)
+                    .collect(),
                 _ => Vec::new(),
             };
             let summary = v1::RuleSetSummary {
@@ -55,16 +74,29 @@ pub fn rule_sets(store: &impl Store, limit: usize) -> Result<Vec<(v1::RuleSetSum
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn rule_bundle(store: &impl Store, activated: EntryIndex) -> Result<Option<v1::RuleBundle>, StoreFault> {
-    Ok(row::read::<RuleSetRow>(store, Table::RuleSets, &key::entry(activated))?.and_then(|row| row.bundle))
+pub fn rule_bundle(
+    store: &impl Store,
+    activated: EntryIndex,
+) -> Result<Option<v1::RuleBundle>, StoreFault> {
+    Ok(
+        row::read::<RuleSetRow>(store, Table::RuleSets, &key::entry(activated))?
+            .and_then(|row| row.bundle),
+    )
 }
 
-/// Returns the active rule set as collectors get it: only its summary if entry `known_index` activated it.
+/// Returns the active rule set as collectors get it: only its summary if entry `known_index`
+/// activated it.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn active_rules(store: &impl Store, known_index: u64) -> Result<v1::GetRulesResponse, StoreFault> {
-    let mut response = v1::GetRulesResponse { apply_version: super::apply_version(store)?, ..Default::default() };
+pub fn active_rules(
+    store: &impl Store,
+    known_index: u64,
+) -> Result<v1::GetRulesResponse, StoreFault> {
+    let mut response = v1::GetRulesResponse {
+        apply_version: super::apply_version(store)?,
+        ..Default::default()
+    };
     if let Some((summary, rules)) = rule_sets(store, 1)?.pop() {
         if summary.activated_index != known_index {
             let index = EntryIndex(summary.activated_index);
@@ -87,7 +119,14 @@ pub fn approvals(
     after: EntryIndex,
     limit: usize,
 ) -> Result<Vec<v1::Approval>, StoreFault> {
-    let found = lists::page(store, ListKind::Approvals, &[tenant], wanted, after.0, limit)?;
+    let found = lists::page(
+        store,
+        ListKind::Approvals,
+        &[tenant],
+        wanted,
+        after.0,
+        limit,
+    )?;
     let approval = |(_, key): (u64, Vec<u8>)| match store.get(Table::Approvals, &key)? {
         Some(row) => {
             let asked = decode::<ApprovalRow>(Table::Approvals, &key, &row)?.summary();
@@ -96,23 +135,51 @@ pub fn approvals(
                 Some(v1::event::Body::ActionIntent(intent)) => Some(intent),
                 _ => None,
             };
-            let v1::Event { payloads, observed_unix_ns, provenance, .. } = event;
-            Ok(v1::Approval { intent, payloads, observed_unix_ns, provenance, ..asked })
+            let v1::Event {
+                payloads,
+                observed_unix_ns,
+                provenance,
+                ..
+            } = event;
+            Ok(v1::Approval {
+                intent,
+                payloads,
+                observed_unix_ns,
+                provenance,
+                ..asked
+            })
         }
-        None => Err(StoreFault::Damaged { table: Table::Listed, key }),
+        None => Err(StoreFault::Damaged {
+            table: Table::Listed,
+            key,
+        }),
     };
     found.into_iter().map(approval).collect()
 }
 
-/// Returns who signed the command in an entry. `None` for index 0, which stands for no entry, for other entries, and for those that
-/// only an ended log has.
+/// Returns who signed the command in an entry. `None` for index 0, which stands for no entry, for
+/// other entries, and for those that only an ended log has.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn operator_decision(store: &impl Store, index: EntryIndex) -> Result<Option<v1::OperatorDecision>, StoreFault> {
-    let Some(exact) = (index.0 != 0).then(|| entry::entry(store, index)).transpose()?.flatten() else { return Ok(None) };
-    let (_, core) = entry::parse(&exact).ok_or_else(|| StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() })?;
-    Ok(core.body.and_then(|body| v1::OperatorDecision::of(index.0, core.committed_unix_ns, &body)))
+pub fn operator_decision(
+    store: &impl Store,
+    index: EntryIndex,
+) -> Result<Option<v1::OperatorDecision>, StoreFault> {
+    let Some(exact) = (index.0 != 0)
+        .then(|| entry::entry(store, index))
+        .transpose()?
+        .flatten()
+    else {
+        return Ok(None);
+    };
+    let (_, core) = entry::parse(&exact).ok_or_else(|| StoreFault::Damaged {
+        table: Table::Entries,
+        key: key::entry(index).to_vec(),
+    })?;
+    Ok(core
+        .body
+        .and_then(|body| v1::OperatorDecision::of(index.0, core.committed_unix_ns, &body)))
 }
 
 /// A query for unresolved intents.
@@ -137,19 +204,35 @@ pub struct UnresolvedPage {
     pub next: Option<(String, EntryIndex)>,
 }
 
-/// Returns allowed intents that have no outcome. Reads only the entries that it returns. When listing all tenants, it skips at most
-/// [`TENANTS_SKIPPED_MAX`] with nothing old enough, then returns a cursor.
+/// Returns allowed intents that have no outcome. Reads only the entries that it returns. When
+/// listing all tenants, it skips at most [`TENANTS_SKIPPED_MAX`] with nothing old enough, then
+/// returns a cursor.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn unresolved(store: &impl Store, query: &UnresolvedQuery<'_>) -> Result<UnresolvedPage, StoreFault> {
+pub fn unresolved(
+    store: &impl Store,
+    query: &UnresolvedQuery<'_>,
+) -> Result<UnresolvedPage, StoreFault> {
     let everybody = (RowKey::new(), key::prefix_end(&[]));
-    let (first, end) = query.tenant.map_or(everybody, |tenant| (key::text(tenant), key::prefix_end(&key::text(tenant))));
-    let mut from = query.after.map_or(first, |(tenant, index)| next_key(sets::unresolved(tenant, index)));
+    let (first, end) = query.tenant.map_or(everybody, |tenant| {
+        (key::text(tenant), key::prefix_end(&key::text(tenant)))
+    });
+    let mut from = query.after.map_or(first, |(tenant, index)| {
+        next_key(sets::unresolved(tenant, index))
+    });
     let mut page = UnresolvedPage::default();
     for _ in 0..TENANTS_SKIPPED_MAX {
         let room = query.limit - page.intents.len();
-        let rows = store.scan(Table::Unresolved, KeyRange { from: &from, to: &end }, Direction::Ascending, room)?;
+        let rows = store.scan(
+            Table::Unresolved,
+            KeyRange {
+                from: &from,
+                to: &end,
+            },
+            Direction::Ascending,
+            room,
+        )?;
         let mut young = None;
         for row in rows {
             let (tenant, index, committed) = unresolved_row(&row)?;
@@ -166,7 +249,9 @@ pub fn unresolved(store: &impl Store, query: &UnresolvedQuery<'_>) -> Result<Unr
                 from = key::prefix_end(&key::text(&tenant));
                 page.next = Some((tenant, EntryIndex(u64::MAX)));
             }
-            None if page.intents.len() < query.limit => return Ok(UnresolvedPage { next: None, ..page }),
+            None if page.intents.len() < query.limit => {
+                return Ok(UnresolvedPage { next: None, ..page });
+            }
             None => return Ok(page),
         }
     }
@@ -176,68 +261,139 @@ pub fn unresolved(store: &impl Store, query: &UnresolvedQuery<'_>) -> Result<Unr
 fn unresolved_row(row: &Row) -> Result<(&str, EntryIndex, UnixNanos), StoreFault> {
     let place = sets::parse_unresolved(&row.key);
     let committed = row.value.as_slice().try_into().ok().map(u64::from_be_bytes);
-    let read = place.zip(committed).map(|((tenant, index), committed)| (tenant, index, UnixNanos(committed)));
-    read.ok_or_else(|| StoreFault::Damaged { table: Table::Unresolved, key: row.key.clone() })
+    let read = place
+        .zip(committed)
+        .map(|((tenant, index), committed)| (tenant, index, UnixNanos(committed)));
+    read.ok_or_else(|| StoreFault::Damaged {
+        table: Table::Unresolved,
+        key: row.key.clone(),
+    })
 }
 
 /// Reads an entry that records an event.
-pub(super) fn recorded_at(store: &impl Store, index: EntryIndex) -> Result<(v1::EntryCore, v1::Event), StoreFault> {
+pub(super) fn recorded_at(
+    store: &impl Store,
+    index: EntryIndex,
+) -> Result<(v1::EntryCore, v1::Event), StoreFault> {
     let key = key::entry(index);
-    let damaged = || StoreFault::Damaged { table: Table::Entries, key: key.to_vec() };
-    let (_, core) = store.get(Table::Entries, &key)?.and_then(|exact| entry::parse(&exact)).ok_or_else(damaged)?;
-    let Some(v1::entry_core::Body::Event(recorded)) = &core.body else { return Err(damaged()) };
+    let damaged = || StoreFault::Damaged {
+        table: Table::Entries,
+        key: key.to_vec(),
+    };
+    let (_, core) = store
+        .get(Table::Entries, &key)?
+        .and_then(|exact| entry::parse(&exact))
+        .ok_or_else(damaged)?;
+    let Some(v1::entry_core::Body::Event(recorded)) = &core.body else {
+        return Err(damaged());
+    };
     let event = v1::Event::decode(recorded.event.clone()).map_err(|_| damaged())?;
     Ok((core, event))
 }
 
-/// Returns at most `limit` entries that record events rejected after a session's seal. Rejections before apply version 2 do not record
-/// their session.
+/// Returns at most `limit` entries that record events rejected after a session's seal. Rejections
+/// before apply version 2 do not record their session.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn rejected(store: &impl Store, tenant: &str, session: &str, limit: usize) -> Result<Vec<EntryIndex>, StoreFault> {
+pub fn rejected(
+    store: &impl Store,
+    tenant: &str,
+    session: &str,
+    limit: usize,
+) -> Result<Vec<EntryIndex>, StoreFault> {
     let owner = lists::session(tenant, session);
-    let found = lists::page(store, ListKind::Rejected, &[owner.as_str()], ListFilter::Open, 0, limit)?;
-    Ok(found.into_iter().map(|(index, _)| EntryIndex(index)).collect())
+    let found = lists::page(
+        store,
+        ListKind::Rejected,
+        &[owner.as_str()],
+        ListFilter::Open,
+        0,
+        limit,
+    )?;
+    Ok(found
+        .into_iter()
+        .map(|(index, _)| EntryIndex(index))
+        .collect())
 }
 
-/// If an outcome succeeded although its intent was denied or held, returns that intent and its entry.
+/// If an outcome succeeded although its intent was denied or held, returns that intent and its
+/// entry.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn carried_out(store: &impl Store, outcome: &v1::EntryCore) -> Result<Option<(EntryIndex, v1::ActionIntent)>, StoreFault> {
-    let Some(v1::entry_core::Body::Event(recorded)) = &outcome.body else { return Ok(None) };
-    let Ok(event) = v1::Event::decode(recorded.event.clone()) else { return Ok(None) };
-    let Some(v1::event::Body::ActionOutcome(said)) = &event.body else { return Ok(None) };
+pub fn carried_out(
+    store: &impl Store,
+    outcome: &v1::EntryCore,
+) -> Result<Option<(EntryIndex, v1::ActionIntent)>, StoreFault> {
+    let Some(v1::entry_core::Body::Event(recorded)) = &outcome.body else {
+        return Ok(None);
+    };
+    let Ok(event) = v1::Event::decode(recorded.event.clone()) else {
+        return Ok(None);
+    };
+    let Some(v1::event::Body::ActionOutcome(said)) = &event.body else {
+        return Ok(None);
+    };
     if said.status() != v1::OutcomeStatus::Succeeded {
         return Ok(None);
     }
-    let session = event.session.as_ref().map_or("", |it| it.session_id.as_str());
-    let key = sets::intent(&event.tenant_id, session, &said.intent_event_id, sets::IntentAllowed::No);
-    let Some(index) = store.get(Table::Intents, &key)? else { return Ok(None) };
+    let session = event
+        .session
+        .as_ref()
+        .map_or("", |it| it.session_id.as_str());
+    let key = sets::intent(
+        &event.tenant_id,
+        session,
+        &said.intent_event_id,
+        sets::IntentAllowed::No,
+    );
+    let Some(index) = store.get(Table::Intents, &key)? else {
+        return Ok(None);
+    };
     let index = index.try_into().map(u64::from_be_bytes);
-    let index = index.map_err(|_| StoreFault::Damaged { table: Table::Intents, key: key.to_vec() })?;
+    let index = index.map_err(|_| StoreFault::Damaged {
+        table: Table::Intents,
+        key: key.to_vec(),
+    })?;
     // A sweep may have dropped the entry but not yet its index row.
     if entry::entry(store, EntryIndex(index))?.is_none() {
         return Ok(None);
     }
     let (core, event) = recorded_at(store, EntryIndex(index))?;
     let decision = core.decision.unwrap_or_default();
-    let is_stopped = matches!(decision.verdict(), v1::Verdict::Deny | v1::Verdict::RequireApproval | v1::Verdict::StepUp);
+    let is_stopped = matches!(
+        decision.verdict(),
+        v1::Verdict::Deny | v1::Verdict::RequireApproval | v1::Verdict::StepUp
+    );
     let Some(v1::event::Body::ActionIntent(intent)) = event.body.filter(|_| is_stopped) else {
         return Ok(None);
     };
-    let first = if decision.same_call_as == 0 { index } else { decision.same_call_as };
+    let first = if decision.same_call_as == 0 {
+        index
+    } else {
+        decision.same_call_as
+    };
     Ok(Some((EntryIndex(first), intent)))
 }
 
-fn unresolved_intent(store: &impl Store, index: EntryIndex) -> Result<v1::UnresolvedIntent, StoreFault> {
+fn unresolved_intent(
+    store: &impl Store,
+    index: EntryIndex,
+) -> Result<v1::UnresolvedIntent, StoreFault> {
     let (core, event) = recorded_at(store, index)?;
     let tool = match &event.body {
-        Some(v1::event::Body::ActionIntent(intent)) => intent.tool.as_ref().map(|tool| tool.name.clone()).unwrap_or_default(),
+        Some(v1::event::Body::ActionIntent(intent)) => intent
+            .tool
+            .as_ref()
+            .map(|tool| tool.name.clone())
+            .unwrap_or_default(),
         _ => String::new(),
     };
-    let agent = event.attribution.and_then(|it| it.agent).map(|agent| agent.agent_id);
+    let agent = event
+        .attribution
+        .and_then(|it| it.agent)
+        .map(|agent| agent.agent_id);
     Ok(v1::UnresolvedIntent {
         index: core.index,
         committed_unix_ns: core.committed_unix_ns,
@@ -249,17 +405,35 @@ fn unresolved_intent(store: &impl Store, index: EntryIndex) -> Result<v1::Unreso
     })
 }
 
-/// Returns the collector and the approval request of an intent; `None` if the entry requested no approval.
+/// Returns the collector and the approval request of an intent; `None` if the entry requested no
+/// approval.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn asked_in(store: &impl Store, index: EntryIndex) -> Result<Option<(String, v1::Approval)>, StoreFault> {
-    let core = store.get(Table::Entries, &key::entry(index))?.and_then(|exact| entry::parse(&exact)).map(|(_, core)| core);
-    let Some(v1::EntryCore { session: Some(session), decision: Some(decision), body, .. }) = core else { return Ok(None) };
-    let Some(v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. })) = body else { return Ok(None) };
+pub fn asked_in(
+    store: &impl Store,
+    index: EntryIndex,
+) -> Result<Option<(String, v1::Approval)>, StoreFault> {
+    let core = store
+        .get(Table::Entries, &key::entry(index))?
+        .and_then(|exact| entry::parse(&exact))
+        .map(|(_, core)| core);
+    let Some(v1::EntryCore {
+        session: Some(session),
+        decision: Some(decision),
+        body,
+        ..
+    }) = core
+    else {
+        return Ok(None);
+    };
+    let Some(v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. })) = body else {
+        return Ok(None);
+    };
     let mut key = key::scoped(&session.tenant_id, &session.session_id);
     key.extend_from_slice(&decision.action_digest);
-    // Only a decision that requires approval has an action digest, and the session prefix alone matches no row.
+    // Only a decision that requires approval has an action digest, and the session prefix alone
+    // matches no row.
     let row = row::read::<ApprovalRow>(store, Table::Approvals, &key)?;
     Ok(row.map(|row| (at.collector_id, row.summary())))
 }
@@ -268,8 +442,16 @@ pub fn asked_in(store: &impl Store, index: EntryIndex) -> Result<Option<(String,
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn servers(store: &impl Store, tenant: &str, after: &str, limit: usize) -> Result<Vec<v1::ServerSummary>, StoreFault> {
-    let range = KeyRange { from: &page_start(tenant, after), to: &key::prefix_end(&key::text(tenant)) };
+pub fn servers(
+    store: &impl Store,
+    tenant: &str,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<v1::ServerSummary>, StoreFault> {
+    let range = KeyRange {
+        from: &page_start(tenant, after),
+        to: &key::prefix_end(&key::text(tenant)),
+    };
     let rows = store.scan(Table::Servers, range, Direction::Ascending, limit)?;
     rows.iter()
         .map(|row| {
@@ -287,34 +469,81 @@ pub fn servers(store: &impl Store, tenant: &str, after: &str, limit: usize) -> R
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn purposes(store: &impl Store, tenant: &str, after: &str, limit: usize) -> Result<Vec<v1::DeclarePurpose>, StoreFault> {
-    let range = KeyRange { from: &page_start(tenant, after), to: &key::prefix_end(&key::text(tenant)) };
+pub fn purposes(
+    store: &impl Store,
+    tenant: &str,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<v1::DeclarePurpose>, StoreFault> {
+    let range = KeyRange {
+        from: &page_start(tenant, after),
+        to: &key::prefix_end(&key::text(tenant)),
+    };
     let rows = store.scan(Table::Purposes, range, Direction::Ascending, limit)?;
-    rows.iter().map(|row| decode(Table::Purposes, &row.key, &row.value)).collect()
+    rows.iter()
+        .map(|row| decode(Table::Purposes, &row.key, &row.value))
+        .collect()
 }
 
 /// Lists at most `limit` incidents of a tenant, after `after`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn incidents(store: &impl Store, tenant: &str, after: &str, limit: usize) -> Result<Vec<v1::IncidentSummary>, StoreFault> {
-    let range = KeyRange { from: &page_start(tenant, after), to: &key::prefix_end(&key::text(tenant)) };
+pub fn incidents(
+    store: &impl Store,
+    tenant: &str,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<v1::IncidentSummary>, StoreFault> {
+    let range = KeyRange {
+        from: &page_start(tenant, after),
+        to: &key::prefix_end(&key::text(tenant)),
+    };
     let rows = store.scan(Table::Incidents, range, Direction::Ascending, limit)?;
-    rows.iter().map(|row| Ok(decode::<IncidentRow>(Table::Incidents, &row.key, &row.value)?.summary(scoped_id(tenant, row)))).collect()
+    rows.iter()
+        .map(|row| {
+            Ok(
+                decode::<IncidentRow>(Table::Incidents, &row.key, &row.value)?
+                    .summary(scoped_id(tenant, row)),
+            )
+        })
+        .collect()
 }
 
-/// Lists at most `limit` tools of a tenant with their observed and pinned definitions, after the cursor `after`. Also returns the next
-/// cursor, which is empty on the last page.
+/// Lists at most `limit` tools of a tenant with their observed and pinned definitions, after the
+/// cursor `after`. Also returns the next cursor, which is empty on the last page.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn tools(store: &impl Store, tenant: &str, after: &[u8], limit: usize) -> Result<(Vec<v1::ToolSummary>, Vec<u8>), StoreFault> {
+pub fn tools(
+    store: &impl Store,
+    tenant: &str,
+    after: &[u8],
+    limit: usize,
+) -> Result<(Vec<v1::ToolSummary>, Vec<u8>), StoreFault> {
     let prefix = key::text(tenant);
-    let from = if after.is_empty() { prefix.clone() } else { next_key(RowKey::from_slice(&[&prefix, after].concat())) };
-    let rows = store.scan(Table::ToolDefinitions, KeyRange { from: &from, to: &key::prefix_end(&prefix) }, Direction::Ascending, limit)?;
+    let from = if after.is_empty() {
+        prefix.clone()
+    } else {
+        next_key(RowKey::from_slice(&[&prefix, after].concat()))
+    };
+    let rows = store.scan(
+        Table::ToolDefinitions,
+        KeyRange {
+            from: &from,
+            to: &key::prefix_end(&prefix),
+        },
+        Direction::Ascending,
+        limit,
+    )?;
     let last = rows.last().filter(|_| rows.len() == limit);
-    let next = last.and_then(|row| row.key.get(prefix.len()..)).unwrap_or_default().to_vec();
-    let found = rows.iter().map(|row| Ok(decode::<ToolRow>(Table::ToolDefinitions, &row.key, &row.value)?.summary()));
+    let next = last
+        .and_then(|row| row.key.get(prefix.len()..))
+        .unwrap_or_default()
+        .to_vec();
+    let found = rows
+        .iter()
+        .map(|row| Ok(decode::<ToolRow>(Table::ToolDefinitions, &row.key, &row.value)?.summary()));
     Ok((found.collect::<Result<_, StoreFault>>()?, next))
 }
 
@@ -322,12 +551,28 @@ pub fn tools(store: &impl Store, tenant: &str, after: &[u8], limit: usize) -> Re
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn holds(store: &impl Store, tenant: &str, wanted: ListFilter, after: u64, limit: usize) -> Result<Vec<v1::HoldSummary>, StoreFault> {
+pub fn holds(
+    store: &impl Store,
+    tenant: &str,
+    wanted: ListFilter,
+    after: u64,
+    limit: usize,
+) -> Result<Vec<v1::HoldSummary>, StoreFault> {
     let tenants = ["*", tenant];
-    let tenants = if tenant == "*" { &tenants[..1] } else { &tenants[..] };
+    let tenants = if tenant == "*" {
+        &tenants[..1]
+    } else {
+        &tenants[..]
+    };
     let found = lists::page(store, ListKind::Holds, tenants, wanted, after, limit)?;
-    let damaged = |id: u64| StoreFault::Damaged { table: Table::Holds, key: id.to_be_bytes().to_vec() };
-    found.into_iter().map(|(id, _)| hold(store, id)?.ok_or_else(|| damaged(id))).collect()
+    let damaged = |id: u64| StoreFault::Damaged {
+        table: Table::Holds,
+        key: id.to_be_bytes().to_vec(),
+    };
+    found
+        .into_iter()
+        .map(|(id, _)| hold(store, id)?.ok_or_else(|| damaged(id)))
+        .collect()
 }
 
 /// Returns a hold by its number.

@@ -10,23 +10,51 @@ use crate::limits::{BATCH_EVENTS_MAX, LOOKED_AT_MAX};
 use crate::row::{StatementRow, decode};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 
-/// Returns the next page of a lane's events. It ends with the batch that takes it beyond [`BATCH_EVENTS_MAX`] entries.
+/// Returns the next page of a lane's events. It ends with the batch that takes it beyond
+/// [`BATCH_EVENTS_MAX`] entries.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails, or lacks an entry of a batch.
-pub fn lane_events(store: &impl Store, request: &v1::ListLaneEventsRequest) -> Result<v1::ListLaneEventsResponse, StoreFault> {
+pub fn lane_events(
+    store: &impl Store,
+    request: &v1::ListLaneEventsRequest,
+) -> Result<v1::ListLaneEventsResponse, StoreFault> {
     let (collector, lane) = (request.collector_id.as_str(), Lane(request.lane));
-    let from = key::statement(collector, lane, Epoch(request.after_epoch), Sequence(request.after_sequence.saturating_add(1)));
-    let range = KeyRange { from: &from, to: &key::prefix_end(&key::lane(collector, lane)) };
+    let from = key::statement(
+        collector,
+        lane,
+        Epoch(request.after_epoch),
+        Sequence(request.after_sequence.saturating_add(1)),
+    );
+    let range = KeyRange {
+        from: &from,
+        to: &key::prefix_end(&key::lane(collector, lane)),
+    };
     let (mut page, mut entries_read) = (v1::ListLaneEventsResponse::default(), 0);
-    for row in store.scan(Table::Statements, range, Direction::Ascending, LOOKED_AT_MAX)? {
-        let StatementRow { statement, digest, first_index } = decode(Table::Statements, &row.key, &row.value)?;
-        let statement = statement.ok_or(StoreFault::Damaged { table: Table::Statements, key: row.key })?;
+    for row in store.scan(
+        Table::Statements,
+        range,
+        Direction::Ascending,
+        LOOKED_AT_MAX,
+    )? {
+        let StatementRow {
+            statement,
+            digest,
+            first_index,
+        } = decode(Table::Statements, &row.key, &row.value)?;
+        let statement = statement.ok_or(StoreFault::Damaged {
+            table: Table::Statements,
+            key: row.key,
+        })?;
         for index in (first_index..).take(statement.event_count as usize) {
             page.events.extend(lane_event(store, EntryIndex(index))?);
             entries_read += 1;
         }
-        page.last = Some(v1::LaneHead { epoch: statement.epoch, sequence: statement.sequence, digest });
+        page.last = Some(v1::LaneHead {
+            epoch: statement.epoch,
+            sequence: statement.sequence,
+            digest,
+        });
         if entries_read >= BATCH_EVENTS_MAX {
             break;
         }
@@ -36,12 +64,22 @@ pub fn lane_events(store: &impl Store, request: &v1::ListLaneEventsRequest) -> R
 
 /// Returns `None` for a rejection.
 fn lane_event(store: &impl Store, index: EntryIndex) -> Result<Option<v1::LaneEvent>, StoreFault> {
-    let (_, core) = entry::entry(store, index)?.as_deref().and_then(entry::parse).ok_or_else(|| damaged(index))?;
-    let Some(Body::Event(recorded)) = core.body else { return Ok(None) };
+    let (_, core) = entry::entry(store, index)?
+        .as_deref()
+        .and_then(entry::parse)
+        .ok_or_else(|| damaged(index))?;
+    let Some(Body::Event(recorded)) = core.body else {
+        return Ok(None);
+    };
     let event = v1::Event::decode(recorded.event).map_err(|_| damaged(index))?;
     let (intent_event_id, status) = match event.body {
         Some(v1::event::Body::ActionOutcome(outcome)) => (outcome.intent_event_id, outcome.status),
         _ => (Vec::new(), 0),
     };
-    Ok(Some(v1::LaneEvent { index: index.0, event_id: event.event_id, intent_event_id, status }))
+    Ok(Some(v1::LaneEvent {
+        index: index.0,
+        event_id: event.event_id,
+        intent_event_id,
+        status,
+    }))
 }

@@ -17,30 +17,64 @@ const PAGE_BYTES: usize = 1 << 20;
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails, or lacks an entry before `to`.
-pub fn signatures(store: &impl Store, from: EntryIndex, to: EntryIndex) -> Result<v1::SignaturesPage, StoreFault> {
-    let (mut page, mut bytes) = (v1::SignaturesPage { next_index: from.0, ..Default::default() }, 0);
+pub fn signatures(
+    store: &impl Store,
+    from: EntryIndex,
+    to: EntryIndex,
+) -> Result<v1::SignaturesPage, StoreFault> {
+    let (mut page, mut bytes) = (
+        v1::SignaturesPage {
+            next_index: from.0,
+            ..Default::default()
+        },
+        0,
+    );
     while page.next_index < to.0.min(from.0.saturating_add(PAGE_ENTRIES)) && bytes < PAGE_BYTES {
         let index = EntryIndex(page.next_index);
-        let (_, core) = entry::entry(store, index)?.as_deref().and_then(entry::parse).ok_or_else(|| damaged(index))?;
+        let (_, core) = entry::entry(store, index)?
+            .as_deref()
+            .and_then(entry::parse)
+            .ok_or_else(|| damaged(index))?;
         let at = match core.body {
             Some(Body::Event(it)) => it.at,
             Some(Body::Rejection(it)) => it.at,
             Some(Body::LaneClosed(it)) => it.at,
             _ => None,
         };
-        page.next_index += at.as_ref().map_or(1, |at| u64::from(at.count.saturating_sub(at.offset)).max(1));
+        page.next_index += at
+            .as_ref()
+            .map_or(1, |at| u64::from(at.count.saturating_sub(at.offset)).max(1));
         let Some(at) = at else { continue };
-        let key = key::statement(&at.collector_id, Lane(at.lane), Epoch(at.epoch), Sequence(at.sequence));
-        let statement = row::read::<StatementRow>(store, Table::Statements, &key)?.and_then(|row| row.statement);
-        let statement = statement.ok_or_else(|| StoreFault::Damaged { table: Table::Statements, key: key.to_vec() })?;
+        let key = key::statement(
+            &at.collector_id,
+            Lane(at.lane),
+            Epoch(at.epoch),
+            Sequence(at.sequence),
+        );
+        let statement = row::read::<StatementRow>(store, Table::Statements, &key)?
+            .and_then(|row| row.statement);
+        let statement = statement.ok_or_else(|| StoreFault::Damaged {
+            table: Table::Statements,
+            key: key.to_vec(),
+        })?;
         bytes += statement.encoded_len();
         page.statements.push(statement);
-        let batch = KeyRange { from: &key::entry(index), to: &key::entry(EntryIndex(page.next_index)) };
-        for row in store.scan(Table::DecisionFacts, batch, Direction::Ascending, usize::MAX)? {
+        let batch = KeyRange {
+            from: &key::entry(index),
+            to: &key::entry(EntryIndex(page.next_index)),
+        };
+        for row in store.scan(
+            Table::DecisionFacts,
+            batch,
+            Direction::Ascending,
+            usize::MAX,
+        )? {
             bytes += row.value.len();
-            page.facts.extend(
-                row.key.try_into().ok().map(|index| v1::IndexedEntry { index: u64::from_be_bytes(index), entry: row.value.into() }),
-            );
+            page.facts
+                .extend(row.key.try_into().ok().map(|index| v1::IndexedEntry {
+                    index: u64::from_be_bytes(index),
+                    entry: row.value.into(),
+                }));
         }
     }
     Ok(page)

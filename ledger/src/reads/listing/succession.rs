@@ -32,12 +32,28 @@ pub fn genesis(store: &impl Store, log: u32) -> Result<Option<v1::Genesis>, Stor
 pub fn logs(store: &impl Store) -> Result<Vec<v1::LogSummary>, StoreFault> {
     let mut found: Vec<v1::LogSummary> = Vec::new();
     for log in 0..=logs::NUMBER_MAX {
-        let Some(v1::Genesis { origin, log_public_key, nodes, predecessor, .. }) = genesis(store, log)? else { break };
+        let Some(v1::Genesis {
+            origin,
+            log_public_key,
+            nodes,
+            predecessor,
+            ..
+        }) = genesis(store, log)?
+        else {
+            break;
+        };
         if let Some(before) = found.last_mut() {
             before.end = predecessor.map(|it| *it);
         }
         let last = row::read(store, Table::Checkpoint, &key::last_entry(log))?;
-        found.push(v1::LogSummary { origin, log_public_key, nodes, end: None, last, here: false });
+        found.push(v1::LogSummary {
+            origin,
+            log_public_key,
+            nodes,
+            end: None,
+            last,
+            here: false,
+        });
     }
     Ok(found)
 }
@@ -54,21 +70,53 @@ pub fn is_unconfirmed(store: &impl Store) -> Result<bool, StoreFault> {
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn first_receipt(store: &impl Store, batch: &PreparedBatch) -> Result<Option<v1::AppendResponse>, StoreFault> {
-    let key = key::statement(&batch.statement.collector_id, batch.lane, batch.epoch, batch.sequence);
-    let held = row::read::<StatementRow>(store, Table::Statements, &key)?.filter(|held| held.digest == batch.digest.0);
-    let Some(StatementRow { first_index, .. }) = held else { return Ok(None) };
-    let receipt = |index| entry::entry(store, index)?.as_deref().and_then(entry::receipt).ok_or_else(|| damaged(index));
-    let events = (first_index..).take(batch.events.len()).map(EntryIndex).map(receipt).collect::<Result<_, _>>()?;
-    Ok(Some(v1::AppendResponse { epoch: batch.epoch.0, sequence: batch.sequence.0, first_index, events }))
+pub fn first_receipt(
+    store: &impl Store,
+    batch: &PreparedBatch,
+) -> Result<Option<v1::AppendResponse>, StoreFault> {
+    let key = key::statement(
+        &batch.statement.collector_id,
+        batch.lane,
+        batch.epoch,
+        batch.sequence,
+    );
+    let held = row::read::<StatementRow>(store, Table::Statements, &key)?
+        .filter(|held| held.digest == batch.digest.0);
+    let Some(StatementRow { first_index, .. }) = held else {
+        return Ok(None);
+    };
+    let receipt = |index| {
+        entry::entry(store, index)?
+            .as_deref()
+            .and_then(entry::receipt)
+            .ok_or_else(|| damaged(index))
+    };
+    let events = (first_index..)
+        .take(batch.events.len())
+        .map(EntryIndex)
+        .map(receipt)
+        .collect::<Result<_, _>>()?;
+    Ok(Some(v1::AppendResponse {
+        epoch: batch.epoch.0,
+        sequence: batch.sequence.0,
+        first_index,
+        events,
+    }))
 }
 
-/// Returns the entry that a command became, if this log accepted it and it had not expired at the end.
+/// Returns the entry that a command became, if this log accepted it and it had not expired at the
+/// end.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn command_index(store: &impl Store, command: &v1::SignedCommand) -> Result<Option<EntryIndex>, StoreFault> {
-    let Some(index) = nonces::used_by(&WriteSet::new(store, &mut RowCache::default()), command)? else { return Ok(None) };
+pub fn command_index(
+    store: &impl Store,
+    command: &v1::SignedCommand,
+) -> Result<Option<EntryIndex>, StoreFault> {
+    let Some(index) = nonces::used_by(&WriteSet::new(store, &mut RowCache::default()), command)?
+    else {
+        return Ok(None);
+    };
     Ok(entry::is_command_at(store, index, command)?.then_some(index))
 }
 
@@ -78,9 +126,23 @@ pub fn command_index(store: &impl Store, command: &v1::SignedCommand) -> Result<
 /// [`StoreFault`] when the store fails.
 pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGrant>, StoreFault> {
     let from = key::text(spiffe_id);
-    let rows = store.scan(Table::Grants, KeyRange { from: &from, to: &key::prefix_end(&from) }, Direction::Ascending, usize::MAX)?;
+    let rows = store.scan(
+        Table::Grants,
+        KeyRange {
+            from: &from,
+            to: &key::prefix_end(&from),
+        },
+        Direction::Ascending,
+        usize::MAX,
+    )?;
     let grants = rows.iter().filter_map(|row| key::parse_grant(&row.key));
-    Ok(grants.map(|(spiffe_id, role, tenant_id)| v1::RoleGrant { spiffe_id, role, tenant_id }).collect())
+    Ok(grants
+        .map(|(spiffe_id, role, tenant_id)| v1::RoleGrant {
+            spiffe_id,
+            role,
+            tenant_id,
+        })
+        .collect())
 }
 
 /// Returns the public keys of the registrars that are not revoked.
@@ -88,8 +150,14 @@ pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGran
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn registrar_keys(store: &impl Store) -> Result<Vec<Vec<u8>>, StoreFault> {
-    let current = super::operators(store, "", usize::MAX)?.into_iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.operator);
-    Ok(current.filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into())).map(|it| it.public_key).collect())
+    let current = super::operators(store, "", usize::MAX)?
+        .into_iter()
+        .filter(|it| it.revoked_at_index == 0)
+        .filter_map(|it| it.operator);
+    Ok(current
+        .filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into()))
+        .map(|it| it.public_key)
+        .collect())
 }
 
 /// Returns the keys of the nodes that were retired.
@@ -97,16 +165,43 @@ pub fn registrar_keys(store: &impl Store) -> Result<Vec<Vec<u8>>, StoreFault> {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn retired_nodes(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
-    let rows = store.scan(Table::Nodes, KeyRange { from: &[], to: &key::prefix_end(&[]) }, Direction::Ascending, usize::MAX)?;
-    let nodes = rows.iter().map(|it| row::decode::<NodeRow>(Table::Nodes, &it.key, &it.value)).collect::<Result<Vec<_>, _>>()?;
-    Ok(nodes.into_iter().filter(|node| node.retired_at.is_some()).filter_map(|node| node.key).collect())
+    let rows = store.scan(
+        Table::Nodes,
+        KeyRange {
+            from: &[],
+            to: &key::prefix_end(&[]),
+        },
+        Direction::Ascending,
+        usize::MAX,
+    )?;
+    let nodes = rows
+        .iter()
+        .map(|it| row::decode::<NodeRow>(Table::Nodes, &it.key, &it.value))
+        .collect::<Result<Vec<_>, _>>()?;
+    Ok(nodes
+        .into_iter()
+        .filter(|node| node.retired_at.is_some())
+        .filter_map(|node| node.key)
+        .collect())
 }
 
 /// Returns the first report of each collector that a log lost its events, for a tenant or for `*`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn loss_reports(store: &impl Store, tenant: &str) -> Result<Vec<v1::RecordedLossReport>, StoreFault> {
-    let rows = lists::page(store, ListKind::LossReports, &[tenant], ListFilter::Open, 0, usize::MAX)?;
-    rows.iter().map(|(index, value)| row::decode(Table::Listed, &index.to_be_bytes(), value)).collect()
+pub fn loss_reports(
+    store: &impl Store,
+    tenant: &str,
+) -> Result<Vec<v1::RecordedLossReport>, StoreFault> {
+    let rows = lists::page(
+        store,
+        ListKind::LossReports,
+        &[tenant],
+        ListFilter::Open,
+        0,
+        usize::MAX,
+    )?;
+    rows.iter()
+        .map(|(index, value)| row::decode(Table::Listed, &index.to_be_bytes(), value))
+        .collect()
 }

@@ -1,7 +1,9 @@
-//! Finds the sessions that may match a filter from the lists of keys, newest first, without looking at the others.
+//! Finds the sessions that may match a filter from the lists of keys, newest first, without looking
+//! at the others.
 //!
-//! It walks the listed entries backwards. A session is final once the walk has passed its first entry: any newer session begins later, so
-//! all its entries were seen. Invariant: no matching session is skipped. Where the lists cannot ensure that, the caller scans.
+//! It walks the listed entries backwards. A session is final once the walk has passed its first
+//! entry: any newer session begins later, so all its entries were seen. Invariant: no matching
+//! session is skipped. Where the lists cannot ensure that, the caller scans.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -61,15 +63,32 @@ impl<'a, S: Store> Candidates<'a, S> {
         before: u64,
         size: TreeSize,
     ) -> Result<Option<Self>, StoreFault> {
-        let keys = [(Dimension::Tool, &filter.tool), (Dimension::Resource, &filter.resource), (Dimension::Agent, &filter.agent_id)];
-        let mut choices: Vec<_> =
-            keys.into_iter().filter(|(_, value)| !value.is_empty()).map(|(of, value)| (0, vec![(of, value.as_str())])).collect();
+        let keys = [
+            (Dimension::Tool, &filter.tool),
+            (Dimension::Resource, &filter.resource),
+            (Dimension::Agent, &filter.agent_id),
+        ];
+        let mut choices: Vec<_> = keys
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(of, value)| (0, vec![(of, value.as_str())]))
+            .collect();
         if !matches!(filter.verdict(), Verdict::Unspecified | Verdict::Allow) {
             // Such a verdict comes with a finding.
-            let built_in = BUILT_IN_DENIALS.into_iter().map(|rule| (Dimension::Rule, rule));
-            choices.push((filter.verdict, built_in.chain([(Dimension::Kind, EntryKind::Finding.label())]).collect()));
+            let built_in = BUILT_IN_DENIALS
+                .into_iter()
+                .map(|rule| (Dimension::Rule, rule));
+            choices.push((
+                filter.verdict,
+                built_in
+                    .chain([(Dimension::Kind, EntryKind::Finding.label())])
+                    .collect(),
+            ));
         }
-        let (indexed, mut best) = (KeyIndex::open(store)?.size().min(size), None::<((bool, u64), Self)>);
+        let (indexed, mut best) = (
+            KeyIndex::open(store)?.size().min(size),
+            None::<((bool, u64), Self)>,
+        );
         for (verdict, keys) in choices {
             let mut lists = Vec::new();
             for (dimension, value) in keys {
@@ -77,13 +96,32 @@ impl<'a, S: Store> Candidates<'a, S> {
                 let count = list.position_of(indexed.0)?;
                 lists.push((list, count));
             }
-            let complete_from =
-                Some(if verdict == 0 { 0 } else { kinds_from(store)? }).filter(|first| *first > size.start().0).unwrap_or(0);
-            let cost = (complete_from > 0, lists.iter().map(|(_, count)| count).sum());
+            let complete_from = Some(if verdict == 0 { 0 } else { kinds_from(store)? })
+                .filter(|first| *first > size.start().0)
+                .unwrap_or(0);
+            let cost = (
+                complete_from > 0,
+                lists.iter().map(|(_, count)| count).sum(),
+            );
             if complete_from < size.0 && best.as_ref().is_none_or(|(least, _)| cost < *least) {
-                let (unindexed, found, skipped) = (indexed.0..size.0, BTreeMap::new(), BTreeSet::new());
-                best =
-                    Some((cost, Self { store, tenant, size, verdict, unindexed, lists, complete_from, found, before, skipped, work: 0 }));
+                let (unindexed, found, skipped) =
+                    (indexed.0..size.0, BTreeMap::new(), BTreeSet::new());
+                best = Some((
+                    cost,
+                    Self {
+                        store,
+                        tenant,
+                        size,
+                        verdict,
+                        unindexed,
+                        lists,
+                        complete_from,
+                        found,
+                        before,
+                        skipped,
+                        work: 0,
+                    },
+                ));
             }
         }
         Ok(best.map(|(_, candidates)| candidates))
@@ -94,7 +132,11 @@ impl<'a, S: Store> Candidates<'a, S> {
         loop {
             let index = self.peek()?.filter(|index| *index >= self.complete_from);
             let seen_from = index.map_or(self.complete_from, |index| index + 1);
-            if let Some(newest) = self.found.last_entry().filter(|newest| newest.get().binding.first_index >= seen_from) {
+            if let Some(newest) = self
+                .found
+                .last_entry()
+                .filter(|newest| newest.get().binding.first_index >= seen_from)
+            {
                 self.before = *newest.key();
                 return Ok(Candidate::Session(Box::new(newest.remove())));
             }
@@ -110,7 +152,11 @@ impl<'a, S: Store> Candidates<'a, S> {
     fn peek(&mut self) -> Result<Option<u64>, StoreFault> {
         let mut newest = self.unindexed.clone().next_back();
         for (list, left) in &mut self.lists {
-            newest = newest.max(left.checked_sub(1).map(|last| list.index(last)).transpose()?);
+            newest = newest.max(
+                left.checked_sub(1)
+                    .map(|last| list.index(last))
+                    .transpose()?,
+            );
         }
         Ok(newest)
     }
@@ -126,14 +172,34 @@ impl<'a, S: Store> Candidates<'a, S> {
         }
         self.work += 1;
         let core = ParsedEntry::read(self.store, index)?.core;
-        let has_verdict = self.verdict == 0 || core.decision.is_some_and(|decision| decision.verdict == self.verdict);
-        let Some(place) = core.session.filter(|place| has_verdict && place.tenant_id == self.tenant) else { return Ok(()) };
-        let Some(session) = session_at(self.store, self.tenant, &place.session_id, self.size)? else { return Ok(()) };
+        let has_verdict = self.verdict == 0
+            || core
+                .decision
+                .is_some_and(|decision| decision.verdict == self.verdict);
+        let Some(place) = core
+            .session
+            .filter(|place| has_verdict && place.tenant_id == self.tenant)
+        else {
+            return Ok(());
+        };
+        let Some(session) = session_at(self.store, self.tenant, &place.session_id, self.size)?
+        else {
+            return Ok(());
+        };
         self.work += WORK_PER_SESSION;
         let end = place.position.min(session.size);
-        let earlier = indexes(self.store, &session, end.saturating_sub(SKIPPED_MAX), end.min(SKIPPED_MAX))?;
+        let earlier = indexes(
+            self.store,
+            &session,
+            end.saturating_sub(SKIPPED_MAX),
+            end.min(SKIPPED_MAX),
+        )?;
         self.skipped.split_off(&index);
-        self.skipped.extend(earlier.map(|index| index.0).inspect(|index| self.work += u64::from(index % 16 == 0)));
+        self.skipped.extend(
+            earlier
+                .map(|index| index.0)
+                .inspect(|index| self.work += u64::from(index % 16 == 0)),
+        );
         if session.binding.ordinal < self.before {
             self.found.insert(session.binding.ordinal, session);
         }

@@ -1,7 +1,8 @@
-//! The role CONSOLE: a shared console reads for the people who have signed in to it, and signs nothing.
+//! The role CONSOLE: a shared console reads for the people who have signed in to it, and signs
+//! nothing.
 //!
-//! The console says who a person is and which tenants they may read. The node holds each call to that, so a fault in one of the console's
-//! pages cannot show another tenant.
+//! The console says who a person is and which tenants they may read. The node holds each call to
+//! that, so a fault in one of the console's pages cannot show another tenant.
 
 use proofline_ledger::limits::ACCESS_TEXT_BYTES_MAX;
 use proofline_proto::v1::{NamedReader, Role, RoleGrant};
@@ -61,15 +62,28 @@ pub(super) fn permits(person: Option<&NamedReader>, rpc: Rpc, scope: TenantScope
 impl Caller {
     /// Returns this caller, acting for the person in a request's metadata.
     pub(crate) fn naming(self, encoded: &[u8]) -> Result<Self, String> {
-        let Self::Certified(console) = self else { return Err("only a caller with a certificate can name a reader".to_owned()) };
-        let person = NamedReader::decode(encoded).map_err(|error| format!("the named reader is not valid: {error}"))?;
+        let Self::Certified(console) = self else {
+            return Err("only a caller with a certificate can name a reader".to_owned());
+        };
+        let person = NamedReader::decode(encoded)
+            .map_err(|error| format!("the named reader is not valid: {error}"))?;
         let is_text = |text: &str| !text.is_empty() && !text.chars().any(char::is_control);
         if !is_text(&person.issuer) || person.issuer.contains(' ') || !is_text(&person.subject) {
-            return Err("the named reader needs an issuer without spaces and a subject, neither with control characters".to_owned());
+            return Err(
+                "the named reader needs an issuer without spaces and a subject, neither with \
+                 control characters"
+                    .to_owned(),
+            );
         }
-        let named = Self::Named { console, person: person.into() };
+        let named = Self::Named {
+            console,
+            person: person.into(),
+        };
         if named.to_string().len() > ACCESS_TEXT_BYTES_MAX {
-            return Err(format!("the console's id, the issuer and the subject together exceed {ACCESS_TEXT_BYTES_MAX} bytes"));
+            return Err(format!(
+                "the console's id, the issuer and the subject together exceed \
+                 {ACCESS_TEXT_BYTES_MAX} bytes"
+            ));
         }
         Ok(named)
     }
@@ -82,13 +96,37 @@ pub(crate) fn certificate_of(reader: &str) -> &str {
 
 /// Returns the roles nearest to what a person may do through a console that has these grants.
 pub(crate) fn grants_for(person: &NamedReader, of_console: &[RoleGrant]) -> Vec<RoleGrant> {
-    let served = || of_console.iter().filter(|it| it.role() == Role::Console).map(|it| it.tenant_id.as_str());
-    let has = |tenants: &[String], tenant: &str| tenants.iter().any(|it| it == tenant || it == "*");
-    let named = person.tenant_ids.iter().chain(&person.content_tenant_ids).map(String::as_str).chain(served());
-    let readable = named.filter(|tenant| has(&person.tenant_ids, tenant) && served().any(|it| it == *tenant || it == "*"));
-    let grant = |tenant: &str| {
-        let role = if has(&person.content_tenant_ids, tenant) { Role::Auditor } else { Role::Responder };
-        RoleGrant { spiffe_id: String::new(), role: role.into(), tenant_id: tenant.to_owned() }
+    let served = || {
+        of_console
+            .iter()
+            .filter(|it| it.role() == Role::Console)
+            .map(|it| it.tenant_id.as_str())
     };
-    readable.collect::<std::collections::BTreeSet<_>>().into_iter().map(grant).collect()
+    let has = |tenants: &[String], tenant: &str| tenants.iter().any(|it| it == tenant || it == "*");
+    let named = person
+        .tenant_ids
+        .iter()
+        .chain(&person.content_tenant_ids)
+        .map(String::as_str)
+        .chain(served());
+    let readable = named.filter(|tenant| {
+        has(&person.tenant_ids, tenant) && served().any(|it| it == *tenant || it == "*")
+    });
+    let grant = |tenant: &str| {
+        let role = if has(&person.content_tenant_ids, tenant) {
+            Role::Auditor
+        } else {
+            Role::Responder
+        };
+        RoleGrant {
+            spiffe_id: String::new(),
+            role: role.into(),
+            tenant_id: tenant.to_owned(),
+        }
+    };
+    readable
+        .collect::<std::collections::BTreeSet<_>>()
+        .into_iter()
+        .map(grant)
+        .collect()
 }

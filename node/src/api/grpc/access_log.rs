@@ -1,7 +1,8 @@
 //! Access logging: reads of the log become entries, at most once an hour per reader and purpose.
 //!
-//! Reads do not wait for their entry, because a responder must be able to read without a quorum. The entry is written in the background,
-//! with retries. Only readers of an ended log wait for their entry in the newest one.
+//! Reads do not wait for their entry, because a responder must be able to read without a quorum.
+//! The entry is written in the background, with retries. Only readers of an ended log wait for
+//! their entry in the newest one.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +31,9 @@ const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn check_purpose(purpose: &str) -> Result<(), Status> {
     if purpose.len() > ACCESS_TEXT_BYTES_MAX || purpose.chars().any(char::is_control) {
-        let message = format!("the purpose has more than {ACCESS_TEXT_BYTES_MAX} bytes, or control characters");
+        let message = format!(
+            "the purpose has more than {ACCESS_TEXT_BYTES_MAX} bytes, or control characters"
+        );
         return Err(malformed(Reason::MalformedQuestion, message));
     }
     Ok(())
@@ -47,26 +50,59 @@ impl OpenLog {
             LogRouter::Node(api) => &api.readers,
             LogRouter::Archive(archive) => &archive.readers,
         };
-        let purpose = std::str::from_utf8(purpose).ok().filter(|it| check_purpose(it).is_ok()).unwrap_or_default();
+        let purpose = std::str::from_utf8(purpose)
+            .ok()
+            .filter(|it| check_purpose(it).is_ok())
+            .unwrap_or_default();
         // Purposes contain no line break, so this key cannot collide with one for the newest log.
         let reading = (caller.to_string(), format!("{}\n{purpose}", self.log));
         if !readers.knows(&reading) {
-            self.record(caller, AccessKind::LogRead, purpose, Vec::new()).await?;
+            self.record(caller, AccessKind::LogRead, purpose, Vec::new())
+                .await?;
             readers.is_new(reading.0, reading.1);
         }
         Ok(())
     }
 
     /// Records an access to this log in the newest log.
-    pub(super) async fn record(&self, caller: &Caller, kind: AccessKind, purpose: &str, question: Vec<u8>) -> Result<(), Status> {
+    pub(super) async fn record(
+        &self,
+        caller: &Caller,
+        kind: AccessKind,
+        purpose: &str,
+        question: Vec<u8>,
+    ) -> Result<(), Status> {
         match &self.router {
             LogRouter::Node(api) if self.ended.is_none() => {
-                api.record(AccessRecorded { question, ..api.access(caller, kind, purpose)? }).await
+                api.record(AccessRecorded {
+                    question,
+                    ..api.access(caller, kind, purpose)?
+                })
+                .await
             }
-            LogRouter::Node(api) => api.record_under(caller, kind, &format!("log {}", self.log), purpose, question).await,
+            LogRouter::Node(api) => {
+                api.record_under(
+                    caller,
+                    kind,
+                    &format!("log {}", self.log),
+                    purpose,
+                    question,
+                )
+                .await
+            }
             LogRouter::Archive(archive) => {
                 let (reader, purpose) = (caller.to_string(), purpose.to_owned());
-                archive.newest.admit(&AdmitReaderRequest { log: self.log, reader, kind: kind.into(), question, purpose }).await.map(drop)
+                archive
+                    .newest
+                    .admit(&AdmitReaderRequest {
+                        log: self.log,
+                        reader,
+                        kind: kind.into(),
+                        question,
+                        purpose,
+                    })
+                    .await
+                    .map(drop)
             }
         }
     }
@@ -74,7 +110,12 @@ impl OpenLog {
 
 impl NodeContext {
     /// Validates the purpose and builds an access record, without the query.
-    pub(super) fn access(&self, caller: &Caller, kind: AccessKind, purpose: &str) -> Result<AccessRecorded, Status> {
+    pub(super) fn access(
+        &self,
+        caller: &Caller,
+        kind: AccessKind,
+        purpose: &str,
+    ) -> Result<AccessRecorded, Status> {
         check_purpose(purpose)?;
         Ok(AccessRecorded {
             kind: kind.into(),
@@ -89,17 +130,32 @@ impl NodeContext {
     /// Appends an access record to the log. If that fails, the request must fail too.
     pub(super) async fn record(&self, access: AccessRecorded) -> Result<(), Status> {
         let began = Instant::now();
-        let is_changing = |status: &Status| has_reason(status, Reason::LogEnding) || has_reason(status, Reason::LogEnded);
+        let is_changing = |status: &Status| {
+            has_reason(status, Reason::LogEnding) || has_reason(status, Reason::LogEnded)
+        };
         loop {
-            let signature = self.node_key.sign(&signed::access(&self.newest_origin(), &access)).to_bytes().to_vec();
-            match self.submit(item::Item::Access(AccessRecorded { signature, ..access.clone() })).await {
-                Err(status) if is_changing(&status) && began.elapsed() < SUCCESSOR_TIMEOUT => tokio::time::sleep(RETRY_DELAY).await,
+            let signature = self
+                .node_key
+                .sign(&signed::access(&self.newest_origin(), &access))
+                .to_bytes()
+                .to_vec();
+            match self
+                .submit(item::Item::Access(AccessRecorded {
+                    signature,
+                    ..access.clone()
+                }))
+                .await
+            {
+                Err(status) if is_changing(&status) && began.elapsed() < SUCCESSOR_TIMEOUT => {
+                    tokio::time::sleep(RETRY_DELAY).await
+                }
                 recorded => return recorded.map(drop).map_err(not_recorded),
             }
         }
     }
 
-    /// Records a reader, with a heading before the purpose: which ended log was read and where, or that it was a backup.
+    /// Records a reader, with a heading before the purpose: which ended log was read and where, or
+    /// that it was a backup.
     pub(super) async fn record_under(
         &self,
         caller: &Caller,
@@ -108,22 +164,36 @@ impl NodeContext {
         purpose: &str,
         question: Vec<u8>,
     ) -> Result<(), Status> {
-        let mut purpose = if purpose.is_empty() { heading.to_owned() } else { format!("{heading}: {purpose}") };
+        let mut purpose = if purpose.is_empty() {
+            heading.to_owned()
+        } else {
+            format!("{heading}: {purpose}")
+        };
         while purpose.len() > ACCESS_TEXT_BYTES_MAX {
             purpose.pop();
         }
-        self.record(AccessRecorded { question, ..self.access(caller, kind, &purpose)? }).await
+        self.record(AccessRecorded {
+            question,
+            ..self.access(caller, kind, &purpose)?
+        })
+        .await
     }
 
-    /// Records, in the background, that a caller reads entries, sessions or archives. An invalid purpose is omitted.
+    /// Records, in the background, that a caller reads entries, sessions or archives. An invalid
+    /// purpose is omitted.
     pub(crate) fn record_read(&self, caller: &Caller, purpose: &[u8]) {
         if self.progress.borrow().apply_version < 2 {
             return;
         }
         let purpose = String::from_utf8_lossy(purpose).into_owned();
-        let access = self.access(caller, AccessKind::LogRead, &purpose).or_else(|_| self.access(caller, AccessKind::LogRead, ""));
+        let access = self
+            .access(caller, AccessKind::LogRead, &purpose)
+            .or_else(|_| self.access(caller, AccessKind::LogRead, ""));
         let Ok(access) = access else { return };
-        if !self.readers.is_new(access.reader.clone(), access.purpose.clone()) {
+        if !self
+            .readers
+            .is_new(access.reader.clone(), access.purpose.clone())
+        {
             return;
         }
         let api = self.clone();
@@ -131,7 +201,11 @@ impl NodeContext {
             let began = Instant::now();
             while let Err(status) = api.record(access.clone()).await {
                 if began.elapsed() > RETRY_TIMEOUT {
-                    tracing::error!(reader = access.reader, reason = status.message(), "cannot record a reader of the log");
+                    tracing::error!(
+                        reader = access.reader,
+                        reason = status.message(),
+                        "cannot record a reader of the log"
+                    );
                     return;
                 }
                 tokio::time::sleep(RECORD_RETRY_DELAY).await;
@@ -142,6 +216,9 @@ impl NodeContext {
 
 /// Returns the caller and its stated purpose.
 pub(super) fn reader<T>(request: &Request<T>) -> Result<(Caller, Vec<u8>), Status> {
-    let purpose = request.metadata().get(PURPOSE).map(|given| given.as_bytes().to_vec());
+    let purpose = request
+        .metadata()
+        .get(PURPOSE)
+        .map(|given| given.as_bytes().to_vec());
     Ok((caller(request)?, purpose.unwrap_or_default()))
 }

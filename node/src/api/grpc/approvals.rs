@@ -1,4 +1,5 @@
-//! Long polling for the approvals that a collector's own intents need. Like containments, they are served from applied state.
+//! Long polling for the approvals that a collector's own intents need. Like containments, they are
+//! served from applied state.
 
 use std::time::Duration;
 
@@ -26,28 +27,51 @@ const INTENTS_MAX: usize = 64;
 const WAIT_MAX: Duration = Duration::from_secs(25);
 
 impl NodeContext {
-    pub(super) async fn approvals_of(&self, caller: &Caller, request: AwaitApprovalsRequest) -> Result<AwaitApprovalsResponse, Status> {
+    pub(super) async fn approvals_of(
+        &self,
+        caller: &Caller,
+        request: AwaitApprovalsRequest,
+    ) -> Result<AwaitApprovalsResponse, Status> {
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
         self.check_begun()?;
         check_collector(&self.state.view(), caller, &request.collector_id)?;
         if !(1..=INTENTS_MAX).contains(&request.intent_indexes.len()) {
-            return Err(malformed(Reason::Malformed, format!("give 1 to {INTENTS_MAX} intents")));
+            return Err(malformed(
+                Reason::Malformed,
+                format!("give 1 to {INTENTS_MAX} intents"),
+            ));
         }
         let mut progress = self.progress.clone();
         loop {
             let seen = *progress.borrow_and_update();
-            if let Some(ahead) = request.intent_indexes.iter().find(|index| **index >= seen.tree_size.0) {
-                return Err(retryable_status(Reason::EntryNotApplied, format!("this node has not applied entry {ahead} yet")));
+            if let Some(ahead) = request
+                .intent_indexes
+                .iter()
+                .find(|index| **index >= seen.tree_size.0)
+            {
+                return Err(retryable_status(
+                    Reason::EntryNotApplied,
+                    format!("this node has not applied entry {ahead} yet"),
+                ));
             }
             let asked_again = request.clone();
-            let states = self.read_applied(move |applied| states(applied, &asked_again, seen.last_committed)).await??;
-            let answer = AwaitApprovalsResponse { states: states.iter().map(|state| (*state).into()).collect() };
+            let states = self
+                .read_applied(move |applied| states(applied, &asked_again, seen.last_committed))
+                .await??;
+            let answer = AwaitApprovalsResponse {
+                states: states.iter().map(|state| (*state).into()).collect(),
+            };
             if states.iter().any(|state| *state != ApprovalState::Waiting) {
                 return Ok(answer);
             }
             // A snapshot may contain approval decisions that this process did not apply.
             let version = |of: &Progress| (of.approval_generation, of.installed);
-            match tokio::time::timeout_at(until, progress.wait_for(|now| version(now) != version(&seen))).await {
+            match tokio::time::timeout_at(
+                until,
+                progress.wait_for(|now| version(now) != version(&seen)),
+            )
+            .await
+            {
                 Ok(Ok(_)) => {}
                 Ok(Err(_)) => return Err(shutting_down("the node is shutting down".to_owned())),
                 Err(_) => return self.check_current().map(|()| answer),
@@ -57,13 +81,22 @@ impl NodeContext {
 }
 
 /// Reads the approvals' states, in request order. The inner error is a client error.
-fn states(applied: &StateDb, request: &AwaitApprovalsRequest, now: UnixNanos) -> Result<Result<Vec<ApprovalState>, Status>, StoreFault> {
+fn states(
+    applied: &StateDb,
+    request: &AwaitApprovalsRequest,
+    now: UnixNanos,
+) -> Result<Result<Vec<ApprovalState>, Status>, StoreFault> {
     let mut states = Vec::with_capacity(request.intent_indexes.len());
     for index in request.intent_indexes.iter().copied() {
-        match listing::asked_in(applied, EntryIndex(index))?.filter(|(collector, _)| *collector == request.collector_id) {
+        match listing::asked_in(applied, EntryIndex(index))?
+            .filter(|(collector, _)| *collector == request.collector_id)
+        {
             Some((_, approval)) => states.push(state(&approval, now)),
             None => {
-                let message = format!("entry {index} is not an intent of collector {:?} that needs an approval", request.collector_id);
+                let message = format!(
+                    "entry {index} is not an intent of collector {:?} that needs an approval",
+                    request.collector_id
+                );
                 return Ok(Err(unknown(Reason::UnknownSubject, message)));
             }
         }
@@ -90,7 +123,13 @@ mod tests {
     fn what_was_done_with_an_answer_counts_before_the_answer() {
         let of = |verdict: Verdict, expires_unix_ns, used_by_index, withdrawn_index| {
             state(
-                &Approval { verdict: verdict.into(), expires_unix_ns, used_by_index, withdrawn_index, ..Default::default() },
+                &Approval {
+                    verdict: verdict.into(),
+                    expires_unix_ns,
+                    used_by_index,
+                    withdrawn_index,
+                    ..Default::default()
+                },
                 UnixNanos(5),
             )
         };

@@ -1,4 +1,5 @@
-//! Serves an ended log without Raft. The nodes of the newest log authorize its readers, and record their accesses.
+//! Serves an ended log without Raft. The nodes of the newest log authorize its readers, and record
+//! their accesses.
 
 use std::sync::Arc;
 

@@ -4,17 +4,20 @@ use std::{collections::BTreeMap, pin::Pin};
 
 use futures::{Stream, StreamExt as _, stream};
 use proofline_ledger::{
-    EntryIndex, Position, SessionAt, SignedBatch, TreeSize, entry, limits::PASSKEY_OPERATORS_PER_REQUEST_MAX, listing, session_at,
-    session_entries, session_path,
+    EntryIndex, Position, SessionAt, SignedBatch, TreeSize, entry,
+    limits::PASSKEY_OPERATORS_PER_REQUEST_MAX, listing, session_at, session_entries, session_path,
 };
 use proofline_proto::{
     Reason, logs,
     v1::{
-        GetCheckpointRequest, GetCheckpointResponse, GetConsistencyProofRequest, GetConsistencyProofResponse, GetEntryRequest,
-        GetEntryResponse, GetFactsRequest, GetFactsResponse, GetInclusionProofRequest, GetInclusionProofResponse, GetReceiptRequest,
-        GetReceiptResponse, GetRegistrationsRequest, GetRegistrationsResponse, GetSessionProofRequest, GetSessionProofResponse,
-        ListSessionRequest, ListSessionResponse, ListSessionsRequest, ListSessionsResponse, ReadEntriesRequest, ReadTenantRecordRequest,
-        SessionMember, SessionProof, TraceLineageRequest, WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
+        GetCheckpointRequest, GetCheckpointResponse, GetConsistencyProofRequest,
+        GetConsistencyProofResponse, GetEntryRequest, GetEntryResponse, GetFactsRequest,
+        GetFactsResponse, GetInclusionProofRequest, GetInclusionProofResponse, GetReceiptRequest,
+        GetReceiptResponse, GetRegistrationsRequest, GetRegistrationsResponse,
+        GetSessionProofRequest, GetSessionProofResponse, ListSessionRequest, ListSessionResponse,
+        ListSessionsRequest, ListSessionsResponse, ReadEntriesRequest, ReadTenantRecordRequest,
+        SessionMember, SessionProof, TraceLineageRequest, WatchCheckpointsRequest,
+        audit_server::Audit, entry_core::Body,
     },
 };
 use tokio_stream::wrappers::WatchStream;
@@ -36,7 +39,8 @@ use crate::api::access::{Rpc, TenantScope};
 /// Maximum number of a sealed session's rejected events in one response.
 const REJECTED_MAX: usize = 1_000;
 
-pub(super) type CheckpointStream = Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
+pub(super) type CheckpointStream =
+    Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Audit for OpenLog {
@@ -45,7 +49,10 @@ impl Audit for OpenLog {
     type TraceLineageStream = LineagePageStream;
     type ReadTenantRecordStream = TenantRecordStream;
 
-    async fn get_checkpoint(&self, request: Request<GetCheckpointRequest>) -> Result<Response<GetCheckpointResponse>, Status> {
+    async fn get_checkpoint(
+        &self,
+        request: Request<GetCheckpointRequest>,
+    ) -> Result<Response<GetCheckpointResponse>, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::GetCheckpoint, TenantScope::Everything)?;
         let log_size = match (request.get_ref().covering_all, self.live()) {
@@ -55,76 +62,160 @@ impl Audit for OpenLog {
         };
         let with_former = request.get_ref().with_former;
         let answer = self.read(move |view| {
-            let former = if with_former { listing::former_checkpoints(&*view.state, view.size()).map_err(fault)? } else { Vec::new() };
-            Ok(GetCheckpointResponse { checkpoint: view.published.note.clone(), log_size, former })
+            let former = if with_former {
+                listing::former_checkpoints(&*view.state, view.size()).map_err(fault)?
+            } else {
+                Vec::new()
+            };
+            Ok(GetCheckpointResponse {
+                checkpoint: view.published.note.clone(),
+                log_size,
+                former,
+            })
         });
         answer.await.map(Response::new)
     }
 
-    async fn watch_checkpoints(&self, request: Request<WatchCheckpointsRequest>) -> Result<Response<CheckpointStream>, Status> {
-        self.check_role(&caller(&request)?, Rpc::WatchCheckpoints, TenantScope::Everything)?;
-        let news = self.live().map_or_else(|| stream::iter([None]).boxed(), |api| WatchStream::new(api.published.clone()).boxed());
-        let (log, shown) = (self.clone(), |checkpoint| GetCheckpointResponse { checkpoint, ..Default::default() });
-        let published = news.filter_map(move |_| std::future::ready(log.note().map(|note| note.map(shown)).transpose()));
+    async fn watch_checkpoints(
+        &self,
+        request: Request<WatchCheckpointsRequest>,
+    ) -> Result<Response<CheckpointStream>, Status> {
+        self.check_role(
+            &caller(&request)?,
+            Rpc::WatchCheckpoints,
+            TenantScope::Everything,
+        )?;
+        let news = self.live().map_or_else(
+            || stream::iter([None]).boxed(),
+            |api| WatchStream::new(api.published.clone()).boxed(),
+        );
+        let (log, shown) = (self.clone(), |checkpoint| GetCheckpointResponse {
+            checkpoint,
+            ..Default::default()
+        });
+        let published = news.filter_map(move |_| {
+            std::future::ready(log.note().map(|note| note.map(shown)).transpose())
+        });
         Ok(Response::new(Box::pin(published)))
     }
 
-    async fn get_entry(&self, request: Request<GetEntryRequest>) -> Result<Response<GetEntryResponse>, Status> {
+    async fn get_entry(
+        &self,
+        request: Request<GetEntryRequest>,
+    ) -> Result<Response<GetEntryResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let index = EntryIndex(request.into_inner().index);
         let entry = self.read(move |view| view.entry(index)).await?;
         let tenant = tenant(&entry);
-        // Auditors of any tenant get the genesis with the registrations, too: every proof begins with it.
-        let is_vouching =
-            index.0 == logs::first(self.log) && self.check_role(&caller, Rpc::GetRegistrations, TenantScope::AnyTenant).is_ok();
+        // Auditors of any tenant get the genesis with the registrations, too: every proof begins
+        // with it.
+        let is_vouching = index.0 == logs::first(self.log)
+            && self
+                .check_role(&caller, Rpc::GetRegistrations, TenantScope::AnyTenant)
+                .is_ok();
         if !is_vouching {
-            self.check_role(&caller, Rpc::GetEntry, TenantScope::OwnerTenant(tenant.as_deref()))?;
+            self.check_role(
+                &caller,
+                Rpc::GetEntry,
+                TenantScope::OwnerTenant(tenant.as_deref()),
+            )?;
         }
         self.record_read(&caller, &purpose).await?;
         Ok(Response::new(GetEntryResponse { entry }))
     }
 
-    async fn read_entries(&self, request: Request<ReadEntriesRequest>) -> Result<Response<EntryChunkStream>, Status> {
+    async fn read_entries(
+        &self,
+        request: Request<ReadEntriesRequest>,
+    ) -> Result<Response<EntryChunkStream>, Status> {
         let (caller, purpose) = reader(&request)?;
-        self.stream_entries(caller, &purpose, None, request.into_inner()).await.map(Response::new)
+        self.stream_entries(caller, &purpose, None, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_sessions(&self, request: Request<ListSessionsRequest>) -> Result<Response<ListSessionsResponse>, Status> {
+    async fn list_sessions(
+        &self,
+        request: Request<ListSessionsRequest>,
+    ) -> Result<Response<ListSessionsResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::ListSessions, TenantScope::Tenant(&asked.tenant_id))?;
+        self.check_role(
+            &caller,
+            Rpc::ListSessions,
+            TenantScope::Tenant(&asked.tenant_id),
+        )?;
         self.record_read(&caller, &purpose).await?;
         let limit = page(asked.page_size)?;
         let (found, size) = self
             .read(move |view| {
                 let size = view.size();
-                let found = listing::sessions(&*view.state, &asked.tenant_id, &asked.after_session_id, limit, size).map_err(fault)?;
+                let found = listing::sessions(
+                    &*view.state,
+                    &asked.tenant_id,
+                    &asked.after_session_id,
+                    limit,
+                    size,
+                )
+                .map_err(fault)?;
                 Ok((found, size))
             })
             .await?;
-        let next_after =
-            if found.len() == limit { found.last().map(|it| it.session_id.clone()).unwrap_or_default() } else { String::new() };
+        let next_after = if found.len() == limit {
+            found
+                .last()
+                .map(|it| it.session_id.clone())
+                .unwrap_or_default()
+        } else {
+            String::new()
+        };
         let sessions = found.iter().map(SessionAt::summary).collect();
-        Ok(Response::new(ListSessionsResponse { sessions, next_after, checkpoint_size: size.0 }))
+        Ok(Response::new(ListSessionsResponse {
+            sessions,
+            next_after,
+            checkpoint_size: size.0,
+        }))
     }
 
-    async fn list_session(&self, request: Request<ListSessionRequest>) -> Result<Response<ListSessionResponse>, Status> {
+    async fn list_session(
+        &self,
+        request: Request<ListSessionRequest>,
+    ) -> Result<Response<ListSessionResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::ListSession, TenantScope::Tenant(&asked.tenant_id))?;
+        self.check_role(
+            &caller,
+            Rpc::ListSession,
+            TenantScope::Tenant(&asked.tenant_id),
+        )?;
         self.record_read(&caller, &purpose).await?;
         let limit = page(asked.page_size)?;
-        self.read(move |view| session_page(view, &asked, limit)).await.map(Response::new)
+        self.read(move |view| session_page(view, &asked, limit))
+            .await
+            .map(Response::new)
     }
 
-    async fn get_inclusion_proof(&self, request: Request<GetInclusionProofRequest>) -> Result<Response<GetInclusionProofResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::GetInclusionProof, TenantScope::Everything)?;
+    async fn get_inclusion_proof(
+        &self,
+        request: Request<GetInclusionProofRequest>,
+    ) -> Result<Response<GetInclusionProofResponse>, Status> {
+        self.check_role(
+            &caller(&request)?,
+            Rpc::GetInclusionProof,
+            TenantScope::Everything,
+        )?;
         let index = EntryIndex(request.into_inner().index);
         let proof = self.read(move |view| {
             view.check_covers(index)?;
             let mut tree = proofline_ledger::LogTree::new(&*view.state, view.size());
-            let path = tree.inclusion_path(index).map_err(fault)?.ok_or_else(|| beyond(view.size().0))?;
-            let leaf = tree.leaf(index).map_err(fault)?.ok_or_else(|| beyond(view.size().0))?;
+            let path = tree
+                .inclusion_path(index)
+                .map_err(fault)?
+                .ok_or_else(|| beyond(view.size().0))?;
+            let leaf = tree
+                .leaf(index)
+                .map_err(fault)?
+                .ok_or_else(|| beyond(view.size().0))?;
             Ok(GetInclusionProofResponse {
                 index: index.0,
                 log_path: path.iter().map(|hash| hash.0.to_vec()).collect(),
@@ -135,21 +226,34 @@ impl Audit for OpenLog {
         proof.await.map(Response::new)
     }
 
-    async fn get_receipt(&self, request: Request<GetReceiptRequest>) -> Result<Response<GetReceiptResponse>, Status> {
+    async fn get_receipt(
+        &self,
+        request: Request<GetReceiptRequest>,
+    ) -> Result<Response<GetReceiptResponse>, Status> {
         self.check_role(&caller(&request)?, Rpc::GetReceipt, TenantScope::Everything)?;
         let index = EntryIndex(request.into_inner().index);
         let no_key = || {
             refused(
                 Reason::AlreadyDone,
-                format!("log {} has ended, and its key signs no more receipts: ask for an inclusion proof", self.log),
+                format!(
+                    "log {} has ended, and its key signs no more receipts: ask for an inclusion \
+                     proof",
+                    self.log
+                ),
             )
         };
-        let (first, keys) = self.live().map(|api| (api.origin.clone(), api.log_keys.clone())).ok_or_else(no_key)?;
+        let (first, keys) = self
+            .live()
+            .map(|api| (api.origin.clone(), api.log_keys.clone()))
+            .ok_or_else(no_key)?;
         let receipt = self.read(move |view| {
             view.check_covers(index)?;
-            let key = keys
-                .of(&view.state)
-                .ok_or_else(|| retryable_status(Reason::NotPublished, "this node does not have the key of this log yet"))?;
+            let key = keys.of(&view.state).ok_or_else(|| {
+                retryable_status(
+                    Reason::NotPublished,
+                    "this node does not have the key of this log yet",
+                )
+            })?;
             receipt(view, index, &view.state.origin(&first), &key)
         });
         receipt.await.map(Response::new)
@@ -159,56 +263,120 @@ impl Audit for OpenLog {
         &self,
         request: Request<GetConsistencyProofRequest>,
     ) -> Result<Response<GetConsistencyProofResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::GetConsistencyProof, TenantScope::Everything)?;
+        self.check_role(
+            &caller(&request)?,
+            Rpc::GetConsistencyProof,
+            TenantScope::Everything,
+        )?;
         let asked = request.into_inner();
-        self.read(move |view| consistency(view, &asked)).await.map(Response::new)
+        self.read(move |view| consistency(view, &asked))
+            .await
+            .map(Response::new)
     }
 
-    async fn get_session_proof(&self, request: Request<GetSessionProofRequest>) -> Result<Response<GetSessionProofResponse>, Status> {
+    async fn get_session_proof(
+        &self,
+        request: Request<GetSessionProofRequest>,
+    ) -> Result<Response<GetSessionProofResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::GetSessionProof, TenantScope::Tenant(&asked.tenant_id))?;
+        self.check_role(
+            &caller,
+            Rpc::GetSessionProof,
+            TenantScope::Tenant(&asked.tenant_id),
+        )?;
         self.record_read(&caller, &purpose).await?;
         let proof = self.read(move |view| session_proof(view, &asked)).await?;
-        Ok(Response::new(GetSessionProofResponse { proof: Some(proof) }))
+        Ok(Response::new(GetSessionProofResponse {
+            proof: Some(proof),
+        }))
     }
 
-    async fn get_facts(&self, request: Request<GetFactsRequest>) -> Result<Response<GetFactsResponse>, Status> {
+    async fn get_facts(
+        &self,
+        request: Request<GetFactsRequest>,
+    ) -> Result<Response<GetFactsResponse>, Status> {
         let caller = caller(&request)?;
-        self.facts(&caller, request.into_inner()).await.map(Response::new)
+        self.facts(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn trace_lineage(&self, request: Request<TraceLineageRequest>) -> Result<Response<LineagePageStream>, Status> {
+    async fn trace_lineage(
+        &self,
+        request: Request<TraceLineageRequest>,
+    ) -> Result<Response<LineagePageStream>, Status> {
         let caller = caller(&request)?;
-        self.lineage(&caller, request.into_inner()).await.map(Response::new)
+        self.lineage(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn read_tenant_record(&self, request: Request<ReadTenantRecordRequest>) -> Result<Response<TenantRecordStream>, Status> {
-        self.tenant_record(caller(&request)?, request.into_inner()).await.map(Response::new)
+    async fn read_tenant_record(
+        &self,
+        request: Request<ReadTenantRecordRequest>,
+    ) -> Result<Response<TenantRecordStream>, Status> {
+        self.tenant_record(caller(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn get_registrations(&self, request: Request<GetRegistrationsRequest>) -> Result<Response<GetRegistrationsResponse>, Status> {
+    async fn get_registrations(
+        &self,
+        request: Request<GetRegistrationsRequest>,
+    ) -> Result<Response<GetRegistrationsResponse>, Status> {
         let caller = caller(&request)?;
-        let GetRegistrationsRequest { collector_id: id, mut tenant_id, passkey_operator_ids } = request.into_inner();
+        let GetRegistrationsRequest {
+            collector_id: id,
+            mut tenant_id,
+            passkey_operator_ids,
+        } = request.into_inner();
         if passkey_operator_ids.len() > PASSKEY_OPERATORS_PER_REQUEST_MAX {
-            return Err(Status::invalid_argument(format!("a request names at most {PASSKEY_OPERATORS_PER_REQUEST_MAX} operators")));
+            return Err(Status::invalid_argument(format!(
+                "a request names at most {PASSKEY_OPERATORS_PER_REQUEST_MAX} operators"
+            )));
         }
         if !id.is_empty() || tenant_id.is_empty() {
-            let known = listing::collector(&*self.registry(), &id).map_err(fault)?.and_then(|it| it.registration);
-            tenant_id = known.ok_or_else(|| unknown(Reason::UnknownCollector, format!("collector {id:?} is not registered")))?.tenant_id;
+            let known = listing::collector(&*self.registry(), &id)
+                .map_err(fault)?
+                .and_then(|it| it.registration);
+            tenant_id = known
+                .ok_or_else(|| {
+                    unknown(
+                        Reason::UnknownCollector,
+                        format!("collector {id:?} is not registered"),
+                    )
+                })?
+                .tenant_id;
         }
-        let scope = if tenant_id == "*" { TenantScope::Everything } else { TenantScope::Tenant(&tenant_id) };
+        let scope = if tenant_id == "*" {
+            TenantScope::Everything
+        } else {
+            TenantScope::Tenant(&tenant_id)
+        };
         self.check_role(&caller, Rpc::GetRegistrations, scope)?;
-        self.read(move |view| view.registrations(&id, &passkey_operator_ids)).await.map(Response::new)
+        self.read(move |view| view.registrations(&id, &passkey_operator_ids))
+            .await
+            .map(Response::new)
     }
 }
 
-fn consistency(view: &CheckpointView, request: &GetConsistencyProofRequest) -> Result<GetConsistencyProofResponse, Status> {
-    let second = if request.second_size == 0 { view.size().0 } else { request.second_size };
+fn consistency(
+    view: &CheckpointView,
+    request: &GetConsistencyProofRequest,
+) -> Result<GetConsistencyProofResponse, Status> {
+    let second = if request.second_size == 0 {
+        view.size().0
+    } else {
+        request.second_size
+    };
     view.check_covers(EntryIndex(second.saturating_sub(1)))?;
     let mut tree = proofline_ledger::LogTree::new(&*view.state, TreeSize(second));
-    let path = tree.consistency_path(TreeSize(request.first_size)).map_err(fault)?;
-    let path = path.ok_or_else(|| Status::invalid_argument("first_size is 0 or greater than second_size"))?;
+    let path = tree
+        .consistency_path(TreeSize(request.first_size))
+        .map_err(fault)?;
+    let path = path
+        .ok_or_else(|| Status::invalid_argument("first_size is 0 or greater than second_size"))?;
     Ok(GetConsistencyProofResponse {
         path: path.iter().map(|hash| hash.0.to_vec()).collect(),
         checkpoint: view.published.note.clone(),
@@ -219,16 +387,28 @@ fn consistency(view: &CheckpointView, request: &GetConsistencyProofRequest) -> R
 
 fn find_session(view: &CheckpointView, tenant: &str, session: &str) -> Result<SessionAt, Status> {
     let found = session_at(&*view.state, tenant, session, view.size()).map_err(fault)?;
-    found.ok_or_else(|| unknown(Reason::UnknownSession, format!("session {session:?} of tenant {tenant:?} is not in the published log")))
+    found.ok_or_else(|| {
+        unknown(
+            Reason::UnknownSession,
+            format!("session {session:?} of tenant {tenant:?} is not in the published log"),
+        )
+    })
 }
 
-fn session_proof(view: &CheckpointView, request: &GetSessionProofRequest) -> Result<SessionProof, Status> {
+fn session_proof(
+    view: &CheckpointView,
+    request: &GetSessionProofRequest,
+) -> Result<SessionProof, Status> {
     let session = find_session(view, &request.tenant_id, &request.session_id)?;
     let position = Position(request.position);
     let path = session_path(&*view.state, &session, position).map_err(fault)?;
-    let path = path.ok_or_else(|| Status::out_of_range(format!("the session has {} entries", session.size)))?;
+    let path = path
+        .ok_or_else(|| Status::out_of_range(format!("the session has {} entries", session.size)))?;
     let found = session_entries(&*view.state, &session, position, 1).map_err(fault)?;
-    let (index, _) = found.first().copied().ok_or_else(|| Status::data_loss("the session's entry is missing"))?;
+    let (index, _) = found
+        .first()
+        .copied()
+        .ok_or_else(|| Status::data_loss("the session's entry is missing"))?;
     Ok(SessionProof {
         checkpoint: view.published.note.clone(),
         position: position.0,
@@ -239,20 +419,43 @@ fn session_proof(view: &CheckpointView, request: &GetSessionProofRequest) -> Res
     })
 }
 
-fn session_page(view: &CheckpointView, request: &ListSessionRequest, limit: usize) -> Result<ListSessionResponse, Status> {
+fn session_page(
+    view: &CheckpointView,
+    request: &ListSessionRequest,
+    limit: usize,
+) -> Result<ListSessionResponse, Status> {
     let session = find_session(view, &request.tenant_id, &request.session_id)?;
-    let found = session_entries(&*view.state, &session, Position(request.from_position), limit).map_err(fault)?;
+    let found = session_entries(
+        &*view.state,
+        &session,
+        Position(request.from_position),
+        limit,
+    )
+    .map_err(fault)?;
     let mut sources = PageBatches::default();
-    let members: Vec<_> = found.iter().map(|(index, _)| sources.member(view, *index)).collect::<Result<_, _>>()?;
+    let members: Vec<_> = found
+        .iter()
+        .map(|(index, _)| sources.member(view, *index))
+        .collect::<Result<_, _>>()?;
     let next = request.from_position + members.len() as u64;
     let summary = session.summary();
-    let rejected = listing::rejected(&*view.state, &request.tenant_id, &request.session_id, REJECTED_MAX).map_err(fault)?;
+    let rejected = listing::rejected(
+        &*view.state,
+        &request.tenant_id,
+        &request.session_id,
+        REJECTED_MAX,
+    )
+    .map_err(fault)?;
     let rejected_unknown = summary.sealed && !names_rejected(&*view.state).map_err(fault)?;
     Ok(ListSessionResponse {
         session: Some(summary),
         checkpoint: view.published.note.clone(),
         members,
-        statements: sources.batches.into_iter().map(|batch| batch.statement).collect(),
+        statements: sources
+            .batches
+            .into_iter()
+            .map(|batch| batch.statement)
+            .collect(),
         last: Some(view.proven(&mut view.tree(), session.last)?),
         next_position: if next < session.size { next } else { 0 },
         rejected: rejected.into_iter().map(|index| index.0).collect(),
@@ -269,25 +472,44 @@ struct PageBatches {
 }
 
 impl PageBatches {
-    fn member(&mut self, view: &CheckpointView, index: EntryIndex) -> Result<SessionMember, Status> {
+    fn member(
+        &mut self,
+        view: &CheckpointView,
+        index: EntryIndex,
+    ) -> Result<SessionMember, Status> {
         let entry = view.entry(index)?;
         let body = entry::parse(&entry).and_then(|(_, core)| core.body);
         let Some(Body::Event(event)) = body else {
-            return Ok(SessionMember { entry, statement: 0, batch_path: Vec::new() });
+            return Ok(SessionMember {
+                entry,
+                statement: 0,
+                batch_path: Vec::new(),
+            });
         };
-        let at = event.at.ok_or_else(|| Status::data_loss("an event entry has no batch position"))?;
+        let at = event
+            .at
+            .ok_or_else(|| Status::data_loss("an event entry has no batch position"))?;
         let key = (at.collector_id.clone(), at.lane, at.epoch, at.sequence);
         let position = match self.positions.get(&key) {
             Some(position) => *position,
             None => {
-                self.batches.push(SignedBatch::find(&*view.state, &at).map_err(fault)?);
+                self.batches
+                    .push(SignedBatch::find(&*view.state, &at).map_err(fault)?);
                 self.positions.insert(key, self.batches.len() - 1);
                 self.batches.len() - 1
             }
         };
-        let path = self.batches.get(position).and_then(|batch| batch.path(at.offset)).unwrap_or_default();
+        let path = self
+            .batches
+            .get(position)
+            .and_then(|batch| batch.path(at.offset))
+            .unwrap_or_default();
         let statement = u32::try_from(position).unwrap_or(u32::MAX);
-        Ok(SessionMember { entry, statement, batch_path: path.iter().map(|hash| hash.0.to_vec()).collect() })
+        Ok(SessionMember {
+            entry,
+            statement,
+            batch_path: path.iter().map(|hash| hash.0.to_vec()).collect(),
+        })
     }
 }
 

@@ -24,17 +24,32 @@ const SUBJECTS_MAX: usize = 64;
 impl Browse for LogRouter {
     type FollowTenantStream = BoxStream<'static, Result<v1::FollowTenantResponse, Status>>;
 
-    async fn get_own_roles(&self, request: Request<v1::GetOwnRolesRequest>) -> Result<Response<v1::GetOwnRolesResponse>, Status> {
+    async fn get_own_roles(
+        &self,
+        request: Request<v1::GetOwnRolesRequest>,
+    ) -> Result<Response<v1::GetOwnRolesResponse>, Status> {
         let (api, caller) = (self.node()?, caller(&request)?);
         let named = matches!(caller, Caller::Named { .. }).then(|| caller.clone());
         let answer = api.read_applied(move |state| {
-            let of_all = |role: Role| v1::RoleGrant { spiffe_id: String::new(), role: role.into(), tenant_id: "*".to_owned() };
-            let grants = match &caller {
-                Caller::Loopback => [Role::Auditor, Role::Responder, Role::Operator].map(of_all).into(),
-                Caller::Certified(id) => listing::grants_of(state, id)?,
-                Caller::Named { console, person } => console::grants_for(person, &listing::grants_of(state, console)?),
+            let of_all = |role: Role| v1::RoleGrant {
+                spiffe_id: String::new(),
+                role: role.into(),
+                tenant_id: "*".to_owned(),
             };
-            Ok(v1::GetOwnRolesResponse { caller: caller.to_string(), grants, apply_version: listing::apply_version(state)? })
+            let grants = match &caller {
+                Caller::Loopback => [Role::Auditor, Role::Responder, Role::Operator]
+                    .map(of_all)
+                    .into(),
+                Caller::Certified(id) => listing::grants_of(state, id)?,
+                Caller::Named { console, person } => {
+                    console::grants_for(person, &listing::grants_of(state, console)?)
+                }
+            };
+            Ok(v1::GetOwnRolesResponse {
+                caller: caller.to_string(),
+                grants,
+                apply_version: listing::apply_version(state)?,
+            })
         });
         let answer = answer.await?;
         // The console asks this before it shows anything from its own index.
@@ -44,68 +59,147 @@ impl Browse for LogRouter {
         Ok(Response::new(answer))
     }
 
-    async fn find_sessions(&self, request: Request<v1::FindSessionsRequest>) -> Result<Response<v1::FindSessionsResponse>, Status> {
-        let (log, (caller, purpose), asked) = (self.open_for(&request).await?, reader(&request)?, request.into_inner());
-        log.check_role(&caller, Rpc::FindSessions, TenantScope::Tenant(&asked.tenant_id))?;
-        if asked.filter.as_ref().is_some_and(|filter| filter.subjects.len() > SUBJECTS_MAX) {
-            return Err(malformed(Reason::Malformed, format!("a filter may name at most {SUBJECTS_MAX} subjects")));
+    async fn find_sessions(
+        &self,
+        request: Request<v1::FindSessionsRequest>,
+    ) -> Result<Response<v1::FindSessionsResponse>, Status> {
+        let (log, (caller, purpose), asked) = (
+            self.open_for(&request).await?,
+            reader(&request)?,
+            request.into_inner(),
+        );
+        log.check_role(
+            &caller,
+            Rpc::FindSessions,
+            TenantScope::Tenant(&asked.tenant_id),
+        )?;
+        if asked
+            .filter
+            .as_ref()
+            .is_some_and(|filter| filter.subjects.len() > SUBJECTS_MAX)
+        {
+            return Err(malformed(
+                Reason::Malformed,
+                format!("a filter may name at most {SUBJECTS_MAX} subjects"),
+            ));
         }
         let limit = page(asked.page_size)?;
         log.record_read(&caller, &purpose).await?;
-        log.read(move |view| find_sessions(&view.state.frozen(), &asked, limit, view.size()).map_err(fault)).await.map(Response::new)
+        log.read(move |view| {
+            find_sessions(&view.state.frozen(), &asked, limit, view.size()).map_err(fault)
+        })
+        .await
+        .map(Response::new)
     }
 
-    async fn count_keys(&self, request: Request<v1::CountKeysRequest>) -> Result<Response<v1::CountKeysResponse>, Status> {
-        let (log, (caller, purpose), asked) = (self.open_for(&request).await?, reader(&request)?, request.into_inner());
+    async fn count_keys(
+        &self,
+        request: Request<v1::CountKeysRequest>,
+    ) -> Result<Response<v1::CountKeysResponse>, Status> {
+        let (log, (caller, purpose), asked) = (
+            self.open_for(&request).await?,
+            reader(&request)?,
+            request.into_inner(),
+        );
         if !(1..=KEYS_MAX).contains(&asked.keys.len()) {
-            return Err(malformed(Reason::Malformed, format!("ask for 1 to {KEYS_MAX} keys")));
+            return Err(malformed(
+                Reason::Malformed,
+                format!("ask for 1 to {KEYS_MAX} keys"),
+            ));
         }
         log.check_keys(&caller, Rpc::CountKeys, &asked.keys)?;
-        // Keys are indexed up to a second after their entries. A count waits for that, as a lineage query does.
+        // Keys are indexed up to a second after their entries. A count waits for that, as a lineage
+        // query does.
         if let Some(api) = log.live() {
             let _waiting = api.lineage_wait_limiter.admit(&caller.to_string())?;
-            api.covered(&v1::LineageQuestion { starts: asked.keys.iter().take(1).cloned().collect(), ..Default::default() }).await?;
+            api.covered(&v1::LineageQuestion {
+                starts: asked.keys.iter().take(1).cloned().collect(),
+                ..Default::default()
+            })
+            .await?;
         }
         log.record_read(&caller, &purpose).await?;
-        log.read(move |view| count_keys(&view.state.frozen(), &asked).map_err(fault)).await.map(Response::new)
+        log.read(move |view| count_keys(&view.state.frozen(), &asked).map_err(fault))
+            .await
+            .map(Response::new)
     }
 
-    async fn follow_tenant(&self, request: Request<v1::FollowTenantRequest>) -> Result<Response<Self::FollowTenantStream>, Status> {
+    async fn follow_tenant(
+        &self,
+        request: Request<v1::FollowTenantRequest>,
+    ) -> Result<Response<Self::FollowTenantStream>, Status> {
         let (log, (caller, purpose)) = (self.open_for(&request).await?, reader(&request)?);
-        let v1::FollowTenantRequest { tenant_id, from_index } = request.into_inner();
+        let v1::FollowTenantRequest {
+            tenant_id,
+            from_index,
+        } = request.into_inner();
         let all = log
-            .stream_entries(caller, &purpose, Some(tenant_id.clone()), v1::ReadEntriesRequest { from_index, limit: 0, follow: true })
+            .stream_entries(
+                caller,
+                &purpose,
+                Some(tenant_id.clone()),
+                v1::ReadEntriesRequest {
+                    from_index,
+                    limit: 0,
+                    follow: true,
+                },
+            )
             .await?;
         let own = all.and_then(move |chunk| {
             let (log, tenant_id) = (log.clone(), tenant_id.clone());
-            async move { log.read(move |view| of_tenant(view, &chunk, &tenant_id)).await }
+            async move {
+                log.read(move |view| of_tenant(view, &chunk, &tenant_id))
+                    .await
+            }
         });
         Ok(Response::new(own.boxed()))
     }
 
-    async fn list_lane_events(&self, request: Request<v1::ListLaneEventsRequest>) -> Result<Response<v1::ListLaneEventsResponse>, Status> {
-        let (log, caller, request) = (self.open_for(&request).await?, caller(&request)?, request.into_inner());
+    async fn list_lane_events(
+        &self,
+        request: Request<v1::ListLaneEventsRequest>,
+    ) -> Result<Response<v1::ListLaneEventsResponse>, Status> {
+        let (log, caller, request) = (
+            self.open_for(&request).await?,
+            caller(&request)?,
+            request.into_inner(),
+        );
         check_collector(&log.registry(), &caller, &request.collector_id)?;
-        // Like a lane's head, this shows what is applied: a collector must learn of batches that no checkpoint covers yet.
+        // Like a lane's head, this shows what is applied: a collector must learn of batches that no
+        // checkpoint covers yet.
         let state = log.view()?.state;
-        blocking(move || listing::lane_events(&state.frozen(), &request).map_err(fault)).await.map(Response::new)
+        blocking(move || listing::lane_events(&state.frozen(), &request).map_err(fault))
+            .await
+            .map(Response::new)
     }
 }
 
-fn of_tenant(view: &CheckpointView, chunk: &v1::ReadEntriesResponse, wanted: &str) -> Result<v1::FollowTenantResponse, Status> {
+fn of_tenant(
+    view: &CheckpointView,
+    chunk: &v1::ReadEntriesResponse,
+    wanted: &str,
+) -> Result<v1::FollowTenantResponse, Status> {
     let body = |exact: &[u8]| entry::parse(exact).and_then(|(_, core)| core.body);
     // The kill switch for all tenants concerns each of them. Other commands for all tenants do not.
-    let is_own =
-        |exact: &[u8]| tenant(exact).is_some_and(|of| of == wanted || (of == "*" && matches!(body(exact), Some(Body::Containment(_)))));
+    let is_own = |exact: &[u8]| {
+        tenant(exact).is_some_and(|of| {
+            of == wanted || (of == "*" && matches!(body(exact), Some(Body::Containment(_))))
+        })
+    };
     let mut entries = Vec::new();
     for exact in &chunk.entries {
         let about = match body(exact) {
-            Some(Body::OutletDelivery(it)) => listing::entry(&*view.state, EntryIndex(it.entry_index)).map_err(fault)?,
+            Some(Body::OutletDelivery(it)) => {
+                listing::entry(&*view.state, EntryIndex(it.entry_index)).map_err(fault)?
+            }
             _ => None,
         };
         if is_own(about.as_deref().unwrap_or(exact)) {
             entries.push(exact.to_vec());
         }
     }
-    Ok(v1::FollowTenantResponse { entries, next_index: chunk.first_index + chunk.entries.len() as u64 })
+    Ok(v1::FollowTenantResponse {
+        entries,
+        next_index: chunk.first_index + chunk.entries.len() as u64,
+    })
 }

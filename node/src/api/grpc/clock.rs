@@ -20,21 +20,37 @@ impl NodeContext {
         let own = others.remove(&own_id).unwrap_or_default();
 
         let ask = |(node_id, Member { name, .. })| async move {
-            match tokio::time::timeout(PEER_TIMEOUT, self.peers.accept_clock(node_id, request)).await {
+            match tokio::time::timeout(PEER_TIMEOUT, self.peers.accept_clock(node_id, request))
+                .await
+            {
                 Ok(Ok(clock)) => NodeClock { name, ..clock },
-                Ok(Err(status)) => NodeClock { name, error: status.message().to_owned(), step_s: 0 },
-                Err(_) => NodeClock { name, error: format!("no answer within {} s", PEER_TIMEOUT.as_secs()), step_s: 0 },
+                Ok(Err(status)) => NodeClock {
+                    name,
+                    error: status.message().to_owned(),
+                    step_s: 0,
+                },
+                Err(_) => NodeClock {
+                    name,
+                    error: format!("no answer within {} s", PEER_TIMEOUT.as_secs()),
+                    step_s: 0,
+                },
             }
         };
         let mut nodes = futures::future::join_all(others.into_iter().map(ask)).await;
 
-        nodes.push(NodeClock { name: own.name, ..self.accept_own_clock(request) });
+        nodes.push(NodeClock {
+            name: own.name,
+            ..self.accept_own_clock(request)
+        });
         nodes.sort_by(|one, other| one.name.cmp(&other.name));
         AcceptClockResponse { nodes }
     }
 
     pub(super) fn accept_own_clock(&self, request: AcceptClockRequest) -> NodeClock {
-        let refuse = |error: String| NodeClock { error, ..NodeClock::default() };
+        let refuse = |error: String| NodeClock {
+            error,
+            ..NodeClock::default()
+        };
         let step_ns = time::held_step_ns().unwrap_or(0);
 
         let ahead_ns = i128::from(time::unix_ns()) + step_ns - i128::from(request.unix_ns);
@@ -52,6 +68,9 @@ impl NodeContext {
         self.payloads.vault().retention_clock().accept();
         let step_s = i64::try_from(step_ns / SECOND_NS).unwrap_or(i64::MAX);
         tracing::warn!(step_s, "an operator has accepted the system clock");
-        NodeClock { step_s, ..NodeClock::default() }
+        NodeClock {
+            step_s,
+            ..NodeClock::default()
+        }
     }
 }

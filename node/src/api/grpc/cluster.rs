@@ -1,4 +1,5 @@
-//! The `Cluster` service: members, log servers, the history of signers, backups, loss reports and recent facts.
+//! The `Cluster` service: members, log servers, the history of signers, backups, loss reports and
+//! recent facts.
 
 use futures::{StreamExt as _, stream::BoxStream};
 use proofline_ledger::{cosigners, listing};
@@ -39,14 +40,20 @@ impl Cluster for LogRouter {
         let mut rest = api.recent_facts.all().into_iter().peekable();
         let pages = std::iter::from_fn(move || {
             let (_held, mut bytes) = (&permit, 0);
-            let facts: Vec<_> =
-                std::iter::from_fn(|| rest.next_if(|_| bytes < FACTS_PAGE_BYTES).inspect(|it| bytes += it.entry.len())).collect();
+            let facts: Vec<_> = std::iter::from_fn(|| {
+                rest.next_if(|_| bytes < FACTS_PAGE_BYTES)
+                    .inspect(|it| bytes += it.entry.len())
+            })
+            .collect();
             (!facts.is_empty()).then_some(Ok(v1::RecentFactsPage { facts }))
         });
         Ok(Response::new(futures::stream::iter(pages).boxed()))
     }
 
-    async fn list_members(&self, request: Request<v1::ListMembersRequest>) -> Result<Response<v1::ListMembersResponse>, Status> {
+    async fn list_members(
+        &self,
+        request: Request<v1::ListMembersRequest>,
+    ) -> Result<Response<v1::ListMembersResponse>, Status> {
         caller(&request)?;
         let api = self.node()?;
         api.check_begun()?;
@@ -54,7 +61,12 @@ impl Cluster for LogRouter {
         let members = api.peers.members();
         let voter = |node_id| {
             let member = members.get(&node_id)?;
-            Some(v1::Member { node_id, name: member.name.clone(), client_address: member.client_address.clone(), ..Default::default() })
+            Some(v1::Member {
+                node_id,
+                name: member.name.clone(),
+                client_address: member.client_address.clone(),
+                ..Default::default()
+            })
         };
         Ok(Response::new(v1::ListMembersResponse {
             voters: membership.voter_ids().filter_map(voter).collect(),
@@ -64,16 +76,32 @@ impl Cluster for LogRouter {
         }))
     }
 
-    async fn announce_log_server(&self, request: Request<v1::LogServer>) -> Result<Response<v1::AnnounceLogServerResponse>, Status> {
+    async fn announce_log_server(
+        &self,
+        request: Request<v1::LogServer>,
+    ) -> Result<Response<v1::AnnounceLogServerResponse>, Status> {
         let (api, caller) = (self.node()?, caller(&request)?);
         api.check_role(&caller, Rpc::AnnounceLogServer, TenantScope::Everything)?;
         let server = request.into_inner();
-        let address = server.client_address.parse::<http::uri::Authority>().ok().filter(|address| address.port_u16().is_some());
-        if address.is_none() || server.client_address.len() > ADDRESS_BYTES_MAX || server.log >= api.state.view().log() {
-            return Err(malformed(Reason::Malformed, "name a log that has ended, and its server as host:port"));
+        let address = server
+            .client_address
+            .parse::<http::uri::Authority>()
+            .ok()
+            .filter(|address| address.port_u16().is_some());
+        if address.is_none()
+            || server.client_address.len() > ADDRESS_BYTES_MAX
+            || server.log >= api.state.view().log()
+        {
+            return Err(malformed(
+                Reason::Malformed,
+                "name a log that has ended, and its server as host:port",
+            ));
         }
         if !api.log_servers.announce(server) {
-            return Err(malformed(Reason::TooLarge, "this node knows too many servers of ended logs"));
+            return Err(malformed(
+                Reason::TooLarge,
+                "this node knows too many servers of ended logs",
+            ));
         }
         Ok(Response::new(v1::AnnounceLogServerResponse {}))
     }
@@ -83,42 +111,87 @@ impl Cluster for LogRouter {
         request: Request<v1::GetAdmissionInputsRequest>,
     ) -> Result<Response<v1::GetAdmissionInputsResponse>, Status> {
         let api = self.node()?;
-        api.check_role(&caller(&request)?, Rpc::GetAdmissionInputs, TenantScope::Everything)?;
+        api.check_role(
+            &caller(&request)?,
+            Rpc::GetAdmissionInputs,
+            TenantScope::Everything,
+        )?;
         let read = api.read_applied(|state| {
-            let (genesis, nodes, retired) = (listing::genesis(state, 0)?, cosigners(state)?, listing::retired_nodes(state)?);
-            Ok(v1::GetAdmissionInputsResponse { genesis, nodes, retired })
+            let (genesis, nodes, retired) = (
+                listing::genesis(state, 0)?,
+                cosigners(state)?,
+                listing::retired_nodes(state)?,
+            );
+            Ok(v1::GetAdmissionInputsResponse {
+                genesis,
+                nodes,
+                retired,
+            })
         });
         read.await.map(Response::new)
     }
 
-    async fn prove_signers(&self, request: Request<v1::ProveSignersRequest>) -> Result<Response<v1::GetRegistrationsResponse>, Status> {
+    async fn prove_signers(
+        &self,
+        request: Request<v1::ProveSignersRequest>,
+    ) -> Result<Response<v1::GetRegistrationsResponse>, Status> {
         let caller = caller(&request)?;
-        let log = self.open(Some(request.get_ref().log), Some(&caller)).await?;
+        let log = self
+            .open(Some(request.get_ref().log), Some(&caller))
+            .await?;
         log.check_role(&caller, Rpc::ProveSigners, TenantScope::AnyTenant)?;
-        log.read(|view| view.registrations("", &[])).await.map(Response::new)
+        log.read(|view| view.registrations("", &[]))
+            .await
+            .map(Response::new)
     }
 
-    async fn finish_backup(&self, request: Request<v1::FinishBackupRequest>) -> Result<Response<v1::FinishBackupResponse>, Status> {
+    async fn finish_backup(
+        &self,
+        request: Request<v1::FinishBackupRequest>,
+    ) -> Result<Response<v1::FinishBackupResponse>, Status> {
         let api = self.node()?;
-        api.check_role(&caller(&request)?, Rpc::FinishBackup, TenantScope::Everything)?;
+        api.check_role(
+            &caller(&request)?,
+            Rpc::FinishBackup,
+            TenantScope::Everything,
+        )?;
         let last = api.last_backup.clone();
-        blocking(move || last.set(unix_ns()).map_err(|error| Status::internal(format!("cannot record the backup: {error}")))).await?;
+        blocking(move || {
+            last.set(unix_ns())
+                .map_err(|error| Status::internal(format!("cannot record the backup: {error}")))
+        })
+        .await?;
         Ok(Response::new(v1::FinishBackupResponse {}))
     }
 
-    async fn accept_clock(&self, request: Request<v1::AcceptClockRequest>) -> Result<Response<v1::AcceptClockResponse>, Status> {
+    async fn accept_clock(
+        &self,
+        request: Request<v1::AcceptClockRequest>,
+    ) -> Result<Response<v1::AcceptClockResponse>, Status> {
         let (api, caller) = (self.node()?, caller(&request)?);
         api.check_role(&caller, Rpc::AcceptClock, TenantScope::Everything)?;
         tracing::info!(%caller, "accepting the system clocks was requested");
         Ok(Response::new(api.accept_clocks(request.into_inner()).await))
     }
 
-    async fn list_loss_reports(&self, request: Request<v1::ListLossReportsRequest>) -> Result<Response<v1::LossReportList>, Status> {
-        let (api, caller, tenant) = (self.node()?, caller(&request)?, request.into_inner().tenant_id);
-        let scope = if tenant == "*" { TenantScope::Everything } else { TenantScope::Tenant(&tenant) };
+    async fn list_loss_reports(
+        &self,
+        request: Request<v1::ListLossReportsRequest>,
+    ) -> Result<Response<v1::LossReportList>, Status> {
+        let (api, caller, tenant) = (
+            self.node()?,
+            caller(&request)?,
+            request.into_inner().tenant_id,
+        );
+        let scope = if tenant == "*" {
+            TenantScope::Everything
+        } else {
+            TenantScope::Tenant(&tenant)
+        };
         api.check_role(&caller, Rpc::ListLossReports, scope)?;
         let state = api.state.view();
-        let reports = blocking(move || listing::loss_reports(&*state, &tenant).map_err(fault)).await?;
+        let reports =
+            blocking(move || listing::loss_reports(&*state, &tenant).map_err(fault)).await?;
         Ok(Response::new(v1::LossReportList { reports }))
     }
 }

@@ -1,6 +1,7 @@
 //! Lists containments, and streams their changes.
 //!
-//! Watchers are served from applied state rather than published state: containment is urgent, and applied entries are committed.
+//! Watchers are served from applied state rather than published state: containment is urgent, and
+//! applied entries are committed.
 
 use std::{
     pin::Pin,
@@ -12,8 +13,8 @@ use proofline_ledger::{ContainmentEntry, EntryIndex, ListFilter, listing};
 use proofline_proto::{
     Reason,
     v1::{
-        GetContainmentStatusRequest, GetContainmentStatusResponse, ListContainmentsRequest, ListContainmentsResponse,
-        WatchContainmentRequest, WatchContainmentResponse,
+        GetContainmentStatusRequest, GetContainmentStatusResponse, ListContainmentsRequest,
+        ListContainmentsResponse, WatchContainmentRequest, WatchContainmentResponse,
     },
 };
 use tokio::sync::watch;
@@ -39,24 +40,51 @@ const PAGE_MAX: usize = 100;
 /// Subjects of one request for their status.
 const SUBJECTS_MAX: usize = 1_000;
 
-pub(super) type ContainmentStream = Pin<Box<dyn Stream<Item = Result<WatchContainmentResponse, Status>> + Send>>;
+pub(super) type ContainmentStream =
+    Pin<Box<dyn Stream<Item = Result<WatchContainmentResponse, Status>> + Send>>;
 
 impl NodeContext {
-    pub(super) async fn containments(&self, caller: &Caller, request: ListContainmentsRequest) -> Result<ListContainmentsResponse, Status> {
-        self.check_role(caller, Rpc::ListContainments, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn containments(
+        &self,
+        caller: &Caller,
+        request: ListContainmentsRequest,
+    ) -> Result<ListContainmentsResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListContainments,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?.min(PAGE_MAX);
-        let wanted = if request.released { ListFilter::Everything } else { ListFilter::Open };
+        let wanted = if request.released {
+            ListFilter::Everything
+        } else {
+            ListFilter::Open
+        };
         let read = move |applied: &StateDb| {
-            let mut found = listing::containments(applied, &request.tenant_id, wanted, request.after_id, limit)?;
+            let mut found = listing::containments(
+                applied,
+                &request.tenant_id,
+                wanted,
+                request.after_id,
+                limit,
+            )?;
             for containment in &mut found {
-                containment.order = listing::operator_decision(applied, EntryIndex(containment.cause_index))?;
-                containment.release = listing::operator_decision(applied, EntryIndex(containment.released_by_index))?;
+                containment.order =
+                    listing::operator_decision(applied, EntryIndex(containment.cause_index))?;
+                containment.release =
+                    listing::operator_decision(applied, EntryIndex(containment.released_by_index))?;
             }
             Ok(found)
         };
         let containments = self.read_applied(read).await?;
-        let next_after = containments.last().filter(|_| containments.len() == limit).map_or(0, |it| it.containment_id);
-        Ok(ListContainmentsResponse { containments, next_after })
+        let next_after = containments
+            .last()
+            .filter(|_| containments.len() == limit)
+            .map_or(0, |it| it.containment_id);
+        Ok(ListContainmentsResponse {
+            containments,
+            next_after,
+        })
     }
 
     pub(super) async fn containment_statuses(
@@ -64,39 +92,80 @@ impl NodeContext {
         caller: &Caller,
         request: GetContainmentStatusRequest,
     ) -> Result<GetContainmentStatusResponse, Status> {
-        self.check_role(caller, Rpc::GetContainmentStatus, TenantScope::Tenant(&request.tenant_id))?;
+        self.check_role(
+            caller,
+            Rpc::GetContainmentStatus,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         if !(1..=SUBJECTS_MAX).contains(&request.subjects.len()) {
-            return Err(malformed(Reason::Malformed, format!("ask for 1 to {SUBJECTS_MAX} subjects")));
+            return Err(malformed(
+                Reason::Malformed,
+                format!("ask for 1 to {SUBJECTS_MAX} subjects"),
+            ));
         }
         wait_for_index(self.progress.clone(), request.min_size).await?;
-        let read = move |applied: &StateDb| listing::containment_statuses(&applied.frozen(), &request.tenant_id, &request.subjects);
-        Ok(GetContainmentStatusResponse { statuses: self.read_applied(read).await? })
+        let read = move |applied: &StateDb| {
+            listing::containment_statuses(&applied.frozen(), &request.tenant_id, &request.subjects)
+        };
+        Ok(GetContainmentStatusResponse {
+            statuses: self.read_applied(read).await?,
+        })
     }
 
-    pub(super) async fn watch(&self, caller: Caller, request: WatchContainmentRequest) -> Result<ContainmentStream, Status> {
-        let watcher = ContainmentWatcher { api: self.clone(), caller, tenant: request.tenant_id, next: request.from_index, sent: None };
+    pub(super) async fn watch(
+        &self,
+        caller: Caller,
+        request: WatchContainmentRequest,
+    ) -> Result<ContainmentStream, Status> {
+        let watcher = ContainmentWatcher {
+            api: self.clone(),
+            caller,
+            tenant: request.tenant_id,
+            next: request.from_index,
+            sent: None,
+        };
         watcher.check()?;
         wait_for_index(self.progress.clone(), request.from_index).await?;
-        let steps = stream::try_unfold(watcher, |watcher| async move { watcher.step().await.map(Some) });
-        Ok(Box::pin(steps.flat_map(|answers: Result<Vec<_>, Status>| match answers {
-            Ok(answers) => stream::iter(answers.into_iter().map(Ok).collect::<Vec<_>>()),
-            Err(status) => stream::iter(vec![Err(status)]),
-        })))
+        let steps = stream::try_unfold(
+            watcher,
+            |watcher| async move { watcher.step().await.map(Some) },
+        );
+        Ok(Box::pin(steps.flat_map(
+            |answers: Result<Vec<_>, Status>| match answers {
+                Ok(answers) => stream::iter(answers.into_iter().map(Ok).collect::<Vec<_>>()),
+                Err(status) => stream::iter(vec![Err(status)]),
+            },
+        )))
     }
 }
 
 impl NodeContext {
-    /// Fails if this node has no leader. An empty response promises that nothing was missed, which a partitioned node cannot know.
+    /// Fails if this node has no leader. An empty response promises that nothing was missed, which
+    /// a partitioned node cannot know.
     pub(super) fn check_current(&self) -> Result<(), Status> {
-        let leads_or_follows = matches!(*self.leadership.borrow(), Leadership::Here | Leadership::Other(_));
-        if leads_or_follows { Ok(()) } else { Err(no_leader("this node knows no leader: watch at another node")) }
+        let leads_or_follows = matches!(
+            *self.leadership.borrow(),
+            Leadership::Here | Leadership::Other(_)
+        );
+        if leads_or_follows {
+            Ok(())
+        } else {
+            Err(no_leader(
+                "this node knows no leader: watch at another node",
+            ))
+        }
     }
 }
 
-/// Waits until this node reaches `from`, since the watcher may come from a node that was ahead. On timeout the index is reported as out of
-/// range.
+/// Waits until this node reaches `from`, since the watcher may come from a node that was ahead. On
+/// timeout the index is reported as out of range.
 async fn wait_for_index(mut progress: watch::Receiver<Progress>, from: u64) -> Result<(), Status> {
-    match tokio::time::timeout(HEARTBEAT, progress.wait_for(|seen| seen.tree_size.0 >= from)).await {
+    match tokio::time::timeout(
+        HEARTBEAT,
+        progress.wait_for(|seen| seen.tree_size.0 >= from),
+    )
+    .await
+    {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(_)) => return Err(shutting_down()),
         Err(_) => {}
@@ -114,15 +183,21 @@ struct ContainmentWatcher {
     caller: Caller,
     tenant: String,
     next: u64,
-    /// When the last message was sent. The first is sent at once, to signal that the watcher has caught up.
+    /// When the last message was sent. The first is sent at once, to signal that the watcher has
+    /// caught up.
     sent: Option<Instant>,
 }
 
 impl ContainmentWatcher {
     /// A role that was revoked ends the stream within a heartbeat.
     fn check(&self) -> Result<(), Status> {
-        let scope = if self.tenant == "*" { TenantScope::Everything } else { TenantScope::Tenant(&self.tenant) };
-        self.api.check_role(&self.caller, Rpc::WatchContainment, scope)
+        let scope = if self.tenant == "*" {
+            TenantScope::Everything
+        } else {
+            TenantScope::Tenant(&self.tenant)
+        };
+        self.api
+            .check_role(&self.caller, Rpc::WatchContainment, scope)
     }
 
     /// Reads new changes. If there are none, waits for one or for the next heartbeat.
@@ -133,21 +208,44 @@ impl ContainmentWatcher {
             self.check()?;
             let found = self
                 .api
-                .read_applied(move |applied| listing::containment_changes(applied, EntryIndex(next), EntryIndex(size), CHANGES_MAX))
+                .read_applied(move |applied| {
+                    listing::containment_changes(
+                        applied,
+                        EntryIndex(next),
+                        EntryIndex(size),
+                        CHANGES_MAX,
+                    )
+                })
                 .await?;
-            self.next = if found.len() < CHANGES_MAX { size } else { found.last().map_or(size, |last| last.index.0 + 1) };
-            let mut answers: Vec<_> = found.into_iter().filter(|change| self.is_watched(change)).map(answer).collect();
+            self.next = if found.len() < CHANGES_MAX {
+                size
+            } else {
+                found.last().map_or(size, |last| last.index.0 + 1)
+            };
+            let mut answers: Vec<_> = found
+                .into_iter()
+                .filter(|change| self.is_watched(change))
+                .map(answer)
+                .collect();
             let beat = HEARTBEAT.saturating_sub(self.sent.map_or(HEARTBEAT, |sent| sent.elapsed()));
             if answers.is_empty() && beat.is_zero() {
                 self.api.check_current()?;
-                answers.push(WatchContainmentResponse { next_index: self.next, ..Default::default() });
+                answers.push(WatchContainmentResponse {
+                    next_index: self.next,
+                    ..Default::default()
+                });
             }
             if !answers.is_empty() {
                 self.sent = Some(Instant::now());
                 return Ok((answers, self));
             }
             let mut progress = self.api.progress.clone();
-            let changed = async { progress.wait_for(|now| now.containment_generation != seen.containment_generation).await.map(|_| ()) };
+            let changed = async {
+                progress
+                    .wait_for(|now| now.containment_generation != seen.containment_generation)
+                    .await
+                    .map(|_| ())
+            };
             if let Ok(Err(_)) = tokio::time::timeout(beat, changed).await {
                 return Err(shutting_down());
             }
@@ -155,7 +253,11 @@ impl ContainmentWatcher {
     }
 
     fn is_watched(&self, change: &ContainmentEntry) -> bool {
-        let tenant = change.containment.targets.first().map_or("", |target| target.tenant_id.as_str());
+        let tenant = change
+            .containment
+            .targets
+            .first()
+            .map_or("", |target| target.tenant_id.as_str());
         self.tenant == "*" || tenant == "*" || tenant == self.tenant
     }
 }
@@ -198,12 +300,18 @@ mod tests {
         let (applied, progress) = watch::channel(nothing());
         let waiting = tokio::spawn(wait_for_index(progress.clone(), 5));
         drop(applied);
-        assert_eq!(waiting.await.unwrap().unwrap_err().code(), tonic::Code::Unavailable);
+        assert_eq!(
+            waiting.await.unwrap().unwrap_err().code(),
+            tonic::Code::Unavailable
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_index_of_no_ledger_is_refused_when_the_node_does_not_get_there() {
         let (_applied, progress) = watch::channel(nothing());
-        assert_eq!(wait_for_index(progress, 5).await.unwrap_err().code(), tonic::Code::OutOfRange);
+        assert_eq!(
+            wait_for_index(progress, 5).await.unwrap_err().code(),
+            tonic::Code::OutOfRange
+        );
     }
 }

@@ -4,14 +4,18 @@ use proofline_ledger::{EntryIndex, listing};
 use proofline_proto::{
     peer::{item, propose_response},
     v1::{
-        AfterContainmentRequest, AfterContainmentResponse, AgentState, ChangeMembershipRequest, ChangeMembershipResponse,
-        ClusterStatusRequest, ClusterStatusResponse, GetCertificatesRequest, GetCertificatesResponse, GetContainmentStatusRequest,
-        GetContainmentStatusResponse, GetRulesRequest, GetRulesResponse, ListAgentsRequest, ListAgentsResponse, ListApprovalsRequest,
-        ListApprovalsResponse, ListCollectorsRequest, ListCollectorsResponse, ListContainmentsRequest, ListContainmentsResponse,
-        ListDeliveriesRequest, ListDeliveriesResponse, ListGrantsRequest, ListGrantsResponse, ListHoldsRequest, ListHoldsResponse,
-        ListIncidentsRequest, ListIncidentsResponse, ListOperatorsRequest, ListOperatorsResponse, ListOutletsRequest, ListOutletsResponse,
-        ListPurposesRequest, ListPurposesResponse, ListServersRequest, ListServersResponse, ListToolsRequest, ListToolsResponse,
-        ListUnresolvedRequest, ListUnresolvedResponse, PutCertificatesRequest, PutCertificatesResponse, SubmitCommandRequest,
+        AfterContainmentRequest, AfterContainmentResponse, AgentState, ChangeMembershipRequest,
+        ChangeMembershipResponse, ClusterStatusRequest, ClusterStatusResponse,
+        GetCertificatesRequest, GetCertificatesResponse, GetContainmentStatusRequest,
+        GetContainmentStatusResponse, GetRulesRequest, GetRulesResponse, ListAgentsRequest,
+        ListAgentsResponse, ListApprovalsRequest, ListApprovalsResponse, ListCollectorsRequest,
+        ListCollectorsResponse, ListContainmentsRequest, ListContainmentsResponse,
+        ListDeliveriesRequest, ListDeliveriesResponse, ListGrantsRequest, ListGrantsResponse,
+        ListHoldsRequest, ListHoldsResponse, ListIncidentsRequest, ListIncidentsResponse,
+        ListOperatorsRequest, ListOperatorsResponse, ListOutletsRequest, ListOutletsResponse,
+        ListPurposesRequest, ListPurposesResponse, ListServersRequest, ListServersResponse,
+        ListToolsRequest, ListToolsResponse, ListUnresolvedRequest, ListUnresolvedResponse,
+        PutCertificatesRequest, PutCertificatesResponse, SubmitCommandRequest,
         SubmitCommandResponse, WatchContainmentRequest, control_server::Control,
     },
 };
@@ -27,17 +31,35 @@ use crate::{
 impl Control for NodeContext {
     type WatchContainmentStream = ContainmentStream;
 
-    async fn submit_command(&self, request: Request<SubmitCommandRequest>) -> Result<Response<SubmitCommandResponse>, Status> {
+    async fn submit_command(
+        &self,
+        request: Request<SubmitCommandRequest>,
+    ) -> Result<Response<SubmitCommandResponse>, Status> {
         let caller = caller(&request)?;
-        let command = request.into_inner().command.ok_or_else(|| Status::invalid_argument("command is missing"))?;
-        // The ledger would drop the assertion, and the entry would then not be the submitted command.
-        if command.signatures.iter().any(|it| it.passkey.is_some() && it.assertion().is_none()) {
-            return Err(Status::invalid_argument("a signature has both a public key and a passkey's assertion"));
+        let command = request
+            .into_inner()
+            .command
+            .ok_or_else(|| Status::invalid_argument("command is missing"))?;
+        // The ledger would drop the assertion, and the entry would then not be the submitted
+        // command.
+        if command
+            .signatures
+            .iter()
+            .any(|it| it.passkey.is_some() && it.assertion().is_none())
+        {
+            return Err(Status::invalid_argument(
+                "a signature has both a public key and a passkey's assertion",
+            ));
         }
         self.check_submitter(&caller, &command).await?;
         let settled = match self.submit(item::Item::Command(command.clone())).await {
             Ok(settled) => settled,
-            Err(refusal) => return self.replay_response(command, refusal).await.map(Response::new),
+            Err(refusal) => {
+                return self
+                    .replay_response(command, refusal)
+                    .await
+                    .map(Response::new);
+            }
         };
         match settled.outcome {
             Some(propose_response::Outcome::Commanded(done)) => {
@@ -45,25 +67,55 @@ impl Control for NodeContext {
                 let entry = self.entry_in_any_log(index).await?;
                 Ok(Response::new(SubmitCommandResponse { entry, ..done }))
             }
-            _ => Err(Status::internal("the leader answered another kind of request")),
+            _ => Err(Status::internal(
+                "the leader answered another kind of request",
+            )),
         }
     }
 
-    async fn list_agents(&self, request: Request<ListAgentsRequest>) -> Result<Response<ListAgentsResponse>, Status> {
+    async fn list_agents(
+        &self,
+        request: Request<ListAgentsRequest>,
+    ) -> Result<Response<ListAgentsResponse>, Status> {
         let caller = caller(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::ListAgents, TenantScope::Tenant(&asked.tenant_id))?;
+        self.check_role(
+            &caller,
+            Rpc::ListAgents,
+            TenantScope::Tenant(&asked.tenant_id),
+        )?;
         let limit = page(asked.page_size)?;
-        let state = AgentState::try_from(asked.state).map_err(|_| Status::invalid_argument("unknown agent state"))?;
-        let (agents, next_after) =
-            self.read_applied(move |applied| listing::agents(applied, &asked.tenant_id, state, &asked.after_agent_id, limit)).await?;
+        let state = AgentState::try_from(asked.state)
+            .map_err(|_| Status::invalid_argument("unknown agent state"))?;
+        let (agents, next_after) = self
+            .read_applied(move |applied| {
+                listing::agents(
+                    applied,
+                    &asked.tenant_id,
+                    state,
+                    &asked.after_agent_id,
+                    limit,
+                )
+            })
+            .await?;
         Ok(Response::new(ListAgentsResponse { agents, next_after }))
     }
 
-    async fn list_collectors(&self, request: Request<ListCollectorsRequest>) -> Result<Response<ListCollectorsResponse>, Status> {
+    async fn list_collectors(
+        &self,
+        request: Request<ListCollectorsRequest>,
+    ) -> Result<Response<ListCollectorsResponse>, Status> {
         let caller = caller(&request)?;
-        let ListCollectorsRequest { after_collector_id: after, page_size, tenant_id: tenant } = request.into_inner();
-        let scope = if tenant.is_empty() { TenantScope::Everything } else { TenantScope::Tenant(&tenant) };
+        let ListCollectorsRequest {
+            after_collector_id: after,
+            page_size,
+            tenant_id: tenant,
+        } = request.into_inner();
+        let scope = if tenant.is_empty() {
+            TenantScope::Everything
+        } else {
+            TenantScope::Tenant(&tenant)
+        };
         self.check_role(&caller, Rpc::ListCollectors, scope)?;
         let limit = page(page_size)?;
         let read = move |applied: &StateDb| match tenant.as_str() {
@@ -71,14 +123,29 @@ impl Control for NodeContext {
             tenant => listing::collectors_of(applied, tenant, &after, limit),
         };
         let collectors = self.read_applied(read).await?;
-        let last = collectors.last().and_then(|it| it.registration.as_ref()).map(|it| it.collector_id.clone());
-        let next_after = if collectors.len() == limit { last.unwrap_or_default() } else { String::new() };
-        Ok(Response::new(ListCollectorsResponse { collectors, next_after }))
+        let last = collectors
+            .last()
+            .and_then(|it| it.registration.as_ref())
+            .map(|it| it.collector_id.clone());
+        let next_after = if collectors.len() == limit {
+            last.unwrap_or_default()
+        } else {
+            String::new()
+        };
+        Ok(Response::new(ListCollectorsResponse {
+            collectors,
+            next_after,
+        }))
     }
 
-    async fn list_containments(&self, request: Request<ListContainmentsRequest>) -> Result<Response<ListContainmentsResponse>, Status> {
+    async fn list_containments(
+        &self,
+        request: Request<ListContainmentsRequest>,
+    ) -> Result<Response<ListContainmentsResponse>, Status> {
         let caller = caller(&request)?;
-        self.containments(&caller, request.into_inner()).await.map(Response::new)
+        self.containments(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn get_containment_status(
@@ -86,111 +153,229 @@ impl Control for NodeContext {
         request: Request<GetContainmentStatusRequest>,
     ) -> Result<Response<GetContainmentStatusResponse>, Status> {
         let caller = caller(&request)?;
-        self.containment_statuses(&caller, request.into_inner()).await.map(Response::new)
+        self.containment_statuses(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn watch_containment(&self, request: Request<WatchContainmentRequest>) -> Result<Response<ContainmentStream>, Status> {
+    async fn watch_containment(
+        &self,
+        request: Request<WatchContainmentRequest>,
+    ) -> Result<Response<ContainmentStream>, Status> {
         let caller = caller(&request)?;
-        self.watch(caller, request.into_inner()).await.map(Response::new)
+        self.watch(caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_outlets(&self, request: Request<ListOutletsRequest>) -> Result<Response<ListOutletsResponse>, Status> {
+    async fn list_outlets(
+        &self,
+        request: Request<ListOutletsRequest>,
+    ) -> Result<Response<ListOutletsResponse>, Status> {
         let caller = caller(&request)?;
-        self.outlets_of(&caller, request.into_inner()).await.map(Response::new)
+        self.outlets_of(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_deliveries(&self, request: Request<ListDeliveriesRequest>) -> Result<Response<ListDeliveriesResponse>, Status> {
+    async fn list_deliveries(
+        &self,
+        request: Request<ListDeliveriesRequest>,
+    ) -> Result<Response<ListDeliveriesResponse>, Status> {
         let caller = caller(&request)?;
-        self.deliveries(&caller, request.into_inner()).await.map(Response::new)
+        self.deliveries(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn after_containment(&self, request: Request<AfterContainmentRequest>) -> Result<Response<AfterContainmentResponse>, Status> {
+    async fn after_containment(
+        &self,
+        request: Request<AfterContainmentRequest>,
+    ) -> Result<Response<AfterContainmentResponse>, Status> {
         let caller = caller(&request)?;
-        self.after(&caller, request.into_inner()).await.map(Response::new)
+        self.after(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn get_rules(&self, request: Request<GetRulesRequest>) -> Result<Response<GetRulesResponse>, Status> {
+    async fn get_rules(
+        &self,
+        request: Request<GetRulesRequest>,
+    ) -> Result<Response<GetRulesResponse>, Status> {
         let caller = caller(&request)?;
-        self.rules(&caller, request.into_inner()).await.map(Response::new)
+        self.rules(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_approvals(&self, request: Request<ListApprovalsRequest>) -> Result<Response<ListApprovalsResponse>, Status> {
+    async fn list_approvals(
+        &self,
+        request: Request<ListApprovalsRequest>,
+    ) -> Result<Response<ListApprovalsResponse>, Status> {
         let caller = caller(&request)?;
-        self.approvals(&caller, request.into_inner()).await.map(Response::new)
+        self.approvals(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_unresolved(&self, request: Request<ListUnresolvedRequest>) -> Result<Response<ListUnresolvedResponse>, Status> {
+    async fn list_unresolved(
+        &self,
+        request: Request<ListUnresolvedRequest>,
+    ) -> Result<Response<ListUnresolvedResponse>, Status> {
         let caller = caller(&request)?;
-        self.unresolved(&caller, request.into_inner()).await.map(Response::new)
+        self.unresolved(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_servers(&self, request: Request<ListServersRequest>) -> Result<Response<ListServersResponse>, Status> {
+    async fn list_servers(
+        &self,
+        request: Request<ListServersRequest>,
+    ) -> Result<Response<ListServersResponse>, Status> {
         let caller = caller(&request)?;
-        self.servers(&caller, request.into_inner()).await.map(Response::new)
+        self.servers(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_tools(&self, request: Request<ListToolsRequest>) -> Result<Response<ListToolsResponse>, Status> {
+    async fn list_tools(
+        &self,
+        request: Request<ListToolsRequest>,
+    ) -> Result<Response<ListToolsResponse>, Status> {
         let caller = caller(&request)?;
-        self.tools(&caller, request.into_inner()).await.map(Response::new)
+        self.tools(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_purposes(&self, request: Request<ListPurposesRequest>) -> Result<Response<ListPurposesResponse>, Status> {
+    async fn list_purposes(
+        &self,
+        request: Request<ListPurposesRequest>,
+    ) -> Result<Response<ListPurposesResponse>, Status> {
         let caller = caller(&request)?;
-        self.purposes(&caller, request.into_inner()).await.map(Response::new)
+        self.purposes(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_incidents(&self, request: Request<ListIncidentsRequest>) -> Result<Response<ListIncidentsResponse>, Status> {
+    async fn list_incidents(
+        &self,
+        request: Request<ListIncidentsRequest>,
+    ) -> Result<Response<ListIncidentsResponse>, Status> {
         let caller = caller(&request)?;
-        self.incidents(&caller, request.into_inner()).await.map(Response::new)
+        self.incidents(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_holds(&self, request: Request<ListHoldsRequest>) -> Result<Response<ListHoldsResponse>, Status> {
+    async fn list_holds(
+        &self,
+        request: Request<ListHoldsRequest>,
+    ) -> Result<Response<ListHoldsResponse>, Status> {
         let caller = caller(&request)?;
-        self.holds(&caller, request.into_inner()).await.map(Response::new)
+        self.holds(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_operators(&self, request: Request<ListOperatorsRequest>) -> Result<Response<ListOperatorsResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::ListOperators, TenantScope::Everything)?;
+    async fn list_operators(
+        &self,
+        request: Request<ListOperatorsRequest>,
+    ) -> Result<Response<ListOperatorsResponse>, Status> {
+        self.check_role(
+            &caller(&request)?,
+            Rpc::ListOperators,
+            TenantScope::Everything,
+        )?;
         let asked = request.into_inner();
         let limit = page(asked.page_size)?;
-        let operators = self.read_applied(move |applied| listing::operators(applied, &asked.after_operator_id, limit)).await?;
-        let last = operators.last().and_then(|it| it.operator.as_ref()).map(|it| it.operator_id.clone());
-        let next_after = if operators.len() == limit { last.unwrap_or_default() } else { String::new() };
-        Ok(Response::new(ListOperatorsResponse { operators, next_after }))
+        let operators = self
+            .read_applied(move |applied| {
+                listing::operators(applied, &asked.after_operator_id, limit)
+            })
+            .await?;
+        let last = operators
+            .last()
+            .and_then(|it| it.operator.as_ref())
+            .map(|it| it.operator_id.clone());
+        let next_after = if operators.len() == limit {
+            last.unwrap_or_default()
+        } else {
+            String::new()
+        };
+        Ok(Response::new(ListOperatorsResponse {
+            operators,
+            next_after,
+        }))
     }
 
-    async fn list_grants(&self, request: Request<ListGrantsRequest>) -> Result<Response<ListGrantsResponse>, Status> {
+    async fn list_grants(
+        &self,
+        request: Request<ListGrantsRequest>,
+    ) -> Result<Response<ListGrantsResponse>, Status> {
         self.check_role(&caller(&request)?, Rpc::ListGrants, TenantScope::Everything)?;
         let asked = request.into_inner();
         let limit = page(asked.page_size)?;
-        let (grants, next_after) = self.read_applied(move |applied| listing::grants(applied, &asked.after, limit)).await?;
+        let (grants, next_after) = self
+            .read_applied(move |applied| listing::grants(applied, &asked.after, limit))
+            .await?;
         Ok(Response::new(ListGrantsResponse { grants, next_after }))
     }
 
-    async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> Result<Response<ClusterStatusResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::ClusterStatus, TenantScope::Everything)?;
+    async fn cluster_status(
+        &self,
+        request: Request<ClusterStatusRequest>,
+    ) -> Result<Response<ClusterStatusResponse>, Status> {
+        self.check_role(
+            &caller(&request)?,
+            Rpc::ClusterStatus,
+            TenantScope::Everything,
+        )?;
         let tenants_without_retention = self.tenants_without_retention().await?;
         let (status, node) = (self.cluster().await, self.clone());
         let nodes = status.nodes.clone();
         let redundancy = Some(self.read_applied(move |_| node.redundancy(&nodes)).await?);
-        Ok(Response::new(ClusterStatusResponse { tenants_without_retention, redundancy, ..status }))
+        Ok(Response::new(ClusterStatusResponse {
+            tenants_without_retention,
+            redundancy,
+            ..status
+        }))
     }
 
-    async fn change_membership(&self, request: Request<ChangeMembershipRequest>) -> Result<Response<ChangeMembershipResponse>, Status> {
+    async fn change_membership(
+        &self,
+        request: Request<ChangeMembershipRequest>,
+    ) -> Result<Response<ChangeMembershipResponse>, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::ChangeMembership, TenantScope::Everything)?;
         tracing::info!(%caller, "a membership change was requested");
-        self.change_members(&caller, request.into_inner()).await.map(Response::new)
+        self.change_members(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn put_certificates(&self, request: Request<PutCertificatesRequest>) -> Result<Response<PutCertificatesResponse>, Status> {
+    async fn put_certificates(
+        &self,
+        request: Request<PutCertificatesRequest>,
+    ) -> Result<Response<PutCertificatesResponse>, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::PutCertificates, TenantScope::Everything)?;
-        self.keep_certificates(&caller, request.into_inner()).await.map(Response::new)
+        self.keep_certificates(&caller, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn get_certificates(&self, request: Request<GetCertificatesRequest>) -> Result<Response<GetCertificatesResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::GetCertificates, TenantScope::Everything)?;
-        self.kept_certificates(request.into_inner()).await.map(Response::new)
+    async fn get_certificates(
+        &self,
+        request: Request<GetCertificatesRequest>,
+    ) -> Result<Response<GetCertificatesResponse>, Status> {
+        self.check_role(
+            &caller(&request)?,
+            Rpc::GetCertificates,
+            TenantScope::Everything,
+        )?;
+        self.kept_certificates(request.into_inner())
+            .await
+            .map(Response::new)
     }
 }

@@ -7,10 +7,11 @@ use proofline_ledger::{
 use proofline_proto::{
     Reason,
     v1::{
-        GetFactsRequest, GetFactsResponse, GetRulesRequest, GetRulesResponse, IncidentStage, IncidentSummary, ListApprovalsRequest,
-        ListApprovalsResponse, ListHoldsRequest, ListHoldsResponse, ListIncidentsRequest, ListIncidentsResponse, ListPurposesRequest,
-        ListPurposesResponse, ListServersRequest, ListServersResponse, ListToolsRequest, ListToolsResponse, ListUnresolvedRequest,
-        ListUnresolvedResponse, RuleSetSummary,
+        GetFactsRequest, GetFactsResponse, GetRulesRequest, GetRulesResponse, IncidentStage,
+        IncidentSummary, ListApprovalsRequest, ListApprovalsResponse, ListHoldsRequest,
+        ListHoldsResponse, ListIncidentsRequest, ListIncidentsResponse, ListPurposesRequest,
+        ListPurposesResponse, ListServersRequest, ListServersResponse, ListToolsRequest,
+        ListToolsResponse, ListUnresolvedRequest, ListUnresolvedResponse, RuleSetSummary,
     },
 };
 use prost::Message as _;
@@ -32,144 +33,319 @@ const ACTIVATIONS_MAX: usize = 100;
 const TOOL_CURSOR_BYTES: usize = 16;
 
 impl OpenLog {
-    pub(super) async fn facts(&self, caller: &Caller, request: GetFactsRequest) -> Result<GetFactsResponse, Status> {
+    pub(super) async fn facts(
+        &self,
+        caller: &Caller,
+        request: GetFactsRequest,
+    ) -> Result<GetFactsResponse, Status> {
         let index = EntryIndex(request.index);
-        let read = move |view: &CheckpointView| Ok((view.entry(index)?, listing::facts(&*view.state, index).map_err(fault)?));
+        let read = move |view: &CheckpointView| {
+            Ok((
+                view.entry(index)?,
+                listing::facts(&*view.state, index).map_err(fault)?,
+            ))
+        };
         let (entry, facts) = self.read(read).await?;
         let tenant = tenant(&entry);
-        self.check_role(caller, Rpc::GetFacts, TenantScope::OwnerTenant(tenant.as_deref()))?;
-        let none = || unknown(Reason::NoFacts, format!("entry {index} has no facts, because it has no findings"));
+        self.check_role(
+            caller,
+            Rpc::GetFacts,
+            TenantScope::OwnerTenant(tenant.as_deref()),
+        )?;
+        let none = || {
+            unknown(
+                Reason::NoFacts,
+                format!("entry {index} has no facts, because it has no findings"),
+            )
+        };
         let facts = facts.ok_or_else(none)?;
-        Ok(GetFactsResponse { facts: facts.encode_to_vec() })
+        Ok(GetFactsResponse {
+            facts: facts.encode_to_vec(),
+        })
     }
 }
 
 impl NodeContext {
-    pub(super) async fn rules(&self, caller: &Caller, request: GetRulesRequest) -> Result<GetRulesResponse, Status> {
+    pub(super) async fn rules(
+        &self,
+        caller: &Caller,
+        request: GetRulesRequest,
+    ) -> Result<GetRulesResponse, Status> {
         if !request.collector_id.is_empty() {
             self.check_begun()?;
             check_collector(&self.state.view(), caller, &request.collector_id)?;
-            return self.read_applied(move |applied| listing::active_rules(applied, request.known_index)).await;
+            return self
+                .read_applied(move |applied| listing::active_rules(applied, request.known_index))
+                .await;
         }
         // They judge the events of every tenant.
         self.check_role(caller, Rpc::GetRules, TenantScope::AnyTenant)?;
-        let sets = self.read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX)).await?;
-        let activations: Vec<RuleSetSummary> = sets.iter().map(|(summary, _)| summary.clone()).collect();
-        let wanted =
-            sets.into_iter().find(|(summary, _)| request.activated_index == 0 || summary.activated_index == request.activated_index);
+        let sets = self
+            .read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX))
+            .await?;
+        let activations: Vec<RuleSetSummary> =
+            sets.iter().map(|(summary, _)| summary.clone()).collect();
+        let wanted = sets.into_iter().find(|(summary, _)| {
+            request.activated_index == 0 || summary.activated_index == request.activated_index
+        });
         if wanted.is_none() && request.activated_index != 0 {
             let message = format!(
-                "entry {} did not activate rules, or is older than the newest {ACTIVATIONS_MAX} activations",
+                "entry {} did not activate rules, or is older than the newest {ACTIVATIONS_MAX} \
+                 activations",
                 request.activated_index
             );
             return Err(unknown(Reason::UnknownRuleSet, message));
         }
-        let (rule_set, rules) = wanted.map_or((None, String::new()), |(summary, rules)| (Some(summary), rules));
+        let (rule_set, rules) = wanted.map_or((None, String::new()), |(summary, rules)| {
+            (Some(summary), rules)
+        });
         let index = EntryIndex(rule_set.as_ref().map_or(0, |set| set.activated_index));
-        let read = move |applied: &StateDb| Ok((listing::rule_bundle(applied, index)?, listing::apply_version(applied)?));
+        let read = move |applied: &StateDb| {
+            Ok((
+                listing::rule_bundle(applied, index)?,
+                listing::apply_version(applied)?,
+            ))
+        };
         let (bundle, apply_version) = self.read_applied(read).await?;
         let (schema, engine) = (RuleSet::schema().to_owned(), ENGINE.to_owned());
-        Ok(GetRulesResponse { rule_set, rules, schema, engine, activations, bundle, entry: Vec::new(), apply_version })
+        Ok(GetRulesResponse {
+            rule_set,
+            rules,
+            schema,
+            engine,
+            activations,
+            bundle,
+            entry: Vec::new(),
+            apply_version,
+        })
     }
 
-    pub(super) async fn approvals(&self, caller: &Caller, request: ListApprovalsRequest) -> Result<ListApprovalsResponse, Status> {
-        self.check_role(caller, Rpc::ListApprovals, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn approvals(
+        &self,
+        caller: &Caller,
+        request: ListApprovalsRequest,
+    ) -> Result<ListApprovalsResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListApprovals,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?;
-        let (wanted, after) = (wanted(request.answered), EntryIndex(request.after_intent_index));
+        let (wanted, after) = (
+            wanted(request.answered),
+            EntryIndex(request.after_intent_index),
+        );
         let read = move |applied: &StateDb| {
             let mut found = listing::approvals(applied, &request.tenant_id, wanted, after, limit)?;
             for approval in &mut found {
-                approval.over_by_index = listing::over_by(applied, approval)?.map_or(0, |index| index.0);
-                approval.resolution = listing::operator_decision(applied, EntryIndex(approval.resolved_index))?;
-                approval.withdrawal = listing::operator_decision(applied, EntryIndex(approval.withdrawn_index))?;
+                approval.over_by_index =
+                    listing::over_by(applied, approval)?.map_or(0, |index| index.0);
+                approval.resolution =
+                    listing::operator_decision(applied, EntryIndex(approval.resolved_index))?;
+                approval.withdrawal =
+                    listing::operator_decision(applied, EntryIndex(approval.withdrawn_index))?;
             }
             Ok(found)
         };
         let approvals = self.read_applied(read).await?;
-        let next_after = approvals.last().filter(|_| approvals.len() == limit).map_or(0, |it| it.intent_index);
-        Ok(ListApprovalsResponse { approvals, next_after })
+        let next_after = approvals
+            .last()
+            .filter(|_| approvals.len() == limit)
+            .map_or(0, |it| it.intent_index);
+        Ok(ListApprovalsResponse {
+            approvals,
+            next_after,
+        })
     }
 
-    pub(super) async fn unresolved(&self, caller: &Caller, request: ListUnresolvedRequest) -> Result<ListUnresolvedResponse, Status> {
-        let scope = if request.tenant_id == "*" { TenantScope::Everything } else { TenantScope::Tenant(&request.tenant_id) };
+    pub(super) async fn unresolved(
+        &self,
+        caller: &Caller,
+        request: ListUnresolvedRequest,
+    ) -> Result<ListUnresolvedResponse, Status> {
+        let scope = if request.tenant_id == "*" {
+            TenantScope::Everything
+        } else {
+            TenantScope::Tenant(&request.tenant_id)
+        };
         self.check_role(caller, Rpc::ListUnresolved, scope)?;
         let limit = page(request.page_size)?;
-        if request.tenant_id == "*" && request.after_index > 0 && request.after_tenant_id.is_empty() {
-            return Err(Status::invalid_argument("for all tenants, the next page needs both `next_after` and `next_after_tenant_id`"));
+        if request.tenant_id == "*" && request.after_index > 0 && request.after_tenant_id.is_empty()
+        {
+            return Err(Status::invalid_argument(
+                "for all tenants, the next page needs both `next_after` and `next_after_tenant_id`",
+            ));
         }
-        self.read_applied(move |applied| unresolved(applied, &request, limit)).await
+        self.read_applied(move |applied| unresolved(applied, &request, limit))
+            .await
     }
 
-    pub(super) async fn servers(&self, caller: &Caller, request: ListServersRequest) -> Result<ListServersResponse, Status> {
-        self.check_role(caller, Rpc::ListServers, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn servers(
+        &self,
+        caller: &Caller,
+        request: ListServersRequest,
+    ) -> Result<ListServersResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListServers,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?;
-        let servers =
-            self.read_applied(move |applied| listing::servers(applied, &request.tenant_id, &request.after_server_id, limit)).await?;
+        let servers = self
+            .read_applied(move |applied| {
+                listing::servers(applied, &request.tenant_id, &request.after_server_id, limit)
+            })
+            .await?;
         let last = servers.last().filter(|_| servers.len() == limit);
-        Ok(ListServersResponse { next_after: last.map(|it| it.server_id.clone()).unwrap_or_default(), servers })
+        Ok(ListServersResponse {
+            next_after: last.map(|it| it.server_id.clone()).unwrap_or_default(),
+            servers,
+        })
     }
 
-    pub(super) async fn tools(&self, caller: &Caller, request: ListToolsRequest) -> Result<ListToolsResponse, Status> {
-        self.check_role(caller, Rpc::ListTools, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn tools(
+        &self,
+        caller: &Caller,
+        request: ListToolsRequest,
+    ) -> Result<ListToolsResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListTools,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?;
         if !matches!(request.after.len(), 0 | TOOL_CURSOR_BYTES) {
-            return Err(Status::invalid_argument("`after` must be the `next_after` of the previous page"));
+            return Err(Status::invalid_argument(
+                "`after` must be the `next_after` of the previous page",
+            ));
         }
-        let (tools, next_after) =
-            self.read_applied(move |applied| listing::tools(applied, &request.tenant_id, &request.after, limit)).await?;
+        let (tools, next_after) = self
+            .read_applied(move |applied| {
+                listing::tools(applied, &request.tenant_id, &request.after, limit)
+            })
+            .await?;
         Ok(ListToolsResponse { tools, next_after })
     }
 
-    pub(super) async fn purposes(&self, caller: &Caller, request: ListPurposesRequest) -> Result<ListPurposesResponse, Status> {
-        self.check_role(caller, Rpc::ListPurposes, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn purposes(
+        &self,
+        caller: &Caller,
+        request: ListPurposesRequest,
+    ) -> Result<ListPurposesResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListPurposes,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?;
-        let purposes =
-            self.read_applied(move |applied| listing::purposes(applied, &request.tenant_id, &request.after_purpose_id, limit)).await?;
+        let purposes = self
+            .read_applied(move |applied| {
+                listing::purposes(
+                    applied,
+                    &request.tenant_id,
+                    &request.after_purpose_id,
+                    limit,
+                )
+            })
+            .await?;
         let last = purposes.last().filter(|_| purposes.len() == limit);
-        Ok(ListPurposesResponse { next_after: last.map(|it| it.purpose_id.clone()).unwrap_or_default(), purposes })
+        Ok(ListPurposesResponse {
+            next_after: last.map(|it| it.purpose_id.clone()).unwrap_or_default(),
+            purposes,
+        })
     }
 
-    pub(super) async fn incidents(&self, caller: &Caller, request: ListIncidentsRequest) -> Result<ListIncidentsResponse, Status> {
-        self.check_role(caller, Rpc::ListIncidents, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn incidents(
+        &self,
+        caller: &Caller,
+        request: ListIncidentsRequest,
+    ) -> Result<ListIncidentsResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListIncidents,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?;
         let found = self
             .read_applied({
-                let (tenant, after) = (request.tenant_id.clone(), request.after_incident_id.clone());
+                let (tenant, after) =
+                    (request.tenant_id.clone(), request.after_incident_id.clone());
                 move |applied: &StateDb| listing::incidents(applied, &tenant, &after, limit)
             })
             .await?;
-        let next_after = found.last().filter(|_| found.len() == limit).map(|it| it.incident_id.clone()).unwrap_or_default();
+        let next_after = found
+            .last()
+            .filter(|_| found.len() == limit)
+            .map(|it| it.incident_id.clone())
+            .unwrap_or_default();
         // Incidents that only containments have named are not open.
-        let is_wanted = |it: &IncidentSummary| !it.steps.is_empty() && (request.closed || it.next() != IncidentStage::Unspecified);
-        Ok(ListIncidentsResponse { incidents: found.into_iter().filter(is_wanted).collect(), next_after })
+        let is_wanted = |it: &IncidentSummary| {
+            !it.steps.is_empty() && (request.closed || it.next() != IncidentStage::Unspecified)
+        };
+        Ok(ListIncidentsResponse {
+            incidents: found.into_iter().filter(is_wanted).collect(),
+            next_after,
+        })
     }
 
-    pub(super) async fn holds(&self, caller: &Caller, request: ListHoldsRequest) -> Result<ListHoldsResponse, Status> {
-        self.check_role(caller, Rpc::ListHolds, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn holds(
+        &self,
+        caller: &Caller,
+        request: ListHoldsRequest,
+    ) -> Result<ListHoldsResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListHolds,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?;
         let wanted = wanted(request.released);
-        let read = move |applied: &StateDb| listing::holds(applied, &request.tenant_id, wanted, request.after_id, limit);
+        let read = move |applied: &StateDb| {
+            listing::holds(applied, &request.tenant_id, wanted, request.after_id, limit)
+        };
         let holds = self.read_applied(read).await?;
-        let next_after = holds.last().filter(|_| holds.len() == limit).map_or(0, |it| it.hold_id);
+        let next_after = holds
+            .last()
+            .filter(|_| holds.len() == limit)
+            .map_or(0, |it| it.hold_id);
         Ok(ListHoldsResponse { holds, next_after })
     }
 }
 
-/// Reads a page of unresolved intents of the requested age, for one tenant or all. A page may be empty even though more follow.
-fn unresolved(applied: &StateDb, request: &ListUnresolvedRequest, limit: usize) -> Result<ListUnresolvedResponse, StoreFault> {
+/// Reads a page of unresolved intents of the requested age, for one tenant or all. A page may be
+/// empty even though more follow.
+fn unresolved(
+    applied: &StateDb,
+    request: &ListUnresolvedRequest,
+    limit: usize,
+) -> Result<ListUnresolvedResponse, StoreFault> {
     let tenant = Some(request.tenant_id.as_str()).filter(|tenant| *tenant != "*");
     let query = UnresolvedQuery {
         tenant,
         // Entry 0 is the genesis, so 0 means no cursor.
-        after: (request.after_index > 0).then(|| (tenant.unwrap_or(&request.after_tenant_id), EntryIndex(request.after_index))),
+        after: (request.after_index > 0).then(|| {
+            (
+                tenant.unwrap_or(&request.after_tenant_id),
+                EntryIndex(request.after_index),
+            )
+        }),
         before: (request.before_unix_ns > 0).then_some(UnixNanos(request.before_unix_ns)),
         limit,
     };
     let UnresolvedPage { intents, next } = listing::unresolved(applied, &query)?;
-    let (next_after_tenant_id, next_after) = next.map_or((String::new(), 0), |(tenant, index)| (tenant, index.0));
-    Ok(ListUnresolvedResponse { intents, next_after, next_after_tenant_id })
+    let (next_after_tenant_id, next_after) =
+        next.map_or((String::new(), 0), |(tenant, index)| (tenant, index.0));
+    Ok(ListUnresolvedResponse {
+        intents,
+        next_after,
+        next_after_tenant_id,
+    })
 }
 
 fn wanted(everything: bool) -> ListFilter {
-    if everything { ListFilter::Everything } else { ListFilter::Open }
+    if everything {
+        ListFilter::Everything
+    } else {
+        ListFilter::Open
+    }
 }

@@ -20,52 +20,109 @@ use crate::storage::state::{EndedLog, StateDb};
 impl NodeContext {
     pub(super) async fn ended_log(&self, log: u32) -> Result<Arc<EndedLog>, Status> {
         let store = self.state.clone();
-        let unread = move |error| retryable_status(Reason::LogNotHere, format!("this node cannot read log {log}: {error}"));
-        blocking(move || store.ended().get(&store.view(), log).map_err(unread)?.ok_or_else(|| log_not_here(log))).await
+        let unread = move |error| {
+            retryable_status(
+                Reason::LogNotHere,
+                format!("this node cannot read log {log}: {error}"),
+            )
+        };
+        blocking(move || {
+            store
+                .ended()
+                .get(&store.view(), log)
+                .map_err(unread)?
+                .ok_or_else(|| log_not_here(log))
+        })
+        .await
     }
 
     /// Returns the state of the log that an entry is in.
     pub(super) async fn state_with(&self, index: EntryIndex) -> Result<Arc<StateDb>, Status> {
         let (newest, log) = (self.state.view(), logs::log_of(index.0));
-        if log < newest.log() { Ok(Arc::clone(&self.ended_log(log).await?.state)) } else { Ok(newest) }
+        if log < newest.log() {
+            Ok(Arc::clone(&self.ended_log(log).await?.state))
+        } else {
+            Ok(newest)
+        }
     }
 
     /// Returns an entry; empty if it is not applied.
     pub(super) async fn entry_in_any_log(&self, index: EntryIndex) -> Result<Vec<u8>, Status> {
         let state = self.state_with(index).await?;
-        blocking(move || Ok(listing::entry(&*state, index).map_err(fault)?.unwrap_or_default())).await
+        blocking(move || {
+            Ok(listing::entry(&*state, index)
+                .map_err(fault)?
+                .unwrap_or_default())
+        })
+        .await
     }
 
-    /// Handles an item that is not signed for the newest log. If an ended log accepted it, the retry gets the original response.
-    pub(super) async fn of_ended_log(&self, item: item::Item, forged: Refusal) -> Result<ProposeResponse, Status> {
+    /// Handles an item that is not signed for the newest log. If an ended log accepted it, the
+    /// retry gets the original response.
+    pub(super) async fn of_ended_log(
+        &self,
+        item: item::Item,
+        forged: Refusal,
+    ) -> Result<ProposeResponse, Status> {
         if self.state.view().log() == 0 {
             return Err(refusal_status(&forged));
         }
-        let signed = Item { item: Some(item.clone()) };
+        let signed = Item {
+            item: Some(item.clone()),
+        };
         let found = self.read_applied(move |newest| {
-            let check = |log: v1::LogSummary| (logs::number(&log.origin), PreparedItem::new(signed.clone(), &log.origin));
-            Ok(listing::logs(newest)?.into_iter().rev().skip(1).map(check).find(|(_, it)| !matches!(it, PreparedItem::Refused(_))))
+            let check = |log: v1::LogSummary| {
+                (
+                    logs::number(&log.origin),
+                    PreparedItem::new(signed.clone(), &log.origin),
+                )
+            };
+            Ok(listing::logs(newest)?
+                .into_iter()
+                .rev()
+                .skip(1)
+                .map(check)
+                .find(|(_, it)| !matches!(it, PreparedItem::Refused(_))))
         });
         let (log, prepared) = found.await?.ok_or_else(|| refusal_status(&forged))?;
         let outcome = match (item, prepared) {
-            (item::Item::Batch(batch), PreparedItem::Batch(prepared)) if self.lane_reaches(&batch)? => {
+            (item::Item::Batch(batch), PreparedItem::Batch(prepared))
+                if self.lane_reaches(&batch)? =>
+            {
                 let ended = self.ended_log(log).await?;
-                blocking(move || listing::first_receipt(&*ended.state, &prepared).map_err(fault)).await?.map(Outcome::Appended)
+                blocking(move || listing::first_receipt(&*ended.state, &prepared).map_err(fault))
+                    .await?
+                    .map(Outcome::Appended)
             }
-            (item::Item::Command(command), _) if self.state.ended().before(log + 1).contains(&log) => {
-                let index = listing::command_index(&*self.ended_log(log).await?.state, &command).map_err(fault)?;
-                index.map(|index| Outcome::Commanded(v1::SubmitCommandResponse { index: index.0, ..Default::default() }))
+            (item::Item::Command(command), _)
+                if self.state.ended().before(log + 1).contains(&log) =>
+            {
+                let index = listing::command_index(&*self.ended_log(log).await?.state, &command)
+                    .map_err(fault)?;
+                index.map(|index| {
+                    Outcome::Commanded(v1::SubmitCommandResponse {
+                        index: index.0,
+                        ..Default::default()
+                    })
+                })
             }
             _ => None,
         };
         let outcome = outcome.ok_or_else(|| log_ended(&self.newest_origin()))?;
-        Ok(ProposeResponse { log_index: self.progress.borrow().applied.unwrap_or_default().0, outcome: Some(outcome) })
+        Ok(ProposeResponse {
+            log_index: self.progress.borrow().applied.unwrap_or_default().0,
+            outcome: Some(outcome),
+        })
     }
 
     /// Lane heads are inherited, so no log accepted a batch beyond the head.
     fn lane_reaches(&self, batch: &v1::Batch) -> Result<bool, Status> {
-        let head = listing::collector_head(&*self.state.view(), &batch.collector_id, Lane(batch.lane)).map_err(fault)?;
-        Ok(head.last.is_some_and(|last| (batch.epoch, batch.sequence) <= (last.epoch, last.sequence)))
+        let head =
+            listing::collector_head(&*self.state.view(), &batch.collector_id, Lane(batch.lane))
+                .map_err(fault)?;
+        Ok(head
+            .last
+            .is_some_and(|last| (batch.epoch, batch.sequence) <= (last.epoch, last.sequence)))
     }
 
     /// Refuses to remove the last members that keep an ended log.
@@ -73,11 +130,21 @@ impl NodeContext {
         if leaving.is_empty() || self.state.view().log() == 0 {
             return Ok(());
         }
-        let (going, staying): (Vec<_>, Vec<_>) = self.cluster().await.nodes.into_iter().partition(|node| leaving.contains(&node.node_id));
+        let (going, staying): (Vec<_>, Vec<_>) = self
+            .cluster()
+            .await
+            .nodes
+            .into_iter()
+            .partition(|node| leaving.contains(&node.node_id));
         for node in going {
-            if let Some(log) = node.ended_logs.iter().find(|log| staying.iter().all(|it| !it.ended_logs.contains(log))) {
+            if let Some(log) = node
+                .ended_logs
+                .iter()
+                .find(|log| staying.iter().all(|it| !it.ended_logs.contains(log)))
+            {
                 let message = format!(
-                    "only {} keeps log {log}: wait until another member has fetched it, copy its directory logs/{log} there, or move it to storage",
+                    "only {} keeps log {log}: wait until another member has fetched it, copy its \
+                     directory logs/{log} there, or move it to storage",
                     node.name
                 );
                 return Err(refused(Reason::LastCopyOfLog, message));

@@ -12,7 +12,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{OpenLog, lineage::SLOW_READER_TIMEOUT, open_log::fault, status::deadline_exceeded as too_late};
+use super::{
+    OpenLog, lineage::SLOW_READER_TIMEOUT, open_log::fault, status::deadline_exceeded as too_late,
+};
 use crate::{
     api::access::{Caller, Rpc, TenantScope},
     context::QueryPermit,
@@ -22,10 +24,12 @@ use crate::{
 const CHUNK_ENTRIES: usize = 512;
 const CHUNK_BYTES: usize = 1 << 20;
 
-pub(super) type EntryChunkStream = Pin<Box<dyn Stream<Item = Result<ReadEntriesResponse, Status>> + Send>>;
+pub(super) type EntryChunkStream =
+    Pin<Box<dyn Stream<Item = Result<ReadEntriesResponse, Status>> + Send>>;
 
 impl OpenLog {
-    /// Streams all entries. With `tenant` a role for that tenant is enough, so the entries of others must be taken out afterwards.
+    /// Streams all entries. With `tenant` a role for that tenant is enough, so the entries of
+    /// others must be taken out afterwards.
     pub(super) async fn stream_entries(
         &self,
         caller: Caller,
@@ -34,8 +38,19 @@ impl OpenLog {
         request: ReadEntriesRequest,
     ) -> Result<EntryChunkStream, Status> {
         let next = request.from_index.max(logs::first(self.log));
-        let end = if request.limit == 0 { u64::MAX } else { next.saturating_add(request.limit) };
-        let walk = EntryStreamer { log: self.clone(), caller, tenant, next, end, follows: request.follow };
+        let end = if request.limit == 0 {
+            u64::MAX
+        } else {
+            next.saturating_add(request.limit)
+        };
+        let walk = EntryStreamer {
+            log: self.clone(),
+            caller,
+            tenant,
+            next,
+            end,
+            follows: request.follow,
+        };
         walk.check_role()?;
         self.record_read(&walk.caller, purpose).await?;
         let permit = self.router.read_limiter().admit(&walk.caller.to_string())?;
@@ -59,14 +74,24 @@ struct EntryStreamer {
 impl EntryStreamer {
     fn check_role(&self) -> Result<(), Status> {
         match &self.tenant {
-            Some(tenant) => self.log.check_role(&self.caller, Rpc::FollowTenant, TenantScope::Tenant(tenant)),
-            None => self.log.check_role(&self.caller, Rpc::ReadEntries, TenantScope::Everything),
+            Some(tenant) => {
+                self.log
+                    .check_role(&self.caller, Rpc::FollowTenant, TenantScope::Tenant(tenant))
+            }
+            None => self
+                .log
+                .check_role(&self.caller, Rpc::ReadEntries, TenantScope::Everything),
         }
     }
 
-    /// Sends entries until the end, or until the reader disconnects. A reader that reads nothing for `SLOW_READER_TIMEOUT` loses its
-    /// permit.
-    async fn run(mut self, to: mpsc::Sender<Result<ReadEntriesResponse, Status>>, late: oneshot::Sender<Status>, _permit: QueryPermit) {
+    /// Sends entries until the end, or until the reader disconnects. A reader that reads nothing
+    /// for `SLOW_READER_TIMEOUT` loses its permit.
+    async fn run(
+        mut self,
+        to: mpsc::Sender<Result<ReadEntriesResponse, Status>>,
+        late: oneshot::Sender<Status>,
+        _permit: QueryPermit,
+    ) {
         loop {
             let step = tokio::select! {
                 () = to.closed() => return,
@@ -78,7 +103,10 @@ impl EntryStreamer {
                 Ok(Ok(())) if !is_end => (),
                 Ok(Ok(()) | Err(_)) => return,
                 Err(_) => {
-                    let message = format!("the caller read no entries for {} s: continue from the last one", SLOW_READER_TIMEOUT.as_secs());
+                    let message = format!(
+                        "the caller read no entries for {} s: continue from the last one",
+                        SLOW_READER_TIMEOUT.as_secs()
+                    );
                     return drop(late.send(too_late(Reason::AnswerTooLong, message)));
                 }
             }
@@ -86,9 +114,14 @@ impl EntryStreamer {
     }
 
     async fn step(&mut self) -> Result<Option<ReadEntriesResponse>, Status> {
-        let mut news = self.log.live().filter(|_| self.follows).map(|api| api.published.clone());
+        let mut news = self
+            .log
+            .live()
+            .filter(|_| self.follows)
+            .map(|api| api.published.clone());
         while self.next < self.end {
-            news.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
+            news.iter_mut()
+                .for_each(tokio::sync::watch::Receiver::mark_unchanged);
             let covered = self.log.try_view()?.map_or(0, |view| view.size().0);
             if self.next < covered {
                 // A following reader may stay for months, so it is reauthorized for each message.
@@ -96,7 +129,10 @@ impl EntryStreamer {
                 let first_index = self.next;
                 let entries = self.chunk(covered.min(self.end)).await?;
                 self.next += entries.len() as u64;
-                return Ok(Some(ReadEntriesResponse { first_index, entries }));
+                return Ok(Some(ReadEntriesResponse {
+                    first_index,
+                    entries,
+                }));
             }
             let Some(news) = &mut news else { break };
             if news.changed().await.is_err() {
@@ -109,7 +145,14 @@ impl EntryStreamer {
     async fn chunk(&self, to: u64) -> Result<Vec<prost::bytes::Bytes>, Status> {
         let from = self.next;
         let entries = self.log.read(move |view| {
-            listing::entries_within(&*view.state, EntryIndex(from), EntryIndex(to), CHUNK_ENTRIES, CHUNK_BYTES).map_err(fault)
+            listing::entries_within(
+                &*view.state,
+                EntryIndex(from),
+                EntryIndex(to),
+                CHUNK_ENTRIES,
+                CHUNK_BYTES,
+            )
+            .map_err(fault)
         });
         let entries = entries.await?;
         if entries.is_empty() {

@@ -1,4 +1,5 @@
-//! Lineage queries. The access is recorded in the log first; then the response is streamed page by page, at the reader's pace.
+//! Lineage queries. The access is recorded in the log first; then the response is streamed page by
+//! page, at the reader's pace.
 
 use std::{
     pin::Pin,
@@ -7,7 +8,8 @@ use std::{
 
 use futures::Stream;
 use proofline_ledger::{
-    Lineage, LineageBasis, LineageFault, QuestionProblem, indexed_commitment, limits::ACCESS_QUESTION_BYTES_MAX, listing,
+    Lineage, LineageBasis, LineageFault, QuestionProblem, indexed_commitment,
+    limits::ACCESS_QUESTION_BYTES_MAX, listing,
 };
 use proofline_proto::{
     Reason,
@@ -47,13 +49,24 @@ pub(super) type LineagePageStream = Pin<Box<dyn Stream<Item = Result<LineagePage
 
 impl OpenLog {
     /// Runs a lineage query, after recording the access.
-    pub(super) async fn lineage(&self, caller: &Caller, request: TraceLineageRequest) -> Result<LineagePageStream, Status> {
-        let question =
-            request.question.clone().ok_or_else(|| malformed(Reason::MalformedQuestion, "the request has no query (field `question`)"))?;
+    pub(super) async fn lineage(
+        &self,
+        caller: &Caller,
+        request: TraceLineageRequest,
+    ) -> Result<LineagePageStream, Status> {
+        let question = request.question.clone().ok_or_else(|| {
+            malformed(
+                Reason::MalformedQuestion,
+                "the request has no query (field `question`)",
+            )
+        })?;
         let page_entries = page(request.page_entries)?;
         let kind = request.kind();
         if !matches!(kind, AccessKind::Lineage | AccessKind::EvidenceExport) {
-            return Err(malformed(Reason::MalformedQuestion, "the kind must be LINEAGE or EVIDENCE_EXPORT"));
+            return Err(malformed(
+                Reason::MalformedQuestion,
+                "the kind must be LINEAGE or EVIDENCE_EXPORT",
+            ));
         }
         check_purpose(&request.purpose)?;
         self.check_scope(caller, &question)?;
@@ -77,8 +90,11 @@ impl OpenLog {
             _permit: permit,
         };
         tokio::task::spawn_blocking(move || answer.run(&Handle::current()));
-        let question = to_record.await.map_err(|_| Status::internal("the query was interrupted"))??;
-        self.record(caller, kind, &request.purpose, question).await?;
+        let question = to_record
+            .await
+            .map_err(|_| Status::internal("the query was interrupted"))??;
+        self.record(caller, kind, &request.purpose, question)
+            .await?;
         // If the responder was interrupted, the receiver is gone and the page stream ends.
         drop(recorded.send(AccessLogged));
         Ok(Box::pin(ReceiverStream::new(taken)))
@@ -92,27 +108,43 @@ impl OpenLog {
         self.check_keys(caller, Rpc::TraceLineage, &question.starts)
     }
 
-    pub(super) fn check_keys(&self, caller: &Caller, rpc: Rpc, keys: &[proofline_proto::v1::Key]) -> Result<(), Status> {
+    pub(super) fn check_keys(
+        &self,
+        caller: &Caller,
+        rpc: Rpc,
+        keys: &[proofline_proto::v1::Key],
+    ) -> Result<(), Status> {
         keys.iter().try_for_each(|start| {
             if start.dimension() == Dimension::Collector {
-                // A collector belongs to one tenant permanently, as does every entry that carries its id.
+                // A collector belongs to one tenant permanently, as does every entry that carries
+                // its id.
                 let known = listing::collector(&*self.registry(), &start.value).map_err(fault)?;
                 let tenant = known.and_then(|it| it.registration).map(|it| it.tenant_id);
                 return self.check_role(caller, rpc, TenantScope::OwnerTenant(tenant.as_deref()));
             }
-            let scope = if start.tenant_id.is_empty() { TenantScope::Everything } else { TenantScope::Tenant(&start.tenant_id) };
+            let scope = if start.tenant_id.is_empty() {
+                TenantScope::Everything
+            } else {
+                TenantScope::Tenant(&start.tenant_id)
+            };
             self.check_role(caller, rpc, scope)
         })
     }
 
-    /// A time window is proven by the entries on either side, which may be another tenant's. Callers who may not see them must query by
-    /// index.
+    /// A time window is proven by the entries on either side, which may be another tenant's.
+    /// Callers who may not see them must query by index.
     fn check_window(&self, caller: &Caller, resolved: &LineageQuestion) -> Result<(), Status> {
         if resolved.from_unix_ns == 0 && resolved.to_unix_ns == 0 {
             return Ok(());
         }
         let seen = self.check_role(caller, Rpc::TraceLineage, TenantScope::Everything);
-        seen.map_err(|status| if status.code() == Code::PermissionDenied { ask_by_index(resolved) } else { status })
+        seen.map_err(|status| {
+            if status.code() == Code::PermissionDenied {
+                ask_by_index(resolved)
+            } else {
+                status
+            }
+        })
     }
 }
 
@@ -122,7 +154,10 @@ fn recordable(question: &LineageQuestion) -> Result<Vec<u8>, Status> {
     if exact.len() <= ACCESS_QUESTION_BYTES_MAX {
         return Ok(exact);
     }
-    let message = format!("the query has {} bytes, and the limit is {ACCESS_QUESTION_BYTES_MAX}", exact.len());
+    let message = format!(
+        "the query has {} bytes, and the limit is {ACCESS_QUESTION_BYTES_MAX}",
+        exact.len()
+    );
     Err(malformed(Reason::MalformedQuestion, message))
 }
 
@@ -144,18 +179,36 @@ struct LineageResponder {
 
 impl LineageResponder {
     fn run(self, runtime: &Handle) {
-        let Self { log, caller, question, page_entries, resolved, may_answer, pages, _permit: _room } = self;
+        let Self {
+            log,
+            caller,
+            question,
+            page_entries,
+            resolved,
+            may_answer,
+            pages,
+            _permit: _room,
+        } = self;
         let until = Instant::now() + RESPONSE_TIMEOUT;
-        let CheckpointView { state, is_unsigned: unsigned, .. } = match log.view() {
+        let CheckpointView {
+            state,
+            is_unsigned: unsigned,
+            ..
+        } = match log.view() {
             Ok(view) => view,
             Err(status) => return drop(resolved.send(Err(status))),
         };
         let looked = ConsistentView::of(&log, &state);
         let begun = looked.as_ref().map_err(Clone::clone).and_then(|look| {
-            let under =
-                LineageBasis { note: look.published.note.clone(), size: look.published.size, commitment: look.commitment, page_entries };
+            let under = LineageBasis {
+                note: look.published.note.clone(),
+                size: look.published.size,
+                commitment: look.commitment,
+                page_entries,
+            };
             let lineage = Lineage::begin(&look.frozen, question, under).map_err(lineage_status)?;
-            log.check_window(&caller, lineage.question()).map(|()| lineage)
+            log.check_window(&caller, lineage.question())
+                .map(|()| lineage)
         });
         let mut lineage = match begun {
             Ok(lineage) => lineage,
@@ -164,26 +217,35 @@ impl LineageResponder {
         let asked = lineage.question().clone();
         let exact = recordable(&asked);
         let may_be_recorded = exact.is_ok();
-        if resolved.send(exact).is_err() || !may_be_recorded || may_answer.blocking_recv().is_err() {
+        if resolved.send(exact).is_err() || !may_be_recorded || may_answer.blocking_recv().is_err()
+        {
             return;
         }
         loop {
             // Stop if the caller's role was revoked, or the reader disconnected.
             let mut denied = None;
             let mut goes_on = || {
-                let may_ask = log.check_scope(&caller, &asked).and_then(|()| log.check_window(&caller, &asked));
+                let may_ask = log
+                    .check_scope(&caller, &asked)
+                    .and_then(|()| log.check_window(&caller, &asked));
                 denied = may_ask.and_then(|()| check_deadline(until)).err();
                 denied.is_none() && !pages.is_closed()
             };
-            let made = if goes_on() { lineage.next_page(&mut goes_on) } else { Err(LineageFault::Stopped) };
+            let made = if goes_on() {
+                lineage.next_page(&mut goes_on)
+            } else {
+                Err(LineageFault::Stopped)
+            };
             let page = match made {
                 Ok(Some(page)) => Ok(page),
                 Ok(None) => return,
                 Err(error) => Err(denied.unwrap_or_else(|| lineage_status(error))),
             };
             let is_end = page.is_err();
-            let taken =
-                runtime.block_on(tokio::time::timeout(SLOW_READER_TIMEOUT, pages.send(page.map(|page| LineagePage { unsigned, ..page }))));
+            let taken = runtime.block_on(tokio::time::timeout(
+                SLOW_READER_TIMEOUT,
+                pages.send(page.map(|page| LineagePage { unsigned, ..page })),
+            ));
             if is_end || !matches!(taken, Ok(Ok(()))) {
                 return;
             }
@@ -192,8 +254,20 @@ impl LineageResponder {
 }
 
 pub(super) fn check_deadline(until: Instant) -> Result<(), Status> {
-    let late = || refused(Reason::AnswerTooLong, format!("the query took longer than {} s: narrow it", RESPONSE_TIMEOUT.as_secs()));
-    if Instant::now() < until { Ok(()) } else { Err(late()) }
+    let late = || {
+        refused(
+            Reason::AnswerTooLong,
+            format!(
+                "the query took longer than {} s: narrow it",
+                RESPONSE_TIMEOUT.as_secs()
+            ),
+        )
+    };
+    if Instant::now() < until {
+        Ok(())
+    } else {
+        Err(late())
+    }
 }
 
 /// A frozen state, and the checkpoint under which it is read.
@@ -209,21 +283,34 @@ impl<'a> ConsistentView<'a> {
             let published = log.view()?.published;
             let frozen = state.frozen();
             let commitment = indexed_commitment(&frozen).map_err(fault)?;
-            // The checkpoint was taken first: a commitment that was written since may lie beyond it.
-            let is_covered = log.ended.is_some() || commitment.is_none_or(|of| of.index.0 < published.size.0);
+            // The checkpoint was taken first: a commitment that was written since may lie beyond
+            // it.
+            let is_covered =
+                log.ended.is_some() || commitment.is_none_or(|of| of.index.0 < published.size.0);
             if is_covered && listing::head(&frozen).map_err(fault)?.size >= published.size {
-                return Ok(Self { frozen, published, commitment });
+                return Ok(Self {
+                    frozen,
+                    published,
+                    commitment,
+                });
             }
         }
-        Err(retryable_status(Reason::NothingCommitted, "the state is being replaced"))
+        Err(retryable_status(
+            Reason::NothingCommitted,
+            "the state is being replaced",
+        ))
     }
 }
 
 pub(super) fn lineage_status(error: LineageFault) -> Status {
     let message = error.to_string();
     match error {
-        LineageFault::Question(QuestionProblem::BeyondCommitment { covered, .. }) => beyond_commitment(covered),
-        LineageFault::Question(QuestionProblem::BeyondCheckpoint { covered, .. }) => beyond(covered),
+        LineageFault::Question(QuestionProblem::BeyondCommitment { covered, .. }) => {
+            beyond_commitment(covered)
+        }
+        LineageFault::Question(QuestionProblem::BeyondCheckpoint { covered, .. }) => {
+            beyond(covered)
+        }
         LineageFault::Question(
             QuestionProblem::TooManyStarts(_)
             | QuestionProblem::TooDeep(_)
@@ -234,7 +321,8 @@ pub(super) fn lineage_status(error: LineageFault) -> Status {
             | QuestionProblem::EdgeTwice,
         ) => malformed(Reason::MalformedQuestion, message),
         LineageFault::NothingCommitted => retryable_status(Reason::NothingCommitted, message),
-        // Never delivered: a denied caller gets the denial instead, and otherwise the reader is gone.
+        // Never delivered: a denied caller gets the denial instead, and otherwise the reader is
+        // gone.
         LineageFault::Stopped => Status::cancelled(message),
         LineageFault::TooWide => refused(Reason::LineageTooWide, message),
         LineageFault::Store(error) => fault(error),

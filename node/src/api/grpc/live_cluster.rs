@@ -1,4 +1,5 @@
-//! How the server of an ended log calls the nodes of the newest one, and follows them as they are replaced.
+//! How the server of an ended log calls the nodes of the newest one, and follows them as they are
+//! replaced.
 
 use std::{
     fs,
@@ -36,19 +37,44 @@ pub(crate) struct LiveClusterClient {
 }
 
 impl LiveClusterClient {
-    pub(crate) fn new(transport: Transport, configured: Vec<Member>, cache: PathBuf) -> Result<Self, AddressError> {
-        configured.iter().try_for_each(|member| transport.channel_for_clients(member).map(drop))?;
+    pub(crate) fn new(
+        transport: Transport,
+        configured: Vec<Member>,
+        cache: PathBuf,
+    ) -> Result<Self, AddressError> {
+        configured
+            .iter()
+            .try_for_each(|member| transport.channel_for_clients(member).map(drop))?;
         // Without the cache, the configured nodes name the others again.
-        let learned = fs::read(&cache).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
-        let client = Self { transport, nodes: ArcSwap::default(), configured, cache, answered_last: AtomicUsize::new(0) };
+        let learned = fs::read(&cache)
+            .ok()
+            .and_then(|text| serde_json::from_slice(&text).ok())
+            .unwrap_or_default();
+        let client = Self {
+            transport,
+            nodes: ArcSwap::default(),
+            configured,
+            cache,
+            answered_last: AtomicUsize::new(0),
+        };
         client.connect(learned);
         Ok(client)
     }
 
     fn connect(&self, mut members: Vec<Member>) {
-        let others: Vec<_> = self.configured.iter().filter(|member| !members.contains(member)).cloned().collect();
+        let others: Vec<_> = self
+            .configured
+            .iter()
+            .filter(|member| !members.contains(member))
+            .cloned()
+            .collect();
         members.extend(others);
-        let nodes = members.into_iter().filter_map(|member| self.transport.channel_for_clients(&member).ok().map(|it| (member, it)));
+        let nodes = members.into_iter().filter_map(|member| {
+            self.transport
+                .channel_for_clients(&member)
+                .ok()
+                .map(|it| (member, it))
+        });
         self.nodes.store(nodes.collect::<Vec<_>>().into());
         self.answered_last.store(0, Ordering::Relaxed);
     }
@@ -59,27 +85,55 @@ impl LiveClusterClient {
         loop {
             let ask = async |channel: Channel| {
                 let mut node = ClusterClient::new(channel);
-                let members = node.list_members(v1::ListMembersRequest {}).await?.into_inner();
+                let members = node
+                    .list_members(v1::ListMembersRequest {})
+                    .await?
+                    .into_inner();
                 let refusal = match server {
-                    Some(server) => node.announce_log_server(server.clone()).await.err().filter(|it| it.code() != Code::Unavailable),
+                    Some(server) => node
+                        .announce_log_server(server.clone())
+                        .await
+                        .err()
+                        .filter(|it| it.code() != Code::Unavailable),
                     None => None,
                 };
                 Ok::<_, Status>((members, refusal))
             };
             let nodes = self.nodes.load_full();
-            let asked = nodes.iter().map(|(_, channel)| tokio::time::timeout(ANNOUNCE_INTERVAL, ask(channel.clone())));
-            let (lists, refusals): (Vec<_>, Vec<_>) = futures::future::join_all(asked).await.into_iter().flatten().flatten().unzip();
-            let refusal = refusals.into_iter().flatten().next().map(|status| status.message().to_owned());
+            let asked = nodes
+                .iter()
+                .map(|(_, channel)| tokio::time::timeout(ANNOUNCE_INTERVAL, ask(channel.clone())));
+            let (lists, refusals): (Vec<_>, Vec<_>) = futures::future::join_all(asked)
+                .await
+                .into_iter()
+                .flatten()
+                .flatten()
+                .unzip();
+            let refusal = refusals
+                .into_iter()
+                .flatten()
+                .next()
+                .map(|status| status.message().to_owned());
             if let Some(refusal) = refusal.as_ref().filter(|_| refusal != told) {
                 tracing::warn!(refusal, "the nodes do not list this server");
             }
             told = refusal;
-            if let Some(newest) = lists.into_iter().max_by_key(|list| list.version).filter(|list| list.voters != voters) {
+            if let Some(newest) = lists
+                .into_iter()
+                .max_by_key(|list| list.version)
+                .filter(|list| list.voters != voters)
+            {
                 voters = newest.voters;
-                let member =
-                    |it: &v1::Member| Member { name: it.name.clone(), client_address: it.client_address.clone(), ..Member::default() };
+                let member = |it: &v1::Member| Member {
+                    name: it.name.clone(),
+                    client_address: it.client_address.clone(),
+                    ..Member::default()
+                };
                 let members: Vec<_> = voters.iter().map(member).collect();
-                if let Err(error) = serde_json::to_vec(&members).map_err(Into::into).and_then(|text| durable::replace(&self.cache, &text)) {
+                if let Err(error) = serde_json::to_vec(&members)
+                    .map_err(Into::into)
+                    .and_then(|text| durable::replace(&self.cache, &text))
+                {
                     tracing::warn!(%error, file = %self.cache.display(), "cannot keep the list of nodes for the next start");
                 }
                 self.connect(members);
@@ -89,31 +143,61 @@ impl LiveClusterClient {
     }
 
     pub(crate) async fn logs(&self) -> Result<v1::ListLogsResponse, Status> {
-        self.call_with_failover(|mut node| async move { node.list_logs(v1::ListLogsRequest {}).await }).await
+        self.call_with_failover(
+            |mut node| async move { node.list_logs(v1::ListLogsRequest {}).await },
+        )
+        .await
     }
 
-    pub(crate) async fn admit(&self, request: &v1::AdmitReaderRequest) -> Result<Vec<v1::RoleGrant>, Status> {
-        Ok(self.call_with_failover(|mut node| async move { node.admit_reader(request.clone()).await }).await?.grants)
+    pub(crate) async fn admit(
+        &self,
+        request: &v1::AdmitReaderRequest,
+    ) -> Result<Vec<v1::RoleGrant>, Status> {
+        Ok(self
+            .call_with_failover(|mut node| async move { node.admit_reader(request.clone()).await })
+            .await?
+            .grants)
     }
 
-    async fn call_with_failover<T, F>(&self, call: impl Fn(LogsClient<Channel>) -> F) -> Result<T, Status>
+    async fn call_with_failover<T, F>(
+        &self,
+        call: impl Fn(LogsClient<Channel>) -> F,
+    ) -> Result<T, Status>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (mut problems, first, nodes) = (Vec::new(), self.answered_last.load(Ordering::Relaxed), self.nodes.load_full());
-        for (at, (Member { name, .. }, channel)) in nodes.iter().enumerate().cycle().skip(first).take(nodes.len()) {
-            match tokio::time::timeout(REQUEST_TIMEOUT, call(LogsClient::new(channel.clone()))).await {
+        let (mut problems, first, nodes) = (
+            Vec::new(),
+            self.answered_last.load(Ordering::Relaxed),
+            self.nodes.load_full(),
+        );
+        for (at, (Member { name, .. }, channel)) in nodes
+            .iter()
+            .enumerate()
+            .cycle()
+            .skip(first)
+            .take(nodes.len())
+        {
+            match tokio::time::timeout(REQUEST_TIMEOUT, call(LogsClient::new(channel.clone())))
+                .await
+            {
                 Ok(Ok(answer)) => {
                     self.answered_last.store(at, Ordering::Relaxed);
                     return Ok(answer.into_inner());
                 }
                 Ok(Err(status)) => problems.push(format!("{name}: {}", status.message())),
-                Err(_) => problems.push(format!("{name}: no answer within {} s", REQUEST_TIMEOUT.as_secs())),
+                Err(_) => problems.push(format!(
+                    "{name}: no answer within {} s",
+                    REQUEST_TIMEOUT.as_secs()
+                )),
             }
         }
         Err(retryable_status(
             Reason::NotRecorded,
-            format!("the server of an ended log needs a node of the newest log. {}", problems.join("; ")),
+            format!(
+                "the server of an ended log needs a node of the newest log. {}",
+                problems.join("; ")
+            ),
         ))
     }
 }

@@ -19,7 +19,8 @@ pub(crate) enum LogRouter {
 
 impl LogRouter {
     pub(crate) fn services(self) -> Routes {
-        let audit = v1::audit_server::AuditServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+        let audit = v1::audit_server::AuditServer::new(self.clone())
+            .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
         Routes::new(audit)
             .add_service(v1::browse_server::BrowseServer::new(self.clone()))
             .add_service(v1::cluster_server::ClusterServer::new(self.clone()))
@@ -29,7 +30,9 @@ impl LogRouter {
     pub(super) fn node(&self) -> Result<&NodeContext, Status> {
         match self {
             Self::Node(api) => Ok(api),
-            Self::Archive(_) => Err(Status::unimplemented("this server only reads an ended log: ask a node")),
+            Self::Archive(_) => Err(Status::unimplemented(
+                "this server only reads an ended log: ask a node",
+            )),
         }
     }
 

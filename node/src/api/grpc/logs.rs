@@ -6,8 +6,9 @@ use proofline_ledger::{EntryIndex, LogHash, Refusal, Table, TreeHash as _, TreeS
 use proofline_proto::{
     Reason, logs,
     v1::{
-        self, AccessKind, AdmitReaderRequest, AdmitReaderResponse, ListLogsRequest, ListLogsResponse, PrepareSuccessorRequest,
-        PrepareSuccessorResponse, ProveRowsRequest, ProveRowsResponse, Readiness, command::Action, logs_server::Logs,
+        self, AccessKind, AdmitReaderRequest, AdmitReaderResponse, ListLogsRequest,
+        ListLogsResponse, PrepareSuccessorRequest, PrepareSuccessorResponse, ProveRowsRequest,
+        ProveRowsResponse, Readiness, command::Action, logs_server::Logs,
     },
 };
 use prost::Message as _;
@@ -32,32 +33,61 @@ const ROWS_BYTES_MAX: usize = 2 << 20;
 
 #[tonic::async_trait]
 impl Logs for LogRouter {
-    async fn list_logs(&self, request: Request<ListLogsRequest>) -> Result<Response<ListLogsResponse>, Status> {
+    async fn list_logs(
+        &self,
+        request: Request<ListLogsRequest>,
+    ) -> Result<Response<ListLogsResponse>, Status> {
         caller(&request)?;
         let (mut answer, here) = match self {
             Self::Node(api) => {
                 api.check_begun()?;
                 let ended = api.state.ended().clone();
                 let read = api.read_applied(move |state| {
-                    let (logs, unconfirmed) = (listing::logs(state)?, listing::is_unconfirmed(state)?);
-                    let here = ended.before(state.log()).into_iter().chain([state.log()]).collect();
-                    Ok((ListLogsResponse { logs, unconfirmed, registrar_keys: listing::registrar_keys(state)? }, here))
+                    let (logs, unconfirmed) =
+                        (listing::logs(state)?, listing::is_unconfirmed(state)?);
+                    let here = ended
+                        .before(state.log())
+                        .into_iter()
+                        .chain([state.log()])
+                        .collect();
+                    Ok((
+                        ListLogsResponse {
+                            logs,
+                            unconfirmed,
+                            registrar_keys: listing::registrar_keys(state)?,
+                        },
+                        here,
+                    ))
                 });
                 read.await?
             }
             Self::Archive(archive) => (archive.newest.logs().await?, vec![archive.log.size.log()]),
         };
-        (0..).zip(&mut answer.logs).for_each(|(number, log)| log.here = here.contains(&number));
+        (0..)
+            .zip(&mut answer.logs)
+            .for_each(|(number, log)| log.here = here.contains(&number));
         Ok(Response::new(answer))
     }
 
-    async fn prepare_successor(&self, request: Request<PrepareSuccessorRequest>) -> Result<Response<PrepareSuccessorResponse>, Status> {
+    async fn prepare_successor(
+        &self,
+        request: Request<PrepareSuccessorRequest>,
+    ) -> Result<Response<PrepareSuccessorResponse>, Status> {
         let api = self.node()?;
-        api.check_role(&caller(&request)?, Rpc::PrepareSuccessor, TenantScope::Everything)?;
-        api.prepare_successor(request.into_inner().log_public_key).await.map(Response::new)
+        api.check_role(
+            &caller(&request)?,
+            Rpc::PrepareSuccessor,
+            TenantScope::Everything,
+        )?;
+        api.prepare_successor(request.into_inner().log_public_key)
+            .await
+            .map(Response::new)
     }
 
-    async fn admit_reader(&self, request: Request<AdmitReaderRequest>) -> Result<Response<AdmitReaderResponse>, Status> {
+    async fn admit_reader(
+        &self,
+        request: Request<AdmitReaderRequest>,
+    ) -> Result<Response<AdmitReaderResponse>, Status> {
         let (api, server) = (self.node()?, caller(&request)?);
         api.check_role(&server, Rpc::AdmitReader, TenantScope::Everything)?;
         let asked = request.into_inner();
@@ -72,30 +102,66 @@ impl Logs for LogRouter {
                     | AccessKind::TenantRecord
             )
         {
-            return Err(malformed(Reason::Malformed, format!("log {} has not ended, or the access kind is not a log read", asked.log)));
+            return Err(malformed(
+                Reason::Malformed,
+                format!(
+                    "log {} has not ended, or the access kind is not a log read",
+                    asked.log
+                ),
+            ));
         }
         if kind != AccessKind::Unspecified {
             // The entry names the server, because the reader's name is only that server's claim.
-            let (reader, log) = (Caller::Certified(asked.reader.as_str().into()), format!("log {} at {server}", asked.log));
-            api.record_under(&reader, kind, &log, &asked.purpose, asked.question).await?;
+            let (reader, log) = (
+                Caller::Certified(asked.reader.as_str().into()),
+                format!("log {} at {server}", asked.log),
+            );
+            api.record_under(&reader, kind, &log, &asked.purpose, asked.question)
+                .await?;
         }
-        let grants =
-            api.read_applied(move |state| listing::grants_of(state, crate::api::access::console::certificate_of(&asked.reader))).await?;
+        let grants = api
+            .read_applied(move |state| {
+                listing::grants_of(
+                    state,
+                    crate::api::access::console::certificate_of(&asked.reader),
+                )
+            })
+            .await?;
         Ok(Response::new(AdmitReaderResponse { grants }))
     }
 
-    async fn begin_backup(&self, request: Request<v1::BeginBackupRequest>) -> Result<Response<v1::BeginBackupResponse>, Status> {
+    async fn begin_backup(
+        &self,
+        request: Request<v1::BeginBackupRequest>,
+    ) -> Result<Response<v1::BeginBackupResponse>, Status> {
         let (api, caller) = (self.node()?, caller(&request)?);
         api.check_role(&caller, Rpc::BeginBackup, TenantScope::Everything)?;
-        // Recorded as an export with an empty query, meaning every entry, which all apply versions accept.
-        api.record_under(&caller, AccessKind::EvidenceExport, "backup", &request.get_ref().purpose, Vec::new()).await?;
-        let peer_roots = api.peers.root_digests().map_err(|error| Status::internal(error.to_string()))?;
+        // Recorded as an export with an empty query, meaning every entry, which all apply versions
+        // accept.
+        api.record_under(
+            &caller,
+            AccessKind::EvidenceExport,
+            "backup",
+            &request.get_ref().purpose,
+            Vec::new(),
+        )
+        .await?;
+        let peer_roots = api
+            .peers
+            .root_digests()
+            .map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(v1::BeginBackupResponse { peer_roots }))
     }
 
-    async fn read_signatures(&self, request: Request<v1::ReadSignaturesRequest>) -> Result<Response<v1::SignaturesPage>, Status> {
+    async fn read_signatures(
+        &self,
+        request: Request<v1::ReadSignaturesRequest>,
+    ) -> Result<Response<v1::SignaturesPage>, Status> {
         let (caller, purpose) = reader(&request)?;
-        let (from, to) = (EntryIndex(request.get_ref().from_index), EntryIndex(request.get_ref().to_index));
+        let (from, to) = (
+            EntryIndex(request.get_ref().from_index),
+            EntryIndex(request.get_ref().to_index),
+        );
         let reading = self.open(Some(logs::log_of(from.0)), Some(&caller)).await?;
         reading.check_role(&caller, Rpc::ReadSignatures, TenantScope::Everything)?;
         reading.record_read(&caller, &purpose).await?;
@@ -103,85 +169,189 @@ impl Logs for LogRouter {
         let page = reading.read(move |view| {
             let _room = room;
             if view.is_unsigned {
-                return Err(retryable_status(Reason::LogNotHere, "this server has the log from tiles, without the collectors' signatures"));
+                return Err(retryable_status(
+                    Reason::LogNotHere,
+                    "this server has the log from tiles, without the collectors' signatures",
+                ));
             }
             if to.0 > view.size().0 {
-                return Err(retryable_status(Reason::CheckpointBehind, format!("this node has published only up to {}", view.size())));
+                return Err(retryable_status(
+                    Reason::CheckpointBehind,
+                    format!("this node has published only up to {}", view.size()),
+                ));
             }
             listing::signatures(&*view.state, from, to).map_err(fault)
         });
         page.await.map(Response::new)
     }
 
-    async fn prove_rows(&self, request: Request<ProveRowsRequest>) -> Result<Response<ProveRowsResponse>, Status> {
+    async fn prove_rows(
+        &self,
+        request: Request<ProveRowsRequest>,
+    ) -> Result<Response<ProveRowsResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
         let reading = self.open(Some(asked.log), Some(&caller)).await?;
         reading.check_role(&caller, Rpc::ProveRows, TenantScope::Everything)?;
-        let ended = reading.ended.clone().ok_or_else(|| malformed(Reason::Malformed, format!("log {} has not ended", asked.log)))?;
-        let no_table = || malformed(Reason::Malformed, format!("the table must be one of {}", Table::ALL.map(Table::name).join(", ")));
-        let (table, limit) = (Table::ALL.into_iter().find(|it| it.name() == asked.table).ok_or_else(no_table)?, page(asked.page_size)?);
+        let ended = reading.ended.clone().ok_or_else(|| {
+            malformed(
+                Reason::Malformed,
+                format!("log {} has not ended", asked.log),
+            )
+        })?;
+        let no_table = || {
+            malformed(
+                Reason::Malformed,
+                format!(
+                    "the table must be one of {}",
+                    Table::ALL.map(Table::name).join(", ")
+                ),
+            )
+        };
+        let (table, limit) = (
+            Table::ALL
+                .into_iter()
+                .find(|it| it.name() == asked.table)
+                .ok_or_else(no_table)?,
+            page(asked.page_size)?,
+        );
         let room = self.lineage_limiter().admit(&caller.to_string())?;
         reading.record_read(&caller, &purpose).await?;
         let proven = blocking(move || {
             let _room = room;
-            ended.inheritance().and_then(|all| all.prove(&*ended.state, table, &asked.from_key, limit)).map_err(fault)
+            ended
+                .inheritance()
+                .and_then(|all| all.prove(&*ended.state, table, &asked.from_key, limit))
+                .map_err(fault)
         });
-        let answer = ProveRowsResponse { rows: proven.await? };
+        let answer = ProveRowsResponse {
+            rows: proven.await?,
+        };
         if answer.encoded_len() > ROWS_BYTES_MAX && limit > 1 {
-            return Err(malformed(Reason::TooLarge, "these rows do not fit into one response: use a smaller page size"));
+            return Err(malformed(
+                Reason::TooLarge,
+                "these rows do not fit into one response: use a smaller page size",
+            ));
         }
         Ok(Response::new(answer))
     }
 }
 
 impl NodeContext {
-    /// Prepares every member for a successor with this key, or with a new one, and checks that the witnesses know it.
-    async fn prepare_successor(&self, public_key: Vec<u8>) -> Result<PrepareSuccessorResponse, Status> {
+    /// Prepares every member for a successor with this key, or with a new one, and checks that the
+    /// witnesses know it.
+    async fn prepare_successor(
+        &self,
+        public_key: Vec<u8>,
+    ) -> Result<PrepareSuccessorResponse, Status> {
         let in_force = self.progress.borrow().apply_version;
         if in_force < 2 {
-            return Err(refusal_status(&Refusal::LaterVersion { needed: 2, in_force }));
+            return Err(refusal_status(&Refusal::LaterVersion {
+                needed: 2,
+                in_force,
+            }));
         }
         let files = self.log_keys.files.clone();
         let key = match &public_key[..] {
-            [] => blocking(move || files.generate().map_err(|error| Status::internal(format!("cannot write a log key: {error}")))).await?,
-            named => self.log_key(named).await.map_err(|problem| refused(Reason::SuccessorNotReady, problem))?,
+            [] => {
+                blocking(move || {
+                    files.generate().map_err(|error| {
+                        Status::internal(format!("cannot write a log key: {error}"))
+                    })
+                })
+                .await?
+            }
+            named => self
+                .log_key(named)
+                .await
+                .map_err(|problem| refused(Reason::SuccessorNotReady, problem))?,
         };
         let log_public_key = key.verifying_key().to_bytes().to_vec();
         let origin = logs::successor(&self.newest_origin(), &log_public_key);
-        let empty = SignedTree { size: TreeSize(logs::first(logs::number(&origin))), root: LogHash::empty() };
-        let empty = signed_alone(&origin, empty, &origin, &key).ok_or_else(|| Status::internal("the origin cannot name a key"))?;
-        let (voters, witnesses) = tokio::join!(self.ready_voters(&log_public_key), self.witnesses.know(&empty));
-        let of_witness =
-            |(name, known): (String, Result<(), String>)| Readiness { name, problem: known.err().unwrap_or_default(), working: false };
+        let empty = SignedTree {
+            size: TreeSize(logs::first(logs::number(&origin))),
+            root: LogHash::empty(),
+        };
+        let empty = signed_alone(&origin, empty, &origin, &key)
+            .ok_or_else(|| Status::internal("the origin cannot name a key"))?;
+        let (voters, witnesses) = tokio::join!(
+            self.ready_voters(&log_public_key),
+            self.witnesses.know(&empty)
+        );
+        let of_witness = |(name, known): (String, Result<(), String>)| Readiness {
+            name,
+            problem: known.err().unwrap_or_default(),
+            working: false,
+        };
         let witnesses: Vec<_> = witnesses.into_iter().map(of_witness).collect();
         let count = |of: &[Readiness]| of.iter().filter(|it| it.problem.is_empty()).count();
-        // A voter that is still working could be the leader at the end, and would block all appends.
-        let ready = count(&voters) > voters.len() / 2 && !voters.iter().any(|it| it.working) && count(&witnesses) == witnesses.len();
-        Ok(PrepareSuccessorResponse { successor_origin: origin, log_public_key, voters, witnesses, ready })
+        // A voter that is still working could be the leader at the end, and would block all
+        // appends.
+        let ready = count(&voters) > voters.len() / 2
+            && !voters.iter().any(|it| it.working)
+            && count(&witnesses) == witnesses.len();
+        Ok(PrepareSuccessorResponse {
+            successor_origin: origin,
+            log_public_key,
+            voters,
+            witnesses,
+            ready,
+        })
     }
 
     async fn ready_voters(&self, log_public_key: &[u8]) -> Vec<Readiness> {
         let voters = self.peers.voters();
-        let asked = self.peers.members().into_iter().filter(|(node, _)| voters.contains(node)).map(|(node, member)| async move {
-            if node == self.peers.node_id() {
-                return Readiness { name: member.name, ..self.prepare_log(log_public_key).await };
-            }
-            let problem = match tokio::time::timeout(PEER_TIMEOUT, self.peers.prepare_log(node, log_public_key.to_vec())).await {
-                Ok(Ok(answer)) => return Readiness { name: member.name, ..answer },
-                Ok(Err(status)) => format!("it does not answer ({})", status.message()),
-                Err(_) => format!("no answer within {} s", PEER_TIMEOUT.as_secs()),
-            };
-            Readiness { name: member.name, problem, working: false }
-        });
+        let asked = self
+            .peers
+            .members()
+            .into_iter()
+            .filter(|(node, _)| voters.contains(node))
+            .map(|(node, member)| async move {
+                if node == self.peers.node_id() {
+                    return Readiness {
+                        name: member.name,
+                        ..self.prepare_log(log_public_key).await
+                    };
+                }
+                let problem = match tokio::time::timeout(
+                    PEER_TIMEOUT,
+                    self.peers.prepare_log(node, log_public_key.to_vec()),
+                )
+                .await
+                {
+                    Ok(Ok(answer)) => {
+                        return Readiness {
+                            name: member.name,
+                            ..answer
+                        };
+                    }
+                    Ok(Err(status)) => format!("it does not answer ({})", status.message()),
+                    Err(_) => format!("no answer within {} s", PEER_TIMEOUT.as_secs()),
+                };
+                Readiness {
+                    name: member.name,
+                    problem,
+                    working: false,
+                }
+            });
         futures::future::join_all(asked).await
     }
 
     /// Refuses an order to end the log until the next one can begin: ending is irreversible.
     pub(super) async fn check_successor(&self, command: &v1::SignedCommand) -> Result<(), Status> {
-        let action = v1::Command::decode(&command.command[..]).ok().and_then(|command| command.action);
+        let action = v1::Command::decode(&command.command[..])
+            .ok()
+            .and_then(|command| command.action);
         // The ledger itself refuses a loss, and an order without a key.
-        let Some(Action::EndLog(v1::EndLog { log_public_key, loss: None, time_repair, .. })) = action else { return Ok(()) };
+        let Some(Action::EndLog(v1::EndLog {
+            log_public_key,
+            loss: None,
+            time_repair,
+            ..
+        })) = action
+        else {
+            return Ok(());
+        };
         if log_public_key.is_empty() {
             return Ok(());
         }
@@ -194,21 +364,42 @@ impl NodeContext {
         if found.ready || command.origin != *self.newest_origin() {
             return Ok(());
         }
-        let missing = found.voters.iter().chain(&found.witnesses).filter(|it| !it.problem.is_empty());
-        let missing: Vec<_> = missing.map(|it| format!("{}: {}", it.name, it.problem)).collect();
-        Err(refused(Reason::SuccessorNotReady, format!("the log continues, because its successor could not begin. {}", missing.join("; "))))
+        let missing = found
+            .voters
+            .iter()
+            .chain(&found.witnesses)
+            .filter(|it| !it.problem.is_empty());
+        let missing: Vec<_> = missing
+            .map(|it| format!("{}: {}", it.name, it.problem))
+            .collect();
+        Err(refused(
+            Reason::SuccessorNotReady,
+            format!(
+                "the log continues, because its successor could not begin. {}",
+                missing.join("; ")
+            ),
+        ))
     }
 
-    /// Refuses to repair time with a clock that the order contradicts, or that is as far ahead as the ledger.
+    /// Refuses to repair time with a clock that the order contradicts, or that is as far ahead as
+    /// the ledger.
     fn check_clock_for(&self, repair: v1::TimeRepair) -> Result<(), Status> {
-        let (clock, committed) = (i128::from(time::unix_ns()), i128::from(self.progress.borrow().last_committed.0));
+        let (clock, committed) = (
+            i128::from(time::unix_ns()),
+            i128::from(self.progress.borrow().last_committed.0),
+        );
         let problem = if i128::from(repair.at_unix_ns) > clock + time::STEP_MAX_NS {
-            "the order was written after the time of this node's clock: one of the two clocks is wrong"
+            "the order was written after the time of this node's clock: one of the two clocks is \
+             wrong"
         } else if committed <= clock + time::STEP_MAX_NS {
-            "the ledger's time is not ahead of this node's clock: if it is wrong, correct the nodes' clocks first"
+            "the ledger's time is not ahead of this node's clock: if it is wrong, correct the \
+             nodes' clocks first"
         } else {
             return Ok(());
         };
-        Err(refused(Reason::SuccessorNotReady, format!("the log continues, because {problem}")))
+        Err(refused(
+            Reason::SuccessorNotReady,
+            format!("the log continues, because {problem}"),
+        ))
     }
 }

@@ -13,7 +13,9 @@ use proofline_ledger::limits::ACCESS_TEXT_BYTES_MAX;
 use proofline_proto::{
     Reason,
     peer::GetStatusResponse,
-    v1::{self, ChangeMembershipRequest, ChangeMembershipResponse, ClusterStatusResponse, NodeStatus},
+    v1::{
+        self, ChangeMembershipRequest, ChangeMembershipResponse, ClusterStatusResponse, NodeStatus,
+    },
 };
 use prost::Message as _;
 use tokio::time::Instant;
@@ -39,7 +41,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBE_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long new members may take to catch up, unless the request says otherwise.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
-/// In each round a learner receives what was appended during the previous one. A round this short means it has caught up.
+/// In each round a learner receives what was appended during the previous one. A round this short
+/// means it has caught up.
 const SHORT_ROUND: Duration = Duration::from_millis(100);
 /// Rounds are never short for a distant node.
 const ROUNDS_MAX: usize = 10;
@@ -68,7 +71,9 @@ impl NodeContext {
     /// Fetches every member's status. An unreachable member is listed with the error.
     pub(super) async fn cluster(&self) -> ClusterStatusResponse {
         let members = self.peers.members();
-        let asked = members.iter().map(|(node_id, member)| self.member_status(*node_id, member));
+        let asked = members
+            .iter()
+            .map(|(node_id, member)| self.member_status(*node_id, member));
         let nodes: Vec<NodeStatus> = futures::future::join_all(asked).await;
         let term = self.raft.metrics().borrow().current_term;
         let leader_id = match *self.leadership.borrow() {
@@ -99,7 +104,10 @@ impl NodeContext {
             ..Default::default()
         };
         if node_id == self.peers.node_id() {
-            return self.own_status().await.unwrap_or_else(|status| unknown(status.message().to_owned()));
+            return self
+                .own_status()
+                .await
+                .unwrap_or_else(|status| unknown(status.message().to_owned()));
         }
         let before = unix_ns();
         match tokio::time::timeout(PEER_TIMEOUT, self.peers.status(node_id)).await {
@@ -109,33 +117,58 @@ impl NodeContext {
                 let middle = i128::midpoint(before.into(), unix_ns().into());
                 let offset_ms = (i128::from(answer.clock_unix_ns) - middle) / 1_000_000;
                 let clock_offset_ms = i64::try_from(offset_ms).unwrap_or(i64::MAX);
-                answer.status.map_or_else(|| unknown("an empty answer".to_owned()), |status| NodeStatus { clock_offset_ms, ..status })
+                answer.status.map_or_else(
+                    || unknown("an empty answer".to_owned()),
+                    |status| NodeStatus {
+                        clock_offset_ms,
+                        ..status
+                    },
+                )
             }
         }
     }
 
-    /// Probes new members, adds them as learners, waits until they have caught up and have all acknowledged payloads, and promotes them to
-    /// voters. Then removes the departing members, once a majority of the others has their payloads.
+    /// Probes new members, adds them as learners, waits until they have caught up and have all
+    /// acknowledged payloads, and promotes them to voters. Then removes the departing members, once
+    /// a majority of the others has their payloads.
     pub(super) async fn change_members(
         &self,
         caller: &Caller,
         request: ChangeMembershipRequest,
     ) -> Result<ChangeMembershipResponse, Status> {
         if let Route::Node(leader) = self.route().await? {
-            let address = self.peers.members().remove(&leader).map(|member| member.client_address).unwrap_or_default();
-            return Err(refused(Reason::NotTheLeader, format!("the leader is node {leader}: ask it, at {address}")));
+            let address = self
+                .peers
+                .members()
+                .remove(&leader)
+                .map(|member| member.client_address)
+                .unwrap_or_default();
+            return Err(refused(
+                Reason::NotTheLeader,
+                format!("the leader is node {leader}: ask it, at {address}"),
+            ));
         }
         let (api, caller) = (self.clone(), caller.clone());
         // In a task of its own: a caller that hangs up does not leave a change half done.
         let changing = tokio::spawn(async move { api.execute_change(&caller, request).await });
-        changing.await.map_err(|_| Status::internal("the change was interrupted"))?
+        changing
+            .await
+            .map_err(|_| Status::internal("the change was interrupted"))?
     }
 
-    async fn execute_change(&self, caller: &Caller, request: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
+    async fn execute_change(
+        &self,
+        caller: &Caller,
+        request: ChangeMembershipRequest,
+    ) -> Result<ChangeMembershipResponse, Status> {
         let within = match request.catch_up_within_s {
             0 => CATCH_UP_TIMEOUT,
             seconds @ 1..=86_400 => Duration::from_secs(seconds.into()),
-            _ => return Err(Status::invalid_argument("catch_up_within_s is at most 86400")),
+            _ => {
+                return Err(Status::invalid_argument(
+                    "catch_up_within_s is at most 86400",
+                ));
+            }
         };
         let added: BTreeMap<u64, Member> = request.add.iter().cloned().map(new_member).collect();
         for (node_id, member) in &added {
@@ -143,22 +176,38 @@ impl NodeContext {
         }
         self.check_logs_stay(&request.remove).await?;
         self.record_change(caller, &request, "").await?;
-        let changed = self.change_to(added, request.clone(), Instant::now() + within).await;
+        let changed = self
+            .change_to(added, request.clone(), Instant::now() + within)
+            .await;
         if let Err(status) = &changed {
-            // Best effort: it fails if there is no leader, or this node no longer leads. The request itself is already in the log.
+            // Best effort: it fails if there is no leader, or this node no longer leads. The
+            // request itself is already in the log.
             drop(self.record_change(caller, &request, status.message()).await);
         }
         changed
     }
 
     /// Records the caller and the requested change in the log, or why the change was not made.
-    async fn record_change(&self, caller: &Caller, request: &ChangeMembershipRequest, not_made: &str) -> Result<(), Status> {
+    async fn record_change(
+        &self,
+        caller: &Caller,
+        request: &ChangeMembershipRequest,
+        not_made: &str,
+    ) -> Result<(), Status> {
         if self.progress.borrow().apply_version < 2 {
             return Ok(());
         }
-        let not_made: String = not_made.chars().filter(|it| !it.is_control()).take(ACCESS_TEXT_BYTES_MAX / 4).collect();
+        let not_made: String = not_made
+            .chars()
+            .filter(|it| !it.is_control())
+            .take(ACCESS_TEXT_BYTES_MAX / 4)
+            .collect();
         let access = self.access(caller, v1::AccessKind::Membership, &not_made)?;
-        self.record(v1::AccessRecorded { question: request.encode_to_vec(), ..access }).await
+        self.record(v1::AccessRecorded {
+            question: request.encode_to_vec(),
+            ..access
+        })
+        .await
     }
 
     async fn change_to(
@@ -170,12 +219,20 @@ impl NodeContext {
         for (node_id, member) in &added {
             self.add_learner(*node_id, member, until).await?;
         }
-        let payloads = if request.lose_payloads { PayloadPolicy::MayBeLost } else { PayloadPolicy::RepairedBy(until) };
+        let payloads = if request.lose_payloads {
+            PayloadPolicy::MayBeLost
+        } else {
+            PayloadPolicy::RepairedBy(until)
+        };
         if !added.is_empty() {
-            self.make_voters(added.into_keys().collect(), payloads).await?;
+            self.make_voters(added.into_keys().collect(), payloads)
+                .await?;
         }
-        self.remove(request.remove.into_iter().collect(), payloads).await?;
-        Ok(ChangeMembershipResponse { voters: self.peers.voters() })
+        self.remove(request.remove.into_iter().collect(), payloads)
+            .await?;
+        Ok(ChangeMembershipResponse {
+            voters: self.peers.voters(),
+        })
     }
 
     /// Checks that the new node responds at its address, with the expected name and id.
@@ -185,20 +242,29 @@ impl NodeContext {
             Some(known) => {
                 return Err(refused(
                     Reason::OtherMember,
-                    format!("node {node_id} is a member already, as {known}. To give it another address, edit `[[members]]` on every node"),
+                    format!(
+                        "node {node_id} is a member already, as {known}. To give it another \
+                         address, edit `[[members]]` on every node"
+                    ),
                 ));
             }
             None => (),
         }
         let answer = self.probe(member).await;
         let unreachable = |reason| {
-            retryable_status(Reason::MemberUnreachable, format!("{member} does not answer ({reason}); the membership has not changed"))
+            retryable_status(
+                Reason::MemberUnreachable,
+                format!("{member} does not answer ({reason}); the membership has not changed"),
+            )
         };
         let status = answer.map_err(unreachable)?.status.unwrap_or_default();
         self.check_release(member, &status)?;
         match status.node_id {
             found if found == node_id => Ok(()),
-            found => Err(refused(Reason::OtherNode, format!("{member} is node {found}, not {node_id}; the membership has not changed"))),
+            found => Err(refused(
+                Reason::OtherNode,
+                format!("{member} is node {found}, not {node_id}; the membership has not changed"),
+            )),
         }
     }
 
@@ -208,11 +274,16 @@ impl NodeContext {
         if version::known(status) >= in_force {
             return Ok(());
         }
-        let message = format!("{member} runs {}, which does not know apply version {in_force}; install a newer release", status.version);
+        let message = format!(
+            "{member} runs {}, which does not know apply version {in_force}; install a newer \
+             release",
+            status.version
+        );
         Err(refused(Reason::OldRelease, message))
     }
 
-    /// Fetches a node's status, with retries, since it may be starting. On timeout, returns the last error.
+    /// Fetches a node's status, with retries, since it may be starting. On timeout, returns the
+    /// last error.
     async fn probe(&self, member: &Member) -> Result<GetStatusResponse, String> {
         let until = Instant::now() + PROBE_TIMEOUT;
         let mut reason = "no answer in time".to_owned();
@@ -227,9 +298,14 @@ impl NodeContext {
         Err(reason)
     }
 
-    /// Adds a learner and waits until it has caught up. If it was added here and fails to, it is removed again: an unresponsive voter could
-    /// block all writes.
-    async fn add_learner(&self, node_id: u64, member: &Member, until: Instant) -> Result<(), Status> {
+    /// Adds a learner and waits until it has caught up. If it was added here and fails to, it is
+    /// removed again: an unresponsive voter could block all writes.
+    async fn add_learner(
+        &self,
+        node_id: u64,
+        member: &Member,
+        until: Instant,
+    ) -> Result<(), Status> {
         if self.peers.voters().contains(&node_id) {
             return Ok(());
         }
@@ -239,9 +315,11 @@ impl NodeContext {
                 caught_up = self.catch_up(node_id, member) => caught_up?,
                 () = self.wait_until_stalled(node_id) => return Err(deadline_exceeded(Reason::DidNotCatchUp, format!("{member} makes no progress"))),
             }
-            // The apply version may have been raised meanwhile. From now on the node is a member, and is checked before any raise.
-            let answer =
-                self.probe(member).await.map_err(|reason| retryable_status(Reason::MemberUnreachable, format!("{member}: {reason}")))?;
+            // The apply version may have been raised meanwhile. From now on the node is a member,
+            // and is checked before any raise.
+            let answer = self.probe(member).await.map_err(|reason| {
+                retryable_status(Reason::MemberUnreachable, format!("{member}: {reason}"))
+            })?;
             self.check_release(member, &answer.status.unwrap_or_default())
         });
         let caught_up = caught_up.await;
@@ -250,14 +328,27 @@ impl NodeContext {
             Ok(Err(error)) => error,
             Err(_) => deadline_exceeded(
                 Reason::DidNotCatchUp,
-                format!("{member} did not catch up in time; it is removed again, unless it was a member before"),
+                format!(
+                    "{member} did not catch up in time; it is removed again, unless it was a \
+                     member before"
+                ),
             ),
         };
         if was_member {
             return Err(error);
         }
-        let removed = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node_id])), RemovalMode::Leave).await;
-        tracing::warn!(node = node_id, removed = removed.is_ok(), reason = error.message(), "a new member did not become a voter");
+        let removed = self
+            .change(
+                ChangeMembers::RemoveNodes(BTreeSet::from([node_id])),
+                RemovalMode::Leave,
+            )
+            .await;
+        tracing::warn!(
+            node = node_id,
+            removed = removed.is_ok(),
+            reason = error.message(),
+            "a new member did not become a voter"
+        );
         Err(error)
     }
 
@@ -265,8 +356,17 @@ impl NodeContext {
     async fn wait_until_stalled(&self, node_id: u64) {
         let mut before = None;
         loop {
-            let steps = tokio::time::timeout(PEER_TIMEOUT, self.peers.snapshot_steps(node_id)).await.ok().and_then(Result::ok);
-            let matched = self.raft.metrics().borrow().replication.as_ref().and_then(|all| all.get(&node_id).copied()?);
+            let steps = tokio::time::timeout(PEER_TIMEOUT, self.peers.snapshot_steps(node_id))
+                .await
+                .ok()
+                .and_then(Result::ok);
+            let matched = self
+                .raft
+                .metrics()
+                .borrow()
+                .replication
+                .as_ref()
+                .and_then(|all| all.get(&node_id).copied()?);
             if before.replace((steps, matched)) == Some((steps, matched)) {
                 return;
             }
@@ -274,10 +374,17 @@ impl NodeContext {
         }
     }
 
-    /// Waits until the learner keeps up, because while a voter is down, appends wait for the new one. Raft's own measure is the lag in
-    /// entries, by which an empty learner keeps up as long as the log is short.
+    /// Waits until the learner keeps up, because while a voter is down, appends wait for the new
+    /// one. Raft's own measure is the lag in entries, by which an empty learner keeps up as long as
+    /// the log is short.
     async fn catch_up(&self, node_id: u64, member: &Member) -> Result<(), Status> {
-        let mut goal = self.raft.add_learner(node_id, member.clone(), false).await.map_err(changed_status)?.log_id.index;
+        let mut goal = self
+            .raft
+            .add_learner(node_id, member.clone(), false)
+            .await
+            .map_err(changed_status)?
+            .log_id
+            .index;
         for _ in 0..ROUNDS_MAX {
             let began = Instant::now();
             self.replicated(node_id, goal).await?;
@@ -292,7 +399,11 @@ impl NodeContext {
     async fn replicated(&self, node_id: u64, index: u64) -> Result<(), Status> {
         let mut metrics = self.raft.metrics();
         let ended = metrics.wait_for(|seen| match &seen.replication {
-            Some(replication) => replication.get(&node_id).copied().flatten().is_some_and(|matched| matched.index >= index),
+            Some(replication) => replication
+                .get(&node_id)
+                .copied()
+                .flatten()
+                .is_some_and(|matched| matched.index >= index),
             None => true,
         });
         match ended.await {
@@ -303,17 +414,26 @@ impl NodeContext {
     }
 
     /// A new voter counts for a majority: it needs what a majority acknowledged before.
-    async fn make_voters(&self, added: BTreeSet<u64>, payloads: PayloadPolicy) -> Result<(), Status> {
+    async fn make_voters(
+        &self,
+        added: BTreeSet<u64>,
+        payloads: PayloadPolicy,
+    ) -> Result<(), Status> {
         let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
         let new: BTreeSet<u64> = added.difference(&voters).copied().collect();
         if let PayloadPolicy::RepairedBy(until) = payloads {
             let meanwhile = format!("node {new:?} is a learner");
-            self.wait_repaired(until, &meanwhile, |survey| survey.are_complete(&new, &voters)).await?;
+            self.wait_repaired(until, &meanwhile, |survey| {
+                survey.are_complete(&new, &voters)
+            })
+            .await?;
         }
-        self.change(ChangeMembers::AddVoterIds(added), RemovalMode::Leave).await
+        self.change(ChangeMembers::AddVoterIds(added), RemovalMode::Leave)
+            .await
     }
 
-    /// Demotes departing voters to learners first, so that their payloads can still be fetched, and then removes them.
+    /// Demotes departing voters to learners first, so that their payloads can still be fetched, and
+    /// then removes them.
     async fn remove(&self, node_ids: BTreeSet<u64>, payloads: PayloadPolicy) -> Result<(), Status> {
         let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
         let staying: BTreeSet<u64> = voters.difference(&node_ids).copied().collect();
@@ -324,45 +444,87 @@ impl NodeContext {
                 && !staying.is_empty()
             {
                 let enough = |survey: &RepairSurvey| survey.majority_is_complete(&staying, &voters);
-                self.wait_repaired(until, "no voter was removed", enough).await?;
+                self.wait_repaired(until, "no voter was removed", enough)
+                    .await?;
             }
             // A leader that removes itself steps down, so it could not perform a second step.
-            let removed = if leaving.contains(&self.peers.node_id()) { RemovalMode::Leave } else { RemovalMode::DemoteToLearner };
-            self.change(ChangeMembers::RemoveVoters(leaving), removed).await?;
+            let removed = if leaving.contains(&self.peers.node_id()) {
+                RemovalMode::Leave
+            } else {
+                RemovalMode::DemoteToLearner
+            };
+            self.change(ChangeMembers::RemoveVoters(leaving), removed)
+                .await?;
         }
-        let learners: BTreeSet<u64> = self.peers.members().into_keys().filter(|it| node_ids.contains(it)).collect();
+        let learners: BTreeSet<u64> = self
+            .peers
+            .members()
+            .into_keys()
+            .filter(|it| node_ids.contains(it))
+            .collect();
         if learners.is_empty() || learners.contains(&self.peers.node_id()) {
             return Ok(());
         }
         if let PayloadPolicy::RepairedBy(until) = payloads {
             let meanwhile = format!("node {learners:?} is no longer a voter, but still a learner");
-            self.wait_repaired(until, &meanwhile, |survey| survey.have_nothing_left(&learners, &staying)).await?;
+            self.wait_repaired(until, &meanwhile, |survey| {
+                survey.have_nothing_left(&learners, &staying)
+            })
+            .await?;
         }
-        self.change(ChangeMembers::RemoveNodes(learners), RemovalMode::Leave).await
+        self.change(ChangeMembers::RemoveNodes(learners), RemovalMode::Leave)
+            .await
     }
 
-    async fn change(&self, change: ChangeMembers<u64, Member>, removed: RemovalMode) -> Result<(), Status> {
+    async fn change(
+        &self,
+        change: ChangeMembers<u64, Member>,
+        removed: RemovalMode,
+    ) -> Result<(), Status> {
         let is_kept = removed == RemovalMode::DemoteToLearner;
-        match tokio::time::timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, is_kept)).await {
+        match tokio::time::timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, is_kept))
+            .await
+        {
             Ok(changed) => changed.map(drop).map_err(changed_status),
             Err(_) => Err(deadline_exceeded(
                 Reason::FateUnknown,
-                "the change is not committed yet: check it with `proofline cluster status`".to_owned(),
+                "the change is not committed yet: check it with `proofline cluster status`"
+                    .to_owned(),
             )),
         }
     }
 }
 
 fn new_member(member: v1::Member) -> (u64, Member) {
-    let v1::Member { node_id, peer_address, client_address, name } = member;
-    let name = if name.is_empty() { format!("node-{node_id}") } else { name };
-    (node_id, Member { name, peer_address, client_address })
+    let v1::Member {
+        node_id,
+        peer_address,
+        client_address,
+        name,
+    } = member;
+    let name = if name.is_empty() {
+        format!("node-{node_id}")
+    } else {
+        name
+    };
+    (
+        node_id,
+        Member {
+            name,
+            peer_address,
+            client_address,
+        },
+    )
 }
 
 fn changed_status(error: RaftError<u64, ClientWriteError<u64, Member>>) -> Status {
     match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => no_leader("the leader changed: retry"),
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => refused(Reason::Membership, error.to_string()),
+        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
+            no_leader("the leader changed: retry")
+        }
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
+            refused(Reason::Membership, error.to_string())
+        }
         RaftError::Fatal(error) => retryable_status(Reason::RaftStopped, error.to_string()),
     }
 }

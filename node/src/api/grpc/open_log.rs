@@ -38,8 +38,12 @@ pub(crate) struct OpenLog {
 }
 
 /// Does work off the async threads.
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Status> + Send + 'static) -> Result<T, Status> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Status::internal("a read was interrupted"))?
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|_| Status::internal("a read was interrupted"))?
 }
 
 impl OpenLog {
@@ -49,7 +53,12 @@ impl OpenLog {
     }
 
     /// Checks the caller's role. The roles of the newest log apply to every log.
-    pub(crate) fn check_role(&self, caller: &Caller, rpc: Rpc, scope: TenantScope<'_>) -> Result<(), Status> {
+    pub(crate) fn check_role(
+        &self,
+        caller: &Caller,
+        rpc: Rpc,
+        scope: TenantScope<'_>,
+    ) -> Result<(), Status> {
         match &self.router {
             LogRouter::Node(api) => api.check_role(caller, rpc, scope),
             LogRouter::Archive(_) => Ok(check_grants(&self.grants, caller, rpc, scope)?),
@@ -64,23 +73,40 @@ impl OpenLog {
         }
     }
 
-    /// Returns a view under the newest checkpoint; `None` while there is none. Fails if the log has ended since the request arrived.
+    /// Returns a view under the newest checkpoint; `None` while there is none. Fails if the log has
+    /// ended since the request arrived.
     pub(super) fn try_view(&self) -> Result<Option<CheckpointView>, Status> {
         if let Some(ended) = &self.ended {
-            let published = LatestCheckpoint { note: ended.note.clone(), size: ended.size };
-            return Ok(Some(CheckpointView { state: Arc::clone(&ended.state), published, is_unsigned: ended.is_unsigned }));
+            let published = LatestCheckpoint {
+                note: ended.note.clone(),
+                size: ended.size,
+            };
+            return Ok(Some(CheckpointView {
+                state: Arc::clone(&ended.state),
+                published,
+                is_unsigned: ended.is_unsigned,
+            }));
         }
         let api = self.router.node()?;
-        let published = api.published.borrow().clone().filter(|published| published.size.log() == self.log);
+        let published = api
+            .published
+            .borrow()
+            .clone()
+            .filter(|published| published.size.log() == self.log);
         let state = api.state.view();
         if state.log() != self.log {
             return Err(log_ended(&api.newest_origin()));
         }
-        Ok(published.map(|published| CheckpointView { state, published, is_unsigned: false }))
+        Ok(published.map(|published| CheckpointView {
+            state,
+            published,
+            is_unsigned: false,
+        }))
     }
 
     pub(super) fn view(&self) -> Result<CheckpointView, Status> {
-        self.try_view()?.ok_or_else(|| retryable_status(Reason::NotPublished, "no checkpoint is published yet"))
+        self.try_view()?
+            .ok_or_else(|| retryable_status(Reason::NotPublished, "no checkpoint is published yet"))
     }
 
     /// Returns the newest checkpoint.
@@ -110,7 +136,8 @@ impl OpenLog {
         if self.try_view()?.is_none() {
             return Ok(None);
         }
-        self.read(move |view| read(&view.state, view.size()).map_err(fault)).await
+        self.read(move |view| read(&view.state, view.size()).map_err(fault))
+            .await
     }
 }
 
@@ -134,30 +161,67 @@ impl CheckpointView {
     pub(super) fn check_covers(&self, index: EntryIndex) -> Result<(), Status> {
         if index.0 < self.size().start().0 {
             let log = proofline_proto::logs::log_of(index.0);
-            return Err(malformed(Reason::Malformed, format!("entry {index} is in log {log}: send the metadata `proofline-log: {log}`")));
+            return Err(malformed(
+                Reason::Malformed,
+                format!("entry {index} is in log {log}: send the metadata `proofline-log: {log}`"),
+            ));
         }
-        if index.0 < self.size().0 { Ok(()) } else { Err(beyond(self.size().0)) }
+        if index.0 < self.size().0 {
+            Ok(())
+        } else {
+            Err(beyond(self.size().0))
+        }
     }
 
     /// Returns an entry that the checkpoint covers.
     pub(super) fn entry(&self, index: EntryIndex) -> Result<Vec<u8>, Status> {
         self.check_covers(index)?;
-        listing::entry(&*self.state, index).map_err(fault)?.ok_or_else(|| Status::data_loss(format!("entry {index} is missing")))
+        listing::entry(&*self.state, index)
+            .map_err(fault)?
+            .ok_or_else(|| Status::data_loss(format!("entry {index} is missing")))
     }
 
     /// Returns an entry with its path to the checkpoint's root.
-    pub(super) fn proven(&self, tree: &mut LogTree<'_, StateDb>, index: EntryIndex) -> Result<v1::ProvenEntry, Status> {
+    pub(super) fn proven(
+        &self,
+        tree: &mut LogTree<'_, StateDb>,
+        index: EntryIndex,
+    ) -> Result<v1::ProvenEntry, Status> {
         let entry = self.entry(index)?;
-        let path = tree.inclusion_path(index).map_err(fault)?.ok_or_else(|| beyond(self.size().0))?;
-        Ok(v1::ProvenEntry { index: index.0, entry, log_path: path.iter().map(|hash| hash.0.to_vec()).collect() })
+        let path = tree
+            .inclusion_path(index)
+            .map_err(fault)?
+            .ok_or_else(|| beyond(self.size().0))?;
+        Ok(v1::ProvenEntry {
+            index: index.0,
+            entry,
+            log_path: path.iter().map(|hash| hash.0.to_vec()).collect(),
+        })
     }
 
-    /// Proves the genesis, and the commands about operators, nodes, one collector and the passkeys of some operators.
-    pub(super) fn registrations(&self, collector_id: &str, operators: &[String]) -> Result<v1::GetRegistrationsResponse, Status> {
+    /// Proves the genesis, and the commands about operators, nodes, one collector and the passkeys
+    /// of some operators.
+    pub(super) fn registrations(
+        &self,
+        collector_id: &str,
+        operators: &[String],
+    ) -> Result<v1::GetRegistrationsResponse, Status> {
         let mut tree = self.tree();
-        let indexes = listing::registrations_with_passkeys(&*self.state, collector_id, operators, self.size()).map_err(fault)?;
-        let registrations = indexes.into_iter().map(|index| self.proven(&mut tree, index)).collect::<Result<_, _>>()?;
-        Ok(v1::GetRegistrationsResponse { registrations, checkpoint: self.published.note.clone() })
+        let indexes = listing::registrations_with_passkeys(
+            &*self.state,
+            collector_id,
+            operators,
+            self.size(),
+        )
+        .map_err(fault)?;
+        let registrations = indexes
+            .into_iter()
+            .map(|index| self.proven(&mut tree, index))
+            .collect::<Result<_, _>>()?;
+        Ok(v1::GetRegistrationsResponse {
+            registrations,
+            checkpoint: self.published.note.clone(),
+        })
     }
 
     pub(super) fn tree(&self) -> LogTree<'_, StateDb> {
@@ -169,8 +233,8 @@ pub(super) fn fault(fault: StoreFault) -> Status {
     fault_status(&fault)
 }
 
-/// Returns the tenant of an entry: that of its session or event, or the one that its command or rejection names. `None` if it has no
-/// tenant.
+/// Returns the tenant of an entry: that of its session or event, or the one that its command or
+/// rejection names. `None` if it has no tenant.
 pub(super) fn tenant(entry: &[u8]) -> Option<String> {
     let (_, core) = entry::parse(entry)?;
     if let Some(session) = core.session {
@@ -187,8 +251,14 @@ pub(super) fn tenant(entry: &[u8]) -> Option<String> {
         v1::entry_core::Body::Command(signed) => named_tenant(&signed),
         v1::entry_core::Body::ErasureDeferred(it) => named_tenant(&it.command?),
         v1::entry_core::Body::InheritedCollector(it) => Some(it.tenant_id),
-        v1::entry_core::Body::Rejection(it) => Some(it.tenant_id).filter(|tenant| !tenant.is_empty()),
-        v1::entry_core::Body::Containment(change) => change.targets.into_iter().next().map(|target| target.tenant_id),
+        v1::entry_core::Body::Rejection(it) => {
+            Some(it.tenant_id).filter(|tenant| !tenant.is_empty())
+        }
+        v1::entry_core::Body::Containment(change) => change
+            .targets
+            .into_iter()
+            .next()
+            .map(|target| target.tenant_id),
         _ => None,
     }
 }
@@ -209,7 +279,11 @@ pub(super) fn page(page_size: u32) -> Result<usize, Status> {
 
 impl LogRouter {
     /// Opens a log for one call: the newest one here, unless `log` names another.
-    pub(crate) async fn open(&self, log: Option<u32>, caller: Option<&Caller>) -> Result<OpenLog, Status> {
+    pub(crate) async fn open(
+        &self,
+        log: Option<u32>,
+        caller: Option<&Caller>,
+    ) -> Result<OpenLog, Status> {
         let own = match self {
             Self::Node(api) => api.state.view().log(),
             Self::Archive(archive) => archive.log.size.log(),
@@ -221,18 +295,42 @@ impl LogRouter {
             (Self::Archive(_), _) if log != own => return Err(log_not_here(log)),
             (Self::Archive(archive), None) => (Some(Arc::clone(&archive.log)), Vec::new()),
             (Self::Archive(archive), Some(caller)) => {
-                let request = v1::AdmitReaderRequest { log, reader: caller.to_string(), ..Default::default() };
-                (Some(Arc::clone(&archive.log)), archive.newest.admit(&request).await?)
+                let request = v1::AdmitReaderRequest {
+                    log,
+                    reader: caller.to_string(),
+                    ..Default::default()
+                };
+                (
+                    Some(Arc::clone(&archive.log)),
+                    archive.newest.admit(&request).await?,
+                )
             }
         };
-        Ok(OpenLog { router: self.clone(), log, ended, grants })
+        Ok(OpenLog {
+            router: self.clone(),
+            log,
+            ended,
+            grants,
+        })
     }
 
     pub(super) async fn open_for<T: Sync>(&self, request: &Request<T>) -> Result<OpenLog, Status> {
         let number = |name: &'static str| {
-            let read = request.metadata().get(name).map(|given| given.to_str().ok().and_then(|text| text.parse::<u32>().ok()));
-            read.map(|it| it.ok_or_else(|| malformed(Reason::Malformed, format!("the metadata {name} must be the number of a log"))))
-                .transpose()
+            let read = request.metadata().get(name).map(|given| {
+                given
+                    .to_str()
+                    .ok()
+                    .and_then(|text| text.parse::<u32>().ok())
+            });
+            read.map(|it| {
+                it.ok_or_else(|| {
+                    malformed(
+                        Reason::Malformed,
+                        format!("the metadata {name} must be the number of a log"),
+                    )
+                })
+            })
+            .transpose()
         };
         let (mut log, known) = (number(logs::LOG)?, number(logs::NEWEST_LOG)?.unwrap_or(0));
         if let Self::Node(api) = self {

@@ -2,13 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use proofline_ledger::{Direction, EntryIndex, OutletAt, Store, StoreFault, entry, listing, outlets};
+use proofline_ledger::{
+    Direction, EntryIndex, OutletAt, Store, StoreFault, entry, listing, outlets,
+};
 use proofline_proto::{
     Reason,
     peer::OutletProblem,
     v1::{
-        ActionIntent, AfterContainmentRequest, AfterContainmentResponse, AfterEntry, ContainmentSummary, DeniedAction,
-        ListDeliveriesRequest, ListDeliveriesResponse, ListOutletsRequest, ListOutletsResponse, Outlet, OutletReadiness, OutletStatus,
+        ActionIntent, AfterContainmentRequest, AfterContainmentResponse, AfterEntry,
+        ContainmentSummary, DeniedAction, ListDeliveriesRequest, ListDeliveriesResponse,
+        ListOutletsRequest, ListOutletsResponse, Outlet, OutletReadiness, OutletStatus,
         PendingDelivery, RecordedDelivery, entry_core::Body,
     },
 };
@@ -29,8 +32,16 @@ const PENDING_MAX: usize = 100;
 const AFTER_MAX: usize = 50;
 
 impl NodeContext {
-    pub(super) async fn outlets_of(&self, caller: &Caller, request: ListOutletsRequest) -> Result<ListOutletsResponse, Status> {
-        self.check_role(caller, Rpc::ListOutlets, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn outlets_of(
+        &self,
+        caller: &Caller,
+        request: ListOutletsRequest,
+    ) -> Result<ListOutletsResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListOutlets,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?;
         let known = self.read_applied(outlets::all).await?;
         let is_asked_for = |it: &OutletAt| {
@@ -38,25 +49,53 @@ impl NodeContext {
             request.tenant_id == "*" || tenant == "*" || tenant == request.tenant_id
         };
         // Rows are in key order, which differs from id order.
-        let by_id: BTreeMap<String, OutletAt> =
-            known.into_iter().filter(is_asked_for).map(|it| (it.outlet.outlet_id.clone(), it)).collect();
-        let mut found: Vec<OutletAt> =
-            by_id.into_values().filter(|it| it.outlet.outlet_id > request.after_outlet_id).take(limit + 1).collect();
+        let by_id: BTreeMap<String, OutletAt> = known
+            .into_iter()
+            .filter(is_asked_for)
+            .map(|it| (it.outlet.outlet_id.clone(), it))
+            .collect();
+        let mut found: Vec<OutletAt> = by_id
+            .into_values()
+            .filter(|it| it.outlet.outlet_id > request.after_outlet_id)
+            .take(limit + 1)
+            .collect();
         let is_last = found.len() <= limit;
         found.truncate(limit);
-        let next_after = if is_last { String::new() } else { found.last().map(|it| it.outlet.outlet_id.clone()).unwrap_or_default() };
+        let next_after = if is_last {
+            String::new()
+        } else {
+            found
+                .last()
+                .map(|it| it.outlet.outlet_id.clone())
+                .unwrap_or_default()
+        };
         let problems = self.problems_of_members().await;
-        let outlets = self.read_applied(move |applied| found.into_iter().map(|it| status(applied, it, &problems)).collect()).await?;
-        Ok(ListOutletsResponse { outlets, next_after })
+        let outlets = self
+            .read_applied(move |applied| {
+                found
+                    .into_iter()
+                    .map(|it| status(applied, it, &problems))
+                    .collect()
+            })
+            .await?;
+        Ok(ListOutletsResponse {
+            outlets,
+            next_after,
+        })
     }
 
     /// Returns this node's problems with outlets.
     pub(super) async fn outlet_problems(&self) -> Result<Vec<OutletProblem>, Status> {
         let settings = Arc::clone(&self.outlets);
         self.read_applied(move |applied| {
-            let known: Vec<Outlet> = outlets::all(applied)?.into_iter().map(|it| it.outlet).collect();
+            let known: Vec<Outlet> = outlets::all(applied)?
+                .into_iter()
+                .map(|it| it.outlet)
+                .collect();
             let problems = settings.problems(&known).into_iter();
-            Ok(problems.map(|(outlet_id, problem)| OutletProblem { outlet_id, problem }).collect())
+            Ok(problems
+                .map(|(outlet_id, problem)| OutletProblem { outlet_id, problem })
+                .collect())
         })
         .await
     }
@@ -65,9 +104,15 @@ impl NodeContext {
     async fn problems_of_members(&self) -> BTreeMap<u64, Result<Vec<OutletProblem>, String>> {
         let asked = self.peers.members().into_keys().map(|node_id| async move {
             if node_id == self.peers.node_id() {
-                return (node_id, self.outlet_problems().await.map_err(|status| status.message().to_owned()));
+                return (
+                    node_id,
+                    self.outlet_problems()
+                        .await
+                        .map_err(|status| status.message().to_owned()),
+                );
             }
-            let answer = tokio::time::timeout(PEER_TIMEOUT, self.peers.outlet_problems(node_id)).await;
+            let answer =
+                tokio::time::timeout(PEER_TIMEOUT, self.peers.outlet_problems(node_id)).await;
             let problems = match answer {
                 Ok(Ok(problems)) => Ok(problems),
                 Ok(Err(status)) => Err(status.message().to_owned()),
@@ -78,26 +123,56 @@ impl NodeContext {
         futures::future::join_all(asked).await.into_iter().collect()
     }
 
-    pub(super) async fn deliveries(&self, caller: &Caller, request: ListDeliveriesRequest) -> Result<ListDeliveriesResponse, Status> {
-        self.check_role(caller, Rpc::ListDeliveries, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn deliveries(
+        &self,
+        caller: &Caller,
+        request: ListDeliveriesRequest,
+    ) -> Result<ListDeliveriesResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::ListDeliveries,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let (limit, origin) = (page(request.page_size)?, Arc::clone(&self.origin));
         if (request.containment_id == 0) == request.outlet_id.is_empty() {
-            return Err(Status::invalid_argument("ask for the deliveries of one containment or of one outlet"));
+            return Err(Status::invalid_argument(
+                "ask for the deliveries of one containment or of one outlet",
+            ));
         }
-        let missing = format!("containment {} or outlet {:?} is not known for this tenant", request.containment_id, request.outlet_id);
+        let missing = format!(
+            "containment {} or outlet {:?} is not known for this tenant",
+            request.containment_id, request.outlet_id
+        );
         let found = if request.outlet_id.is_empty() {
-            self.read_applied(move |applied| deliveries_of_containment(applied, &request, limit)).await?
+            self.read_applied(move |applied| deliveries_of_containment(applied, &request, limit))
+                .await?
         } else {
-            self.read_applied(move |applied| deliveries_of_outlet(applied, &origin, &request, limit)).await?
+            self.read_applied(move |applied| {
+                deliveries_of_outlet(applied, &origin, &request, limit)
+            })
+            .await?
         };
         found.ok_or_else(|| unknown(Reason::UnknownSubject, missing))
     }
 
-    pub(super) async fn after(&self, caller: &Caller, request: AfterContainmentRequest) -> Result<AfterContainmentResponse, Status> {
-        self.check_role(caller, Rpc::AfterContainment, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn after(
+        &self,
+        caller: &Caller,
+        request: AfterContainmentRequest,
+    ) -> Result<AfterContainmentResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::AfterContainment,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let limit = page(request.page_size)?.min(AFTER_MAX);
-        let missing = format!("containment {} is not known for this tenant", request.containment_id);
-        let found = self.read_applied(move |applied| after_containment(applied, &request, limit)).await?;
+        let missing = format!(
+            "containment {} is not known for this tenant",
+            request.containment_id
+        );
+        let found = self
+            .read_applied(move |applied| after_containment(applied, &request, limit))
+            .await?;
         found.ok_or_else(|| unknown(Reason::UnknownSubject, missing))
     }
 }
@@ -110,12 +185,23 @@ fn status(
     let id = outlet.outlet.outlet_id.clone();
     let readiness = |(node_id, said): (&u64, &Result<Vec<OutletProblem>, String>)| {
         let problem = match said {
-            Ok(problems) => problems.iter().find(|outlet| outlet.outlet_id == id).map(|outlet| outlet.problem.clone()).unwrap_or_default(),
+            Ok(problems) => problems
+                .iter()
+                .find(|outlet| outlet.outlet_id == id)
+                .map(|outlet| outlet.problem.clone())
+                .unwrap_or_default(),
             Err(silent) => silent.clone(),
         };
-        OutletReadiness { node_id: *node_id, problem }
+        OutletReadiness {
+            node_id: *node_id,
+            problem,
+        }
     };
-    let last = outlet.last.map(|index| delivery(store, index)).transpose()?.flatten();
+    let last = outlet
+        .last
+        .map(|index| delivery(store, index))
+        .transpose()?
+        .flatten();
     Ok(OutletStatus {
         state: outlet.state.into(),
         state_by_index: outlet.state_by.0,
@@ -145,16 +231,28 @@ fn deliveries_of_containment(
         let is_last = indexes.len() < 1_000;
         for index in indexes {
             if deliveries.len() >= limit {
-                return Ok(Some(ListDeliveriesResponse { deliveries, next_after: after.0, pending: Vec::new() }));
+                return Ok(Some(ListDeliveriesResponse {
+                    deliveries,
+                    next_after: after.0,
+                    pending: Vec::new(),
+                }));
             }
             deliveries.extend(delivery(store, index)?);
             after = index;
         }
         if is_last {
-            return Ok(Some(ListDeliveriesResponse { deliveries, next_after: 0, pending: Vec::new() }));
+            return Ok(Some(ListDeliveriesResponse {
+                deliveries,
+                next_after: 0,
+                pending: Vec::new(),
+            }));
         }
     }
-    Ok(Some(ListDeliveriesResponse { deliveries, next_after: after.0, pending: Vec::new() }))
+    Ok(Some(ListDeliveriesResponse {
+        deliveries,
+        next_after: after.0,
+        pending: Vec::new(),
+    }))
 }
 
 fn deliveries_of_outlet(
@@ -163,14 +261,34 @@ fn deliveries_of_outlet(
     request: &ListDeliveriesRequest,
     limit: usize,
 ) -> Result<Option<ListDeliveriesResponse>, StoreFault> {
-    let known = outlets::all(store)?.into_iter().find(|it| it.outlet.outlet_id == request.outlet_id);
-    let is_of = |it: &OutletAt| request.tenant_id == "*" || it.outlet.tenant_id == request.tenant_id;
-    let Some(outlet) = known.filter(is_of).map(|it| it.outlet) else { return Ok(None) };
-    let indexes = outlets::deliveries_of_outlet(store, &request.outlet_id, EntryIndex(request.after_index), limit)?;
-    let next_after = if indexes.len() == limit { indexes.last().map_or(0, |last| last.0) } else { 0 };
-    let deliveries = indexes.into_iter().filter_map(|index| delivery(store, index).transpose()).collect::<Result<_, _>>()?;
-    let waiting =
-        if request.after_index == 0 { outlets::waiting(store, origin, &outlet, Direction::Ascending, PENDING_MAX)? } else { Vec::new() };
+    let known = outlets::all(store)?
+        .into_iter()
+        .find(|it| it.outlet.outlet_id == request.outlet_id);
+    let is_of =
+        |it: &OutletAt| request.tenant_id == "*" || it.outlet.tenant_id == request.tenant_id;
+    let Some(outlet) = known.filter(is_of).map(|it| it.outlet) else {
+        return Ok(None);
+    };
+    let indexes = outlets::deliveries_of_outlet(
+        store,
+        &request.outlet_id,
+        EntryIndex(request.after_index),
+        limit,
+    )?;
+    let next_after = if indexes.len() == limit {
+        indexes.last().map_or(0, |last| last.0)
+    } else {
+        0
+    };
+    let deliveries = indexes
+        .into_iter()
+        .filter_map(|index| delivery(store, index).transpose())
+        .collect::<Result<_, _>>()?;
+    let waiting = if request.after_index == 0 {
+        outlets::waiting(store, origin, &outlet, Direction::Ascending, PENDING_MAX)?
+    } else {
+        Vec::new()
+    };
     let pending = waiting.into_iter().map(|it| PendingDelivery {
         entry_index: it.entry.0,
         ordinal: it.ordinal,
@@ -180,12 +298,20 @@ fn deliveries_of_outlet(
         signal: Some(it.signal),
         escalated: it.is_escalated,
     });
-    Ok(Some(ListDeliveriesResponse { deliveries, next_after, pending: pending.collect() }))
+    Ok(Some(ListDeliveriesResponse {
+        deliveries,
+        next_after,
+        pending: pending.collect(),
+    }))
 }
 
 fn delivery(store: &impl Store, index: EntryIndex) -> Result<Option<RecordedDelivery>, StoreFault> {
-    let Some(core) = outlets::core(store, index)? else { return Ok(None) };
-    let Some(Body::OutletDelivery(delivery)) = core.body else { return Ok(None) };
+    let Some(core) = outlets::core(store, index)? else {
+        return Ok(None);
+    };
+    let Some(Body::OutletDelivery(delivery)) = core.body else {
+        return Ok(None);
+    };
     let about = outlets::core(store, EntryIndex(delivery.entry_index))?.unwrap_or_default();
     Ok(Some(RecordedDelivery {
         index: index.0,
@@ -197,9 +323,16 @@ fn delivery(store: &impl Store, index: EntryIndex) -> Result<Option<RecordedDeli
 }
 
 /// A containment of all tenants is visible to each tenant's auditor.
-fn containment_of(store: &impl Store, id: u64, tenant: &str) -> Result<Option<ContainmentSummary>, StoreFault> {
-    let is_of =
-        |it: &ContainmentSummary| it.targets.first().is_some_and(|of| tenant == "*" || of.tenant_id == "*" || of.tenant_id == tenant);
+fn containment_of(
+    store: &impl Store,
+    id: u64,
+    tenant: &str,
+) -> Result<Option<ContainmentSummary>, StoreFault> {
+    let is_of = |it: &ContainmentSummary| {
+        it.targets
+            .first()
+            .is_some_and(|of| tenant == "*" || of.tenant_id == "*" || of.tenant_id == tenant)
+    };
     Ok(outlets::containment(store, id)?.filter(is_of))
 }
 
@@ -208,29 +341,65 @@ fn after_containment(
     request: &AfterContainmentRequest,
     limit: usize,
 ) -> Result<Option<AfterContainmentResponse>, StoreFault> {
-    let Some(mut containment) = containment_of(store, request.containment_id, &request.tenant_id)? else { return Ok(None) };
+    let Some(mut containment) = containment_of(store, request.containment_id, &request.tenant_id)?
+    else {
+        return Ok(None);
+    };
     containment.order = listing::operator_decision(store, EntryIndex(containment.cause_index))?;
-    containment.release = listing::operator_decision(store, EntryIndex(containment.released_by_index))?;
-    let indexes = outlets::after_containment(store, request.containment_id, EntryIndex(request.after_index), limit)?;
-    let next_after = if indexes.len() == limit { indexes.last().map_or(0, |last| last.0) } else { 0 };
+    containment.release =
+        listing::operator_decision(store, EntryIndex(containment.released_by_index))?;
+    let indexes = outlets::after_containment(
+        store,
+        request.containment_id,
+        EntryIndex(request.after_index),
+        limit,
+    )?;
+    let next_after = if indexes.len() == limit {
+        indexes.last().map_or(0, |last| last.0)
+    } else {
+        0
+    };
     let mut entries = Vec::new();
     for index in indexes {
-        let Some(exact) = listing::entry(store, index)? else { continue };
-        // A tenant must not see what another tenant's agents did under the kill switch. Deliveries belong to no tenant.
-        let is_seen = request.tenant_id == "*" || tenant(&exact).is_none_or(|of| of == request.tenant_id);
-        let Some((_, core)) = entry::parse(&exact).filter(|_| is_seen) else { continue };
+        let Some(exact) = listing::entry(store, index)? else {
+            continue;
+        };
+        // A tenant must not see what another tenant's agents did under the kill switch. Deliveries
+        // belong to no tenant.
+        let is_seen =
+            request.tenant_id == "*" || tenant(&exact).is_none_or(|of| of == request.tenant_id);
+        let Some((_, core)) = entry::parse(&exact).filter(|_| is_seen) else {
+            continue;
+        };
         let carried_out = listing::carried_out(store, &core)?.map(denied);
-        let delay_ns = core.committed_unix_ns.saturating_sub(containment.began_unix_ns);
-        entries.push(AfterEntry { index: index.0, delay_ns, entry: exact, carried_out });
+        let delay_ns = core
+            .committed_unix_ns
+            .saturating_sub(containment.began_unix_ns);
+        entries.push(AfterEntry {
+            index: index.0,
+            delay_ns,
+            entry: exact,
+            carried_out,
+        });
     }
     let rejected_unknown = !names_rejected(store)?;
-    Ok(Some(AfterContainmentResponse { containment: Some(containment), entries, next_after, rejected_unknown }))
+    Ok(Some(AfterContainmentResponse {
+        containment: Some(containment),
+        entries,
+        next_after,
+        rejected_unknown,
+    }))
 }
 
 fn denied((index, intent): (EntryIndex, ActionIntent)) -> DeniedAction {
     DeniedAction {
         intent_index: index.0,
         tool: intent.tool.map(|tool| tool.name).unwrap_or_default(),
-        resource: intent.resources.into_iter().next().map(|resource| resource.uri).unwrap_or_default(),
+        resource: intent
+            .resources
+            .into_iter()
+            .next()
+            .map(|resource| resource.uri)
+            .unwrap_or_default(),
     }
 }

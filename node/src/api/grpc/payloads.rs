@@ -46,41 +46,79 @@ impl Payloads for NodeContext {
     type ReadPayloadsStream = ResponseStream<v1::ReadPayloadsResponse>;
     type SearchPayloadsStream = ResponseStream<v1::SearchPayloadsResponse>;
 
-    async fn put_payload(&self, request: Request<v1::PutPayloadRequest>) -> Result<Response<v1::PutPayloadResponse>, Status> {
-        self.upload_one(&caller(&request)?, request.into_inner()).await.map(Response::new)
+    async fn put_payload(
+        &self,
+        request: Request<v1::PutPayloadRequest>,
+    ) -> Result<Response<v1::PutPayloadResponse>, Status> {
+        self.upload_one(&caller(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn put_payloads(&self, request: Request<v1::PutPayloadsRequest>) -> Result<Response<v1::PutPayloadsResponse>, Status> {
-        self.upload_batch(&caller(&request)?, request.into_inner()).await.map(Response::new)
+    async fn put_payloads(
+        &self,
+        request: Request<v1::PutPayloadsRequest>,
+    ) -> Result<Response<v1::PutPayloadsResponse>, Status> {
+        self.upload_batch(&caller(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn get_payload(&self, request: Request<v1::GetPayloadRequest>) -> Result<Response<v1::GetPayloadResponse>, Status> {
-        self.read_one(&caller(&request)?, request.into_inner()).await.map(Response::new)
+    async fn get_payload(
+        &self,
+        request: Request<v1::GetPayloadRequest>,
+    ) -> Result<Response<v1::GetPayloadResponse>, Status> {
+        self.read_one(&caller(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn read_payloads(&self, request: Request<v1::ReadPayloadsRequest>) -> Result<Response<Self::ReadPayloadsStream>, Status> {
-        self.read_many(caller(&request)?, request.into_inner()).await.map(Response::new)
+    async fn read_payloads(
+        &self,
+        request: Request<v1::ReadPayloadsRequest>,
+    ) -> Result<Response<Self::ReadPayloadsStream>, Status> {
+        self.read_many(caller(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn search_payloads(&self, request: Request<v1::SearchPayloadsRequest>) -> Result<Response<Self::SearchPayloadsStream>, Status> {
-        self.search(caller(&request)?, request.into_inner()).await.map(Response::new)
+    async fn search_payloads(
+        &self,
+        request: Request<v1::SearchPayloadsRequest>,
+    ) -> Result<Response<Self::SearchPayloadsStream>, Status> {
+        self.search(caller(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn get_erasure(&self, request: Request<v1::GetErasureRequest>) -> Result<Response<v1::GetErasureResponse>, Status> {
-        self.erasure_of(&caller(&request)?, request.into_inner()).await.map(Response::new)
+    async fn get_erasure(
+        &self,
+        request: Request<v1::GetErasureRequest>,
+    ) -> Result<Response<v1::GetErasureResponse>, Status> {
+        self.erasure_of(&caller(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn get_retention(&self, request: Request<GetRetentionRequest>) -> Result<Response<RetentionReport>, Status> {
+    async fn get_retention(
+        &self,
+        request: Request<GetRetentionRequest>,
+    ) -> Result<Response<RetentionReport>, Status> {
         let caller = caller(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::GetRetention, TenantScope::Tenant(&asked.tenant_id))?;
+        self.check_role(
+            &caller,
+            Rpc::GetRetention,
+            TenantScope::Tenant(&asked.tenant_id),
+        )?;
         self.retention_of(asked.tenant_id).await.map(Response::new)
     }
 }
 
 impl NodeContext {
     pub(super) async fn tenants_without_retention(&self) -> Result<Vec<String>, Status> {
-        self.read_vault(|vault, store| vault.tenants_without_retention(&*store.view(), TENANTS_MAX)).await
+        self.read_vault(|vault, store| vault.tenants_without_retention(&*store.view(), TENANTS_MAX))
+            .await
     }
 
     /// Runs `read` on a blocking thread.
@@ -109,9 +147,21 @@ impl NodeContext {
             let holds = payloads::holds(state, &tenant, HOLDS_MAX)?;
             let totals = vault.totals(&tenant);
             let oldest = totals.as_ref().ok().and_then(|totals| totals.oldest);
-            let committed = |index| Some(proofline_ledger::entry::parse(&vault.entry(state, index).ok()??)?.1.committed_unix_ns);
+            let committed = |index| {
+                Some(
+                    proofline_ledger::entry::parse(&vault.entry(state, index).ok()??)?
+                        .1
+                        .committed_unix_ns,
+                )
+            };
             let oldest = oldest.map(|index| (index, committed(index)));
-            Ok((listing::apply_version(state)?, payloads::retention(state, &tenant)?, holds, totals, oldest))
+            Ok((
+                listing::apply_version(state)?,
+                payloads::retention(state, &tenant)?,
+                holds,
+                totals,
+                oldest,
+            ))
         };
         let (version, retention, holds, totals, oldest) = self.read_applied(read).await?;
         let totals = totals.map_err(|error| vault_status(&error))?;
@@ -131,37 +181,72 @@ impl NodeContext {
 }
 
 /// Finds a commitment in any log that is here.
-fn find(vault: &Vault, store: &StateStore, index: u64, digest: &[u8]) -> Result<Option<CommittedPayload>, VaultError> {
-    Ok(vault.entry_in_any_log(store, EntryIndex(index))?.and_then(|entry| CommittedPayload::of(&entry, digest)))
+fn find(
+    vault: &Vault,
+    store: &StateStore,
+    index: u64,
+    digest: &[u8],
+) -> Result<Option<CommittedPayload>, VaultError> {
+    Ok(vault
+        .entry_in_any_log(store, EntryIndex(index))?
+        .and_then(|entry| CommittedPayload::of(&entry, digest)))
 }
 
-/// Sends responses at the reader's pace. A reader that reads nothing for [`SLOW_READER_TIMEOUT`] loses its permit.
-fn paced<T: Send + 'static>(responses: impl Stream<Item = Result<T, Status>> + Send + 'static, permit: QueryPermit) -> ResponseStream<T> {
+/// Sends responses at the reader's pace. A reader that reads nothing for [`SLOW_READER_TIMEOUT`]
+/// loses its permit.
+fn paced<T: Send + 'static>(
+    responses: impl Stream<Item = Result<T, Status>> + Send + 'static,
+    permit: QueryPermit,
+) -> ResponseStream<T> {
     let ((sender, receiver), (late, was_late)) = (mpsc::channel(1), oneshot::channel());
     tokio::spawn(async move {
-        let (mut responses, _permit) = (std::pin::pin!(responses.take_until(sender.closed())), permit);
+        let (mut responses, _permit) = (
+            std::pin::pin!(responses.take_until(sender.closed())),
+            permit,
+        );
         while let Some(response) = responses.next().await {
-            if tokio::time::timeout(SLOW_READER_TIMEOUT, sender.send(response)).await.is_err() {
-                let message = format!("the caller read nothing for {} s", SLOW_READER_TIMEOUT.as_secs());
+            if tokio::time::timeout(SLOW_READER_TIMEOUT, sender.send(response))
+                .await
+                .is_err()
+            {
+                let message = format!(
+                    "the caller read nothing for {} s",
+                    SLOW_READER_TIMEOUT.as_secs()
+                );
                 return drop(late.send(deadline_exceeded(Reason::AnswerTooLong, message)));
             }
         }
     });
-    Box::pin(ReceiverStream::new(receiver).chain(stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) })))
+    Box::pin(
+        ReceiverStream::new(receiver)
+            .chain(stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) })),
+    )
 }
 
 fn not_applied(index: u64) -> Status {
-    retryable_status(Reason::EntryNotApplied, format!("this node has not applied entry {index} yet"))
+    retryable_status(
+        Reason::EntryNotApplied,
+        format!("this node has not applied entry {index} yet"),
+    )
 }
 
 fn expired(index: EntryIndex) -> Status {
-    refused(Reason::PayloadExpired, format!("the payload of entry {index} has expired under the retention of its tenant"))
+    refused(
+        Reason::PayloadExpired,
+        format!("the payload of entry {index} has expired under the retention of its tenant"),
+    )
 }
 
 fn no_commitment(index: u64) -> Status {
-    unknown(Reason::UnknownCommitment, format!("entry {index} has no such commitment, or is not an event of this collector"))
+    unknown(
+        Reason::UnknownCommitment,
+        format!("entry {index} has no such commitment, or is not an event of this collector"),
+    )
 }
 
 fn full() -> Status {
-    busy(Reason::TooManyPayloads, "this node is handling the maximum number of payloads: try again")
+    busy(
+        Reason::TooManyPayloads,
+        "this node is handling the maximum number of payloads: try again",
+    )
 }

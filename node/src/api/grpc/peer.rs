@@ -8,15 +8,20 @@ use proofline_ledger::{Hash, TreeSize, indexed_commitment, limits::APPLY_VERSION
 use proofline_proto::{
     Reason,
     peer::{
-        AppendEntriesRequest, AppendEntriesResponse, CheckCommitmentRequest, CheckCommitmentResponse, CosignRequest, CosignResponse,
-        GetSharedKeysRequest, GetSharedKeysResponse, GetStatusRequest, GetStatusResponse, HeldPayload, InstallSnapshotResponse,
-        ListPayloadsRequest, ListPayloadsResponse, PayloadPlace, ProposeRequest, ProposeResponse, PublishedCheckpoint, SnapshotChunk,
-        StorePayloadResponse, TakeOverRequest, TakeOverResponse, VoteRequest, VoteResponse, item, peer_server::Peer,
+        AppendEntriesRequest, AppendEntriesResponse, CheckCommitmentRequest,
+        CheckCommitmentResponse, CosignRequest, CosignResponse, GetSharedKeysRequest,
+        GetSharedKeysResponse, GetStatusRequest, GetStatusResponse, HeldPayload,
+        InstallSnapshotResponse, ListPayloadsRequest, ListPayloadsResponse, PayloadPlace,
+        ProposeRequest, ProposeResponse, PublishedCheckpoint, SnapshotChunk, StorePayloadResponse,
+        TakeOverRequest, TakeOverResponse, VoteRequest, VoteResponse, item, peer_server::Peer,
     },
     v1::{AcceptClockRequest, GetErasureRequest, NodeClock, NodeErasure, NodeRole, NodeStatus},
 };
 use proofline_proto::{
-    peer::{FetchEndedLogRequest, FetchPayloadsRequest, GetArrivalsRequest, GetArrivalsResponse, PrepareLogRequest, StorePayloadsRequest},
+    peer::{
+        FetchEndedLogRequest, FetchPayloadsRequest, GetArrivalsRequest, GetArrivalsResponse,
+        PrepareLogRequest, StorePayloadsRequest,
+    },
     v1::{PutPayloadsResponse, ReadPayloadsResponse, Readiness},
 };
 use tonic::{Request, Response, Status, Streaming};
@@ -43,11 +48,13 @@ use crate::{
 /// How long a node without a log tolerates calls meant for another data directory before it exits.
 const WRONG_DIRECTORY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The service between nodes. The listener requires a peer certificate, and this service requires membership, with two exceptions:
+/// The service between nodes. The listener requires a peer certificate, and this service requires
+/// membership, with two exceptions:
 ///
 /// - a node that knows no membership is waiting to be added, and cannot know the node that adds it;
-/// - Raft RPCs from non-members are accepted while no member leads: all the members that this node knows may have been replaced while it
-///   was down, and it could not learn of that otherwise. Raft checks by terms what the cluster decided meanwhile.
+/// - Raft RPCs from non-members are accepted while no member leads: all the members that this node
+///   knows may have been replaced while it was down, and it could not learn of that otherwise. Raft
+///   checks by terms what the cluster decided meanwhile.
 #[derive(Clone)]
 pub struct PeerService(NodeContext);
 
@@ -64,43 +71,92 @@ impl PeerService {
         let identity = match caller.map(|caller| (caller.channel, &caller.identity)) {
             Some((tls::Channel::Plaintext, _)) => return Ok(()),
             Some((tls::Channel::Tls, Some(identity))) => identity,
-            Some((tls::Channel::Tls, None)) | None => return Err(Status::unauthenticated("the peer certificate carries no SPIFFE id")),
+            Some((tls::Channel::Tls, None)) | None => {
+                return Err(Status::unauthenticated(
+                    "the peer certificate carries no SPIFFE id",
+                ));
+            }
         };
-        match (self.0.peers.membership_of(identity.node_name().unwrap_or_default()), about) {
-            (PeerMembership::Member | PeerMembership::MembershipUnknown, _) | (PeerMembership::NonMember, PeerCallKind::Raft) => Ok(()),
-            (PeerMembership::NonMember, PeerCallKind::Service) | (PeerMembership::NonMemberWithLeader, _) => {
+        match (
+            self.0
+                .peers
+                .membership_of(identity.node_name().unwrap_or_default()),
+            about,
+        ) {
+            (PeerMembership::Member | PeerMembership::MembershipUnknown, _)
+            | (PeerMembership::NonMember, PeerCallKind::Raft) => Ok(()),
+            (PeerMembership::NonMember, PeerCallKind::Service)
+            | (PeerMembership::NonMemberWithLeader, _) => {
                 tracing::warn!(%identity, "rejected a caller that is not a member");
-                Err(denied(Reason::NotAMember, format!("{identity} is not a member of this cluster")))
+                Err(denied(
+                    Reason::NotAMember,
+                    format!("{identity} is not a member of this cluster"),
+                ))
             }
         }
     }
 
-    /// Rejects calls meant for another data directory. If they persist, a node without a log exits: it was initialized with the id of a
-    /// node that ran before. A single call may be meant for a previous owner of this address.
+    /// Rejects calls meant for another data directory. If they persist, a node without a log exits:
+    /// it was initialized with the id of a node that ran before. A single call may be meant for a
+    /// previous owner of this address.
     fn check_target_directory<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let DirectoryMatch::Another { duration: for_so_long } = self.0.directories.match_request(request.metadata()) else { return Ok(()) };
+        let DirectoryMatch::Another {
+            duration: for_so_long,
+        } = self.0.directories.match_request(request.metadata())
+        else {
+            return Ok(());
+        };
         let node_id = self.0.peers.node_id();
-        if for_so_long >= WRONG_DIRECTORY_TIMEOUT && self.0.raft.metrics().borrow().last_log_index.unwrap_or_default() == 0 {
-            self.0.failures.report(Failure::DirectoryReplaced { node_id });
+        if for_so_long >= WRONG_DIRECTORY_TIMEOUT
+            && self
+                .0
+                .raft
+                .metrics()
+                .borrow()
+                .last_log_index
+                .unwrap_or_default()
+                == 0
+        {
+            self.0
+                .failures
+                .report(Failure::DirectoryReplaced { node_id });
         }
         Err(refused(
             Reason::OtherDirectory,
-            format!("the data directory of node {node_id} has been replaced since the caller last knew it"),
+            format!(
+                "the data directory of node {node_id} has been replaced since the caller last \
+                 knew it"
+            ),
         ))
     }
 
     async fn append(&self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
-        let answer =
-            transport::append_entries(&self.0.raft, &self.0.newest_origin(), request).await.map_err(|error| peer_status(&error))?;
-        Ok(AppendEntriesResponse { commit_may_wait: !self.0.waiters.are_expected(), ..answer })
+        let answer = transport::append_entries(&self.0.raft, &self.0.newest_origin(), request)
+            .await
+            .map_err(|error| peer_status(&error))?;
+        Ok(AppendEntriesResponse {
+            commit_may_wait: !self.0.waiters.are_expected(),
+            ..answer
+        })
     }
 
-    /// Returns the member that sent a checkpoint, or 0 for a non-member: by its certificate, or by its own claim without TLS.
+    /// Returns the member that sent a checkpoint, or 0 for a non-member: by its certificate, or by
+    /// its own claim without TLS.
     fn sender(&self, request: &Request<PublishedCheckpoint>) -> u64 {
-        let identity = request.extensions().get::<tls::Caller>().and_then(|caller| caller.identity.as_ref());
-        let Some(identity) = identity else { return request.get_ref().node_id };
+        let identity = request
+            .extensions()
+            .get::<tls::Caller>()
+            .and_then(|caller| caller.identity.as_ref());
+        let Some(identity) = identity else {
+            return request.get_ref().node_id;
+        };
         let is_it = |member: &Member| Some(member.name.as_str()) == identity.node_name();
-        self.0.peers.members().into_iter().find(|(_, member)| is_it(member)).map_or(0, |(node, _)| node)
+        self.0
+            .peers
+            .members()
+            .into_iter()
+            .find(|(_, member)| is_it(member))
+            .map_or(0, |(node, _)| node)
     }
 }
 
@@ -122,93 +178,169 @@ impl Peer for PeerService {
     type ProposeStreamStream = ProposeResponseStream;
     type FetchEndedLogStream = ResponseStream<SnapshotChunk>;
 
-    async fn append_entries(&self, request: Request<AppendEntriesRequest>) -> Result<Response<AppendEntriesResponse>, Status> {
+    async fn append_entries(
+        &self,
+        request: Request<AppendEntriesRequest>,
+    ) -> Result<Response<AppendEntriesResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
         self.append(request.into_inner()).await.map(Response::new)
     }
 
-    async fn append_stream(&self, request: Request<Streaming<AppendEntriesRequest>>) -> Result<Response<Self::AppendStreamStream>, Status> {
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<AppendEntriesRequest>>,
+    ) -> Result<Response<Self::AppendStreamStream>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
-        let call = Arc::new((self.clone(), request.extensions().get::<tls::Caller>().cloned()));
+        let call = Arc::new((
+            self.clone(),
+            request.extensions().get::<tls::Caller>().cloned(),
+        ));
         // An open stream would keep this node from shutting down.
-        let answers = request.into_inner().take_until(stopped(&self.0.raft)).then(move |request| {
-            let call = Arc::clone(&call);
-            async move {
-                let (rpc, caller) = &*call;
-                // The caller may have been removed since the stream began.
-                rpc.check(caller.as_ref(), PeerCallKind::Raft)?;
-                rpc.append(request?).await
-            }
-        });
+        let answers = request
+            .into_inner()
+            .take_until(stopped(&self.0.raft))
+            .then(move |request| {
+                let call = Arc::clone(&call);
+                async move {
+                    let (rpc, caller) = &*call;
+                    // The caller may have been removed since the stream began.
+                    rpc.check(caller.as_ref(), PeerCallKind::Raft)?;
+                    rpc.append(request?).await
+                }
+            });
         Ok(Response::new(Box::pin(answers)))
     }
 
-    async fn request_vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
+    async fn request_vote(
+        &self,
+        request: Request<VoteRequest>,
+    ) -> Result<Response<VoteResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
         if self.0.raft.metrics().borrow().last_log_index.is_none() {
-            // If this node ran before, its votes were lost. It votes only once a leader has sent it the log.
-            return Err(refused(Reason::NothingYet, "this node has no log yet, so it does not vote"));
+            // If this node ran before, its votes were lost. It votes only once a leader has sent it
+            // the log.
+            return Err(refused(
+                Reason::NothingYet,
+                "this node has no log yet, so it does not vote",
+            ));
         }
         let response = transport::request_vote(&self.0.raft, request.into_inner()).await;
-        response.map(Response::new).map_err(|error| peer_status(&error))
+        response
+            .map(Response::new)
+            .map_err(|error| peer_status(&error))
     }
 
-    async fn take_over(&self, request: Request<TakeOverRequest>) -> Result<Response<TakeOverResponse>, Status> {
+    async fn take_over(
+        &self,
+        request: Request<TakeOverRequest>,
+    ) -> Result<Response<TakeOverResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
         if self.0.clock.borrow().now() == ClockVerdict::Disagrees {
             return Err(SubmissionError::ClockNotTrusted.into());
         }
-        handover::take_over(&self.0.raft, request.into_inner()).await.map(|()| Response::new(TakeOverResponse {}))
+        handover::take_over(&self.0.raft, request.into_inner())
+            .await
+            .map(|()| Response::new(TakeOverResponse {}))
     }
 
-    async fn install_snapshot(&self, request: Request<Streaming<SnapshotChunk>>) -> Result<Response<InstallSnapshotResponse>, Status> {
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<SnapshotChunk>>,
+    ) -> Result<Response<InstallSnapshotResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
         let response = transport::install_snapshot(&self.0.raft, request.into_inner()).await;
-        response.map(Response::new).map_err(|error| peer_status(&error))
+        response
+            .map(Response::new)
+            .map_err(|error| peer_status(&error))
     }
 
-    async fn get_arrivals(&self, request: Request<GetArrivalsRequest>) -> Result<Response<GetArrivalsResponse>, Status> {
+    async fn get_arrivals(
+        &self,
+        request: Request<GetArrivalsRequest>,
+    ) -> Result<Response<GetArrivalsResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
-        Ok(Response::new(transport::arrivals(self.0.state.arrivals(), request.into_inner()).await))
+        Ok(Response::new(
+            transport::arrivals(self.0.state.arrivals(), request.into_inner()).await,
+        ))
     }
 
-    async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeResponse>, Status> {
+    async fn propose(
+        &self,
+        request: Request<ProposeRequest>,
+    ) -> Result<Response<ProposeResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0.submit_here(submission(request.into_inner())?).await.map(Response::new)
+        self.0
+            .submit_here(submission(request.into_inner())?)
+            .await
+            .map(Response::new)
     }
 
-    async fn propose_stream(&self, request: Request<Streaming<ProposeRequest>>) -> Result<Response<ProposeResponseStream>, Status> {
+    async fn propose_stream(
+        &self,
+        request: Request<Streaming<ProposeRequest>>,
+    ) -> Result<Response<ProposeResponseStream>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let batches = request.into_inner().map(|request| submission(request?));
         Ok(Response::new(Box::pin(self.0.stream_here(batches))))
     }
 
-    async fn cosign(&self, request: Request<CosignRequest>) -> Result<Response<CosignResponse>, Status> {
+    async fn cosign(
+        &self,
+        request: Request<CosignRequest>,
+    ) -> Result<Response<CosignResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let asked = request.into_inner();
-        let root = Hash::from_slice(&asked.root).ok_or_else(|| Status::invalid_argument("the root is not 32 bytes"))?;
-        let cosignature = self.0.cosigner.cosign(SignedTree { size: TreeSize(asked.size), root }).await;
+        let root = Hash::from_slice(&asked.root)
+            .ok_or_else(|| Status::invalid_argument("the root is not 32 bytes"))?;
+        let cosignature = self
+            .0
+            .cosigner
+            .cosign(SignedTree {
+                size: TreeSize(asked.size),
+                root,
+            })
+            .await;
         let cosignature = cosignature.map_err(|error| cosign_status(&error))?;
-        Ok(Response::new(CosignResponse { unix_s: cosignature.unix_s, signature: cosignature.signature.to_vec() }))
+        Ok(Response::new(CosignResponse {
+            unix_s: cosignature.unix_s,
+            signature: cosignature.signature.to_vec(),
+        }))
     }
 
-    async fn check_commitment(&self, request: Request<CheckCommitmentRequest>) -> Result<Response<CheckCommitmentResponse>, Status> {
+    async fn check_commitment(
+        &self,
+        request: Request<CheckCommitmentRequest>,
+    ) -> Result<Response<CheckCommitmentResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        let said = request.into_inner().commitment.ok_or_else(|| Status::invalid_argument("no commitment is named"))?;
+        let said = request
+            .into_inner()
+            .commitment
+            .ok_or_else(|| Status::invalid_argument("no commitment is named"))?;
         let opinion = self.0.checker.opinion(said).await;
-        let opinion = opinion.ok_or_else(|| Status::unavailable("this node has not computed so much, or has gone beyond it"))?;
-        Ok(Response::new(CheckCommitmentResponse { opinion: opinion.into() }))
+        let opinion = opinion.ok_or_else(|| {
+            Status::unavailable("this node has not computed so much, or has gone beyond it")
+        })?;
+        Ok(Response::new(CheckCommitmentResponse {
+            opinion: opinion.into(),
+        }))
     }
 
-    async fn get_status(&self, request: Request<GetStatusRequest>) -> Result<Response<GetStatusResponse>, Status> {
+    async fn get_status(
+        &self,
+        request: Request<GetStatusRequest>,
+    ) -> Result<Response<GetStatusResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let status = self.0.own_status().await?;
-        let outlets = if request.get_ref().outlets { self.0.outlet_problems().await? } else { Vec::new() };
+        let outlets = if request.get_ref().outlets {
+            self.0.outlet_problems().await?
+        } else {
+            Vec::new()
+        };
         Ok(Response::new(GetStatusResponse {
             status: Some(status),
             clock_unix_ns: unix_ns(),
@@ -217,81 +349,161 @@ impl Peer for PeerService {
         }))
     }
 
-    async fn accept_clock(&self, request: Request<AcceptClockRequest>) -> Result<Response<NodeClock>, Status> {
+    async fn accept_clock(
+        &self,
+        request: Request<AcceptClockRequest>,
+    ) -> Result<Response<NodeClock>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         Ok(Response::new(self.0.accept_own_clock(request.into_inner())))
     }
 
-    async fn exchange_checkpoint(&self, request: Request<PublishedCheckpoint>) -> Result<Response<PublishedCheckpoint>, Status> {
+    async fn exchange_checkpoint(
+        &self,
+        request: Request<PublishedCheckpoint>,
+    ) -> Result<Response<PublishedCheckpoint>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let shown_by = self.sender(&request);
         let shown = request.into_inner().checkpoint;
         let gossip = self.0.gossip();
         let own = gossip.published_note().unwrap_or_default();
         if shown != own {
-            // In a task of its own, so that the comparison completes even if the caller disconnects.
+            // In a task of its own, so that the comparison completes even if the caller
+            // disconnects.
             drop(tokio::spawn(async move { gossip.compare(shown_by, shown).await }).await);
         }
-        Ok(Response::new(PublishedCheckpoint { checkpoint: own, node_id: self.0.peers.node_id() }))
+        Ok(Response::new(PublishedCheckpoint {
+            checkpoint: own,
+            node_id: self.0.peers.node_id(),
+        }))
     }
 
-    async fn store_payload(&self, request: Request<HeldPayload>) -> Result<Response<StorePayloadResponse>, Status> {
+    async fn store_payload(
+        &self,
+        request: Request<HeldPayload>,
+    ) -> Result<Response<StorePayloadResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0.store_payload_here(request.into_inner()).await.map(Response::new)
+        self.0
+            .store_payload_here(request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn fetch_payload(&self, request: Request<PayloadPlace>) -> Result<Response<HeldPayload>, Status> {
+    async fn fetch_payload(
+        &self,
+        request: Request<PayloadPlace>,
+    ) -> Result<Response<HeldPayload>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0.payload_here(request.into_inner()).await.map(Response::new)
+        self.0
+            .payload_here(request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn store_payloads(&self, request: Request<StorePayloadsRequest>) -> Result<Response<PutPayloadsResponse>, Status> {
+    async fn store_payloads(
+        &self,
+        request: Request<StorePayloadsRequest>,
+    ) -> Result<Response<PutPayloadsResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0.store_payloads_here(request.into_inner().payloads).await.map(Response::new)
+        self.0
+            .store_payloads_here(request.into_inner().payloads)
+            .await
+            .map(Response::new)
     }
 
-    async fn fetch_payloads(&self, request: Request<FetchPayloadsRequest>) -> Result<Response<ReadPayloadsResponse>, Status> {
+    async fn fetch_payloads(
+        &self,
+        request: Request<FetchPayloadsRequest>,
+    ) -> Result<Response<ReadPayloadsResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0.payload_batch_here(request.into_inner().places).await.map(Response::new)
+        self.0
+            .payload_batch_here(request.into_inner().places)
+            .await
+            .map(Response::new)
     }
 
-    async fn list_payloads(&self, request: Request<ListPayloadsRequest>) -> Result<Response<ListPayloadsResponse>, Status> {
+    async fn list_payloads(
+        &self,
+        request: Request<ListPayloadsRequest>,
+    ) -> Result<Response<ListPayloadsResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0.payloads_here(request.into_inner()).await.map(Response::new)
+        self.0
+            .payloads_here(request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn get_node_erasure(&self, request: Request<GetErasureRequest>) -> Result<Response<NodeErasure>, Status> {
+    async fn get_node_erasure(
+        &self,
+        request: Request<GetErasureRequest>,
+    ) -> Result<Response<NodeErasure>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0.own_erasure(request.get_ref()).await.map(Response::new)
+        self.0
+            .own_erasure(request.get_ref())
+            .await
+            .map(Response::new)
     }
 
-    async fn prepare_log(&self, request: Request<PrepareLogRequest>) -> Result<Response<Readiness>, Status> {
+    async fn prepare_log(
+        &self,
+        request: Request<PrepareLogRequest>,
+    ) -> Result<Response<Readiness>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        Ok(Response::new(self.0.prepare_log(&request.get_ref().log_public_key).await))
+        Ok(Response::new(
+            self.0.prepare_log(&request.get_ref().log_public_key).await,
+        ))
     }
 
-    async fn fetch_ended_log(&self, request: Request<FetchEndedLogRequest>) -> Result<Response<Self::FetchEndedLogStream>, Status> {
+    async fn fetch_ended_log(
+        &self,
+        request: Request<FetchEndedLogRequest>,
+    ) -> Result<Response<Self::FetchEndedLogStream>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let log = request.get_ref().log;
         if self.0.ended_log(log).await?.is_unsigned {
-            return Err(retryable_status(Reason::LogNotHere, format!("this copy of log {log} lacks the collectors' signatures")));
+            return Err(retryable_status(
+                Reason::LogNotHere,
+                format!("this copy of log {log} lacks the collectors' signatures"),
+            ));
         }
-        let files = self.0.state.ended().files(log).list().map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(Box::pin(transport::stream_files(files).map(Ok).take_until(stopped(&self.0.raft)))))
+        let files = self
+            .0
+            .state
+            .ended()
+            .files(log)
+            .list()
+            .map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(Box::pin(
+            transport::stream_files(files)
+                .map(Ok)
+                .take_until(stopped(&self.0.raft)),
+        )))
     }
 
-    async fn get_shared_keys(&self, request: Request<GetSharedKeysRequest>) -> Result<Response<GetSharedKeysResponse>, Status> {
-        // The caller is not a member yet. It is authenticated by a node certificate and a registered node's signature.
+    async fn get_shared_keys(
+        &self,
+        request: Request<GetSharedKeysRequest>,
+    ) -> Result<Response<GetSharedKeysResponse>, Status> {
+        // The caller is not a member yet. It is authenticated by a node certificate and a
+        // registered node's signature.
         let caller = request.extensions().get::<tls::Caller>();
         if !caller.is_some_and(|caller| self.0.peers.is_node_of_domain(caller)) {
-            return Err(denied(Reason::NotAMember, "the caller's certificate names no node of this trust domain"));
+            return Err(denied(
+                Reason::NotAMember,
+                "the caller's certificate names no node of this trust domain",
+            ));
         }
-        self.0.share_keys(request.into_inner()).await.map(Response::new)
+        self.0
+            .share_keys(request.into_inner())
+            .await
+            .map(Response::new)
     }
 }
 
 fn submission(request: ProposeRequest) -> Result<item::Item, Status> {
-    request.item.and_then(|item| item.item).ok_or_else(|| Status::invalid_argument("item is missing"))
+    request
+        .item
+        .and_then(|item| item.item)
+        .ok_or_else(|| Status::invalid_argument("item is missing"))
 }
 
 fn peer_status(error: &PeerError) -> Status {
@@ -306,20 +518,24 @@ fn peer_status(error: &PeerError) -> Status {
 
 fn cosign_status(error: &CosignError) -> Status {
     match error {
-        CosignError::Behind { .. } | CosignError::Unconfirmed { .. } | CosignError::Unchecked { .. } | CosignError::ShuttingDown => {
-            retryable_status(Reason::NotYetCosigned, error.to_string())
-        }
+        CosignError::Behind { .. }
+        | CosignError::Unconfirmed { .. }
+        | CosignError::Unchecked { .. }
+        | CosignError::ShuttingDown => retryable_status(Reason::NotYetCosigned, error.to_string()),
         CosignError::OtherRoot { .. }
         | CosignError::Ended(_)
         | CosignError::BehindSigned { .. }
         | CosignError::Inconsistent { .. }
         | CosignError::NotAuthentic(_) => refused(Reason::NotCosigned, error.to_string()),
-        CosignError::Store(_) | CosignError::SignedTree(_) | CosignError::Origin(_) => Status::internal(error.to_string()),
+        CosignError::Store(_) | CosignError::SignedTree(_) | CosignError::Origin(_) => {
+            Status::internal(error.to_string())
+        }
     }
 }
 
 impl NodeContext {
-    /// Returns this node's status. Every other node polls it once a second, so it reads only single rows.
+    /// Returns this node's status. Every other node polls it once a second, so it reads only single
+    /// rows.
     pub(super) async fn own_status(&self) -> Result<NodeStatus, Status> {
         let node_id = self.peers.node_id();
         let member = self.peers.members().remove(&node_id).unwrap_or_default();
@@ -345,7 +561,11 @@ impl NodeContext {
             state_digest: head.state_digest.0.to_vec(),
             applied_log_index: exact.map_or(applied, |index| index.0),
             applied_log_index_exact: exact.is_some(),
-            checkpoint_size: self.published.borrow().as_ref().map_or(0, |published| published.size.0),
+            checkpoint_size: self
+                .published
+                .borrow()
+                .as_ref()
+                .map_or(0, |published| published.size.0),
             commitment_size: self.confirmed.borrow().size.0,
             answered_size: answered.map_or(0, |of| of.size.0),
             clock_offset_ms: 0,
@@ -355,9 +575,19 @@ impl NodeContext {
             apply_version_known: APPLY_VERSION,
             unreached: round.unreached.to_vec(),
             diverged: round.diverged.to_vec(),
-            ended_logs: self.state.ended().before(head.size.log()).into_iter().collect(),
+            ended_logs: self
+                .state
+                .ended()
+                .before(head.size.log())
+                .into_iter()
+                .collect(),
             ending: self.certificates.expiring(),
-            moved_logs: self.state.ended().moved(head.size.log()).into_iter().collect(),
+            moved_logs: self
+                .state
+                .ended()
+                .moved(head.size.log())
+                .into_iter()
+                .collect(),
             last_backup_unix_ns: self.last_backup.unix_ns(),
             problems: self.problems(),
             retention_unix_ns: self.payloads.vault().retention_clock().now(),

@@ -6,7 +6,9 @@ use proofline_ledger::cosigners;
 use proofline_proto::v1;
 
 use super::NodeContext;
-use crate::{api::access::Caller, member::Member, raft::leadership::Leadership, storage::pending_members};
+use crate::{
+    api::access::Caller, member::Member, raft::leadership::Leadership, storage::pending_members,
+};
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -19,11 +21,21 @@ impl NodeContext {
         loop {
             let problem = match self.add_running_members().await {
                 Ok(pending) if pending.is_empty() => return,
-                Ok(pending) => format!("waiting for {}", pending.values().map(Member::to_string).collect::<Vec<_>>().join(" and ")),
+                Ok(pending) => format!(
+                    "waiting for {}",
+                    pending
+                        .values()
+                        .map(Member::to_string)
+                        .collect::<Vec<_>>()
+                        .join(" and ")
+                ),
                 Err(error) => error.to_string(),
             };
             if problem != told {
-                tracing::warn!(problem, "the new nodes of the recovery are not all members yet");
+                tracing::warn!(
+                    problem,
+                    "the new nodes of the recovery are not all members yet"
+                );
             }
             told = problem;
             tokio::time::sleep(RETRY_DELAY).await;
@@ -31,19 +43,42 @@ impl NodeContext {
     }
 
     /// Returns the nodes that are still pending. One that was retired meanwhile is given up.
-    async fn add_running_members(&self) -> Result<BTreeMap<u64, Member>, Box<dyn Error + Send + Sync>> {
+    async fn add_running_members(
+        &self,
+    ) -> Result<BTreeMap<u64, Member>, Box<dyn Error + Send + Sync>> {
         let mut pending = pending_members::read(&self.data_dir)?;
         for (node_id, member) in pending.clone() {
-            let is_registered = cosigners(&*self.state.view())?.iter().any(|node| node.node_id == node_id);
+            let is_registered = cosigners(&*self.state.view())?
+                .iter()
+                .any(|node| node.node_id == node_id);
             if is_registered && !self.peers.voters().contains(&node_id) {
                 let leads = *self.leadership.borrow() == Leadership::Here;
-                if !leads || !matches!(tokio::time::timeout(PROBE_TIMEOUT, self.peers.probe(&member)).await, Ok(Ok(_))) {
+                if !leads
+                    || !matches!(
+                        tokio::time::timeout(PROBE_TIMEOUT, self.peers.probe(&member)).await,
+                        Ok(Ok(_))
+                    )
+                {
                     continue;
                 }
-                let Member { name, peer_address, client_address } = member;
-                let add = vec![v1::Member { node_id, peer_address, client_address, name }];
-                let request = v1::ChangeMembershipRequest { add, catch_up_within_s: CATCH_UP_TIMEOUT_S, ..Default::default() };
-                self.change_members(&Caller::Certified("recovery order".into()), request).await?;
+                let Member {
+                    name,
+                    peer_address,
+                    client_address,
+                } = member;
+                let add = vec![v1::Member {
+                    node_id,
+                    peer_address,
+                    client_address,
+                    name,
+                }];
+                let request = v1::ChangeMembershipRequest {
+                    add,
+                    catch_up_within_s: CATCH_UP_TIMEOUT_S,
+                    ..Default::default()
+                };
+                self.change_members(&Caller::Certified("recovery order".into()), request)
+                    .await?;
             }
             pending.remove(&node_id);
             pending_members::write(&self.data_dir, &pending)?;

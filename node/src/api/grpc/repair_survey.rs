@@ -1,7 +1,8 @@
 //! Checks whether a membership change would leave an acknowledged payload on too few disks.
 //!
-//! An acknowledged payload is on a majority of the voters of that time. So a node has all of them, whichever voter is down, once it has
-//! scanned the lists of enough voters to intersect every majority.
+//! An acknowledged payload is on a majority of the voters of that time. So a node has all of them,
+//! whichever voter is down, once it has scanned the lists of enough voters to intersect every
+//! majority.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,9 +27,13 @@ pub(super) struct RepairSurvey(BTreeMap<u64, PayloadProgress>);
 impl RepairSurvey {
     /// Returns whether `node` has scanned everything that `source` had stored when it was polled.
     fn has_seen(&self, node: u64, source: u64) -> bool {
-        let (Some(own), Some(other)) = (self.0.get(&node), self.0.get(&source)) else { return false };
+        let (Some(own), Some(other)) = (self.0.get(&node), self.0.get(&source)) else {
+            return false;
+        };
         let reached = own.reached.iter().find(|it| it.node_id == source);
-        node == source || reached.is_some_and(|it| it.incarnation == other.incarnation && it.number >= other.last)
+        node == source
+            || reached
+                .is_some_and(|it| it.incarnation == other.incarnation && it.number >= other.last)
     }
 
     /// Tells whether `node` has whatever was acknowledged while `voters` were the voters.
@@ -43,14 +48,37 @@ impl RepairSurvey {
     }
 
     /// Tells whether a majority of `staying` is complete.
-    pub(super) fn majority_is_complete(&self, staying: &BTreeSet<u64>, voters: &BTreeSet<u64>) -> bool {
-        staying.iter().filter(|node| self.is_complete(**node, voters)).count() * 2 > staying.len()
+    pub(super) fn majority_is_complete(
+        &self,
+        staying: &BTreeSet<u64>,
+        voters: &BTreeSet<u64>,
+    ) -> bool {
+        staying
+            .iter()
+            .filter(|node| self.is_complete(**node, voters))
+            .count()
+            * 2
+            > staying.len()
     }
 
     /// Returns whether a majority of `staying` has scanned each reachable node of `leaving`.
-    pub(super) fn have_nothing_left(&self, leaving: &BTreeSet<u64>, staying: &BTreeSet<u64>) -> bool {
-        let is_seen = |of: u64| staying.iter().filter(|node| self.has_seen(**node, of)).count() * 2 > staying.len();
-        leaving.iter().filter(|of| self.0.contains_key(of)).all(|of| is_seen(*of))
+    pub(super) fn have_nothing_left(
+        &self,
+        leaving: &BTreeSet<u64>,
+        staying: &BTreeSet<u64>,
+    ) -> bool {
+        let is_seen = |of: u64| {
+            staying
+                .iter()
+                .filter(|node| self.has_seen(**node, of))
+                .count()
+                * 2
+                > staying.len()
+        };
+        leaving
+            .iter()
+            .filter(|of| self.0.contains_key(of))
+            .all(|of| is_seen(*of))
     }
 }
 
@@ -71,10 +99,14 @@ impl NodeContext {
                 return Ok(());
             }
             if Instant::now() >= until {
-                let silent = if silent.is_empty() { String::new() } else { format!(", not node {silent:?}, which does not answer") };
+                let silent = if silent.is_empty() {
+                    String::new()
+                } else {
+                    format!(", not node {silent:?}, which does not answer")
+                };
                 let message = format!(
-                    "acknowledged payloads would be on too few voters. They are being copied from every member{silent}; {meanwhile}. \
-                     Retry later, or set lose_payloads"
+                    "acknowledged payloads would be on too few voters. They are being copied from \
+                     every member{silent}; {meanwhile}. Retry later, or set lose_payloads"
                 );
                 return Err(refused(Reason::PayloadsNotRepaired, message));
             }
@@ -88,11 +120,21 @@ impl NodeContext {
             if *node == self.peers.node_id() {
                 return Some((*node, self.payloads.progress()));
             }
-            let answer = tokio::time::timeout(PEER_TIMEOUT, self.peers.status(*node)).await.ok()?.ok()?;
+            let answer = tokio::time::timeout(PEER_TIMEOUT, self.peers.status(*node))
+                .await
+                .ok()?
+                .ok()?;
             Some((*node, answer.status?.payloads?))
         });
-        let said: BTreeMap<u64, PayloadProgress> = futures::future::join_all(asked).await.into_iter().flatten().collect();
-        let silent = members.into_iter().filter(|node| !said.contains_key(node)).collect();
+        let said: BTreeMap<u64, PayloadProgress> = futures::future::join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
+        let silent = members
+            .into_iter()
+            .filter(|node| !said.contains_key(node))
+            .collect();
         (RepairSurvey(said), silent)
     }
 }
@@ -109,12 +151,27 @@ mod tests {
             incarnation: node_id.to_be_bytes().to_vec(),
             number: *number,
         };
-        PayloadProgress { incarnation: Vec::new(), last, reached: reached.iter().map(cursor).collect() }
+        PayloadProgress {
+            incarnation: Vec::new(),
+            last,
+            reached: reached.iter().map(cursor).collect(),
+        }
     }
 
     fn survey(progress: &[(u64, PayloadProgress)]) -> RepairSurvey {
         RepairSurvey(
-            progress.iter().map(|(node, it)| (*node, PayloadProgress { incarnation: node.to_be_bytes().to_vec(), ..it.clone() })).collect(),
+            progress
+                .iter()
+                .map(|(node, it)| {
+                    (
+                        *node,
+                        PayloadProgress {
+                            incarnation: node.to_be_bytes().to_vec(),
+                            ..it.clone()
+                        },
+                    )
+                })
+                .collect(),
         )
     }
 
@@ -125,20 +182,41 @@ mod tests {
     #[test]
     fn whoever_saw_half_of_the_voters_or_more_has_all_that_a_majority_acknowledged() {
         let voters = set(&[1, 2, 3]);
-        let all = [(1, says(9, &[(2, 9)])), (2, says(9, &[(1, 9)])), (3, says(0, &[(1, 8), (2, 9)])), (4, says(0, &[(1, 9), (2, 9)]))];
+        let all = [
+            (1, says(9, &[(2, 9)])),
+            (2, says(9, &[(1, 9)])),
+            (3, says(0, &[(1, 8), (2, 9)])),
+            (4, says(0, &[(1, 9), (2, 9)])),
+        ];
         let all = survey(&all);
-        assert!(all.are_complete(&set(&[1, 2, 3, 4]), &voters), "each saw two of three");
-        assert!(!all.are_complete(&set(&[5]), &voters), "who does not answer is not known to have anything");
-        assert!(!survey(&[(1, says(9, &[])), (4, says(0, &[(1, 9), (2, 9)]))]).are_complete(&set(&[4]), &voters), "one is silent");
+        assert!(
+            all.are_complete(&set(&[1, 2, 3, 4]), &voters),
+            "each saw two of three"
+        );
+        assert!(
+            !all.are_complete(&set(&[5]), &voters),
+            "who does not answer is not known to have anything"
+        );
+        assert!(
+            !survey(&[(1, says(9, &[])), (4, says(0, &[(1, 9), (2, 9)]))])
+                .are_complete(&set(&[4]), &voters),
+            "one is silent"
+        );
     }
 
     #[test]
     fn a_voter_that_is_dead_can_leave_when_the_others_saw_each_other_and_not_before() {
         let (voters, staying) = (set(&[1, 2, 3]), set(&[1, 2]));
         let met = survey(&[(1, says(5, &[(2, 7)])), (2, says(7, &[(1, 5)]))]);
-        assert!(met.majority_is_complete(&staying, &voters) && met.have_nothing_left(&set(&[3]), &staying));
+        assert!(
+            met.majority_is_complete(&staying, &voters)
+                && met.have_nothing_left(&set(&[3]), &staying)
+        );
         let behind = survey(&[(1, says(5, &[(2, 6)])), (2, says(7, &[(1, 5)]))]);
-        assert!(!behind.majority_is_complete(&staying, &voters), "one of two is no majority");
+        assert!(
+            !behind.majority_is_complete(&staying, &voters),
+            "one of two is no majority"
+        );
         assert!(!behind.have_nothing_left(&set(&[2]), &set(&[1])));
     }
 

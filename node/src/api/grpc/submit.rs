@@ -1,4 +1,5 @@
-//! Routes a submission to the leader, through this node's inbox or by forwarding, and returns the response.
+//! Routes a submission to the leader, through this node's inbox or by forwarding, and returns the
+//! response.
 
 use std::time::Duration;
 
@@ -16,7 +17,10 @@ use tonic_types::StatusExt as _;
 
 use super::{
     NodeContext,
-    status::{contradicted, fault_status, leader_unreachable, no_leader, refusal_status, replayed_entry, retry_stale_signature_check},
+    status::{
+        contradicted, fault_status, leader_unreachable, no_leader, refusal_status, replayed_entry,
+        retry_stale_signature_check,
+    },
 };
 use crate::raft::{
     clock_guard::ClockVerdict,
@@ -32,7 +36,8 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Batches of one stream that may be in flight.
 const STREAM_WINDOW: usize = 128;
 
-/// Batches up to this size are hashed and verified inline, so that small appends avoid a thread switch.
+/// Batches up to this size are hashed and verified inline, so that small appends avoid a thread
+/// switch.
 const INLINE_EVENTS_MAX: usize = 128;
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
@@ -54,13 +59,27 @@ impl NodeContext {
             Route::Node(leader) => {
                 self.waiters.note();
                 let request = ForwardedRequest::of(&item);
-                let answer = self.peers.propose(leader, ProposeRequest { item: Some(Item { item: Some(item) }) }).await;
-                self.applied(leader, answer.map_err(|status| self.forwarded_status(leader, status))?, request).await
+                let answer = self
+                    .peers
+                    .propose(
+                        leader,
+                        ProposeRequest {
+                            item: Some(Item { item: Some(item) }),
+                        },
+                    )
+                    .await;
+                self.applied(
+                    leader,
+                    answer.map_err(|status| self.forwarded_status(leader, status))?,
+                    request,
+                )
+                .await
             }
         }
     }
 
-    /// Maps the leader's error. One without details came from the connection, so the submission may have arrived.
+    /// Maps the leader's error. One without details came from the connection, so the submission may
+    /// have arrived.
     fn forwarded_status(&self, leader: u64, status: Status) -> Status {
         match status.get_details_error_info() {
             Some(_) => retry_stale_signature_check(status, &self.newest_origin()),
@@ -74,11 +93,16 @@ impl NodeContext {
     }
 
     async fn admit(&self, item: item::Item) -> Result<PendingSubmission, Status> {
-        // Commands and access records have priority, so that load does not delay operators and investigators.
+        // Commands and access records have priority, so that load does not delay operators and
+        // investigators.
         let goes_first = matches!(item, item::Item::Command(_) | item::Item::Access(_));
         Ok(match self.prepare(item).await? {
-            CheckedSubmission::New(submission) if goes_first => PendingSubmission::Waiting(self.inbox.admit_command(*submission)?),
-            CheckedSubmission::New(submission) => PendingSubmission::Waiting(self.inbox.admit(*submission)?),
+            CheckedSubmission::New(submission) if goes_first => {
+                PendingSubmission::Waiting(self.inbox.admit_command(*submission)?)
+            }
+            CheckedSubmission::New(submission) => {
+                PendingSubmission::Waiting(self.inbox.admit(*submission)?)
+            }
             CheckedSubmission::Answered(answer) => PendingSubmission::Answered(answer),
         })
     }
@@ -90,8 +114,12 @@ impl NodeContext {
         let (prepared, item) = checked.map_err(|_| Status::internal("parsing was interrupted"))?;
         let prepared = match prepared? {
             PreparedItem::Refused(forged @ Refusal::Forged { .. }) => {
-                let response = self.of_ended_log(item, forged).await.map(CheckedSubmission::Answered);
-                return response.map_err(|status| retry_stale_signature_check(status, &self.newest_origin()));
+                let response = self
+                    .of_ended_log(item, forged)
+                    .await
+                    .map(CheckedSubmission::Answered);
+                return response
+                    .map_err(|status| retry_stale_signature_check(status, &self.newest_origin()));
             }
             PreparedItem::Refused(refusal) => return Err(refusal_status(&refusal)),
             prepared => prepared,
@@ -100,28 +128,45 @@ impl NodeContext {
             self.check_raise(command).await?;
             self.check_successor(command).await?;
         }
-        Ok(CheckedSubmission::New(Box::new(Submission::new(Item { item: Some(item) }, prepared))))
+        Ok(CheckedSubmission::New(Box::new(Submission::new(
+            Item { item: Some(item) },
+            prepared,
+        ))))
     }
 
     /// Finds the leader, waiting for an election in progress.
     pub(super) async fn route(&self) -> Result<Route, Status> {
         let mut leadership = self.leadership.clone();
         let known = |seen: &Leadership| matches!(seen, Leadership::Here | Leadership::Other(_));
-        let Ok(Ok(seen)) = tokio::time::timeout(LEADER_TIMEOUT, leadership.wait_for(known)).await.map(|seen| seen.map(|seen| *seen)) else {
+        let Ok(Ok(seen)) = tokio::time::timeout(LEADER_TIMEOUT, leadership.wait_for(known))
+            .await
+            .map(|seen| seen.map(|seen| *seen))
+        else {
             // A skewed clock keeps this node from campaigning, and is what the operator has to fix.
             return Err(match self.clock.borrow().now() {
                 ClockVerdict::Disagrees => SubmissionError::ClockNotTrusted.into(),
-                ClockVerdict::Agrees | ClockVerdict::Unknown => no_leader("this node knows no leader: nothing was appended"),
+                ClockVerdict::Agrees | ClockVerdict::Unknown => {
+                    no_leader("this node knows no leader: nothing was appended")
+                }
             });
         };
         match seen {
             Leadership::Other(leader) => Ok(Route::Node(leader)),
-            Leadership::Here | Leadership::Elected | Leadership::NoQuorum | Leadership::NoLeader => Ok(Route::Here),
+            Leadership::Here
+            | Leadership::Elected
+            | Leadership::NoQuorum
+            | Leadership::NoLeader => Ok(Route::Here),
         }
     }
 
-    /// Waits until this node has applied what the leader acknowledged, and verifies it against its own log: the leader is not trusted.
-    async fn applied(&self, leader: u64, response: ProposeResponse, request: ForwardedRequest) -> SubmitResult {
+    /// Waits until this node has applied what the leader acknowledged, and verifies it against its
+    /// own log: the leader is not trusted.
+    async fn applied(
+        &self,
+        leader: u64,
+        response: ProposeResponse,
+        request: ForwardedRequest,
+    ) -> SubmitResult {
         let mut progress = self.progress.clone();
         let reached = progress.wait_for(|seen| seen.applied >= Some(LogIndex(response.log_index)));
         match tokio::time::timeout(APPLY_TIMEOUT, reached).await {
@@ -129,28 +174,49 @@ impl NodeContext {
             Ok(Err(_)) | Err(_) => return Err(SubmissionError::FateUnknown.into()),
         }
         let state = match &response.outcome {
-            Some(propose_response::Outcome::Commanded(said)) => self.state_with(EntryIndex(said.index)).await?,
-            Some(propose_response::Outcome::Appended(said)) => self.state_with(EntryIndex(said.first_index)).await?,
+            Some(propose_response::Outcome::Commanded(said)) => {
+                self.state_with(EntryIndex(said.index)).await?
+            }
+            Some(propose_response::Outcome::Appended(said)) => {
+                self.state_with(EntryIndex(said.first_index)).await?
+            }
             _ => self.state.view(),
         };
         let is_true = match (&response.outcome, request) {
-            (Some(propose_response::Outcome::Commanded(said)), ForwardedRequest::Command(command)) => {
-                entry::is_command_at(&*state, EntryIndex(said.index), &command)
+            (
+                Some(propose_response::Outcome::Commanded(said)),
+                ForwardedRequest::Command(command),
+            ) => entry::is_command_at(&*state, EntryIndex(said.index), &command),
+            (Some(propose_response::Outcome::Appended(said)), ForwardedRequest::Other) => {
+                entry::is_receipt_of(&*state, said)
             }
-            (Some(propose_response::Outcome::Appended(said)), ForwardedRequest::Other) => entry::is_receipt_of(&*state, said),
-            (Some(propose_response::Outcome::Opened(_) | propose_response::Outcome::Recorded(_)), ForwardedRequest::Other) => Ok(true),
-            (Some(_), ForwardedRequest::Command(_) | ForwardedRequest::Other) | (None, _) => Ok(false),
+            (
+                Some(propose_response::Outcome::Opened(_) | propose_response::Outcome::Recorded(_)),
+                ForwardedRequest::Other,
+            ) => Ok(true),
+            (Some(_), ForwardedRequest::Command(_) | ForwardedRequest::Other) | (None, _) => {
+                Ok(false)
+            }
         };
         if is_true.map_err(|fault| fault_status(&fault))? {
             return Ok(response);
         }
-        tracing::error!(leader, log_index = response.log_index, "the leader acknowledged what is not in this node's log");
+        tracing::error!(
+            leader,
+            log_index = response.log_index,
+            "the leader acknowledged what is not in this node's log"
+        );
         Err(contradicted(leader))
     }
 
-    /// Makes commands idempotent: a retry of an accepted command gets the original response, with its entry. The caller may lack read
-    /// access, but has signed everything in that entry. Other refusals are returned unchanged.
-    pub(super) async fn replay_response(&self, command: v1::SignedCommand, refusal: Status) -> Result<v1::SubmitCommandResponse, Status> {
+    /// Makes commands idempotent: a retry of an accepted command gets the original response, with
+    /// its entry. The caller may lack read access, but has signed everything in that entry. Other
+    /// refusals are returned unchanged.
+    pub(super) async fn replay_response(
+        &self,
+        command: v1::SignedCommand,
+        refusal: Status,
+    ) -> Result<v1::SubmitCommandResponse, Status> {
         let index = match replayed_entry(&refusal) {
             Ok(Some(index)) => index,
             Ok(None) => return Err(refusal),
@@ -161,10 +227,24 @@ impl NodeContext {
         };
         let mut progress = self.progress.clone();
         // If this node does not catch up in time, the check below fails.
-        drop(tokio::time::timeout(APPLY_TIMEOUT, progress.wait_for(|seen| seen.tree_size.0 > index.0)).await);
+        drop(
+            tokio::time::timeout(
+                APPLY_TIMEOUT,
+                progress.wait_for(|seen| seen.tree_size.0 > index.0),
+            )
+            .await,
+        );
         let entry = self.entry_in_any_log(index).await?;
-        let is_it = entry::parse(&entry).is_some_and(|(_, core)| core.body == Some(v1::entry_core::Body::Command(command)));
-        if is_it { Ok(v1::SubmitCommandResponse { index: index.0, entry }) } else { Err(refusal) }
+        let is_it = entry::parse(&entry)
+            .is_some_and(|(_, core)| core.body == Some(v1::entry_core::Body::Command(command)));
+        if is_it {
+            Ok(v1::SubmitCommandResponse {
+                index: index.0,
+                entry,
+            })
+        } else {
+            Err(refusal)
+        }
     }
 
     /// Submits a stream of batches to this node's own inbox. Responses are in batch order.
@@ -188,25 +268,38 @@ impl NodeContext {
                 }
             }
         });
-        until_refused(ReceiverStream::new(tickets).then(|admitted| async move { admitted?.settle().await }))
+        until_refused(
+            ReceiverStream::new(tickets).then(|admitted| async move { admitted?.settle().await }),
+        )
     }
 
     async fn admit_with_backpressure(&self, item: item::Item) -> Result<PendingSubmission, Status> {
         Ok(match self.prepare(item).await? {
-            CheckedSubmission::New(submission) => PendingSubmission::Waiting(self.inbox.admit_with_backpressure(*submission).await?),
+            CheckedSubmission::New(submission) => {
+                PendingSubmission::Waiting(self.inbox.admit_with_backpressure(*submission).await?)
+            }
             CheckedSubmission::Answered(answer) => PendingSubmission::Answered(answer),
         })
     }
 
-    /// Forwards a stream of batches to the leader. Responses are in batch order, and are sent once applied here.
-    pub(super) async fn stream_to<S>(&self, leader: u64, batches: S) -> Result<impl Stream<Item = SubmitResult> + use<S>, Status>
+    /// Forwards a stream of batches to the leader. Responses are in batch order, and are sent once
+    /// applied here.
+    pub(super) async fn stream_to<S>(
+        &self,
+        leader: u64,
+        batches: S,
+    ) -> Result<impl Stream<Item = SubmitResult> + use<S>, Status>
     where
         S: Stream<Item = Result<item::Item, Status>> + Send + 'static,
     {
         let (sender, requests) = mpsc::channel(1);
         let (refuse, refused) = mpsc::channel(1);
         let waiters = self.waiters.clone();
-        tokio::spawn(self.forwarding.clone().forward_stream(batches.inspect(move |_| waiters.note()), sender, refuse));
+        tokio::spawn(self.forwarding.clone().forward_stream(
+            batches.inspect(move |_| waiters.note()),
+            sender,
+            refuse,
+        ));
         let answers: Streaming<ProposeResponse> = self
             .peers
             .propose_stream(leader, ReceiverStream::new(requests))
@@ -215,10 +308,18 @@ impl NodeContext {
         let api = self.clone();
         let settled = answers.then(move |answer| {
             let api = api.clone();
-            async move { api.applied(leader, answer.map_err(|status| api.forwarded_status(leader, status))?, ForwardedRequest::Other).await }
+            async move {
+                api.applied(
+                    leader,
+                    answer.map_err(|status| api.forwarded_status(leader, status))?,
+                    ForwardedRequest::Other,
+                )
+                .await
+            }
         });
         // A refusal by this node follows the responses to all earlier batches.
-        let refused = ReceiverStream::new(refused).map(|refused| refused.map(|never| match never {}));
+        let refused =
+            ReceiverStream::new(refused).map(|refused| refused.map(|never| match never {}));
         Ok(until_refused(settled.chain(refused)))
     }
 }
@@ -249,14 +350,20 @@ enum ParseCost {
 
 impl ParseCost {
     fn of(item: &item::Item) -> Self {
-        let item::Item::Batch(batch) = item else { return Self::Small };
-        let is_small = batch.events.len() <= INLINE_EVENTS_MAX && batch.events.iter().map(Bytes::len).sum::<usize>() <= INLINE_BYTES_MAX;
+        let item::Item::Batch(batch) = item else {
+            return Self::Small;
+        };
+        let is_small = batch.events.len() <= INLINE_EVENTS_MAX
+            && batch.events.iter().map(Bytes::len).sum::<usize>() <= INLINE_BYTES_MAX;
         if is_small { Self::Small } else { Self::Large }
     }
 }
 
 /// Runs small work inline, and large work on a blocking thread.
-async fn run_by_cost<T: Send + 'static>(work: ParseCost, what: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+async fn run_by_cost<T: Send + 'static>(
+    work: ParseCost,
+    what: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
     match work {
         ParseCost::Small => Ok(what()),
         ParseCost::Large => tokio::task::spawn_blocking(what).await,
@@ -265,12 +372,19 @@ async fn run_by_cost<T: Send + 'static>(work: ParseCost, what: impl FnOnce() -> 
 
 fn prepare(item: &item::Item, origin: &str) -> Result<PreparedItem, Status> {
     match item {
-        item::Item::Batch(_) | item::Item::OpenLane(_) | item::Item::Command(_) | item::Item::Access(_) => {
-            Ok(PreparedItem::new(Item { item: Some(item.clone()) }, origin))
-        }
-        item::Item::Genesis(_) | item::Item::Checkpoint(_) | item::Item::Delivery(_) | item::Item::Commitment(_) => {
-            Err(Status::invalid_argument("not a submission"))
-        }
+        item::Item::Batch(_)
+        | item::Item::OpenLane(_)
+        | item::Item::Command(_)
+        | item::Item::Access(_) => Ok(PreparedItem::new(
+            Item {
+                item: Some(item.clone()),
+            },
+            origin,
+        )),
+        item::Item::Genesis(_)
+        | item::Item::Checkpoint(_)
+        | item::Item::Delivery(_)
+        | item::Item::Commitment(_) => Err(Status::invalid_argument("not a submission")),
     }
 }
 
@@ -301,17 +415,25 @@ async fn settle(ticket: SubmissionTicket) -> SubmitResult {
         Outcome::Appended(receipt) => propose_response::Outcome::Appended(receipt),
         Outcome::Opened(opened) => propose_response::Outcome::Opened(opened),
         Outcome::Commanded(index) => {
-            propose_response::Outcome::Commanded(v1::SubmitCommandResponse { index: index.0, ..Default::default() })
+            propose_response::Outcome::Commanded(v1::SubmitCommandResponse {
+                index: index.0,
+                ..Default::default()
+            })
         }
         // The signatures were valid at admission, so the successor log began meanwhile.
-        Outcome::Refused(Refusal::Forged { origin }) => return Err(refusal_status(&Refusal::LogEnding { successor: origin })),
+        Outcome::Refused(Refusal::Forged { origin }) => {
+            return Err(refusal_status(&Refusal::LogEnding { successor: origin }));
+        }
         Outcome::Refused(refusal) => return Err(refusal_status(&refusal)),
         Outcome::Recorded(index) => propose_response::Outcome::Recorded(index.0),
         Outcome::Began | Outcome::Published | Outcome::Delivered(_) | Outcome::Committed(_) => {
             return Err(Status::internal("the outcome of another kind of item"));
         }
     };
-    Ok(ProposeResponse { log_index: applied.log_index.0, outcome: Some(outcome) })
+    Ok(ProposeResponse {
+        log_index: applied.log_index.0,
+        outcome: Some(outcome),
+    })
 }
 
 /// Ends a stream with its first error.
@@ -334,12 +456,20 @@ mod tests {
     use super::*;
 
     fn batch(events: usize, bytes: usize) -> item::Item {
-        item::Item::Batch(v1::Batch { events: vec![vec![0; bytes].into(); events], ..Default::default() })
+        item::Item::Batch(v1::Batch {
+            events: vec![vec![0; bytes].into(); events],
+            ..Default::default()
+        })
     }
 
     #[test]
     fn only_large_batches_are_much_work() {
-        for little in [batch(0, 0), batch(128, 512), batch(1, 64 << 10), item::Item::Command(v1::SignedCommand::default())] {
+        for little in [
+            batch(0, 0),
+            batch(128, 512),
+            batch(1, 64 << 10),
+            item::Item::Command(v1::SignedCommand::default()),
+        ] {
             assert_eq!(ParseCost::of(&little), ParseCost::Small);
         }
         for much in [batch(129, 1), batch(1, (64 << 10) + 1), batch(4_096, 1)] {

@@ -12,15 +12,32 @@ use crate::{
 };
 
 impl NodeContext {
-    /// The caller's role only permits submitting. The keys that signed the command determine what it may do.
-    pub(super) async fn check_submitter(&self, caller: &Caller, command: &SignedCommand) -> Result<(), Status> {
+    /// The caller's role only permits submitting. The keys that signed the command determine what
+    /// it may do.
+    pub(super) async fn check_submitter(
+        &self,
+        caller: &Caller,
+        command: &SignedCommand,
+    ) -> Result<(), Status> {
         let action = action(command);
-        let rpc = if command.is_signed_by_passkeys_only() { Rpc::SubmitPasskeyCommand } else { Rpc::SubmitCommand };
+        let rpc = if command.is_signed_by_passkeys_only() {
+            Rpc::SubmitPasskeyCommand
+        } else {
+            Rpc::SubmitCommand
+        };
         let tenant = match action.as_ref().map_or(Owner::NoTenant, owner_of) {
-            Owner::Tenant(tenant) => return self.check_role(caller, rpc, TenantScope::Tenant(tenant)),
+            Owner::Tenant(tenant) => {
+                return self.check_role(caller, rpc, TenantScope::Tenant(tenant));
+            }
             Owner::NoTenant => return self.check_role(caller, rpc, TenantScope::Everything),
-            Owner::OfContainment(id) => self.read_applied(move |applied| tenant_of_containment(applied, id)).await?,
-            Owner::OfHold(id) => self.read_applied(move |applied| tenant_of_hold(applied, id)).await?,
+            Owner::OfContainment(id) => {
+                self.read_applied(move |applied| tenant_of_containment(applied, id))
+                    .await?
+            }
+            Owner::OfHold(id) => {
+                self.read_applied(move |applied| tenant_of_hold(applied, id))
+                    .await?
+            }
         };
         self.check_role(caller, rpc, TenantScope::OwnerTenant(tenant.as_deref()))
     }
@@ -40,11 +57,21 @@ fn action(command: &SignedCommand) -> Option<Action> {
 }
 
 fn tenant_of_containment(applied: &StateDb, id: u64) -> Result<Option<String>, StoreFault> {
-    let next = listing::containments(applied, "*", ListFilter::Everything, id.saturating_sub(1), 1)?;
+    let next = listing::containments(
+        applied,
+        "*",
+        ListFilter::Everything,
+        id.saturating_sub(1),
+        1,
+    )?;
     let found = next.into_iter().find(|it| it.containment_id == id);
-    Ok(found.and_then(|it| it.targets.into_iter().next()).map(|target| target.tenant_id))
+    Ok(found
+        .and_then(|it| it.targets.into_iter().next())
+        .map(|target| target.tenant_id))
 }
 
 fn tenant_of_hold(applied: &StateDb, id: u64) -> Result<Option<String>, StoreFault> {
-    Ok(listing::hold(applied, id)?.and_then(|it| it.target).map(|target| target.tenant_id))
+    Ok(listing::hold(applied, id)?
+        .and_then(|it| it.target)
+        .map(|target| target.tenant_id))
 }

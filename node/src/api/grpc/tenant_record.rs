@@ -1,4 +1,5 @@
-//! Reads of a tenant's record. The access is recorded first, and a state commitment over that entry shows how far in time the lists reach.
+//! Reads of a tenant's record. The access is recorded first, and a state commitment over that entry
+//! shows how far in time the lists reach.
 
 use std::{pin::Pin, time::Instant};
 
@@ -16,7 +17,10 @@ use tonic::Status;
 use super::{
     OpenLog,
     access_log::check_purpose,
-    lineage::{ConsistentView, PAGES_AHEAD, RESPONSE_TIMEOUT, SLOW_READER_TIMEOUT, check_deadline, lineage_status},
+    lineage::{
+        ConsistentView, PAGES_AHEAD, RESPONSE_TIMEOUT, SLOW_READER_TIMEOUT, check_deadline,
+        lineage_status,
+    },
     open_log::fault,
     status::malformed,
 };
@@ -24,24 +28,36 @@ use crate::api::access::{Caller, Rpc, TenantScope};
 
 const PAGE_ENTRIES: usize = 500;
 
-pub(super) type TenantRecordStream = Pin<Box<dyn Stream<Item = Result<TenantRecordPage, Status>> + Send>>;
+pub(super) type TenantRecordStream =
+    Pin<Box<dyn Stream<Item = Result<TenantRecordPage, Status>> + Send>>;
 type PageSender = mpsc::Sender<Result<TenantRecordPage, Status>>;
 
 impl OpenLog {
-    pub(super) async fn tenant_record(&self, caller: Caller, request: ReadTenantRecordRequest) -> Result<TenantRecordStream, Status> {
+    pub(super) async fn tenant_record(
+        &self,
+        caller: Caller,
+        request: ReadTenantRecordRequest,
+    ) -> Result<TenantRecordStream, Status> {
         let query = request.query.clone().unwrap_or_default();
         if let Some(problem) = tenant_query_problem(&query) {
             return Err(malformed(Reason::MalformedQuestion, problem));
         }
-        if request.sample_offsets.len() > SAMPLE_SIZE_MAX || !(request.sample_offsets.is_empty() || query.activity) {
+        if request.sample_offsets.len() > SAMPLE_SIZE_MAX
+            || !(request.sample_offsets.is_empty() || query.activity)
+        {
             return Err(malformed(
                 Reason::MalformedQuestion,
                 format!("a sample has at most {SAMPLE_SIZE_MAX} offsets, and needs `activity`"),
             ));
         }
         check_purpose(&request.purpose)?;
-        self.check_role(&caller, Rpc::ReadTenantRecord, TenantScope::Tenant(&query.tenant_id))?;
-        self.record_and_cover(&caller, &query, &request.purpose).await?;
+        self.check_role(
+            &caller,
+            Rpc::ReadTenantRecord,
+            TenantScope::Tenant(&query.tenant_id),
+        )?;
+        self.record_and_cover(&caller, &query, &request.purpose)
+            .await?;
         let permit = self.router.lineage_limiter().admit(&caller.to_string())?;
         let (log, (pages, taken)) = (self.clone(), mpsc::channel(PAGES_AHEAD));
         tokio::task::spawn_blocking(move || {
@@ -53,13 +69,24 @@ impl OpenLog {
         Ok(Box::pin(ReceiverStream::new(taken)))
     }
 
-    /// Records the access, and waits until this node can prove it. Before apply version 3, and for an ended log, it is recorded as an
-    /// export whose purpose names the tenant.
-    async fn record_and_cover(&self, caller: &Caller, query: &TenantQuery, purpose: &str) -> Result<(), Status> {
+    /// Records the access, and waits until this node can prove it. Before apply version 3, and for
+    /// an ended log, it is recorded as an export whose purpose names the tenant.
+    async fn record_and_cover(
+        &self,
+        caller: &Caller,
+        query: &TenantQuery,
+        purpose: &str,
+    ) -> Result<(), Status> {
         let live = self.live();
         let mut covered = v1::LineageQuestion::default();
         if live.is_some_and(|api| api.progress.borrow().apply_version >= 3) {
-            self.record(caller, AccessKind::TenantRecord, purpose, query.encode_to_vec()).await?;
+            self.record(
+                caller,
+                AccessKind::TenantRecord,
+                purpose,
+                query.encode_to_vec(),
+            )
+            .await?;
             // Any key makes the wait one for a state commitment.
             covered.starts.push(v1::Key {
                 dimension: v1::Dimension::Rule.into(),
@@ -67,13 +94,35 @@ impl OpenLog {
                 value: "*".to_owned(),
             });
         } else {
-            let &TenantQuery { from_index, to_index, from_unix_ns, to_unix_ns, .. } = query;
-            let window = v1::LineageQuestion { from_index, to_index, from_unix_ns, to_unix_ns, ..Default::default() };
-            let mut purpose = format!("record of tenant {}{}{purpose}", query.tenant_id, if purpose.is_empty() { "" } else { ": " });
+            let &TenantQuery {
+                from_index,
+                to_index,
+                from_unix_ns,
+                to_unix_ns,
+                ..
+            } = query;
+            let window = v1::LineageQuestion {
+                from_index,
+                to_index,
+                from_unix_ns,
+                to_unix_ns,
+                ..Default::default()
+            };
+            let mut purpose = format!(
+                "record of tenant {}{}{purpose}",
+                query.tenant_id,
+                if purpose.is_empty() { "" } else { ": " }
+            );
             while check_purpose(&purpose).is_err() {
                 purpose.pop();
             }
-            self.record(caller, AccessKind::EvidenceExport, &purpose, window.encode_to_vec()).await?;
+            self.record(
+                caller,
+                AccessKind::EvidenceExport,
+                &purpose,
+                window.encode_to_vec(),
+            )
+            .await?;
         }
         if let Some(api) = live {
             let _waiting = api.lineage_wait_limiter.admit(&caller.to_string())?;
@@ -82,18 +131,40 @@ impl OpenLog {
         Ok(())
     }
 
-    /// Produces the response on a blocking thread. It stops if the reader disconnects or loses the role.
-    fn send_record(&self, caller: &Caller, request: &ReadTenantRecordRequest, pages: &PageSender) -> Result<(), Status> {
+    /// Produces the response on a blocking thread. It stops if the reader disconnects or loses the
+    /// role.
+    fn send_record(
+        &self,
+        caller: &Caller,
+        request: &ReadTenantRecordRequest,
+        pages: &PageSender,
+    ) -> Result<(), Status> {
         let (deadline, view) = (Instant::now() + RESPONSE_TIMEOUT, self.view()?);
         let tenant = request.query.as_ref().map_or("", |query| &query.tenant_id);
-        let check = || self.check_role(caller, Rpc::ReadTenantRecord, TenantScope::Tenant(tenant)).and_then(|()| check_deadline(deadline));
-        let ConsistentView { frozen, published, commitment } = ConsistentView::of(self, &view.state)?;
-        let basis = LineageBasis { note: published.note, size: published.size, commitment, page_entries: PAGE_ENTRIES };
-        let begun = TenantRecord::begin(&frozen, request, basis, &mut || !pages.is_closed() && check().is_ok());
+        let check = || {
+            self.check_role(caller, Rpc::ReadTenantRecord, TenantScope::Tenant(tenant))
+                .and_then(|()| check_deadline(deadline))
+        };
+        let ConsistentView {
+            frozen,
+            published,
+            commitment,
+        } = ConsistentView::of(self, &view.state)?;
+        let basis = LineageBasis {
+            note: published.note,
+            size: published.size,
+            commitment,
+            page_entries: PAGE_ENTRIES,
+        };
+        let begun = TenantRecord::begin(&frozen, request, basis, &mut || {
+            !pages.is_closed() && check().is_ok()
+        });
         let mut record = check().and(begun.map_err(lineage_status))?;
         while let Some(mut page) = record.next_page().map_err(fault)? {
             check()?;
-            page.proof.iter_mut().for_each(|proof| proof.unsigned = view.is_unsigned);
+            page.proof
+                .iter_mut()
+                .for_each(|proof| proof.unsigned = view.is_unsigned);
             if !send(pages, Ok(page)) {
                 break;
             }
@@ -104,5 +175,8 @@ impl OpenLog {
 
 /// Returns whether the reader took the page in time.
 fn send(pages: &PageSender, page: Result<TenantRecordPage, Status>) -> bool {
-    matches!(Handle::current().block_on(tokio::time::timeout(SLOW_READER_TIMEOUT, pages.send(page))), Ok(Ok(())))
+    matches!(
+        Handle::current().block_on(tokio::time::timeout(SLOW_READER_TIMEOUT, pages.send(page))),
+        Ok(Ok(()))
+    )
 }

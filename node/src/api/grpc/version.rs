@@ -10,27 +10,41 @@ use tonic::Status;
 use super::{NodeContext, status::refused};
 
 impl NodeContext {
-    /// Refuses a command that raises the apply version beyond what a member knows: that member would keep applying the old rules, and
-    /// diverge.
+    /// Refuses a command that raises the apply version beyond what a member knows: that member
+    /// would keep applying the old rules, and diverge.
     pub(super) async fn check_raise(&self, command: &v1::SignedCommand) -> Result<(), Status> {
-        let action = v1::Command::decode(&command.command[..]).ok().and_then(|command| command.action);
-        let Some(Action::RaiseApplyVersion(raise)) = action else { return Ok(()) };
+        let action = v1::Command::decode(&command.command[..])
+            .ok()
+            .and_then(|command| command.action);
+        let Some(Action::RaiseApplyVersion(raise)) = action else {
+            return Ok(());
+        };
         let nodes = self.cluster().await.nodes;
         let reasons = nodes.iter().filter_map(|node| match known(node) {
-            _ if !node.error.is_empty() => Some(format!("{} does not answer ({})", node.name, node.error)),
-            version if version < raise.to => Some(format!("{} runs {}, which knows apply version {version}", node.name, node.version)),
+            _ if !node.error.is_empty() => {
+                Some(format!("{} does not answer ({})", node.name, node.error))
+            }
+            version if version < raise.to => Some(format!(
+                "{} runs {}, which knows apply version {version}",
+                node.name, node.version
+            )),
             _ => None,
         });
         let reasons: Vec<String> = reasons.collect();
         if reasons.is_empty() {
             return Ok(());
         }
-        let message = format!("every member must know apply version {}, but {}", raise.to, reasons.join("; "));
+        let message = format!(
+            "every member must know apply version {}, but {}",
+            raise.to,
+            reasons.join("; ")
+        );
         Err(refused(Reason::NotKnownEverywhere, message))
     }
 }
 
-/// Returns the newest apply version that a node knows. The first release reports none, and knows version 1.
+/// Returns the newest apply version that a node knows. The first release reports none, and knows
+/// version 1.
 pub(super) fn known(node: &v1::NodeStatus) -> u32 {
     node.apply_version_known.max(1)
 }

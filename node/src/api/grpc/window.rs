@@ -1,5 +1,6 @@
-//! Read-your-writes. A query without an end covers everything in the log at its arrival, and waits until that can be proven here. A client
-//! that reads its own writes requests a checkpoint that covers them.
+//! Read-your-writes. A query without an end covers everything in the log at its arrival, and waits
+//! until that can be proven here. A client that reads its own writes requests a checkpoint that
+//! covers them.
 
 use std::time::Duration;
 
@@ -16,14 +17,16 @@ use super::{
 };
 use crate::api::access::Caller;
 
-/// How long a query waits before the client should retry on another node, which may be ahead. Shorter than a client's timeout per attempt.
+/// How long a query waits before the client should retry on another node, which may be ahead.
+/// Shorter than a client's timeout per attempt.
 const COVERAGE_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl NodeContext {
     /// Waits until a published state commitment covers the query's window.
     ///
     /// # Errors
-    /// On timeout, a status that says how much is covered. Also when there is no leader, or the store failed.
+    /// On timeout, a status that says how much is covered. Also when there is no leader, or the
+    /// store failed.
     pub(super) async fn covered(&self, question: &LineageQuestion) -> Result<(), Status> {
         if question.to_index != 0 {
             return Ok(());
@@ -39,7 +42,8 @@ impl NodeContext {
         }
     }
 
-    /// Waits until the published checkpoint covers every entry that is in the log now, and returns how many those are.
+    /// Waits until the published checkpoint covers every entry that is in the log now, and returns
+    /// how many those are.
     ///
     /// # Errors
     /// A status on timeout, when there is no leader, or when too many requests are waiting.
@@ -53,13 +57,21 @@ impl NodeContext {
         };
         let late = || {
             let seconds = COVERAGE_TIMEOUT.as_secs();
-            retryable_status(Reason::CheckpointBehind, format!("no published checkpoint covers the newest entries after {seconds} s"))
+            retryable_status(
+                Reason::CheckpointBehind,
+                format!("no published checkpoint covers the newest entries after {seconds} s"),
+            )
         };
-        tokio::time::timeout(COVERAGE_TIMEOUT, covering).await.map_err(|_| late())?
+        tokio::time::timeout(COVERAGE_TIMEOUT, covering)
+            .await
+            .map_err(|_| late())?
     }
 
     async fn published_over(&self, size: TreeSize) -> Result<(), Status> {
-        wait_until(&self.published, |it| it.as_ref().is_some_and(|published| published.size >= size)).await
+        wait_until(&self.published, |it| {
+            it.as_ref().is_some_and(|published| published.size >= size)
+        })
+        .await
     }
 
     /// Returns the log's current size according to the leader: this node may have applied less.
@@ -69,26 +81,44 @@ impl NodeContext {
             Route::Here => here,
             Route::Node(leader) => {
                 let status = self.peers.status(leader).await?.status;
-                here.max(TreeSize(status.ok_or_else(|| no_leader("the leader did not report the log's size"))?.tree_size))
+                here.max(TreeSize(
+                    status
+                        .ok_or_else(|| no_leader("the leader did not report the log's size"))?
+                        .tree_size,
+                ))
             }
         })
     }
 
-    async fn covered_at_last(&self, question: &LineageQuestion, size: TreeSize, covered: &mut Option<TreeSize>) -> Result<(), Status> {
+    async fn covered_at_last(
+        &self,
+        question: &LineageQuestion,
+        size: TreeSize,
+        covered: &mut Option<TreeSize>,
+    ) -> Result<(), Status> {
         wait_until(&self.progress, |progress| progress.tree_size >= size).await?;
         if question.starts.is_empty() {
-            *covered = self.published.borrow().as_ref().map(|published| published.size);
+            *covered = self
+                .published
+                .borrow()
+                .as_ref()
+                .map(|published| published.size);
             return self.published_over(size).await;
         }
         let mut answers = self.index_updates.clone();
         loop {
             answers.mark_unchanged();
             let of = question.clone();
-            match self.read_applied(move |state| reach(&state.frozen(), &of, size)).await? {
+            match self
+                .read_applied(move |state| reach(&state.frozen(), &of, size))
+                .await?
+            {
                 QueryCoverage::Whole => return Ok(()),
                 QueryCoverage::Short(short) => *covered = Some(short),
                 // Fail fast: it could take long here, and another node may have a commitment.
-                QueryCoverage::Nothing => return Err(lineage_status(LineageFault::NothingCommitted)),
+                QueryCoverage::Nothing => {
+                    return Err(lineage_status(LineageFault::NothingCommitted));
+                }
             }
             answers.changed().await.map_err(|_| ended())?;
         }
@@ -96,17 +126,32 @@ impl NodeContext {
 }
 
 fn behind(size: Option<TreeSize>, covered: Option<TreeSize>) -> Status {
-    let Some(size) = size else { return not_recorded(no_leader("the leader did not report the log's size")) };
+    let Some(size) = size else {
+        return not_recorded(no_leader("the leader did not report the log's size"));
+    };
     let how_far = match covered {
-        Some(covered) => format!("only {covered} can be proven now: retry, or query a window that ends there (to_index, --to)"),
+        Some(covered) => format!(
+            "only {covered} can be proven now: retry, or query a window that ends there \
+             (to_index, --to)"
+        ),
         None => "this node has not applied them: retry, or use another node".to_owned(),
     };
     let seconds = COVERAGE_TIMEOUT.as_secs();
-    retryable_status(Reason::CommitmentBehind, format!("the log had {size} entries when you asked, and after {seconds} s {how_far}"))
+    retryable_status(
+        Reason::CommitmentBehind,
+        format!("the log had {size} entries when you asked, and after {seconds} s {how_far}"),
+    )
 }
 
-async fn wait_until<T>(what: &watch::Receiver<T>, is_there: impl FnMut(&T) -> bool) -> Result<(), Status> {
-    what.clone().wait_for(is_there).await.map(drop).map_err(|_| ended())
+async fn wait_until<T>(
+    what: &watch::Receiver<T>,
+    is_there: impl FnMut(&T) -> bool,
+) -> Result<(), Status> {
+    what.clone()
+        .wait_for(is_there)
+        .await
+        .map(drop)
+        .map_err(|_| ended())
 }
 
 fn ended() -> Status {

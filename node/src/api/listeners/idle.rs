@@ -10,7 +10,8 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
-/// Closes a connection after an idle timeout: both when the caller sends nothing and when it does not read its response.
+/// Closes a connection after an idle timeout: both when the caller sends nothing and when it does
+/// not read its response.
 #[derive(Debug)]
 pub(super) struct IdleTimeout<S> {
     stream: S,
@@ -21,11 +22,20 @@ pub(super) struct IdleTimeout<S> {
 impl<S> IdleTimeout<S> {
     /// Fails `stream` when no byte was transferred for `timeout`.
     pub(super) fn new(stream: S, timeout: Duration) -> Self {
-        Self { stream, timeout, deadline: Box::pin(sleep(timeout)) }
+        Self {
+            stream,
+            timeout,
+            deadline: Box::pin(sleep(timeout)),
+        }
     }
 
-    /// Passes on the stream's poll result: progress resets the deadline, and a pending poll checks it.
-    fn watch<T>(&mut self, cx: &mut Context<'_>, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    /// Passes on the stream's poll result: progress resets the deadline, and a pending poll checks
+    /// it.
+    fn watch<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        polled: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         if polled.is_ready() {
             self.deadline.as_mut().reset(Instant::now() + self.timeout);
             return polled;
@@ -36,14 +46,22 @@ impl<S> IdleTimeout<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for IdleTimeout<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
         self.watch(cx, polled)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(cx, buf);
         self.watch(cx, polled)
     }
@@ -80,7 +98,10 @@ mod tests {
     #[tokio::test]
     async fn a_reader_that_does_not_read_ends_a_connection() {
         let (near, _far) = tokio::io::duplex(16);
-        let error = IdleTimeout::new(near, SOON).write_all(&[0; 64]).await.unwrap_err();
+        let error = IdleTimeout::new(near, SOON)
+            .write_all(&[0; 64])
+            .await
+            .unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 

@@ -31,7 +31,8 @@ const STREAMS_MAX: u32 = 32;
 /// Longest request head.
 const HEAD_BYTES_MAX: u32 = 16 << 10;
 
-/// Serves `routes` over HTTP/1 and HTTP/2 until shutdown. Requests carry `Option<Caller>` among their extensions.
+/// Serves `routes` over HTTP/1 and HTTP/2 until shutdown. Requests carry `Option<Caller>` among
+/// their extensions.
 pub(super) async fn serve(
     connections: impl Stream<Item = Result<Connection, Infallible>>,
     routes: Router,
@@ -39,13 +40,18 @@ pub(super) async fn serve(
     shutdown: CancellationToken,
 ) {
     let mut connections = std::pin::pin!(connections);
-    let (open, permits) = (TaskTracker::new(), Arc::new(Semaphore::new(limits.connections)));
+    let (open, permits) = (
+        TaskTracker::new(),
+        Arc::new(Semaphore::new(limits.connections)),
+    );
     loop {
         let connection = tokio::select! {
             () = shutdown.cancelled() => break,
             connection = connections.next() => connection,
         };
-        let Some(Ok(connection)) = connection else { break };
+        let Some(Ok(connection)) = connection else {
+            break;
+        };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             tracing::debug!(address = %connection.caller().address, "too many connections are open: a new one was closed");
             continue;
@@ -60,12 +66,25 @@ pub(super) async fn serve(
     open.wait().await;
 }
 
-async fn serve_one(connection: Connection, routes: Router, limits: HttpLimits, shutdown: CancellationToken) {
+async fn serve_one(
+    connection: Connection,
+    routes: Router,
+    limits: HttpLimits,
+    shutdown: CancellationToken,
+) {
     let caller: Option<Caller> = Caller::of(connection.caller());
     let service = TowerToHyperService::new(routes.layer(Extension(caller)));
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.header_timeout).max_buf_size(HEAD_BYTES_MAX as usize);
-    builder.http2().timer(TokioTimer::new()).max_concurrent_streams(STREAMS_MAX).max_header_list_size(HEAD_BYTES_MAX);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(limits.header_timeout)
+        .max_buf_size(HEAD_BYTES_MAX as usize);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(HEAD_BYTES_MAX);
     let stream = TokioIo::new(IdleTimeout::new(connection, limits.idle));
     let mut serving = std::pin::pin!(builder.serve_connection(stream, service));
     tokio::select! {
@@ -91,13 +110,23 @@ mod tests {
     use crate::net::tls::{Security, incoming};
 
     const LONG: Duration = Duration::from_secs(60);
-    const PATIENT: HttpLimits = HttpLimits { connections: 2, header_timeout: LONG, idle: LONG, age: LONG };
+    const PATIENT: HttpLimits = HttpLimits {
+        connections: 2,
+        header_timeout: LONG,
+        idle: LONG,
+        age: LONG,
+    };
 
     async fn serving(limits: HttpLimits) -> SocketAddr {
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
         let routes = Router::new().route("/", get(|| async { "here\n" }));
-        let connections = incoming(socket, Security::Plaintext, crate::net::tls::ConnectionLimiter::new(64)).unwrap();
+        let connections = incoming(
+            socket,
+            Security::Plaintext,
+            crate::net::tls::ConnectionLimiter::new(64),
+        )
+        .unwrap();
         tokio::spawn(serve(connections, routes, limits, CancellationToken::new()));
         address
     }
@@ -105,20 +134,27 @@ mod tests {
     /// Reads until the other end closes.
     async fn rest(mut stream: TcpStream) -> String {
         let mut bytes = Vec::new();
-        let _ = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut bytes)).await.expect("closed in time");
+        let _ = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut bytes))
+            .await
+            .expect("closed in time");
         String::from_utf8(bytes).unwrap()
     }
 
     async fn ask(address: SocketAddr) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         // A rejected connection may fail during the write.
-        let _ = stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+        let _ = stream
+            .write_all(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+            .await;
         rest(stream).await
     }
 
     async fn held(address: SocketAddr) -> TcpStream {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+        stream
+            .write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+            .await
+            .unwrap();
         let mut first = [0; 15];
         stream.read_exact(&mut first).await.unwrap();
         assert_eq!(&first, b"HTTP/1.1 200 OK");
@@ -136,21 +172,36 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_head_that_does_not_end_costs_its_connection() {
-        let address = serving(HttpLimits { header_timeout: Duration::from_millis(50), ..PATIENT }).await;
+        let address = serving(HttpLimits {
+            header_timeout: Duration::from_millis(50),
+            ..PATIENT
+        })
+        .await;
         let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\nA-Header-That-Never-").await.unwrap();
+        stream
+            .write_all(b"GET / HTTP/1.1\r\nHost: x\r\nA-Header-That-Never-")
+            .await
+            .unwrap();
         assert!(!rest(stream).await.contains("here"));
     }
 
     #[tokio::test]
     async fn a_connection_that_says_nothing_is_closed() {
-        let address = serving(HttpLimits { idle: Duration::from_millis(50), ..PATIENT }).await;
+        let address = serving(HttpLimits {
+            idle: Duration::from_millis(50),
+            ..PATIENT
+        })
+        .await;
         assert_eq!(rest(TcpStream::connect(address).await.unwrap()).await, "");
     }
 
     #[tokio::test]
     async fn a_connection_is_closed_when_it_is_old() {
-        let address = serving(HttpLimits { age: Duration::from_millis(50), ..PATIENT }).await;
+        let address = serving(HttpLimits {
+            age: Duration::from_millis(50),
+            ..PATIENT
+        })
+        .await;
         assert!(rest(held(address).await).await.contains("here"));
     }
 }

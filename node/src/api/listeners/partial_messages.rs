@@ -18,9 +18,9 @@ const PREFIX_BYTES: usize = 5;
 /// Longest message that is counted in full: the decoder rejects longer ones.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
 
-/// Limits the bytes of partially received messages over all calls: no handler has seen them yet, so nothing else bounds them. A message
-/// counts with its full length once that is known, because its whole buffer is allocated then, however slowly it arrives. Clones share one
-/// budget.
+/// Limits the bytes of partially received messages over all calls: no handler has seen them yet, so
+/// nothing else bounds them. A message counts with its full length once that is known, because its
+/// whole buffer is allocated then, however slowly it arrives. Clones share one budget.
 #[derive(Clone, Debug)]
 pub(super) struct PartialMessageLimiter {
     permits: Arc<Semaphore>,
@@ -29,12 +29,22 @@ pub(super) struct PartialMessageLimiter {
 impl PartialMessageLimiter {
     /// Creates a budget of `bytes`.
     pub(super) fn of(bytes: usize) -> Self {
-        Self { permits: Arc::new(Semaphore::new(bytes)) }
+        Self {
+            permits: Arc::new(Semaphore::new(bytes)),
+        }
     }
 
-    /// Counts the incoming bytes of a call. Over the limit its body ends with `RESOURCE_EXHAUSTED`: nothing was appended.
+    /// Counts the incoming bytes of a call. Over the limit its body ends with `RESOURCE_EXHAUSTED`:
+    /// nothing was appended.
     pub(super) fn count(self, request: Request) -> Request {
-        request.map(|inner| AxumBody::new(LimitedBody { inner, permits: self.permits, held: None, messages: FrameTracker::default() }))
+        request.map(|inner| {
+            AxumBody::new(LimitedBody {
+                inner,
+                permits: self.permits,
+                held: None,
+                messages: FrameTracker::default(),
+            })
+        })
     }
 }
 
@@ -49,14 +59,23 @@ struct LimitedBody {
 impl LimitedBody {
     /// Adjusts the permits held to `bytes`.
     fn hold(&mut self, bytes: usize) -> Result<(), AdmissionError> {
-        let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let held = self
+            .held
+            .as_ref()
+            .map_or(0, OwnedSemaphorePermit::num_permits);
         if bytes <= held {
             // Dropping the split-off permits releases them.
-            drop(self.held.as_mut().and_then(|permit| permit.split(held - bytes)));
+            drop(
+                self.held
+                    .as_mut()
+                    .and_then(|permit| permit.split(held - bytes)),
+            );
             return Ok(());
         }
         let more = u32::try_from(bytes - held).map_err(|_| AdmissionError::Full)?;
-        let more = Arc::clone(&self.permits).try_acquire_many_owned(more).map_err(|_| AdmissionError::Full)?;
+        let more = Arc::clone(&self.permits)
+            .try_acquire_many_owned(more)
+            .map_err(|_| AdmissionError::Full)?;
         match &mut self.held {
             Some(permit) => permit.merge(more),
             none => *none = Some(more),
@@ -69,8 +88,13 @@ impl Body for LimitedBody {
     type Data = Bytes;
     type Error = axum::BoxError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let Some(frame) = ready!(Pin::new(&mut self.inner).poll_frame(cx)).transpose()? else { return Poll::Ready(None) };
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let Some(frame) = ready!(Pin::new(&mut self.inner).poll_frame(cx)).transpose()? else {
+            return Poll::Ready(None);
+        };
         if let Some(data) = frame.data_ref() {
             self.messages.arrived(data);
             let claimed = self.messages.claimed();
@@ -118,11 +142,18 @@ impl FrameTracker {
 
     /// Returns the bytes to reserve for the partial message: all of it, once its length is known.
     fn claimed(&self) -> usize {
-        if self.unfinished < PREFIX_BYTES { self.unfinished } else { (self.unfinished + self.missing()).min(MESSAGE_BYTES_MAX) }
+        if self.unfinished < PREFIX_BYTES {
+            self.unfinished
+        } else {
+            (self.unfinished + self.missing()).min(MESSAGE_BYTES_MAX)
+        }
     }
 
     fn missing(&self) -> usize {
-        usize::try_from(self.length).unwrap_or(usize::MAX).saturating_add(PREFIX_BYTES).saturating_sub(self.unfinished)
+        usize::try_from(self.length)
+            .unwrap_or(usize::MAX)
+            .saturating_add(PREFIX_BYTES)
+            .saturating_sub(self.unfinished)
     }
 }
 
@@ -133,7 +164,12 @@ mod tests {
     use super::*;
 
     fn message(bytes: usize) -> Vec<u8> {
-        [&[0][..], &u32::try_from(bytes).unwrap().to_be_bytes(), &vec![7; bytes]].concat()
+        [
+            &[0][..],
+            &u32::try_from(bytes).unwrap().to_be_bytes(),
+            &vec![7; bytes],
+        ]
+        .concat()
     }
 
     #[test]
@@ -151,7 +187,9 @@ mod tests {
     }
 
     fn counted(limiter: &PartialMessageLimiter, parts: Vec<Vec<u8>>) -> AxumBody {
-        let frames = parts.into_iter().map(|part| Ok::<_, axum::Error>(Frame::data(Bytes::from(part))));
+        let frames = parts
+            .into_iter()
+            .map(|part| Ok::<_, axum::Error>(Frame::data(Bytes::from(part))));
         let body = AxumBody::new(StreamBody::new(futures::stream::iter(frames)));
         limiter.clone().count(Request::new(body)).into_body()
     }
@@ -170,7 +208,10 @@ mod tests {
         let unfinished = PartialMessageLimiter::of(3_000);
         let mut first = counted(&unfinished, vec![message(2_000)[..5].to_vec()]);
         first.frame().await.unwrap().unwrap();
-        let error = counted(&unfinished, vec![message(2_000)[..5].to_vec()]).collect().await.unwrap_err();
+        let error = counted(&unfinished, vec![message(2_000)[..5].to_vec()])
+            .collect()
+            .await
+            .unwrap_err();
         let status = Status::from_error(Box::new(error));
         assert_eq!(status.code(), tonic::Code::ResourceExhausted, "{status:?}");
         drop(first);

@@ -27,26 +27,63 @@ use crate::{
 /// In the data directory: the checkpoint of the backup that its state was made from.
 const RESTORED: &str = "restored-from";
 
-/// Returns the key of the restored node. Refuses what any node before it had, before the long replay begins.
+/// Returns the key of the restored node. Refuses what any node before it had, before the long
+/// replay begins.
 pub(super) fn new_node(backup: &BackupReader, config: &Config) -> Result<v1::NodeKey, NodeError> {
-    let (node_id, public_key) = (config.node_id, config.node_key.verifying_key().to_bytes().to_vec());
+    let (node_id, public_key) = (
+        config.node_id,
+        config.node_key.verifying_key().to_bytes().to_vec(),
+    );
     let Some(member) = config.members.iter().find(|it| it.node_id == node_id) else {
-        return refuse(format!("node {node_id} is not among the members of its configuration"));
+        return refuse(format!(
+            "node {node_id} is not among the members of its configuration"
+        ));
     };
-    let before: Vec<_> = backup.heads.iter().flat_map(v1::BackupHead::nodes).collect();
+    let before: Vec<_> = backup
+        .heads
+        .iter()
+        .flat_map(v1::BackupHead::nodes)
+        .collect();
     // A cosigner's name begins with the domain of its cluster.
     let domain = before.last().and_then(|it| it.name.rsplit_once('/'));
-    let name = domain.map_or_else(|| member.name.clone(), |(domain, _)| format!("{domain}/{}", member.name));
-    match before.iter().find(|it| it.node_id == node_id || it.public_key == public_key || it.name == name) {
-        Some(used) => refuse(format!("a restored node needs a new id, name and key, and this one shares one with {}", used.name)),
-        None => Ok(v1::NodeKey { node_id, name, public_key }),
+    let name = domain.map_or_else(
+        || member.name.clone(),
+        |(domain, _)| format!("{domain}/{}", member.name),
+    );
+    match before
+        .iter()
+        .find(|it| it.node_id == node_id || it.public_key == public_key || it.name == name)
+    {
+        Some(used) => refuse(format!(
+            "a restored node needs a new id, name and key, and this one shares one with {}",
+            used.name
+        )),
+        None => Ok(v1::NodeKey {
+            node_id,
+            name,
+            public_key,
+        }),
     }
 }
 
-/// Fills the node's empty data directory, unless an earlier plan did so from the same backup. Returns what became of the payloads.
-pub(super) fn restore(backup: &BackupReader, config: &Config, payload_keys: Option<&Path>) -> Result<RestoredPayloads, NodeError> {
-    payload_keys.map(|keys| backup.check_payload_keys(keys)).transpose()?;
-    let (marker, newest) = (config.data_dir.join(RESTORED), backup.heads.last().map(|head| head.checkpoint.clone()).unwrap_or_default());
+/// Fills the node's empty data directory, unless an earlier plan did so from the same backup.
+/// Returns what became of the payloads.
+pub(super) fn restore(
+    backup: &BackupReader,
+    config: &Config,
+    payload_keys: Option<&Path>,
+) -> Result<RestoredPayloads, NodeError> {
+    payload_keys
+        .map(|keys| backup.check_payload_keys(keys))
+        .transpose()?;
+    let (marker, newest) = (
+        config.data_dir.join(RESTORED),
+        backup
+            .heads
+            .last()
+            .map(|head| head.checkpoint.clone())
+            .unwrap_or_default(),
+    );
     initialise(config, InitMode::Join)?;
     let dir = DataDir::open_any(&config.data_dir, &config.genesis.origin)?;
     if !StateStore::exists(&dir) {
@@ -55,30 +92,59 @@ pub(super) fn restore(backup: &BackupReader, config: &Config, payload_keys: Opti
     } else if !fs::read(&marker).is_ok_and(|from| from == newest)
         || listing::checkpoint(&*StateStore::open(&dir)?.0.view())? != Some(newest)
     {
-        return refuse(format!("{} has another state: restore into an empty directory", dir.root().display()));
+        return refuse(format!(
+            "{} has another state: restore into an empty directory",
+            dir.root().display()
+        ));
     }
     payloads::restore(backup, &dir, payload_keys, config.payload_reserve)
 }
 
-/// Restores a backup into a temporary directory, which it then deletes. Opens no connection, and makes no successor.
+/// Restores a backup into a temporary directory, which it then deletes. Opens no connection, and
+/// makes no successor.
 ///
 /// # Errors
 /// [`NodeError`] when the backup cannot be restored.
 pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
-    let (backup, began, keys) = (BackupReader::open(&arguments.backup)?, Instant::now(), arguments.payload_keys.as_deref());
-    keys.map(|keys| backup.check_payload_keys(keys)).transpose()?;
-    let (genesis, parent) = (backup.genesis()?, arguments.temp_dir.clone().unwrap_or_else(std::env::temp_dir));
+    let (backup, began, keys) = (
+        BackupReader::open(&arguments.backup)?,
+        Instant::now(),
+        arguments.payload_keys.as_deref(),
+    );
+    keys.map(|keys| backup.check_payload_keys(keys))
+        .transpose()?;
+    let (genesis, parent) = (
+        backup.genesis()?,
+        arguments
+            .temp_dir
+            .clone()
+            .unwrap_or_else(std::env::temp_dir),
+    );
     let path = parent.join(format!("proofline-rehearsal-{}", std::process::id()));
     if let Err(error) = fs::DirBuilder::new().mode(0o700).create(&path) {
-        return refuse(format!("cannot create {}: {error}; name another place with --temp-dir", path.display()));
+        return refuse(format!(
+            "cannot create {}: {error}; name another place with --temp-dir",
+            path.display()
+        ));
     }
     let scratch = ScratchDir(path);
-    let dir = DataDir::open(&scratch.0, NodeIdentity { origin: genesis.origin.clone(), node_id: 1 })?;
+    let dir = DataDir::open(
+        &scratch.0,
+        NodeIdentity {
+            origin: genesis.origin.clone(),
+            node_id: 1,
+        },
+    )?;
     replay(&backup, &dir)?;
     crate::genesis::check(&*StateStore::open(&dir)?.0.view(), &genesis)?;
-    let (payloads, sizes) = (payloads::restore(&backup, &dir, keys, DiskReserve::Bytes(0))?, backup.sizes()?);
+    let (payloads, sizes) = (
+        payloads::restore(&backup, &dir, keys, DiskReserve::Bytes(0))?,
+        backup.sizes()?,
+    );
     payloads.conclude(format!(
-        "{} can be restored: {} entries of {} logs of {} replayed in {} s, with every signature and state commitment.\n{payloads}\n\
+        "{} can be restored: {} entries of {} logs of {} replayed in {} s, with every signature \
+         and state commitment.\n\
+         {payloads}\n\
          Nothing was kept. To check whose backup it is: proofline cluster backup {0} --check",
         backup.root.display(),
         sizes.iter().copied().map(logs::within).sum::<u64>(),
@@ -89,5 +155,7 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
 }
 
 fn replay(backup: &BackupReader, dir: &DataDir) -> Result<(), NodeError> {
-    Ok(backup.replay(RestoreTarget::begin(dir)?, &backup.sizes()?, || false)?.finish()?)
+    Ok(backup
+        .replay(RestoreTarget::begin(dir)?, &backup.sizes()?, || false)?
+        .finish()?)
 }

@@ -1,4 +1,5 @@
-//! The files of a plan through which `proofline access admit --recovers` adds new nodes and a new peer root.
+//! The files of a plan through which `proofline access admit --recovers` adds new nodes and a new
+//! peer root.
 //!
 //! ```text
 //! nodes.binpb, survivor.json                   from `recover plan`
@@ -23,40 +24,87 @@ use crate::{
 pub(super) fn write(plan: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     let path = plan.join(name);
     let written = fs::create_dir_all(plan).and_then(|()| durable::replace(&path, content));
-    written.map_err(|error| io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display())))
+    written.map_err(|error| {
+        io::Error::new(
+            error.kind(),
+            format!("cannot write {}: {error}", path.display()),
+        )
+    })
 }
 
 /// Writes what a registrar needs to admit nodes without a cluster.
 pub(super) fn write_inputs(plan: &Path, config: &Config, state: &StateDb) -> Result<(), NodeError> {
-    let (genesis, nodes, retired) = (Some(config.genesis.clone()), cosigners(state)?, listing::retired_nodes(state)?);
-    write(plan, "nodes.binpb", &v1::GetAdmissionInputsResponse { genesis, nodes, retired }.encode_to_vec())?;
-    let own = config.members.iter().filter(|member| member.node_id == config.node_id);
+    let (genesis, nodes, retired) = (
+        Some(config.genesis.clone()),
+        cosigners(state)?,
+        listing::retired_nodes(state)?,
+    );
+    write(
+        plan,
+        "nodes.binpb",
+        &v1::GetAdmissionInputsResponse {
+            genesis,
+            nodes,
+            retired,
+        }
+        .encode_to_vec(),
+    )?;
+    let own = config
+        .members
+        .iter()
+        .filter(|member| member.node_id == config.node_id);
     let own: BTreeMap<u64, Member> = own.map(|member| (member.node_id, member.into())).collect();
-    Ok(write(plan, "survivor.json", &serde_json::to_vec_pretty(&own).map_err(io::Error::from)?)?)
+    Ok(write(
+        plan,
+        "survivor.json",
+        &serde_json::to_vec_pretty(&own).map_err(io::Error::from)?,
+    )?)
 }
 
 /// Returns the addresses of the new nodes in the order.
-pub(super) fn read(plan: &Path, loss: &v1::Loss, own: u64) -> Result<BTreeMap<u64, Member>, NodeError> {
-    let (path, new) = (plan.join("members.json"), loss.nodes.iter().map(|node| node.node_id).filter(|node_id| *node_id != own));
+pub(super) fn read(
+    plan: &Path,
+    loss: &v1::Loss,
+    own: u64,
+) -> Result<BTreeMap<u64, Member>, NodeError> {
+    let (path, new) = (
+        plan.join("members.json"),
+        loss.nodes
+            .iter()
+            .map(|node| node.node_id)
+            .filter(|node_id| *node_id != own),
+    );
     if new.clone().next().is_none() {
         return Ok(BTreeMap::new());
     }
     match serde_json::from_slice::<BTreeMap<u64, Member>>(&archive::read(&path)?) {
         Ok(members) if members.keys().copied().eq(new) => Ok(members),
-        _ => refuse(format!("{} does not list the new nodes of the order: copy the whole plan from the registrars", path.display())),
+        _ => refuse(format!(
+            "{} does not list the new nodes of the order: copy the whole plan from the registrars",
+            path.display()
+        )),
     }
 }
 
 /// Replaces the node's peer root and certificate by those in the plan, if it has them.
 pub(super) fn install_peer_root(plan: &Path, config: &Config) -> Result<(), NodeError> {
-    let TransportSecurity::Mutual { peers, .. } = &config.security else { return Ok(()) };
-    let new = TlsFiles { certificate: plan.join("peer-tls.pem"), key: peers.key.clone(), roots: plan.join("peers-root.pem") };
+    let TransportSecurity::Mutual { peers, .. } = &config.security else {
+        return Ok(());
+    };
+    let new = TlsFiles {
+        certificate: plan.join("peer-tls.pem"),
+        key: peers.key.clone(),
+        roots: plan.join("peers-root.pem"),
+    };
     if !new.roots.exists() {
         return Ok(());
     }
     // Fails unless the certificate is for this node's key.
     Credentials::open(new.clone())?;
-    for (from, to) in [(&new.certificate, &peers.certificate), (&new.roots, &peers.roots)] {
+    for (from, to) in [
+        (&new.certificate, &peers.certificate),
+        (&new.roots, &peers.roots),
+    ] {
         if let Err(error) = durable::renew(to, &archive::read(from)?) {
             return refuse(format!("cannot replace {}: {error}", to.display()));
         }

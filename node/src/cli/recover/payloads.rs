@@ -1,4 +1,5 @@
-//! Restores the payloads of a backup: all that can be read, and then counts what the log commits to.
+//! Restores the payloads of a backup: all that can be read, and then counts what the log commits
+//! to.
 
 use std::{fmt, path::Path};
 
@@ -30,9 +31,17 @@ impl RestoredPayloads {
     /// Returns a command's report, as an error if payloads are missing.
     pub(super) fn conclude(&self, report: String) -> Result<String, NodeError> {
         match self {
-            Self::Counted { counts: PayloadCounts { missing: missing @ 1.., .. }, .. } => {
-                Err(NodeError::PayloadsMissing { missing: *missing, report })
-            }
+            Self::Counted {
+                counts:
+                    PayloadCounts {
+                        missing: missing @ 1..,
+                        ..
+                    },
+                ..
+            } => Err(NodeError::PayloadsMissing {
+                missing: *missing,
+                report,
+            }),
             Self::Counted { .. } | Self::Skipped(_) => Ok(report),
         }
     }
@@ -40,15 +49,35 @@ impl RestoredPayloads {
 
 impl fmt::Display for RestoredPayloads {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (PayloadCounts { readable, destroyed, not_uploaded, missing, first_missing }, damaged_files) = match self {
+        let (
+            PayloadCounts {
+                readable,
+                destroyed,
+                not_uploaded,
+                missing,
+                first_missing,
+            },
+            damaged_files,
+        ) = match self {
             Self::Skipped(reason) => return write!(out, "No payload is restored: {reason}."),
-            Self::Counted { counts, damaged_files } => (counts, damaged_files),
+            Self::Counted {
+                counts,
+                damaged_files,
+            } => (counts, damaged_files),
         };
 
-        write!(out, "{readable} payloads are restored; {destroyed} are erased or expired, and {not_uploaded} were not uploaded.")?;
+        write!(
+            out,
+            "{readable} payloads are restored; {destroyed} are erased or expired, and \
+             {not_uploaded} were not uploaded."
+        )?;
         if *missing > 0 {
             let entries: Vec<_> = first_missing.iter().map(u64::to_string).collect();
-            write!(out, "\nMISSING: {missing} more, first those of the entries {}.", entries.join(", "))?;
+            write!(
+                out,
+                "\nMISSING: {missing} more, first those of the entries {}.",
+                entries.join(", ")
+            )?;
         }
         for file in damaged_files.iter().take(NAMED_MAX) {
             write!(out, "\n{file} is damaged.")?;
@@ -66,12 +95,21 @@ pub(super) fn restore(
 ) -> Result<RestoredPayloads, NodeError> {
     let files = backup.payloads();
     let Some(keys) = keys else {
-        let reason = if files.exist() { "give the directory of their keys as --payload-keys" } else { "the backup has none" };
+        let reason = if files.exist() {
+            "give the directory of their keys as --payload-keys"
+        } else {
+            "the backup has none"
+        };
         return Ok(RestoredPayloads::Skipped(reason));
     };
 
-    let ((store, _writer), vault) = (StateStore::open(dir)?, Vault::open(&dir.payloads(), reserve)?);
-    vault.retention_clock().start_at(listing::last_committed(&*store.view())?.0);
+    let ((store, _writer), vault) = (
+        StateStore::open(dir)?,
+        Vault::open(&dir.payloads(), reserve)?,
+    );
+    vault
+        .retention_clock()
+        .start_at(listing::last_committed(&*store.view())?.0);
     vault.save_retention_clock()?;
 
     let survey = Survey::read(&files, keys, |payloads| put(&vault, &store, payloads))?;
@@ -81,28 +119,61 @@ pub(super) fn restore(
             count_entry(&vault, &store, &survey, EntryIndex(index), &mut counts)?;
         }
     }
-    Ok(RestoredPayloads::Counted { counts, damaged_files: survey.damaged_files })
+    Ok(RestoredPayloads::Counted {
+        counts,
+        damaged_files: survey.damaged_files,
+    })
 }
 
 /// A payload without a commitment is of an entry that the ledger lost.
-fn put(vault: &Vault, store: &StateStore, payloads: Vec<v1::UploadedPayload>) -> Result<(), NodeError> {
+fn put(
+    vault: &Vault,
+    store: &StateStore,
+    payloads: Vec<v1::UploadedPayload>,
+) -> Result<(), NodeError> {
     let mut verified = Vec::new();
-    for v1::UploadedPayload { index, digest, salt, content } in payloads {
-        let committed = vault.entry_in_any_log(store, EntryIndex(index))?.and_then(|entry| CommittedPayload::of(&entry, &digest));
-        verified
-            .extend(committed.map(|committed| VerifiedPayload { committed, plain: DecryptedPayload { salt, content: content.into() } }));
+    for v1::UploadedPayload {
+        index,
+        digest,
+        salt,
+        content,
+    } in payloads
+    {
+        let committed = vault
+            .entry_in_any_log(store, EntryIndex(index))?
+            .and_then(|entry| CommittedPayload::of(&entry, &digest));
+        verified.extend(committed.map(|committed| VerifiedPayload {
+            committed,
+            plain: DecryptedPayload {
+                salt,
+                content: content.into(),
+            },
+        }));
     }
 
-    if vault.put_all(&*store.view(), &verified)?.contains(&PutOutcome::Full) {
+    if vault
+        .put_all(&*store.view(), &verified)?
+        .contains(&PutOutcome::Full)
+    {
         return refuse("the disk has no room for the payloads".to_owned());
     }
     Ok(())
 }
 
-fn count_entry(vault: &Vault, store: &StateStore, survey: &Survey, index: EntryIndex, counts: &mut PayloadCounts) -> Result<(), NodeError> {
-    let Some(entry) = vault.entry_in_any_log(store, index)? else { return refuse(format!("the replay has left no entry {index}")) };
+fn count_entry(
+    vault: &Vault,
+    store: &StateStore,
+    survey: &Survey,
+    index: EntryIndex,
+    counts: &mut PayloadCounts,
+) -> Result<(), NodeError> {
+    let Some(entry) = vault.entry_in_any_log(store, index)? else {
+        return refuse(format!("the replay has left no entry {index}"));
+    };
 
-    let stored = CommittedPayload::all_of(&entry, |_, commitment| DroppedPayload::of(commitment).is_none());
+    let stored = CommittedPayload::all_of(&entry, |_, commitment| {
+        DroppedPayload::of(commitment).is_none()
+    });
     for payload in stored.iter().filter(|payload| payload.subject.is_some()) {
         if vault.is_wanted(&*store.view(), payload)? {
             survey.count(counts, index.0, &payload.commitment.digest);

@@ -16,7 +16,10 @@ pub(super) fn planned(
     out: &Path,
 ) -> String {
     let (entries, uncommitted) = (logs::within(loss.size), loss.size - committed.0);
-    let mut lines = vec![format!("{origin} would end with {entries} entries. This node never saw {uncommitted} of them committed.\n")];
+    let mut lines = vec![format!(
+        "{origin} would end with {entries} entries. This node never saw {uncommitted} of them \
+         committed.\n"
+    )];
     lines.push("Compared with:".to_owned());
     lines.extend(known.found.iter().map(|found| {
         let relation = match found.relation {
@@ -24,17 +27,35 @@ pub(super) fn planned(
             CheckpointRelation::IsLonger => "LONGER than this node's log",
             CheckpointRelation::Contradicts => "CONTRADICTS this node's journal",
         };
-        format!("  {}: {} entries, {relation}", found.source, found.size.leaves())
+        format!(
+            "  {}: {} entries, {relation}",
+            found.source,
+            found.size.leaves()
+        )
     }));
-    lines.extend(known.silent.iter().map(|(source, problem)| format!("  {source}: NOT COMPARED, {problem}")));
+    lines.extend(
+        known
+            .silent
+            .iter()
+            .map(|(source, problem)| format!("  {source}: NOT COMPARED, {problem}")),
+    );
     lines.push(String::new());
     lines.extend(losses(loss, known, out));
     lines.extend(payloads);
     let nodes: Vec<_> = loss.lost_nodes.iter().map(ToString::to_string).collect();
-    lines.push(format!("Nodes that are given up for good: {}.\n", if nodes.is_empty() { "none".to_owned() } else { nodes.join(", ") }));
     lines.push(format!(
-        "The log has not changed. Continue within 24 hours, with this node stopped. Run `proofline access join node` on each new machine, \
-         and take the requests and {0} to the registrar who keeps the CA.\n\nnext: proofline access admit *.request --roots roots --recovers {0}",
+        "Nodes that are given up for good: {}.\n",
+        if nodes.is_empty() {
+            "none".to_owned()
+        } else {
+            nodes.join(", ")
+        }
+    ));
+    lines.push(format!(
+        "The log has not changed. Continue within 24 hours, with this node stopped. Run `proofline \
+         access join node` on each new machine, and take the requests and {0} to the registrar who \
+         keeps the CA.\n\n\
+         next: proofline access admit *.request --roots roots --recovers {0}",
         quote(&out.to_string_lossy())
     ));
     lines.join("\n")
@@ -43,26 +64,37 @@ pub(super) fn planned(
 fn losses(loss: &Loss, known: &KnownCheckpoints, out: &Path) -> Vec<String> {
     let lost = loss.lost();
     if lost.is_empty() && loss.from_backup {
-        let denied = "The new log denies every action until two responders run `proofline cluster logs confirm`.";
-        return vec![format!("LOST: whatever followed the backup, from entry {} on. {denied}", loss.size)];
+        let denied = "The new log denies every action until two responders run `proofline cluster \
+                      logs confirm`.";
+        return vec![format!(
+            "LOST: whatever followed the backup, from entry {} on. {denied}",
+            loss.size
+        )];
     }
     if lost.is_empty() {
-        let more = "Only a newer checkpoint could show a loss: give every --profile, --checkpoint and --archive that you have.";
+        let more = "Only a newer checkpoint could show a loss: give every --profile, --checkpoint \
+                    and --archive that you have.";
         return vec![format!("No entry is known to be lost. {more}")];
     }
     let mut lines = vec![format!(
-        "LOST: {} entries, {} to {}, and any after them. The new log denies every action until two responders run `proofline cluster logs confirm`.",
+        "LOST: {} entries, {} to {}, and any after them. The new log denies every action until \
+         two responders run `proofline cluster logs confirm`.",
         lost.end - lost.start,
         lost.start,
         lost.end - 1
     )];
     if loss.set_aside > 0 {
-        lines.push(format!("{} entries of this node are set aside in {}/set-aside, and are not continued.", loss.set_aside, out.display()));
+        lines.push(format!(
+            "{} entries of this node are set aside in {}/set-aside, and are not continued.",
+            loss.set_aside,
+            out.display()
+        ));
     }
     if known.agreed.0 < loss.size {
         let unchecked = loss.size - known.agreed.0;
         lines.push(format!(
-            "The last {unchecked} entries that are continued may differ from the longer log. Only an --archive can show that."
+            "The last {unchecked} entries that are continued may differ from the longer log. Only \
+             an --archive can show that."
         ));
     }
     if !loss.later_commands.is_empty() {
@@ -76,15 +108,22 @@ fn losses(loss: &Loss, known: &KnownCheckpoints, out: &Path) -> Vec<String> {
 
 pub(super) fn begun(successor: &str, loss: &Loss, plan: &Path) -> String {
     let members = if loss.nodes.len() > 1 {
-        format!("It adds each new node of {} once that runs `proofline access join answer --start`.", plan.display())
+        format!(
+            "It adds each new node of {} once that runs `proofline access join answer --start`.",
+            plan.display()
+        )
     } else {
-        "One disk now holds everything: add two nodes with `proofline access join node` and `proofline access admit`.".to_owned()
+        "One disk now holds everything: add two nodes with `proofline access join node` and \
+         `proofline access admit`."
+            .to_owned()
     };
     let next = if loss.from_backup || !loss.lost().is_empty() {
-        "every action is denied. Repeat lost revocations, containments, holds and erasures. Then a responder installs the new trust policy \
-         and confirms.\n\nnext: proofline cluster logs confirm --reason recovered --sign-to confirm.command"
+        "every action is denied. Repeat lost revocations, containments, holds and erasures. Then a \
+         responder installs the new trust policy and confirms.\n\n\
+         next: proofline cluster logs confirm --reason recovered --sign-to confirm.command"
     } else {
-        "readers and witnesses need a new trust policy.\n\nnext: proofline cluster trust-policy --install"
+        "readers and witnesses need a new trust policy.\n\n\
+         next: proofline cluster trust-policy --install"
     };
     format!("This node is the only member of {successor}. {members}\nOnce the nodes run: {next}")
 }

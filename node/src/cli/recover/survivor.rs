@@ -10,8 +10,8 @@ use std::{
 
 use bytes::Bytes;
 use openraft::{
-    CommittedLeaderId, Entry, EntryPayload, LogId, LogIdOptionExt as _, Membership, RaftLogReader as _, StorageError, Vote,
-    storage::RaftLogStorage as _,
+    CommittedLeaderId, Entry, EntryPayload, LogId, LogIdOptionExt as _, Membership,
+    RaftLogReader as _, StorageError, Vote, storage::RaftLogStorage as _,
 };
 use proofline_ledger::{EntryIndex, Hash, KeyIndex, LogEnd, TreeSize, listing};
 
@@ -33,7 +33,8 @@ use crate::{
     },
 };
 
-/// Waits for a thread when it is dropped: a database must not be in use when the process ends. Declare it after what the thread serves.
+/// Waits for a thread when it is dropped: a database must not be in use when the process ends.
+/// Declare it after what the thread serves.
 struct JoinOnDrop(Option<JoinHandle<()>>);
 
 impl Drop for JoinOnDrop {
@@ -79,9 +80,15 @@ fn read_error(error: StorageError<u64>) -> NodeError {
 impl Survivor {
     pub(super) async fn of(config: &Config) -> Result<Self, NodeError> {
         if !DataDir::is_initialised(&config.data_dir)? {
-            return refuse(format!("{} is not the data directory of a node", config.data_dir.display()));
+            return refuse(format!(
+                "{} is not the data directory of a node",
+                config.data_dir.display()
+            ));
         }
-        let identity = NodeIdentity { origin: config.genesis.origin.clone(), node_id: config.node_id };
+        let identity = NodeIdentity {
+            origin: config.genesis.origin.clone(),
+            node_id: config.node_id,
+        };
         let survivor = Self::open(DataDir::open(&config.data_dir, identity)?).await?;
         genesis::check(&*survivor.store.view(), &config.genesis)?;
         Ok(survivor)
@@ -92,9 +99,24 @@ impl Survivor {
         let (store, writer) = StateStore::open(&dir)?;
         // Nothing is applied to this state, so all of it is on the disk.
         let (journal, writing) = RaftLog::open(&dir, Box::new(|_| Ok(())), failure::channel().0)?;
-        let mut it = Self { raft_log: journal, _writing: JoinOnDrop(Some(writing)), last: LogId::default(), store, writer, dir };
-        it.raft_log.follow_state(it.store.view().position()?.applied).await?;
-        it.last = it.raft_log.get_log_state().await.map_err(read_error)?.last_log_id.unwrap_or_default();
+        let mut it = Self {
+            raft_log: journal,
+            _writing: JoinOnDrop(Some(writing)),
+            last: LogId::default(),
+            store,
+            writer,
+            dir,
+        };
+        it.raft_log
+            .follow_state(it.store.view().position()?.applied)
+            .await?;
+        it.last = it
+            .raft_log
+            .get_log_state()
+            .await
+            .map_err(read_error)?
+            .last_log_id
+            .unwrap_or_default();
         Ok(it)
     }
 
@@ -115,7 +137,12 @@ impl Survivor {
         self.store.copy_to(&dir)?;
         let (store, writer) = StateStore::open(&dir)?;
         let mut next = store.view().position()?.applied.next_index();
-        let (machine, applying) = StateMachine::start(store.clone(), writer, &dir.identity().origin, failure::channel().0)?;
+        let (machine, applying) = StateMachine::start(
+            store.clone(),
+            writer,
+            &dir.identity().origin,
+            failure::channel().0,
+        )?;
         let size = machine.progress().borrow().tree_size;
         let mut it = RebuiltState {
             machine,
@@ -125,10 +152,21 @@ impl Survivor {
             sizes: vec![(next, size)],
             _scratch: scratch,
         };
-        let end = end.min(self.raft_log.get_log_state().await.map_err(read_error)?.last_log_id.next_index());
+        let end = end.min(
+            self.raft_log
+                .get_log_state()
+                .await
+                .map_err(read_error)?
+                .last_log_id
+                .next_index(),
+        );
         tracing::info!(records = end.saturating_sub(next), "applying the journal");
         while next < end {
-            let entries = self.raft_log.limited_get_log_entries(next, end).await.map_err(read_error)?;
+            let entries = self
+                .raft_log
+                .limited_get_log_entries(next, end)
+                .await
+                .map_err(read_error)?;
             if entries.is_empty() {
                 return refuse(format!("the journal lacks record {next}"));
             }
@@ -136,45 +174,95 @@ impl Survivor {
                 it.machine.apply_entries(vec![entry]).await?;
                 let size = it.machine.progress().borrow().tree_size;
                 next += 1;
-                // A majority cosigned everything before a successor, and the successor's first entries follow from that.
-                if next <= self.raft_log.committed().next_index() || size.log() > it.committed.log() {
+                // A majority cosigned everything before a successor, and the successor's first
+                // entries follow from that.
+                if next <= self.raft_log.committed().next_index() || size.log() > it.committed.log()
+                {
                     it.committed = size;
                     it.sizes.clear();
                 }
                 it.sizes.push((next, size));
             }
         }
-        if it.committed == TreeSize(0) { refuse("this node has no committed entry: there is no log to continue") } else { Ok(it) }
+        if it.committed == TreeSize(0) {
+            refuse("this node has no committed entry: there is no log to continue")
+        } else {
+            Ok(it)
+        }
     }
 
     /// As [`Self::rebuild`], in the directory of an earlier copy.
-    pub(super) async fn rebuild_instead(&mut self, earlier: RebuiltState, end: u64) -> Result<RebuiltState, NodeError> {
+    pub(super) async fn rebuild_instead(
+        &mut self,
+        earlier: RebuiltState,
+        end: u64,
+    ) -> Result<RebuiltState, NodeError> {
         drop(earlier);
         self.rebuild(end).await
     }
 
     /// Begins the successor in the copy, with this node as its only member, and installs it.
-    pub(super) async fn continue_with(&mut self, kept: RebuiltState, ending: LogEnd, config: &Config) -> Result<(), NodeError> {
+    pub(super) async fn continue_with(
+        &mut self,
+        kept: RebuiltState,
+        ending: LogEnd,
+        config: &Config,
+    ) -> Result<(), NodeError> {
         let own = config.node_id;
-        let configured = config.members.iter().find(|member| member.node_id == own).map(Member::from);
-        let member = configured.or(kept.state().position()?.membership.membership().get_node(&own).cloned());
-        let Some(member) = member else { return refuse(format!("node {own} is not among the members of its configuration")) };
+        let configured = config
+            .members
+            .iter()
+            .find(|member| member.node_id == own)
+            .map(Member::from);
+        let member = configured.or(kept
+            .state()
+            .position()?
+            .membership
+            .membership()
+            .get_node(&own)
+            .cloned());
+        let Some(member) = member else {
+            return refuse(format!(
+                "node {own} is not among the members of its configuration"
+            ));
+        };
         let vault = Vault::open(&self.dir.payloads(), config.payload_reserve)?;
         while vault.backfill(&kept.store)? {}
-        kept.machine.succeed(ending).await.map_err(|error| match error {
-            ApplyError::NoSuccessor(refusal) => NodeError::Refused(format!("the order is refused: {refusal}")),
-            other => other.into(),
-        })?;
+        kept.machine
+            .succeed(ending)
+            .await
+            .map_err(|error| match error {
+                ApplyError::NoSuccessor(refusal) => {
+                    NodeError::Refused(format!("the order is refused: {refusal}"))
+                }
+                other => other.into(),
+            })?;
 
-        let term =
-            self.raft_log.read_vote().await.map_err(read_error)?.map_or(0, |vote| vote.leader_id.term).max(self.last.leader_id.term) + 1;
+        let term = self
+            .raft_log
+            .read_vote()
+            .await
+            .map_err(read_error)?
+            .map_or(0, |vote| vote.leader_id.term)
+            .max(self.last.leader_id.term)
+            + 1;
         let alone = Membership::new(vec![BTreeSet::from([own])], BTreeMap::from([(own, member)]));
         let log_id = LogId::new(CommittedLeaderId::new(term, own), self.last.index + 1);
-        kept.machine.apply_entries(vec![Entry { log_id, payload: EntryPayload::Membership(alone) }]).await?;
+        kept.machine
+            .apply_entries(vec![Entry {
+                log_id,
+                payload: EntryPayload::Membership(alone),
+            }])
+            .await?;
         let snapshot = kept.store.build_snapshot()?;
 
-        self.store.ended().take_from(kept.store.ended(), kept.state().log())?;
-        self.raft_log.save_vote(&Vote::new(term, own)).await.map_err(read_error)?;
+        self.store
+            .ended()
+            .take_from(kept.store.ended(), kept.state().log())?;
+        self.raft_log
+            .save_vote(&Vote::new(term, own))
+            .await
+            .map_err(read_error)?;
         self.writer.install(&snapshot.meta, &snapshot.files)?;
         Ok(self.raft_log.follow_state(Some(log_id)).await?)
     }
@@ -187,11 +275,23 @@ impl RebuiltState {
 
     /// Returns the first Raft entry that leads beyond `size`, and the size before it.
     pub(super) fn end_within(&self, size: TreeSize) -> (u64, TreeSize) {
-        self.sizes.iter().copied().rfind(|(_, before)| *before <= size.max(self.committed)).unwrap_or_default()
+        self.sizes
+            .iter()
+            .copied()
+            .rfind(|(_, before)| *before <= size.max(self.committed))
+            .unwrap_or_default()
     }
 
     pub(super) fn entries_from(&self, size: TreeSize) -> Result<Vec<Bytes>, NodeError> {
-        Ok(listing::entries(&*self.state(), EntryIndex(size.0), EntryIndex(u64::MAX), usize::MAX)?.into_iter().map(Bytes::from).collect())
+        Ok(listing::entries(
+            &*self.state(),
+            EntryIndex(size.0),
+            EntryIndex(u64::MAX),
+            usize::MAX,
+        )?
+        .into_iter()
+        .map(Bytes::from)
+        .collect())
     }
 
     /// Computes the root of the map over all entries.

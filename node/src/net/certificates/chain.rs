@@ -53,7 +53,10 @@ impl CertificateChain {
         }
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let certificates = certificates.map_err(|_| ChainError::Unreadable)?;
-        Ok(Self { leaf: LeafCertificate::of(&certificates)?, certificates })
+        Ok(Self {
+            leaf: LeafCertificate::of(&certificates)?,
+            certificates,
+        })
     }
 
     /// Re-encodes the certificates, which drops anything else in the input, such as a private key.
@@ -78,18 +81,31 @@ impl LeafCertificate {
     pub(super) fn of(chain: &[CertificateDer<'_>]) -> Result<Self, ChainError> {
         let first = chain.first().ok_or(ChainError::Unreadable)?;
         let (_, parsed) = X509Certificate::from_der(first).map_err(|_| ChainError::Unreadable)?;
-        let names = parsed.subject_alternative_name().map_err(|_| ChainError::Unreadable)?;
-        let names = names.iter().flat_map(|names| &names.value.general_names).map(ToString::to_string).collect();
+        let names = parsed
+            .subject_alternative_name()
+            .map_err(|_| ChainError::Unreadable)?;
+        let names = names
+            .iter()
+            .flat_map(|names| &names.value.general_names)
+            .map(ToString::to_string)
+            .collect();
         let mut key = [0; KEY_HASH_BYTES];
         key.copy_from_slice(digest(&SHA256, parsed.public_key().raw).as_ref());
         let not_after = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or_default();
-        Ok(Self { key, names, identity: SpiffeId::of_certificate(first).ok(), not_after })
+        Ok(Self {
+            key,
+            names,
+            identity: SpiffeId::of_certificate(first).ok(),
+            not_after,
+        })
     }
 
     /// Returns the display name of its holder.
     pub(super) fn title(&self) -> String {
         let first = || self.names.first().cloned().unwrap_or_default();
-        self.identity.as_ref().map_or_else(first, ToString::to_string)
+        self.identity
+            .as_ref()
+            .map_or_else(first, ToString::to_string)
     }
 }
 
@@ -112,7 +128,9 @@ mod tests {
 
     fn certificate(key: &KeyPair, uri: &str) -> String {
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
-        params.subject_alt_names.push(SanType::URI(uri.try_into().unwrap()));
+        params
+            .subject_alt_names
+            .push(SanType::URI(uri.try_into().unwrap()));
         params.self_signed(key).unwrap().pem()
     }
 
@@ -120,9 +138,14 @@ mod tests {
     fn a_chain_is_written_as_it_was_read_without_what_stood_beside_it() {
         let key = KeyPair::generate().unwrap();
         let pem = certificate(&key, "spiffe://example.org/a");
-        let chain = CertificateChain::parse(format!("{}{pem}{pem}", key.serialize_pem()).as_bytes()).unwrap();
+        let chain =
+            CertificateChain::parse(format!("{}{pem}{pem}", key.serialize_pem()).as_bytes())
+                .unwrap();
         let written = String::from_utf8(chain.encode()).unwrap();
-        assert_eq!((chain.certificates.len(), written.replace('\r', "")), (2, format!("{pem}{pem}").replace('\r', "")));
+        assert_eq!(
+            (chain.certificates.len(), written.replace('\r', "")),
+            (2, format!("{pem}{pem}").replace('\r', ""))
+        );
         assert_eq!(chain.leaf.title(), "spiffe://example.org/a");
         assert_eq!(chain.leaf.names.len(), 2, "{:?}", chain.leaf.names);
     }
@@ -130,9 +153,21 @@ mod tests {
     #[test]
     fn what_is_no_certificate_is_refused() {
         let key = KeyPair::generate().unwrap().serialize_pem();
-        for wrong in ["", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "-----BEGIN CERTIFICATE-----\n", &key] {
-            assert_eq!(CertificateChain::parse(wrong.as_bytes()).unwrap_err(), ChainError::Unreadable, "{wrong}");
+        for wrong in [
+            "",
+            "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
+            "-----BEGIN CERTIFICATE-----\n",
+            &key,
+        ] {
+            assert_eq!(
+                CertificateChain::parse(wrong.as_bytes()).unwrap_err(),
+                ChainError::Unreadable,
+                "{wrong}"
+            );
         }
-        assert_eq!(CertificateChain::parse(&[b'\n'; BYTES_MAX + 1]).unwrap_err(), ChainError::TooLong);
+        assert_eq!(
+            CertificateChain::parse(&[b'\n'; BYTES_MAX + 1]).unwrap_err(),
+            ChainError::TooLong
+        );
     }
 }

@@ -35,7 +35,8 @@ pub(super) struct CertificateMetadata {
     pub(super) not_after: u64,
 }
 
-/// A directory with the newest certificate for each key: `<hash of the key>.pem`, and `<hash of the key>.peer.pem` for peer certificates.
+/// A directory with the newest certificate for each key: `<hash of the key>.pem`, and
+/// `<hash of the key>.peer.pem` for peer certificates.
 #[derive(Debug)]
 pub(super) struct CertificateStore {
     directory: PathBuf,
@@ -51,18 +52,31 @@ impl CertificateStore {
             let path = file?.path();
             let Some(slot) = slot_of(&path) else { continue };
             match fs::read(&path).map(|pem| CertificateChain::parse(&pem)) {
-                Ok(Ok(chain)) if chain.leaf.key == slot.1 => drop(known.insert(slot, CertificateMetadata::of(&chain))),
-                Ok(Ok(_) | Err(_)) | Err(_) => tracing::warn!(path = %path.display(), "a file is not the certificate that its name says"),
+                Ok(Ok(chain)) if chain.leaf.key == slot.1 => {
+                    drop(known.insert(slot, CertificateMetadata::of(&chain)))
+                }
+                Ok(Ok(_) | Err(_)) | Err(_) => {
+                    tracing::warn!(path = %path.display(), "a file is not the certificate that its name says")
+                }
             }
         }
-        Ok(Self { directory: directory.to_owned(), known })
+        Ok(Self {
+            directory: directory.to_owned(),
+            known,
+        })
     }
 
     /// Stores a chain if it expires later than the stored one. On return: it is durable.
-    pub(super) fn put(&mut self, side: TrustRoot, chain: &CertificateChain) -> Result<(), PutCertificateError> {
+    pub(super) fn put(
+        &mut self,
+        side: TrustRoot,
+        chain: &CertificateChain,
+    ) -> Result<(), PutCertificateError> {
         let slot = (side, chain.leaf.key);
         match self.known.get(&slot) {
-            Some(known) if known.not_after >= chain.leaf.not_after => return Err(PutCertificateError::NotLater),
+            Some(known) if known.not_after >= chain.leaf.not_after => {
+                return Err(PutCertificateError::NotLater);
+            }
             None if self.known.len() >= FILES_MAX => return Err(PutCertificateError::Full),
             Some(_) | None => (),
         }
@@ -77,10 +91,16 @@ impl CertificateStore {
     }
 
     /// Reads the newest certificate for a key.
-    pub(super) fn read(&self, side: TrustRoot, key: [u8; KEY_HASH_BYTES]) -> Option<CertificateChain> {
+    pub(super) fn read(
+        &self,
+        side: TrustRoot,
+        key: [u8; KEY_HASH_BYTES],
+    ) -> Option<CertificateChain> {
         let slot = (side, key);
         self.known.get(&slot)?;
-        CertificateChain::parse(&fs::read(self.path(slot)).ok()?).ok().filter(|chain| chain.leaf.key == key)
+        CertificateChain::parse(&fs::read(self.path(slot)).ok()?)
+            .ok()
+            .filter(|chain| chain.leaf.key == key)
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = (CertificateSlot, &CertificateMetadata)> {
@@ -90,7 +110,9 @@ impl CertificateStore {
     /// Removes expired certificates. A failed removal is retried at the next check.
     pub(super) fn remove_expired(&mut self, now_s: u64) {
         let directory = self.directory.clone();
-        self.known.retain(|slot, known| known.not_after >= now_s || fs::remove_file(directory.join(name_of(*slot))).is_err());
+        self.known.retain(|slot, known| {
+            known.not_after >= now_s || fs::remove_file(directory.join(name_of(*slot))).is_err()
+        });
     }
 
     fn path(&self, slot: CertificateSlot) -> PathBuf {
@@ -100,7 +122,10 @@ impl CertificateStore {
 
 impl CertificateMetadata {
     fn of(chain: &CertificateChain) -> Self {
-        Self { identity: chain.leaf.title(), not_after: chain.leaf.not_after }
+        Self {
+            identity: chain.leaf.title(),
+            not_after: chain.leaf.not_after,
+        }
     }
 }
 

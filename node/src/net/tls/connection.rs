@@ -23,7 +23,8 @@ pub struct Caller {
     pub address: SocketAddr,
     /// Whether the connection uses TLS.
     pub channel: Channel,
-    /// The name in the verified certificate; `None` on a plaintext connection, or when the certificate carries none.
+    /// The name in the verified certificate; `None` on a plaintext connection, or when the
+    /// certificate carries none.
     pub identity: Option<SpiffeId>,
 }
 
@@ -53,19 +54,49 @@ enum Stream {
 
 impl Connection {
     pub(super) fn plaintext(stream: TcpStream, address: SocketAddr, slot: ConnectionSlot) -> Self {
-        Self::new(Stream::Plaintext(stream), Caller { address, channel: Channel::Plaintext, identity: None }, slot)
+        Self::new(
+            Stream::Plaintext(stream),
+            Caller {
+                address,
+                channel: Channel::Plaintext,
+                identity: None,
+            },
+            slot,
+        )
     }
 
-    pub(super) fn tls(stream: TlsStream<TcpStream>, address: SocketAddr, slot: ConnectionSlot) -> Self {
-        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-        let identity = certificate.and_then(|certificate| SpiffeId::of_certificate(certificate).ok());
-        Self::new(Stream::Tls(Box::new(stream)), Caller { address, channel: Channel::Tls, identity }, slot)
+    pub(super) fn tls(
+        stream: TlsStream<TcpStream>,
+        address: SocketAddr,
+        slot: ConnectionSlot,
+    ) -> Self {
+        let certificate = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .and_then(|chain| chain.first());
+        let identity =
+            certificate.and_then(|certificate| SpiffeId::of_certificate(certificate).ok());
+        Self::new(
+            Stream::Tls(Box::new(stream)),
+            Caller {
+                address,
+                channel: Channel::Tls,
+                identity,
+            },
+            slot,
+        )
     }
 
     fn new(stream: Stream, caller: Caller, slot: ConnectionSlot) -> Self {
         slot.admit(caller.identity.as_ref().map(SpiffeId::as_str));
         let away = Box::pin(slot.eviction_token().cancelled_owned());
-        Self { stream, caller, slot, evicted: away }
+        Self {
+            stream,
+            caller,
+            slot,
+            evicted: away,
+        }
     }
 
     /// Returns the remote end.
@@ -84,7 +115,11 @@ impl Connected for Connection {
 }
 
 impl AsyncRead for Connection {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.evicted.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
@@ -101,7 +136,11 @@ impl AsyncRead for Connection {
 }
 
 impl AsyncWrite for Connection {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         match &mut self.stream {
             Stream::Plaintext(stream) => Pin::new(stream).poll_write(cx, buf),
             Stream::Tls(stream) => Pin::new(stream).poll_write(cx, buf),

@@ -14,8 +14,9 @@ const SHARE: usize = 4;
 
 /// Limits the number of connections of one listener.
 ///
-/// Invariant: no connection waits for a slot. At the limit, a new one evicts another: an unauthenticated one if possible, otherwise the one
-/// idle for longest. So silent callers evict each other, and active connections stay. One identity holds at most a quarter of the slots.
+/// Invariant: no connection waits for a slot. At the limit, a new one evicts another: an
+/// unauthenticated one if possible, otherwise the one idle for longest. So silent callers evict
+/// each other, and active connections stay. One identity holds at most a quarter of the slots.
 #[derive(Debug)]
 pub struct ConnectionLimiter {
     capacity: usize,
@@ -58,7 +59,11 @@ impl ConnectionLimiter {
     /// Creates a limiter with this capacity, at least 1.
     #[must_use]
     pub fn new(capacity: usize) -> Arc<Self> {
-        Arc::new(Self { capacity: capacity.max(1), since: Instant::now(), table: Mutex::default() })
+        Arc::new(Self {
+            capacity: capacity.max(1),
+            since: Instant::now(),
+            table: Mutex::default(),
+        })
     }
 
     /// Returns the capacity.
@@ -82,7 +87,10 @@ impl ConnectionLimiter {
             evicted: CancellationToken::new(),
         });
         taken.slots.insert(number, Arc::clone(&seat));
-        ConnectionSlot { limiter: Arc::clone(self), state: seat }
+        ConnectionSlot {
+            limiter: Arc::clone(self),
+            state: seat,
+        }
     }
 
     fn now(&self) -> u64 {
@@ -91,11 +99,20 @@ impl ConnectionLimiter {
 }
 
 impl SlotTable {
-    /// Evicts one connection that matches `may_go`: unauthenticated ones first, then the one idle for longest.
+    /// Evicts one connection that matches `may_go`: unauthenticated ones first, then the one idle
+    /// for longest.
     fn evict(&mut self, may_go: impl Fn(&AuthState) -> bool) {
-        let candidates = self.slots.values().map(|seat| (seat.auth(), seat)).filter(|(standing, _)| may_go(standing));
+        let candidates = self
+            .slots
+            .values()
+            .map(|seat| (seat.auth(), seat))
+            .filter(|(standing, _)| may_go(standing));
         let order = |(standing, seat): &(AuthState, &Arc<SlotState>)| {
-            (*standing != AuthState::Unauthenticated, seat.last_active.load(Ordering::Relaxed), seat.number)
+            (
+                *standing != AuthState::Unauthenticated,
+                seat.last_active.load(Ordering::Relaxed),
+                seat.number,
+            )
         };
         if let Some((_, seat)) = candidates.min_by_key(order) {
             seat.evicted.cancel();
@@ -107,28 +124,46 @@ impl SlotTable {
 
 impl SlotState {
     fn auth(&self) -> AuthState {
-        self.auth.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.auth
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
 impl ConnectionSlot {
-    /// Records the connection's identity after its handshake. If that identity is at its quota, evicts one of its other connections.
+    /// Records the connection's identity after its handshake. If that identity is at its quota,
+    /// evicts one of its other connections.
     pub(super) fn admit(&self, identity: Option<&str>) {
         let identity: Option<Arc<str>> = identity.map(Arc::from);
         let standing = AuthState::Admitted(identity.clone());
-        let mut taken = self.limiter.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self
+            .limiter
+            .table
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if identity.is_some() {
-            let held = taken.slots.values().filter(|seat| seat.auth() == standing).count();
+            let held = taken
+                .slots
+                .values()
+                .filter(|seat| seat.auth() == standing)
+                .count();
             if held >= (self.limiter.capacity / SHARE).max(1) {
                 taken.evict(|of| *of == standing);
             }
         }
-        *self.state.auth.lock().unwrap_or_else(PoisonError::into_inner) = standing;
+        *self
+            .state
+            .auth
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = standing;
     }
 
     /// Records that data arrived.
     pub(super) fn mark_active(&self) {
-        self.state.last_active.store(self.limiter.now(), Ordering::Relaxed);
+        self.state
+            .last_active
+            .store(self.limiter.now(), Ordering::Relaxed);
     }
 
     /// Returns a token that is cancelled when this connection is evicted.
@@ -139,7 +174,12 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.limiter.table.lock().unwrap_or_else(PoisonError::into_inner).slots.remove(&self.state.number);
+        self.limiter
+            .table
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .slots
+            .remove(&self.state.number);
     }
 }
 
@@ -159,7 +199,10 @@ mod tests {
         let strangers: Vec<ConnectionSlot> = (0..100).map(|_| room.acquire()).collect();
         assert!(!is_away(&known), "whoever showed a certificate stays");
         assert_eq!(strangers.iter().filter(|place| !is_away(place)).count(), 7);
-        assert!(strangers.iter().rev().take(7).all(|place| !is_away(place)), "the newest stay");
+        assert!(
+            strangers.iter().rev().take(7).all(|place| !is_away(place)),
+            "the newest stay"
+        );
     }
 
     #[test]
@@ -187,7 +230,10 @@ mod tests {
         places[1].state.last_active.store(10, Ordering::Relaxed);
         places[2].state.last_active.store(20, Ordering::Relaxed);
         let _fourth = room.acquire();
-        assert_eq!(places.iter().map(is_away).collect::<Vec<_>>(), [false, true, false]);
+        assert_eq!(
+            places.iter().map(is_away).collect::<Vec<_>>(),
+            [false, true, false]
+        );
     }
 
     #[test]

@@ -86,7 +86,8 @@ pub enum CredentialsError {
     },
 }
 
-/// A certificate, its key and the roots for the other side, reloaded when their files change. TLS 1.3 only.
+/// A certificate, its key and the roots for the other side, reloaded when their files change. TLS
+/// 1.3 only.
 #[derive(Debug)]
 pub struct Credentials {
     files: TlsFiles,
@@ -116,7 +117,11 @@ impl Credentials {
         let provider = Arc::new(ring::default_provider());
         let seen = files.state()?;
         let loaded = ArcSwap::from_pointee(LoadedCredentials::read(&files, &provider, Some(seen))?);
-        Ok(Self { files, provider, loaded })
+        Ok(Self {
+            files,
+            provider,
+            loaded,
+        })
     }
 
     /// Returns the SPIFFE id of the own certificate.
@@ -125,8 +130,14 @@ impl Credentials {
     /// [`CredentialsError::Nameless`] when it carries none.
     pub fn identity(&self) -> Result<SpiffeId, CredentialsError> {
         let loaded = self.loaded.load();
-        let id = loaded.chain.first().map_or(Err(SpiffeError::Unparsable), SpiffeId::of_certificate);
-        id.map_err(|source| CredentialsError::Nameless { path: self.files.certificate.clone(), source })
+        let id = loaded
+            .chain
+            .first()
+            .map_or(Err(SpiffeError::Unparsable), SpiffeId::of_certificate);
+        id.map_err(|source| CredentialsError::Nameless {
+            path: self.files.certificate.clone(),
+            source,
+        })
     }
 
     /// Returns the files' paths.
@@ -141,30 +152,47 @@ impl Credentials {
     }
 
     /// Checks that a chain leads to the roots, is currently valid, and is allowed for this usage.
-    pub(crate) fn check(&self, chain: &[CertificateDer<'_>], shown_by: CertificateUsage) -> Result<(), rustls::Error> {
+    pub(crate) fn check(
+        &self,
+        chain: &[CertificateDer<'_>],
+        shown_by: CertificateUsage,
+    ) -> Result<(), rustls::Error> {
         self.refresh();
         let (leaf, intermediates) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
         let (roots, now) = (Arc::clone(&self.loaded.load().roots), TlsClock::now());
         match shown_by {
             CertificateUsage::Server => {
                 let algorithms = self.provider.signature_verification_algorithms.all;
-                verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(leaf)?, &roots, intermediates, now, algorithms)
+                verify_server_cert_signed_by_trust_anchor(
+                    &ParsedCertificate::try_from(leaf)?,
+                    &roots,
+                    intermediates,
+                    now,
+                    algorithms,
+                )
             }
             CertificateUsage::Client => {
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&self.provider)).build();
-                let verifier = verifier.map_err(|error| rustls::Error::General(error.to_string()))?;
-                verifier.verify_client_cert(leaf, intermediates, now).map(drop)
+                let verifier =
+                    WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&self.provider))
+                        .build();
+                let verifier =
+                    verifier.map_err(|error| rustls::Error::General(error.to_string()))?;
+                verifier
+                    .verify_client_cert(leaf, intermediates, now)
+                    .map(drop)
             }
         }
     }
 
-    /// Returns the server configuration for the next connection. A client certificate under the roots is required.
+    /// Returns the server configuration for the next connection. A client certificate under the
+    /// roots is required.
     pub(super) fn server(&self) -> Arc<ServerConfig> {
         self.refresh();
         Arc::clone(&self.loaded.load().server)
     }
 
-    /// Returns the server configuration with optional client authentication. A certificate, if presented, must be under the roots.
+    /// Returns the server configuration with optional client authentication. A certificate, if
+    /// presented, must be under the roots.
     pub(super) fn open_server(&self) -> Arc<ServerConfig> {
         self.refresh();
         Arc::clone(&self.loaded.load().open_server)
@@ -176,17 +204,19 @@ impl Credentials {
         let loaded = self.loaded.load();
         let algorithms = self.provider.signature_verification_algorithms;
         let verifier = NodeVerifier::new(Arc::clone(&loaded.roots), expected, algorithms);
-        let mut config = ClientConfig::builder_with_details(Arc::clone(&self.provider), Arc::new(TlsClock))
-            .with_protocol_versions(&[&TLS13])?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_client_auth_cert(loaded.chain.clone(), loaded.key.clone_key())?;
+        let mut config =
+            ClientConfig::builder_with_details(Arc::clone(&self.provider), Arc::new(TlsClock))
+                .with_protocol_versions(&[&TLS13])?
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(verifier))
+                .with_client_auth_cert(loaded.chain.clone(), loaded.key.clone_key())?;
         config.resumption = Resumption::disabled();
         config.alpn_protocols = vec![ALPN.to_vec()];
         Ok(config)
     }
 
-    /// Reloads the files if one changed. Mismatched files are ignored until they change again, since they are replaced one by one.
+    /// Reloads the files if one changed. Mismatched files are ignored until they change again,
+    /// since they are replaced one by one.
     fn refresh(&self) {
         let loaded = self.loaded.load();
         let seen = self.files.state().ok();
@@ -207,30 +237,71 @@ impl Credentials {
 }
 
 impl LoadedCredentials {
-    fn read(files: &TlsFiles, provider: &Arc<CryptoProvider>, seen: Option<FileState>) -> Result<Self, CredentialsError> {
+    fn read(
+        files: &TlsFiles,
+        provider: &Arc<CryptoProvider>,
+        seen: Option<FileState>,
+    ) -> Result<Self, CredentialsError> {
         let chain = certificates(&files.certificate)?;
-        let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|source| CredentialsError::Pem { path: files.key.clone(), source })?;
+        let key =
+            PrivateKeyDer::from_pem_file(&files.key).map_err(|source| CredentialsError::Pem {
+                path: files.key.clone(),
+                source,
+            })?;
         let roots = Arc::new(roots(&files.roots)?);
-        let verifier = || WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
-        let refused = |source| CredentialsError::Roots { path: files.roots.clone(), source };
+        let verifier = || {
+            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider))
+        };
+        let refused = |source| CredentialsError::Roots {
+            path: files.roots.clone(),
+            source,
+        };
         let named = verifier().build().map_err(refused)?;
-        let anybody = verifier().allow_unauthenticated().build().map_err(refused)?;
+        let anybody = verifier()
+            .allow_unauthenticated()
+            .build()
+            .map_err(refused)?;
         let server = |callers, protocols: &[&[u8]]| {
-            let server = ServerConfig::builder_with_details(Arc::clone(provider), Arc::new(TlsClock))
-                .with_protocol_versions(&[&TLS13])
-                .and_then(|builder| builder.with_client_cert_verifier(callers).with_single_cert(chain.clone(), key.clone_key()));
-            let mut server = server.map_err(|source| CredentialsError::Refused { path: files.certificate.clone(), source })?;
+            let server =
+                ServerConfig::builder_with_details(Arc::clone(provider), Arc::new(TlsClock))
+                    .with_protocol_versions(&[&TLS13])
+                    .and_then(|builder| {
+                        builder
+                            .with_client_cert_verifier(callers)
+                            .with_single_cert(chain.clone(), key.clone_key())
+                    });
+            let mut server = server.map_err(|source| CredentialsError::Refused {
+                path: files.certificate.clone(),
+                source,
+            })?;
             // A resumed session would not show its certificate again, and outlive it.
             server.send_tls13_tickets = 0;
             server.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
             Ok::<_, CredentialsError>(Arc::new(server))
         };
-        let (named, anybody) = (server(named, &[ALPN])?, server(anybody, &[ALPN, b"http/1.1"])?);
-        Ok(Self { seen, chain, key, roots, server: named, open_server: anybody })
+        let (named, anybody) = (
+            server(named, &[ALPN])?,
+            server(anybody, &[ALPN, b"http/1.1"])?,
+        );
+        Ok(Self {
+            seen,
+            chain,
+            key,
+            roots,
+            server: named,
+            open_server: anybody,
+        })
     }
 
     fn seen_as(&self, seen: Option<FileState>) -> Self {
-        let Self { chain, key, roots, server, open_server, .. } = self;
+        let Self {
+            chain,
+            key,
+            roots,
+            server,
+            open_server,
+            ..
+        } = self;
         Self {
             seen,
             chain: chain.clone(),
@@ -244,7 +315,10 @@ impl LoadedCredentials {
 
 impl TlsFiles {
     pub(crate) fn root_digests(&self) -> Result<Vec<Vec<u8>>, CredentialsError> {
-        Ok(certificates(&self.roots)?.iter().map(|root| blake3::hash(root).as_bytes().to_vec()).collect())
+        Ok(certificates(&self.roots)?
+            .iter()
+            .map(|root| blake3::hash(root).as_bytes().to_vec())
+            .collect())
     }
 
     fn state(&self) -> Result<FileState, CredentialsError> {
@@ -252,8 +326,17 @@ impl TlsFiles {
             let metadata = fs::metadata(path)?;
             Ok((metadata.modified()?, metadata.len()))
         };
-        let state = |path: &PathBuf| of(path).map_err(|source| CredentialsError::File { path: path.clone(), source });
-        Ok([state(&self.certificate)?, state(&self.key)?, state(&self.roots)?])
+        let state = |path: &PathBuf| {
+            of(path).map_err(|source| CredentialsError::File {
+                path: path.clone(),
+                source,
+            })
+        };
+        Ok([
+            state(&self.certificate)?,
+            state(&self.key)?,
+            state(&self.roots)?,
+        ])
     }
 }
 
@@ -261,13 +344,21 @@ impl TlsFiles {
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
     CertificateDer::pem_file_iter(path)
         .and_then(Iterator::collect)
-        .map_err(|source| CredentialsError::Pem { path: path.to_owned(), source })
+        .map_err(|source| CredentialsError::Pem {
+            path: path.to_owned(),
+            source,
+        })
 }
 
 fn roots(path: &Path) -> Result<RootCertStore, CredentialsError> {
     let mut store = RootCertStore::empty();
     for certificate in certificates(path)? {
-        store.add(certificate).map_err(|source| CredentialsError::Refused { path: path.to_owned(), source })?;
+        store
+            .add(certificate)
+            .map_err(|source| CredentialsError::Refused {
+                path: path.to_owned(),
+                source,
+            })?;
     }
     Ok(store)
 }

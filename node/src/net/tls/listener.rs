@@ -43,8 +43,9 @@ pub enum ListenError {
     Socket(#[from] io::Error),
 }
 
-/// Accepts connections for `serve_with_incoming`, within the connection limit. A stalled handshake blocks no other caller, and is evicted
-/// first at the limit. The stream never ends by itself and yields no errors.
+/// Accepts connections for `serve_with_incoming`, within the connection limit. A stalled handshake
+/// blocks no other caller, and is evicted first at the limit. The stream never ends by itself and
+/// yields no errors.
 ///
 /// # Errors
 /// [`ListenError`] when the listener may not be served this way.
@@ -59,14 +60,19 @@ pub fn incoming(
     }
     let (handshakes, accepted_into) = (limiter.capacity() + 1, limiter);
     Ok(TcpListenerStream::new(listener)
-        // The slot is acquired at once: a connection over the limit evicts another, whose handshake then ends.
+        // The slot is acquired at once: a connection over the limit evicts another, whose handshake
+        // then ends.
         .map(move |accepted| admit(accepted, security.clone(), accepted_into.acquire()))
         .buffer_unordered(handshakes)
         .filter_map(|connection| async { connection.map(Ok) })
         .boxed())
 }
 
-async fn admit(accepted: io::Result<TcpStream>, security: Security, slot: ConnectionSlot) -> Option<Connection> {
+async fn admit(
+    accepted: io::Result<TcpStream>,
+    security: Security,
+    slot: ConnectionSlot,
+) -> Option<Connection> {
     let stream = match accepted {
         Ok(stream) => stream,
         Err(error) => {
@@ -93,17 +99,25 @@ async fn admit(accepted: io::Result<TcpStream>, security: Security, slot: Connec
     }
 }
 
-async fn handshake(stream: TcpStream, security: Security, slot: ConnectionSlot) -> io::Result<Connection> {
+async fn handshake(
+    stream: TcpStream,
+    security: Security,
+    slot: ConnectionSlot,
+) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
     let address = stream.peer_addr()?;
     match security {
         Security::Plaintext => Ok(Connection::plaintext(stream, address, slot)),
         Security::Mutual(credentials) => {
-            let stream = TlsAcceptor::from(credentials.server()).accept(stream).await?;
+            let stream = TlsAcceptor::from(credentials.server())
+                .accept(stream)
+                .await?;
             Ok(Connection::tls(stream, address, slot))
         }
         Security::Optional(credentials) => {
-            let stream = TlsAcceptor::from(credentials.open_server()).accept(stream).await?;
+            let stream = TlsAcceptor::from(credentials.open_server())
+                .accept(stream)
+                .await?;
             Ok(Connection::tls(stream, address, slot))
         }
     }

@@ -30,10 +30,15 @@ pub enum SpiffeError {
     #[error("{0:?} is not a SPIFFE id")]
     Malformed(String),
     /// The id has no path.
-    #[error("the certificate names the whole trust domain {0}, but a workload's SPIFFE id needs a path")]
+    #[error(
+        "the certificate names the whole trust domain {0}, but a workload's SPIFFE id needs a path"
+    )]
     NoPath(String),
     /// The certificate is an authority's.
-    #[error("the certificate has the key usage keyCertSign or cRLSign, which a workload's SPIFFE certificate must not have")]
+    #[error(
+        "the certificate has the key usage keyCertSign or cRLSign, which a workload's SPIFFE \
+         certificate must not have"
+    )]
     Signing,
 }
 
@@ -44,13 +49,20 @@ impl SpiffeId {
     /// [`SpiffeError::Malformed`] when it does not have the form that the SPIFFE standard gives it.
     pub fn parse(text: &str) -> Result<Self, SpiffeError> {
         let malformed = || SpiffeError::Malformed(text.to_owned());
-        let rest = text.strip_prefix(SCHEME).filter(|_| text.len() <= BYTES_MAX).ok_or_else(malformed)?;
+        let rest = text
+            .strip_prefix(SCHEME)
+            .filter(|_| text.len() <= BYTES_MAX)
+            .ok_or_else(malformed)?;
         let (trust_domain, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let segments_well_formed = path.is_empty() && !rest.ends_with('/') || path.split('/').all(is_segment);
+        let segments_well_formed =
+            path.is_empty() && !rest.ends_with('/') || path.split('/').all(is_segment);
         if !is_trust_domain(trust_domain) || !segments_well_formed {
             return Err(malformed());
         }
-        Ok(Self { text: text.to_owned(), trust_domain_end: SCHEME.len().saturating_add(trust_domain.len()) })
+        Ok(Self {
+            text: text.to_owned(),
+            trust_domain_end: SCHEME.len().saturating_add(trust_domain.len()),
+        })
     }
 
     /// Reads the id of a certificate's holder. The certificate's signature is checked elsewhere.
@@ -58,16 +70,28 @@ impl SpiffeId {
     /// # Errors
     /// [`SpiffeError`] when the certificate does not carry exactly one SPIFFE id.
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, SpiffeError> {
-        let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| SpiffeError::Unparsable)?;
-        let names = certificate.subject_alternative_name().map_err(|_| SpiffeError::Unparsable)?;
-        let uris: Vec<&str> = names.iter().flat_map(|names| &names.value.general_names).filter_map(uri).collect();
-        let [uri] = uris.as_slice() else { return Err(SpiffeError::NotOne { found: uris.len() }) };
+        let (_, certificate) =
+            X509Certificate::from_der(certificate).map_err(|_| SpiffeError::Unparsable)?;
+        let names = certificate
+            .subject_alternative_name()
+            .map_err(|_| SpiffeError::Unparsable)?;
+        let uris: Vec<&str> = names
+            .iter()
+            .flat_map(|names| &names.value.general_names)
+            .filter_map(uri)
+            .collect();
+        let [uri] = uris.as_slice() else {
+            return Err(SpiffeError::NotOne { found: uris.len() });
+        };
         let id = Self::parse(uri)?;
-        // X509-SVID 5.2 asks for these two checks. rustls makes the third: that the certificate is not a CA.
+        // X509-SVID 5.2 asks for these two checks. rustls makes the third: that the certificate is
+        // not a CA.
         if id.path().is_empty() {
             return Err(SpiffeError::NoPath(id.text));
         }
-        let usage = certificate.key_usage().map_err(|_| SpiffeError::Unparsable)?;
+        let usage = certificate
+            .key_usage()
+            .map_err(|_| SpiffeError::Unparsable)?;
         if usage.is_some_and(|usage| usage.value.key_cert_sign() || usage.value.crl_sign()) {
             return Err(SpiffeError::Signing);
         }
@@ -85,7 +109,9 @@ impl SpiffeId {
     /// Returns the trust domain.
     #[must_use]
     pub fn trust_domain(&self) -> &str {
-        self.text.get(SCHEME.len()..self.trust_domain_end).unwrap_or_default()
+        self.text
+            .get(SCHEME.len()..self.trust_domain_end)
+            .unwrap_or_default()
     }
 
     /// Returns the path, with its leading slash; empty when there is none.
@@ -97,7 +123,9 @@ impl SpiffeId {
     /// Returns the node's name, when this names a node.
     #[must_use]
     pub fn node_name(&self) -> Option<&str> {
-        self.path().strip_prefix("/node/").filter(|name| !name.contains('/'))
+        self.path()
+            .strip_prefix("/node/")
+            .filter(|name| !name.contains('/'))
     }
 
     /// Returns the whole id.
@@ -121,7 +149,9 @@ fn uri<'a>(name: &GeneralName<'a>) -> Option<&'a str> {
 }
 
 fn is_trust_domain(text: &str) -> bool {
-    let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'-' | b'_');
+    let allowed = |byte: u8| {
+        byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'-' | b'_')
+    };
     !text.is_empty() && text.len() <= 255 && text.bytes().all(allowed)
 }
 
@@ -137,12 +167,19 @@ mod tests {
     #[test]
     fn ids_have_a_trust_domain_and_a_path() {
         let id = SpiffeId::parse("spiffe://example.org/node/alpha").unwrap();
-        assert_eq!((id.trust_domain(), id.path(), id.node_name()), ("example.org", "/node/alpha", Some("alpha")));
+        assert_eq!(
+            (id.trust_domain(), id.path(), id.node_name()),
+            ("example.org", "/node/alpha", Some("alpha"))
+        );
     }
 
     #[test]
     fn only_a_node_has_a_node_name() {
-        for other in ["spiffe://example.org", "spiffe://example.org/collector/a", "spiffe://example.org/node/a/b"] {
+        for other in [
+            "spiffe://example.org",
+            "spiffe://example.org/collector/a",
+            "spiffe://example.org/node/a/b",
+        ] {
             assert_eq!(SpiffeId::parse(other).unwrap().node_name(), None, "{other}");
         }
     }
@@ -171,7 +208,10 @@ mod tests {
     #[test]
     fn a_node_id_stays_in_its_trust_domain() {
         let own = SpiffeId::parse("spiffe://example.org/node/alpha").unwrap();
-        assert_eq!(own.node("beta").unwrap().as_str(), "spiffe://example.org/node/beta");
+        assert_eq!(
+            own.node("beta").unwrap().as_str(),
+            "spiffe://example.org/node/beta"
+        );
         assert!(own.node("beta/../alpha").is_err());
     }
 }

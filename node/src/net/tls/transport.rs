@@ -13,8 +13,8 @@ use super::{Credentials, CredentialsError, SpiffeError, SpiffeId};
 use crate::member::Member;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Keep-alive interval and timeout, which detect a silently dead peer. Only nodes see these pings: a proxy has no certificate to terminate
-/// the TLS between them.
+/// Keep-alive interval and timeout, which detect a silently dead peer. Only nodes see these pings:
+/// a proxy has no certificate to terminate the TLS between them.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Enough for an append of the usual size without waiting for the receiver.
@@ -76,16 +76,23 @@ impl Transport {
     /// [`CredentialsError::Nameless`] when it does not.
     pub fn mutual(credentials: Arc<Credentials>) -> Result<Self, CredentialsError> {
         let identity = credentials.identity()?;
-        Ok(Self::Mutual { credentials, identity })
+        Ok(Self::Mutual {
+            credentials,
+            identity,
+        })
     }
 
-    /// As [`Self::channel`], to the client listener. The credentials must be under the clients' root.
+    /// As [`Self::channel`], to the client listener. The credentials must be under the clients'
+    /// root.
     pub(crate) fn channel_for_clients(&self, member: &Member) -> Result<Channel, AddressError> {
-        self.channel(&Member { peer_address: member.client_address.clone(), ..member.clone() })
+        self.channel(&Member {
+            peer_address: member.client_address.clone(),
+            ..member.clone()
+        })
     }
 
-    /// Returns a channel to the peer listener of `member`. It connects on first use, and again whenever it broke, each time
-    /// with the certificates as they are then.
+    /// Returns a channel to the peer listener of `member`. It connects on first use, and again
+    /// whenever it broke, each time with the certificates as they are then.
     ///
     /// # Errors
     /// [`AddressError`] when the member cannot be addressed at all.
@@ -94,7 +101,10 @@ impl Transport {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .ok()
             .filter(|endpoint| endpoint.uri().port_u16().is_some())
-            .ok_or_else(|| AddressError::Malformed { name: name.clone(), address: address.clone() })?
+            .ok_or_else(|| AddressError::Malformed {
+                name: name.clone(),
+                address: address.clone(),
+            })?
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
@@ -102,10 +112,16 @@ impl Transport {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         Ok(match self {
             Self::Plaintext => endpoint.connect_with_connector_lazy(service_fn(connect_plaintext)),
-            Self::Mutual { credentials, identity } => {
-                let expected = identity.node(&member.name).map_err(|source| AddressError::Name { name, source })?;
+            Self::Mutual {
+                credentials,
+                identity,
+            } => {
+                let expected = identity
+                    .node(&member.name)
+                    .map_err(|source| AddressError::Name { name, source })?;
                 let credentials = Arc::clone(credentials);
-                let connect = move |uri| connect_tls(uri, Arc::clone(&credentials), expected.clone());
+                let connect =
+                    move |uri| connect_tls(uri, Arc::clone(&credentials), expected.clone());
                 endpoint.connect_with_connector_lazy(service_fn(connect))
             }
         })
@@ -120,12 +136,18 @@ async fn connect_plaintext(uri: Uri) -> Result<TokioIo<TcpStream>, ConnectError>
     Ok(TokioIo::new(stream))
 }
 
-async fn connect_tls(uri: Uri, credentials: Arc<Credentials>, expected: SpiffeId) -> Result<TokioIo<TlsStream<TcpStream>>, ConnectError> {
+async fn connect_tls(
+    uri: Uri,
+    credentials: Arc<Credentials>,
+    expected: SpiffeId,
+) -> Result<TokioIo<TlsStream<TcpStream>>, ConnectError> {
     // The verifier compares SPIFFE ids; the host only goes into the handshake.
     let host = host_of(&uri)?;
     let server = ServerName::try_from(host.clone()).map_err(|_| ConnectError::Host(host))?;
     let connector = TlsConnector::from(Arc::new(credentials.client(expected)?));
-    Ok(TokioIo::new(connector.connect(server, connect_tcp(&uri).await?).await?))
+    Ok(TokioIo::new(
+        connector.connect(server, connect_tcp(&uri).await?).await?,
+    ))
 }
 
 async fn connect_tcp(uri: &Uri) -> Result<TcpStream, ConnectError> {
@@ -136,6 +158,11 @@ async fn connect_tcp(uri: &Uri) -> Result<TcpStream, ConnectError> {
 }
 
 fn host_of(uri: &Uri) -> Result<String, ConnectError> {
-    let host = uri.host().ok_or_else(|| ConnectError::Host(uri.to_string()))?;
-    Ok(host.trim_start_matches('[').trim_end_matches(']').to_owned())
+    let host = uri
+        .host()
+        .ok_or_else(|| ConnectError::Host(uri.to_string()))?;
+    Ok(host
+        .trim_start_matches('[')
+        .trim_end_matches(']')
+        .to_owned())
 }

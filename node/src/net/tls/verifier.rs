@@ -13,10 +13,11 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::SpiffeId;
 
-/// Accepts exactly one node: a certificate that leads to the peers' root and carries that node's SPIFFE id.
+/// Accepts exactly one node: a certificate that leads to the peers' root and carries that node's
+/// SPIFFE id.
 ///
-/// rustls checks the chain, the validity and the extended key usage. We check the key usage and compare the name, because
-/// nodes are named by URI and not by host.
+/// rustls checks the chain, the validity and the extended key usage. We check the key usage and
+/// compare the name, because nodes are named by URI and not by host.
 #[derive(Debug)]
 pub(super) struct NodeVerifier {
     roots: Arc<RootCertStore>,
@@ -25,8 +26,16 @@ pub(super) struct NodeVerifier {
 }
 
 impl NodeVerifier {
-    pub(super) fn new(roots: Arc<RootCertStore>, expected: SpiffeId, algorithms: WebPkiSupportedAlgorithms) -> Self {
-        Self { roots, expected, algorithms }
+    pub(super) fn new(
+        roots: Arc<RootCertStore>,
+        expected: SpiffeId,
+        algorithms: WebPkiSupportedAlgorithms,
+    ) -> Self {
+        Self {
+            roots,
+            expected,
+            algorithms,
+        }
     }
 }
 
@@ -40,7 +49,13 @@ impl ServerCertVerifier for NodeVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            intermediates,
+            now,
+            self.algorithms.all,
+        )?;
         match SpiffeId::of_certificate(end_entity) {
             Ok(found) if found == self.expected => Ok(ServerCertVerified::assertion()),
             Ok(_) | Err(_) => Err(CertificateError::NotValidForName.into()),

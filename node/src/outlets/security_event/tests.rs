@@ -6,7 +6,10 @@ use serde_json::Value;
 
 use super::*;
 
-const LINKS: ConsoleLinks<'static> = ConsoleLinks { console_url: "", origin: "ledger.example/log" };
+const LINKS: ConsoleLinks<'static> = ConsoleLinks {
+    console_url: "",
+    origin: "ledger.example/log",
+};
 
 fn stream(form: SubjectForm) -> SharedSignals {
     SharedSignals {
@@ -21,7 +24,11 @@ fn stream(form: SubjectForm) -> SharedSignals {
 }
 
 fn target(kind: TargetKind, id: &str) -> Target {
-    Target { kind: kind.into(), tenant_id: "acme".to_owned(), id: id.to_owned() }
+    Target {
+        kind: kind.into(),
+        tenant_id: "acme".to_owned(),
+        id: id.to_owned(),
+    }
 }
 
 fn change() -> Containment {
@@ -29,7 +36,10 @@ fn change() -> Containment {
         change: ContainmentChange::Began.into(),
         containment_id: 42,
         action: ContainmentAction::RevokeSession.into(),
-        targets: vec![target(TargetKind::Session, "run-42"), target(TargetKind::Credential, "tok-7")],
+        targets: vec![
+            target(TargetKind::Session, "run-42"),
+            target(TargetKind::Credential, "tok-7"),
+        ],
         cause_index: 918_272,
         reason: "reads the payroll".to_owned(),
         incident_id: "4711".to_owned(),
@@ -67,7 +77,12 @@ fn of_session(kind: SignalKind, about: Target) -> QueuedMessage {
 
 /// A message about a target that belongs to no session.
 fn alone(kind: SignalKind, about: Target, agent: &str) -> QueuedMessage {
-    waiting(Signal { kind: kind.into(), target: Some(about), agent_id: agent.to_owned(), ..Default::default() })
+    waiting(Signal {
+        kind: kind.into(),
+        target: Some(about),
+        agent_id: agent.to_owned(),
+        ..Default::default()
+    })
 }
 
 /// The exact bytes, with line breaks between members.
@@ -81,8 +96,22 @@ fn shown(form: SubjectForm, message: &QueuedMessage) -> String {
 
 #[test]
 fn a_verification_is_about_the_stream_itself() {
-    let of = QueuedMessage { containment: 0, ..waiting(Signal { kind: SignalKind::Verification.into(), ..Default::default() }) };
-    let said = about_stream(&stream(SubjectForm::Complex), "idp", &of, StreamEvent::Verification { state: "try-1 \"\u{e9}\"" }).unwrap();
+    let of = QueuedMessage {
+        containment: 0,
+        ..waiting(Signal {
+            kind: SignalKind::Verification.into(),
+            ..Default::default()
+        })
+    };
+    let said = about_stream(
+        &stream(SubjectForm::Complex),
+        "idp",
+        &of,
+        StreamEvent::Verification {
+            state: "try-1 \"\u{e9}\"",
+        },
+    )
+    .unwrap();
     let expected = r#"{"iss":"https://ledger.example.com/",
 "jti":"756e69717565206964656e7469666965",
 "iat":1763690000,
@@ -94,7 +123,13 @@ fn a_verification_is_about_the_stream_itself() {
     let as_change = claims(
         LINKS,
         &stream(SubjectForm::Simple),
-        &QueuedMessage { signal: Signal { target: Some(target(TargetKind::Session, "s")), ..of.signal.clone() }, ..of },
+        &QueuedMessage {
+            signal: Signal {
+                target: Some(target(TargetKind::Session, "s")),
+                ..of.signal.clone()
+            },
+            ..of
+        },
         &change(),
         Initiator::Admin,
     );
@@ -103,9 +138,22 @@ fn a_verification_is_about_the_stream_itself() {
 
 #[test]
 fn a_revoked_session_is_said_like_this() {
-    let of = of_session(SignalKind::SessionRevoked, target(TargetKind::Session, "run-42"));
+    let of = of_session(
+        SignalKind::SessionRevoked,
+        target(TargetKind::Session, "run-42"),
+    );
     // The bytes themselves: every leader must write the same.
-    insta::assert_snapshot!("simple_bytes", claims(LINKS, &stream(SubjectForm::Simple), &of, &change(), Initiator::Policy).unwrap());
+    insta::assert_snapshot!(
+        "simple_bytes",
+        claims(
+            LINKS,
+            &stream(SubjectForm::Simple),
+            &of,
+            &change(),
+            Initiator::Policy
+        )
+        .unwrap()
+    );
     insta::assert_snapshot!("complex", shown(SubjectForm::Complex, &of));
 }
 
@@ -114,15 +162,31 @@ fn credentials_are_said_like_this() {
     let token = target(TargetKind::Credential, "tok-7");
     let mut narrowed = of_session(SignalKind::TokenClaimsChange, token.clone());
     let revoked = of_session(SignalKind::CredentialChange, token.clone());
-    assert_eq!(shown(SubjectForm::Simple, &narrowed), shown(SubjectForm::Simple, &revoked), "without an issuer");
+    assert_eq!(
+        shown(SubjectForm::Simple, &narrowed),
+        shown(SubjectForm::Simple, &revoked),
+        "without an issuer"
+    );
     narrowed.signal.token_issuer = "https://tokens.example.com/".to_owned();
-    assert_eq!(shown(SubjectForm::Simple, &narrowed), shown(SubjectForm::Complex, &narrowed));
+    assert_eq!(
+        shown(SubjectForm::Simple, &narrowed),
+        shown(SubjectForm::Complex, &narrowed)
+    );
     insta::assert_snapshot!("narrowed", shown(SubjectForm::Simple, &narrowed));
     insta::assert_snapshot!(
         "revoked_with_its_session",
-        shown(SubjectForm::Simple, &of_session(SignalKind::CredentialChange, token.clone()))
+        shown(
+            SubjectForm::Simple,
+            &of_session(SignalKind::CredentialChange, token.clone())
+        )
     );
-    insta::assert_snapshot!("revoked_by_itself", shown(SubjectForm::Simple, &alone(SignalKind::CredentialChange, token, "")));
+    insta::assert_snapshot!(
+        "revoked_by_itself",
+        shown(
+            SubjectForm::Simple,
+            &alone(SignalKind::CredentialChange, token, "")
+        )
+    );
 }
 
 #[test]
@@ -130,11 +194,34 @@ fn agents_instances_and_tenants_are_said_like_this() {
     let form = SubjectForm::Complex;
     insta::assert_snapshot!(
         "agent",
-        shown(form, &alone(SignalKind::SessionRevoked, target(TargetKind::Agent, "billing-01"), "billing-01"))
+        shown(
+            form,
+            &alone(
+                SignalKind::SessionRevoked,
+                target(TargetKind::Agent, "billing-01"),
+                "billing-01"
+            )
+        )
     );
     let instance = target(TargetKind::AgentInstance, "billing-01/pod-7");
-    insta::assert_snapshot!("instance", shown(form, &alone(SignalKind::SessionRevoked, instance, "billing-01")));
-    insta::assert_snapshot!("tenant", shown(form, &alone(SignalKind::SessionRevoked, target(TargetKind::Tenant, ""), "")));
+    insta::assert_snapshot!(
+        "instance",
+        shown(
+            form,
+            &alone(SignalKind::SessionRevoked, instance, "billing-01")
+        )
+    );
+    insta::assert_snapshot!(
+        "tenant",
+        shown(
+            form,
+            &alone(
+                SignalKind::SessionRevoked,
+                target(TargetKind::Tenant, ""),
+                ""
+            )
+        )
+    );
 }
 
 #[test]
@@ -144,17 +231,29 @@ fn the_same_claims_get_the_same_token() {
     assert_eq!(token("{}"), token("{}"));
     let parts: Vec<String> = token("{}").split('.').map(str::to_owned).collect();
     let header = String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(&parts[0]).unwrap()).unwrap();
-    assert_eq!(header, r#"{"typ":"secevent+jwt","alg":"EdDSA","kid":"ssf-1"}"#);
+    assert_eq!(
+        header,
+        r#"{"typ":"secevent+jwt","alg":"EdDSA","kid":"ssf-1"}"#
+    );
     assert_eq!(parts.len(), 3);
 }
 
 #[test]
 fn a_webhook_says_the_whole_change_and_stays_short() {
-    let payload = super::super::webhook::payload(LINKS, &waiting(Signal::default()), &change()).unwrap();
+    let payload =
+        super::super::webhook::payload(LINKS, &waiting(Signal::default()), &change()).unwrap();
     insta::assert_snapshot!("webhook", in_lines(&payload));
-    let many = Containment { targets: vec![target(TargetKind::Credential, &"x".repeat(256)); 64], ..change() };
-    let payload = super::super::webhook::payload(LINKS, &waiting(Signal::default()), &many).unwrap();
+    let many = Containment {
+        targets: vec![target(TargetKind::Credential, &"x".repeat(256)); 64],
+        ..change()
+    };
+    let payload =
+        super::super::webhook::payload(LINKS, &waiting(Signal::default()), &many).unwrap();
     let value: Value = serde_json::from_str(&payload).unwrap();
     assert!(payload.len() < 20_000, "{}", payload.len());
-    assert_eq!(value["data"]["targets"].as_array().unwrap().len() + value["data"]["targets_left_out"].as_u64().unwrap() as usize, 64);
+    assert_eq!(
+        value["data"]["targets"].as_array().unwrap().len()
+            + value["data"]["targets_left_out"].as_u64().unwrap() as usize,
+        64
+    );
 }

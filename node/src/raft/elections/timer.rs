@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use crate::raft::replica::ElectionSlice;
 
-/// Initial backoff after yielding to a higher vote, doubled each time. The holder of that vote may be a node that cannot reach any other:
-/// it must not get time to raise the term again.
+/// Initial backoff after yielding to a higher vote, doubled each time. The holder of that vote may
+/// be a node that cannot reach any other: it must not get time to raise the term again.
 const YIELD_BACKOFF: Duration = Duration::from_millis(50);
 const YIELD_BACKOFF_MAX: Duration = YIELD_BACKOFF.saturating_mul(16);
 /// The timer of a leader, which only waits for a change.
@@ -31,7 +31,8 @@ pub(super) enum KnownLeader {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ElectionView {
     pub(super) leader: KnownLeader,
-    /// When the leader was last heard, or the vote changed; `None` if neither since this process started.
+    /// When the leader was last heard, or the vote changed; `None` if neither since this process
+    /// started.
     pub(super) since: Option<Instant>,
     pub(super) is_voter: bool,
     /// It is the only voter.
@@ -79,7 +80,10 @@ impl ElectionTimer {
         if std::mem::take(&mut self.has_stood) {
             self.saved_at = now;
         }
-        let had_vote = std::mem::replace(&mut self.had_vote, matches!(seen.leader, KnownLeader::Here | KnownLeader::Candidate));
+        let had_vote = std::mem::replace(
+            &mut self.had_vote,
+            matches!(seen.leader, KnownLeader::Here | KnownLeader::Candidate),
+        );
         if matches!(seen.leader, KnownLeader::Here | KnownLeader::Other) {
             self.retry_at = None;
         }
@@ -101,11 +105,16 @@ impl ElectionTimer {
             (KnownLeader::Other, Some(heard)) => heard + self.slice.leader_timeout(self.jitter),
             (KnownLeader::NoLeader | KnownLeader::Candidate, None) if seen.is_alone => now,
             (KnownLeader::NoLeader, Some(_)) if seen.is_alone => now,
-            // A leader of an earlier release takes a little longer to call, and treats a pre-vote as a vote request.
+            // A leader of an earlier release takes a little longer to call, and treats a pre-vote
+            // as a vote request.
             (KnownLeader::Other, None) => self.began + self.slice.leader_timeout(self.jitter),
             (_, None) => first,
-            (KnownLeader::NoLeader, Some(since)) => self.retry_at.unwrap_or(since + self.slice.timeout(self.jitter)),
-            (KnownLeader::Candidate, Some(since)) => since.max(self.saved_at) + self.slice.timeout(self.jitter),
+            (KnownLeader::NoLeader, Some(since)) => self
+                .retry_at
+                .unwrap_or(since + self.slice.timeout(self.jitter)),
+            (KnownLeader::Candidate, Some(since)) => {
+                since.max(self.saved_at) + self.slice.timeout(self.jitter)
+            }
         };
         at.max(self.not_before)
     }
@@ -141,24 +150,46 @@ mod tests {
     use crate::raft::replica::RaftTimeouts;
 
     fn seen(leader: KnownLeader, since: Option<Instant>) -> ElectionView {
-        ElectionView { leader, since, is_voter: true, is_alone: false }
+        ElectionView {
+            leader,
+            since,
+            is_voter: true,
+            is_alone: false,
+        }
     }
 
     fn turn(now: Instant) -> ElectionTimer {
-        ElectionTimer::new(ElectionSlice { position: 0, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT }, 0, now)
+        ElectionTimer::new(
+            ElectionSlice {
+                position: 0,
+                nodes: NonZeroU64::new(3).unwrap(),
+                timeouts: RaftTimeouts::DEFAULT,
+            },
+            0,
+            now,
+        )
     }
 
     #[test]
     fn a_leader_is_given_its_lease_and_a_timeout_and_nobody_the_timeout_alone() {
         let now = Instant::now();
         let mut turn = turn(now);
-        assert_eq!(turn.deadline(seen(KnownLeader::Other, Some(now)), now) - now, Duration::from_millis(1_100));
-        assert_eq!(turn.deadline(seen(KnownLeader::NoLeader, Some(now)), now) - now, Duration::from_millis(500));
-        assert!(turn.deadline(seen(KnownLeader::Here, Some(now)), now) > now + Duration::from_secs(60));
+        assert_eq!(
+            turn.deadline(seen(KnownLeader::Other, Some(now)), now) - now,
+            Duration::from_millis(1_100)
+        );
+        assert_eq!(
+            turn.deadline(seen(KnownLeader::NoLeader, Some(now)), now) - now,
+            Duration::from_millis(500)
+        );
+        assert!(
+            turn.deadline(seen(KnownLeader::Here, Some(now)), now) > now + Duration::from_secs(60)
+        );
     }
 
     #[test]
-    fn who_gave_way_to_a_higher_vote_stands_again_before_that_can_rise_and_then_less_and_less_soon() {
+    fn who_gave_way_to_a_higher_vote_stands_again_before_that_can_rise_and_then_less_and_less_soon()
+    {
         let now = Instant::now();
         let mut turn = turn(now);
         let pauses: Vec<_> = (0..6)
@@ -176,10 +207,16 @@ mod tests {
     #[test]
     fn the_only_voter_waits_for_nobody_and_who_does_not_vote_never_stands() {
         let now = Instant::now();
-        let alone = ElectionView { is_alone: true, ..seen(KnownLeader::NoLeader, None) };
+        let alone = ElectionView {
+            is_alone: true,
+            ..seen(KnownLeader::NoLeader, None)
+        };
         assert_eq!(turn(now).deadline(alone, now), now);
         for leader in [KnownLeader::NoLeader, KnownLeader::Other] {
-            let learner = ElectionView { is_voter: false, ..seen(leader, Some(now)) };
+            let learner = ElectionView {
+                is_voter: false,
+                ..seen(leader, Some(now))
+            };
             let later = now + Duration::from_secs(60);
             assert!(turn(now).deadline(learner, later) > later);
         }
@@ -192,7 +229,14 @@ mod tests {
         turn.election_started(0);
         let saved = now + Duration::from_secs(3);
         let stood = seen(KnownLeader::Candidate, Some(now));
-        assert_eq!(turn.deadline(stood, saved) - saved, Duration::from_millis(500));
-        assert_eq!(turn.deadline(stood, saved + Duration::from_millis(400)) - saved, Duration::from_millis(500), "it looks more than once");
+        assert_eq!(
+            turn.deadline(stood, saved) - saved,
+            Duration::from_millis(500)
+        );
+        assert_eq!(
+            turn.deadline(stood, saved + Duration::from_millis(400)) - saved,
+            Duration::from_millis(500),
+            "it looks more than once"
+        );
     }
 }

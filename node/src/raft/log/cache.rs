@@ -1,7 +1,8 @@
-//! An in-memory cache of the newest entries, so that replication and apply do not read back what was just written.
+//! An in-memory cache of the newest entries, so that replication and apply do not read back what
+//! was just written.
 //!
-//! A ring buffer that readers load without a lock, with a single writer. Invariant: a cached entry is an entry of the log; on a cache miss
-//! the reader queries the database.
+//! A ring buffer that readers load without a lock, with a single writer. Invariant: a cached entry
+//! is an entry of the log; on a cache miss the reader queries the database.
 
 use std::sync::Arc;
 
@@ -21,12 +22,16 @@ pub(super) struct EntryCache {
 
 impl EntryCache {
     pub(super) fn new() -> Self {
-        Self { slots: (0..SLOTS).map(|_| ArcSwapOption::empty()).collect() }
+        Self {
+            slots: (0..SLOTS).map(|_| ArcSwapOption::empty()).collect(),
+        }
     }
 
     /// Returns the entry at `index`, if it is cached.
     pub(super) fn entry(&self, index: u64) -> Option<Arc<Entry<TypeConfig>>> {
-        self.slot(index)?.load_full().filter(|entry| entry.log_id.index == index)
+        self.slot(index)?
+            .load_full()
+            .filter(|entry| entry.log_id.index == index)
     }
 
     fn slot(&self, index: u64) -> Option<&ArcSwapOption<Entry<TypeConfig>>> {
@@ -51,7 +56,12 @@ pub(super) struct EntryCacheWriter {
 
 impl EntryCacheWriter {
     pub(super) fn new(recent: EntryCache) -> Self {
-        Self { recent, oldest: 0, next: 0, bytes: 0 }
+        Self {
+            recent,
+            oldest: 0,
+            next: 0,
+            bytes: 0,
+        }
     }
 
     /// Adds the entry after the newest one; a gap clears the cache first.
@@ -107,7 +117,10 @@ mod tests {
 
     fn entry(index: u64, bytes: usize) -> Entry<TypeConfig> {
         let log_id = LogId::new(CommittedLeaderId::new(1, 1), index);
-        Entry { log_id, payload: EntryPayload::Normal(Group::new(Bytes::from(vec![0; bytes]))) }
+        Entry {
+            log_id,
+            payload: EntryPayload::Normal(Group::new(Bytes::from(vec![0; bytes]))),
+        }
     }
 
     fn filled(entries: impl Iterator<Item = Entry<TypeConfig>>) -> (EntryCache, EntryCacheWriter) {
@@ -118,7 +131,9 @@ mod tests {
     }
 
     fn held(recent: &EntryCache) -> Vec<u64> {
-        (0..4 * SLOTS).filter(|index| recent.entry(*index).is_some()).collect()
+        (0..4 * SLOTS)
+            .filter(|index| recent.entry(*index).is_some())
+            .collect()
     }
 
     #[test]

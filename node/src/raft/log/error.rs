@@ -40,8 +40,12 @@ pub enum RaftLogError {
         /// The high-water file.
         path: PathBuf,
     },
-    /// Both the Raft log and the high-water file are missing, though the node was initialised with them.
-    #[error("{path} and the Raft log next to it are missing, so this node's votes and acknowledgements are lost; {REPLACE}")]
+    /// Both the Raft log and the high-water file are missing, though the node was initialised with
+    /// them.
+    #[error(
+        "{path} and the Raft log next to it are missing, so this node's votes and \
+         acknowledgements are lost; {REPLACE}"
+    )]
     Gone {
         /// The high-water file.
         path: PathBuf,
@@ -59,7 +63,10 @@ pub enum RaftLogError {
         mark: LogId<u64>,
     },
     /// The Raft log ends before the mark: the disk lost records that this node had acknowledged.
-    #[error("the Raft log ends at {}, but {mark} was acknowledged: the disk lost records; {REPLACE}", show(last))]
+    #[error(
+        "the Raft log ends at {}, but {mark} was acknowledged: the disk lost records; {REPLACE}",
+        show(last)
+    )]
     Regressed {
         /// Log id that was acknowledged.
         mark: LogId<u64>,
@@ -67,7 +74,10 @@ pub enum RaftLogError {
         last: Option<LogId<u64>>,
     },
     /// The Raft log holds an older vote than the mark: this node could vote twice in one term.
-    #[error("the vote in the Raft log is {}, but {mark} was promised: the disk lost it; {REPLACE}", show(stored))]
+    #[error(
+        "the vote in the Raft log is {}, but {mark} was promised: the disk lost it; {REPLACE}",
+        show(stored)
+    )]
     VoteRegressed {
         /// Vote that was promised.
         mark: Vote<u64>,
@@ -75,7 +85,11 @@ pub enum RaftLogError {
         stored: Option<Vote<u64>>,
     },
     /// The state ends before the first record that the Raft log still has.
-    #[error("the state ends at {}, but the Raft log begins after {purged}: the disk lost state; {REPLACE}", show(applied))]
+    #[error(
+        "the state ends at {}, but the Raft log begins after {purged}: the disk lost state; \
+         {REPLACE}",
+        show(applied)
+    )]
     StateBehind {
         /// Last log id that the state covers.
         applied: Option<LogId<u64>>,
@@ -140,14 +154,18 @@ impl RaftLogError {
     /// Classifies a database error as corruption or disk failure.
     pub(super) fn database(action: &'static str, source: rocksdb::Error) -> Self {
         if is_damage(&source) {
-            return Self::Corrupted { reason: source.into_string() };
+            return Self::Corrupted {
+                reason: source.into_string(),
+            };
         }
         Self::Database { action, source }
     }
 }
 
 fn show(value: &Option<impl ToString>) -> String {
-    value.as_ref().map_or_else(|| "nothing".to_owned(), ToString::to_string)
+    value
+        .as_ref()
+        .map_or_else(|| "nothing".to_owned(), ToString::to_string)
 }
 
 /// What is wrong with a record.

@@ -18,7 +18,10 @@ pub(super) struct RecordSizes {
 
 impl RecordSizes {
     pub(super) fn extent(&self) -> LogExtent {
-        LogExtent { records: self.sizes.len() as u64, bytes: self.total }
+        LogExtent {
+            records: self.sizes.len() as u64,
+            bytes: self.total,
+        }
     }
 
     pub(super) fn push(&mut self, bytes: usize) {
@@ -38,7 +41,9 @@ impl RecordSizes {
 
     fn drop_by(&mut self, count: u64, pop: fn(&mut VecDeque<u64>) -> Option<u64>) {
         for _ in 0..count {
-            let Some(bytes) = pop(&mut self.sizes) else { return };
+            let Some(bytes) = pop(&mut self.sizes) else {
+                return;
+            };
             self.total = self.total.saturating_sub(bytes);
         }
     }
@@ -51,10 +56,18 @@ mod tests {
     #[test]
     fn both_ends_can_be_taken_away() {
         let mut sizes = RecordSizes::default();
-        [1, 20, 300, 4000].into_iter().for_each(|bytes| sizes.push(bytes));
+        [1, 20, 300, 4000]
+            .into_iter()
+            .for_each(|bytes| sizes.push(bytes));
         sizes.drop_front(1);
         sizes.drop_back(1);
-        assert_eq!(sizes.extent(), LogExtent { records: 2, bytes: 320 });
+        assert_eq!(
+            sizes.extent(),
+            LogExtent {
+                records: 2,
+                bytes: 320
+            }
+        );
     }
 
     #[test]

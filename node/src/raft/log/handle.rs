@@ -9,7 +9,8 @@ use tokio::sync::{oneshot, watch};
 use super::{RaftLogError, UnsyncedIndex};
 use crate::raft::types::TypeConfig;
 
-/// Capacity of the queue. Raft sends one command at a time, after at most one append and one `Settle` that it did not wait for.
+/// Capacity of the queue. Raft sends one command at a time, after at most one append and one
+/// `Settle` that it did not wait for.
 const QUEUE_CAPACITY: usize = 16;
 
 pub(super) enum RaftLogCommand {
@@ -46,35 +47,70 @@ pub(super) struct RaftLogQueue {
 }
 
 pub(super) fn channel() -> (WriterHandle, RaftLogQueue) {
-    let ((requests, next), (sender, seen)) = (mpsc::sync_channel(QUEUE_CAPACITY), watch::channel(None));
-    let thread = RaftLogQueue { next, committed: Arc::default(), unsynced: Arc::new(sender) };
-    let (committed, ahead) = (Arc::clone(&thread.committed), Arc::downgrade(&thread.unsynced));
-    (WriterHandle { requests, committed, ahead, unsynced: UnsyncedIndex(seen) }, thread)
+    let ((requests, next), (sender, seen)) =
+        (mpsc::sync_channel(QUEUE_CAPACITY), watch::channel(None));
+    let thread = RaftLogQueue {
+        next,
+        committed: Arc::default(),
+        unsynced: Arc::new(sender),
+    };
+    let (committed, ahead) = (
+        Arc::clone(&thread.committed),
+        Arc::downgrade(&thread.unsynced),
+    );
+    (
+        WriterHandle {
+            requests,
+            committed,
+            ahead,
+            unsynced: UnsyncedIndex(seen),
+        },
+        thread,
+    )
 }
 
 impl WriterHandle {
     /// Runs `command`. On return: its effect is durable.
     pub(super) async fn run(&self, command: RaftLogCommand) -> Result<(), RaftLogError> {
         let (done, answer) = oneshot::channel();
-        self.send(RaftLogRequest { command, done: Some(done) })?;
+        self.send(RaftLogRequest {
+            command,
+            done: Some(done),
+        })?;
         answer.await.map_err(|_| RaftLogError::Stopped)?
     }
 
-    /// Queues an entry without waiting; all before it must be [synced](Self::synced). [`UnsyncedIndex`] names it until it is synced too.
+    /// Queues an entry without waiting; all before it must be [synced](Self::synced).
+    /// [`UnsyncedIndex`] names it until it is synced too.
     pub(super) fn append_ahead(&self, entry: Entry<TypeConfig>) -> Result<(), RaftLogError> {
-        self.ahead.upgrade().ok_or(RaftLogError::Stopped)?.send_replace(Some(entry.log_id.index));
-        self.send(RaftLogRequest { command: RaftLogCommand::Append(vec![entry]), done: None })
+        self.ahead
+            .upgrade()
+            .ok_or(RaftLogError::Stopped)?
+            .send_replace(Some(entry.log_id.index));
+        self.send(RaftLogRequest {
+            command: RaftLogCommand::Append(vec![entry]),
+            done: None,
+        })
     }
 
     /// Waits until every entry is on the disk.
     pub(super) async fn synced(&mut self) -> Result<(), RaftLogError> {
-        self.unsynced.0.wait_for(Option::is_none).await.map(drop).map_err(|_| RaftLogError::Stopped)
+        self.unsynced
+            .0
+            .wait_for(Option::is_none)
+            .await
+            .map(drop)
+            .map_err(|_| RaftLogError::Stopped)
     }
 
-    /// Queues the commit position for the thread to save. Only the first one after each save wakes it.
+    /// Queues the commit position for the thread to save. Only the first one after each save wakes
+    /// it.
     pub(super) fn queue_committed(&self, committed: LogId<u64>) -> Result<(), RaftLogError> {
         match self.committed.swap(Some(Arc::new(committed))) {
-            None => self.send(RaftLogRequest { command: RaftLogCommand::Settle, done: None }),
+            None => self.send(RaftLogRequest {
+                command: RaftLogCommand::Settle,
+                done: None,
+            }),
             Some(_) => Ok(()),
         }
     }
@@ -84,6 +120,8 @@ impl WriterHandle {
     }
 
     fn send(&self, request: RaftLogRequest) -> Result<(), RaftLogError> {
-        self.requests.try_send(request).map_err(|_| RaftLogError::Stopped)
+        self.requests
+            .try_send(request)
+            .map_err(|_| RaftLogError::Stopped)
     }
 }

@@ -1,5 +1,5 @@
-//! The fixed binary layouts of log ids and votes, shared by records, meta rows and the high-water file. Integers are
-//! big-endian.
+//! The fixed binary layouts of log ids and votes, shared by records, meta rows and the high-water
+//! file. Integers are big-endian.
 
 use openraft::{CommittedLeaderId, LogId, Vote};
 
@@ -63,7 +63,11 @@ pub(super) fn put_vote(out: &mut Vec<u8>, vote: &Vote<u64>) {
     out.push(u8::from(vote.committed));
 }
 
-pub(super) fn put_optional<T: Default>(out: &mut Vec<u8>, value: &Option<T>, put: fn(&mut Vec<u8>, &T)) {
+pub(super) fn put_optional<T: Default>(
+    out: &mut Vec<u8>,
+    value: &Option<T>,
+    put: fn(&mut Vec<u8>, &T),
+) {
     out.push(u8::from(value.is_some()));
     match value {
         Some(value) => put(out, value),

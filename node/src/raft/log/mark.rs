@@ -1,15 +1,17 @@
 //! The high-water file: what the Raft log must at least hold.
 //!
-//! A database that recovers from a damaged log tail silently comes back shorter. A node that forgot entries or a vote may vote wrongly. So
-//! the last vote and the end of the log are kept in a small separate file, written after the log's fsync returned and before the write is
-//! acknowledged. The writer decides when the file is synced.
+//! A database that recovers from a damaged log tail silently comes back shorter. A node that forgot
+//! entries or a vote may vote wrongly. So the last vote and the end of the log are kept in a small
+//! separate file, written after the log's fsync returned and before the write is acknowledged. The
+//! writer decides when the file is synced.
 //!
 //! ```text
 //! file  two slots of 4,096 bytes, written in turn
 //! slot  magic 8 | generation 8 | vote 1 + 17 | last log id 1 + 24 | chain hash 32 | checksum 32 | zeros
 //! ```
-//! Invariants: the file has its full size from the start, so that a write never changes the file's metadata; the slot that is written is
-//! never the newest durable one, so that a torn write leaves the previous mark.
+//! Invariants: the file has its full size from the start, so that a write never changes the file's
+//! metadata; the slot that is written is never the newest durable one, so that a torn write leaves
+//! the previous mark.
 
 use std::{
     fs::{File, OpenOptions},
@@ -40,11 +42,15 @@ pub(super) struct LogTip {
 }
 
 impl LogTip {
-    pub(super) const EMPTY: Self = Self { log_id: None, chain: ChainHash::START };
+    pub(super) const EMPTY: Self = Self {
+        log_id: None,
+        chain: ChainHash::START,
+    };
 
     /// Returns the index of the record that comes next.
     pub(super) fn next_index(&self) -> u64 {
-        self.log_id.map_or(0, |log_id| log_id.index.saturating_add(1))
+        self.log_id
+            .map_or(0, |log_id| log_id.index.saturating_add(1))
     }
 }
 
@@ -56,7 +62,10 @@ pub(super) struct HighWaterMark {
 }
 
 impl HighWaterMark {
-    pub(super) const EMPTY: Self = Self { vote: None, tip: LogTip::EMPTY };
+    pub(super) const EMPTY: Self = Self {
+        vote: None,
+        tip: LogTip::EMPTY,
+    };
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +77,11 @@ enum MarkSlot {
 impl MarkSlot {
     /// Returns the slot for `generation`.
     fn of(generation: u64) -> Self {
-        if generation.is_multiple_of(2) { Self::First } else { Self::Second }
+        if generation.is_multiple_of(2) {
+            Self::First
+        } else {
+            Self::Second
+        }
     }
 
     fn offset(self) -> u64 {
@@ -93,7 +106,8 @@ pub(super) struct HighWaterFile {
 impl HighWaterFile {
     /// Creates the file for an empty Raft log.
     ///
-    /// On return: both slots and the file's name are durable. A crash inside leaves no file, and no Raft log either.
+    /// On return: both slots and the file's name are durable. A crash inside leaves no file, and no
+    /// Raft log either.
     pub(super) fn create(path: &Path) -> Result<(), RaftLogError> {
         let mut content = encode(0, &HighWaterMark::EMPTY);
         content.extend_from_slice(&encode(1, &HighWaterMark::EMPTY));
@@ -105,14 +119,29 @@ impl HighWaterFile {
         let failed = |source| file_error("opening", path, source);
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(RaftLogError::MarkMissing { path: path.to_owned() });
+                return Err(RaftLogError::MarkMissing {
+                    path: path.to_owned(),
+                });
             }
             other => other.map_err(failed)?,
         };
-        let (generation, mark) = newest(&file).map_err(failed)?.ok_or_else(|| RaftLogError::MarkDamaged { path: path.to_owned() })?;
+        let (generation, mark) =
+            newest(&file)
+                .map_err(failed)?
+                .ok_or_else(|| RaftLogError::MarkDamaged {
+                    path: path.to_owned(),
+                })?;
         // A process that was killed may have left it unsynced.
         file.sync_data().map_err(failed)?;
-        Ok((Self { file, path: path.to_owned(), generation, is_ahead: false }, mark))
+        Ok((
+            Self {
+                file,
+                path: path.to_owned(),
+                generation,
+                is_ahead: false,
+            },
+            mark,
+        ))
     }
 
     /// Replaces the mark.
@@ -125,18 +154,23 @@ impl HighWaterFile {
 
     /// Replaces the mark without waiting for the disk.
     ///
-    /// On return: `mark` survives the end of the process. A power cut before [`Self::sync`] may leave the one that was synced last.
+    /// On return: `mark` survives the end of the process. A power cut before [`Self::sync`] may
+    /// leave the one that was synced last.
     pub(super) fn raise(&mut self, mark: &HighWaterMark) -> Result<(), RaftLogError> {
         let generation = self.generation.saturating_add(1);
         self.is_ahead = true;
-        let written = self.file.write_all_at(&encode(generation, mark), MarkSlot::of(generation).offset());
+        let written = self
+            .file
+            .write_all_at(&encode(generation, mark), MarkSlot::of(generation).offset());
         written.map_err(|source| file_error("writing", &self.path, source))
     }
 
     /// On return: the newest mark is durable.
     pub(super) fn sync(&mut self) -> Result<(), RaftLogError> {
         if self.is_ahead {
-            self.file.sync_data().map_err(|source| file_error("writing", &self.path, source))?;
+            self.file
+                .sync_data()
+                .map_err(|source| file_error("writing", &self.path, source))?;
             (self.generation, self.is_ahead) = (self.generation.saturating_add(1), false);
         }
         Ok(())
@@ -184,11 +218,21 @@ fn decode(slot: &[u8]) -> Option<(u64, HighWaterMark)> {
     let log_id = cursor.optional(ByteCursor::log_id)?;
     let chain = ChainHash(cursor.array()?);
     cursor.end()?;
-    Some((generation, HighWaterMark { vote, tip: LogTip { log_id, chain } }))
+    Some((
+        generation,
+        HighWaterMark {
+            vote,
+            tip: LogTip { log_id, chain },
+        },
+    ))
 }
 
 fn file_error(action: &'static str, path: &Path, source: io::Error) -> RaftLogError {
-    RaftLogError::File { action, path: path.to_owned(), source }
+    RaftLogError::File {
+        action,
+        path: path.to_owned(),
+        source,
+    }
 }
 
 #[cfg(test)]
@@ -219,7 +263,9 @@ mod tests {
             let path = root.path().join("high-water");
             HighWaterFile::create(&path).unwrap();
             let (mut file, _) = HighWaterFile::open(&path).unwrap();
-            indexes.iter().for_each(|index| file.write(&mark(*index)).unwrap());
+            indexes
+                .iter()
+                .for_each(|index| file.write(&mark(*index)).unwrap());
             Self { _root: root, path }
         }
 
@@ -235,7 +281,13 @@ mod tests {
 
     fn mark(index: u64) -> HighWaterMark {
         let log_id = Some(LogId::new(CommittedLeaderId::new(2, 1), index));
-        HighWaterMark { vote: Some(Vote::new_committed(2, 1)), tip: LogTip { log_id, chain: ChainHash([9; 32]) } }
+        HighWaterMark {
+            vote: Some(Vote::new_committed(2, 1)),
+            tip: LogTip {
+                log_id,
+                chain: ChainHash([9; 32]),
+            },
+        }
     }
 
     #[test]
@@ -284,20 +336,29 @@ mod tests {
         let world = World::with_marks(&[10, 11]);
         world.damage(MarkSlot::First);
         world.damage(MarkSlot::Second);
-        assert!(matches!(world.read(), Err(RaftLogError::MarkDamaged { .. })));
+        assert!(matches!(
+            world.read(),
+            Err(RaftLogError::MarkDamaged { .. })
+        ));
     }
 
     #[test]
     fn an_emptied_file_is_refused() {
         let world = World::with_marks(&[10]);
         fs::write(&world.path, []).unwrap();
-        assert!(matches!(world.read(), Err(RaftLogError::MarkDamaged { .. })));
+        assert!(matches!(
+            world.read(),
+            Err(RaftLogError::MarkDamaged { .. })
+        ));
     }
 
     #[test]
     fn a_missing_file_is_refused() {
         let world = World::with_marks(&[10]);
         fs::remove_file(&world.path).unwrap();
-        assert!(matches!(world.read(), Err(RaftLogError::MarkMissing { .. })));
+        assert!(matches!(
+            world.read(),
+            Err(RaftLogError::MarkMissing { .. })
+        ));
     }
 }

@@ -1,7 +1,8 @@
 //! The startup checks that a Raft log must pass before the node may vote.
 //!
-//! The log must be contiguous from its purge point to its end, reach the high-water mark, and hold exactly the marked record there. If any
-//! check fails, this node must not vote again under its identity.
+//! The log must be contiguous from its purge point to its end, reach the high-water mark, and hold
+//! exactly the marked record there. If any check fails, this node must not vote again under its
+//! identity.
 
 use std::path::Path;
 
@@ -27,7 +28,10 @@ pub(super) struct VerifiedRaftLog {
 }
 
 /// Inspects the files without opening the database.
-pub(super) fn trace(records_path: &Path, mark_path: &Path) -> Result<RaftLogPresence, RaftLogError> {
+pub(super) fn trace(
+    records_path: &Path,
+    mark_path: &Path,
+) -> Result<RaftLogPresence, RaftLogError> {
     if RecordDb::exist(records_path) {
         return Ok(RaftLogPresence::Used);
     }
@@ -35,12 +39,17 @@ pub(super) fn trace(records_path: &Path, mark_path: &Path) -> Result<RaftLogPres
         return Ok(RaftLogPresence::None);
     }
     let (_, mark) = HighWaterFile::open(mark_path)?;
-    Ok(if mark == HighWaterMark::EMPTY { RaftLogPresence::Unused } else { RaftLogPresence::Used })
+    Ok(if mark == HighWaterMark::EMPTY {
+        RaftLogPresence::Unused
+    } else {
+        RaftLogPresence::Used
+    })
 }
 
 /// Opens the Raft log in `records_path`, or creates an empty one.
 ///
-/// On return: a new log's high-water file is durable. A crash inside leaves at most that file, marking nothing.
+/// On return: a new log's high-water file is durable. A crash inside leaves at most that file,
+/// marking nothing.
 pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<VerifiedRaftLog, RaftLogError> {
     if !RecordDb::exist(records_path) && !mark_path.exists() {
         HighWaterFile::create(mark_path)?;
@@ -50,17 +59,33 @@ pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<VerifiedRaft
     let (vote, committed, purged) = (records.vote()?, records.committed()?, records.purged()?);
     let (tip, sizes) = verify(&records, purged, &mark)?;
     check_vote(vote, &mark)?;
-    // After a power cut the mark may lag entries that were acknowledged. Opening the database has synced them.
+    // After a power cut the mark may lag entries that were acknowledged. Opening the database has
+    // synced them.
     if tip.next_index() > mark.tip.next_index() {
         high_water.write(&HighWaterMark { vote, tip })?;
     }
-    Ok(VerifiedRaftLog { records, high_water, vote, committed, purged, tip, sizes })
+    Ok(VerifiedRaftLog {
+        records,
+        high_water,
+        vote,
+        committed,
+        purged,
+        tip,
+        sizes,
+    })
 }
 
 /// Walks the whole chain and returns its end, and how large its records are.
-fn verify(records: &RecordDb, purged: Option<PurgePoint>, mark: &HighWaterMark) -> Result<(LogTip, RecordSizes), RaftLogError> {
+fn verify(
+    records: &RecordDb,
+    purged: Option<PurgePoint>,
+    mark: &HighWaterMark,
+) -> Result<(LogTip, RecordSizes), RaftLogError> {
     let mut sizes = RecordSizes::default();
-    let mut tip = purged.map_or(LogTip::EMPTY, |at| LogTip { log_id: Some(at.log_id), chain: at.chain });
+    let mut tip = purged.map_or(LogTip::EMPTY, |at| LogTip {
+        log_id: Some(at.log_id),
+        chain: at.chain,
+    });
     let mut marked = covered(&tip, mark).then_some(tip);
     records.walk(tip.next_index(), |index, bytes| {
         tip = follow(&tip, index, bytes)?;
@@ -76,24 +101,41 @@ fn verify(records: &RecordDb, purged: Option<PurgePoint>, mark: &HighWaterMark) 
 
 /// Returns whether the mark is in the purged part: it was committed, and the state holds it.
 fn covered(purged: &LogTip, mark: &HighWaterMark) -> bool {
-    mark.tip.log_id.is_none_or(|at| at.index < purged.next_index())
+    mark.tip
+        .log_id
+        .is_none_or(|at| at.index < purged.next_index())
 }
 
 fn follow(tip: &LogTip, index: u64, bytes: &[u8]) -> Result<LogTip, RaftLogError> {
     if index != tip.next_index() {
-        return Err(RaftLogError::Hole { missing: tip.next_index() });
+        return Err(RaftLogError::Hole {
+            missing: tip.next_index(),
+        });
     }
-    let link = record::link(index, bytes).map_err(|damage| RaftLogError::RecordDamaged { index, damage })?;
+    let link = record::link(index, bytes)
+        .map_err(|damage| RaftLogError::RecordDamaged { index, damage })?;
     if link.previous != tip.chain {
         return Err(RaftLogError::ChainBroken { index });
     }
-    Ok(LogTip { log_id: Some(link.log_id), chain: link.hash })
+    Ok(LogTip {
+        log_id: Some(link.log_id),
+        chain: link.hash,
+    })
 }
 
-fn check_mark(marked: Option<LogTip>, mark: &HighWaterMark, tip: &LogTip) -> Result<(), RaftLogError> {
-    let Some(at) = mark.tip.log_id else { return Ok(()) };
+fn check_mark(
+    marked: Option<LogTip>,
+    mark: &HighWaterMark,
+    tip: &LogTip,
+) -> Result<(), RaftLogError> {
+    let Some(at) = mark.tip.log_id else {
+        return Ok(());
+    };
     match marked {
-        None => Err(RaftLogError::Regressed { mark: at, last: tip.log_id }),
+        None => Err(RaftLogError::Regressed {
+            mark: at,
+            last: tip.log_id,
+        }),
         Some(found) if found.log_id.is_some_and(|id| id.index == at.index) && found != mark.tip => {
             Err(RaftLogError::MarkContradicted { mark: at })
         }
@@ -103,18 +145,38 @@ fn check_mark(marked: Option<LogTip>, mark: &HighWaterMark, tip: &LogTip) -> Res
 
 fn check_vote(stored: Option<Vote<u64>>, mark: &HighWaterMark) -> Result<(), RaftLogError> {
     match mark.vote {
-        Some(promised) if stored.is_none_or(|stored| stored < promised) => Err(RaftLogError::VoteRegressed { mark: promised, stored }),
+        Some(promised) if stored.is_none_or(|stored| stored < promised) => {
+            Err(RaftLogError::VoteRegressed {
+                mark: promised,
+                stored,
+            })
+        }
         _ => Ok(()),
     }
 }
 
 /// Returns the end of the log as it was right before `since`.
-pub(super) fn tip_before(records: &RecordDb, purged: Option<PurgePoint>, since: u64) -> Result<LogTip, RaftLogError> {
-    let Some(index) = since.checked_sub(1) else { return Ok(LogTip::EMPTY) };
+pub(super) fn tip_before(
+    records: &RecordDb,
+    purged: Option<PurgePoint>,
+    since: u64,
+) -> Result<LogTip, RaftLogError> {
+    let Some(index) = since.checked_sub(1) else {
+        return Ok(LogTip::EMPTY);
+    };
     if let Some(at) = purged.filter(|at| at.log_id.index == index) {
-        return Ok(LogTip { log_id: Some(at.log_id), chain: at.chain });
+        return Ok(LogTip {
+            log_id: Some(at.log_id),
+            chain: at.chain,
+        });
     }
-    let bytes = records.record(index)?.ok_or(RaftLogError::Hole { missing: index })?;
-    let link = record::link(index, &bytes).map_err(|damage| RaftLogError::RecordDamaged { index, damage })?;
-    Ok(LogTip { log_id: Some(link.log_id), chain: link.hash })
+    let bytes = records
+        .record(index)?
+        .ok_or(RaftLogError::Hole { missing: index })?;
+    let link = record::link(index, &bytes)
+        .map_err(|damage| RaftLogError::RecordDamaged { index, damage })?;
+    Ok(LogTip {
+        log_id: Some(link.log_id),
+        chain: link.hash,
+    })
 }

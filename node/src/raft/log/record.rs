@@ -3,8 +3,9 @@
 //! ```text
 //! version 1 | log id 24 | kind 1 | previous 32 | payload ... | chain hash 32
 //! ```
-//! The chain hash is BLAKE3 with the context of the log chain over everything before it. It is at once the record's checksum
-//! and what the next record names as `previous`, so that a record can neither change nor move nor go missing unnoticed.
+//! The chain hash is BLAKE3 with the context of the log chain over everything before it. It is at
+//! once the record's checksum and what the next record names as `previous`, so that a record can
+//! neither change nor move nor go missing unnoticed.
 
 use std::fmt;
 
@@ -76,14 +77,18 @@ pub(super) struct ChainLink {
 }
 
 /// Encodes `entry` as the record that follows `previous`.
-pub(super) fn encode(entry: &Entry<TypeConfig>, previous: ChainHash) -> Result<(Vec<u8>, ChainHash), RaftLogError> {
+pub(super) fn encode(
+    entry: &Entry<TypeConfig>,
+    previous: ChainHash,
+) -> Result<(Vec<u8>, ChainHash), RaftLogError> {
     let membership;
     let (kind, payload): (RecordKind, &[u8]) = match &entry.payload {
         EntryPayload::Blank => (RecordKind::Blank, &[]),
         EntryPayload::Normal(group) => (RecordKind::Group, group.bytes()),
         EntryPayload::Membership(members) => {
             let index = entry.log_id.index;
-            membership = serde_json::to_vec(members).map_err(|source| RaftLogError::Payload { index, source })?;
+            membership = serde_json::to_vec(members)
+                .map_err(|source| RaftLogError::Payload { index, source })?;
             (RecordKind::Membership, &membership)
         }
     };
@@ -111,13 +116,17 @@ pub(super) fn decode(index: u64, record: Vec<u8>) -> Result<Entry<TypeConfig>, R
     let payload = match kind {
         RecordKind::Blank => EntryPayload::Blank,
         RecordKind::Group => EntryPayload::Normal(Group::new(payload)),
-        RecordKind::Membership => EntryPayload::Membership(serde_json::from_slice(&payload).map_err(|_| RecordDamage::Payload)?),
+        RecordKind::Membership => EntryPayload::Membership(
+            serde_json::from_slice(&payload).map_err(|_| RecordDamage::Payload)?,
+        ),
     };
     Ok(Entry { log_id, payload })
 }
 
 fn parse(index: u64, record: &[u8]) -> Result<(ChainLink, RecordKind), RecordDamage> {
-    let (body, hash) = record.split_last_chunk::<HASH_BYTES>().ok_or(RecordDamage::Short)?;
+    let (body, hash) = record
+        .split_last_chunk::<HASH_BYTES>()
+        .ok_or(RecordDamage::Short)?;
     let hash = ChainHash(*hash);
     if ChainHash::over(body) != hash {
         return Err(RecordDamage::Checksum);
@@ -132,7 +141,14 @@ fn parse(index: u64, record: &[u8]) -> Result<(ChainLink, RecordKind), RecordDam
     if log_id.index != index {
         return Err(RecordDamage::Misplaced);
     }
-    Ok((ChainLink { log_id, previous, hash }, kind))
+    Ok((
+        ChainLink {
+            log_id,
+            previous,
+            hash,
+        },
+        kind,
+    ))
 }
 
 #[cfg(test)]
@@ -143,7 +159,10 @@ mod tests {
 
     fn entry(index: u64, payload: &'static [u8]) -> Entry<TypeConfig> {
         let log_id = LogId::new(CommittedLeaderId::new(3, 2), index);
-        Entry { log_id, payload: EntryPayload::Normal(Group::new(Bytes::from_static(payload))) }
+        Entry {
+            log_id,
+            payload: EntryPayload::Normal(Group::new(Bytes::from_static(payload))),
+        }
     }
 
     #[test]

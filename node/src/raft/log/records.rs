@@ -1,15 +1,16 @@
-//! The database of the Raft log: records by index, and a few meta rows in their own column family, because one odd key among ordered ones
-//! makes every file overlap and costs compactions.
+//! The database of the Raft log: records by index, and a few meta rows in their own column family,
+//! because one odd key among ordered ones makes every file overlap and costs compactions.
 //!
-//! Invariants: writes that Raft relies on return after an fsync (the one exception says so); recovery stops at the first damaged record
-//! that is not the tail, and never skips one. This module knows nothing of the mark, and does not notice a lost tail.
+//! Invariants: writes that Raft relies on return after an fsync (the one exception says so);
+//! recovery stops at the first damaged record that is not the tail, and never skips one. This
+//! module knows nothing of the mark, and does not notice a lost tail.
 
 use std::path::Path;
 
 use openraft::{LogId, Vote};
 use rocksdb::{
-    ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Direction, IteratorMode, Options, ReadOptions, WriteBatch,
-    WriteOptions,
+    ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Direction,
+    IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
 };
 use rustix::fs::{Mode, OFlags};
 
@@ -40,7 +41,10 @@ pub(super) struct PurgePoint {
 impl PurgePoint {
     /// Creates a purge point whose record was never here: the chain restarts after it.
     pub(super) fn anchored(log_id: LogId<u64>) -> Self {
-        Self { log_id, chain: ChainHash::anchor(&log_id) }
+        Self {
+            log_id,
+            chain: ChainHash::anchor(&log_id),
+        }
     }
 }
 
@@ -69,8 +73,10 @@ impl RecordDb {
         options.set_use_direct_io_for_flush_and_compaction(supports_direct_io(path));
         options.set_keep_log_file_num(4);
         options.set_max_log_file_size(INFO_LOG_BYTES);
-        let families = [RECORDS, META].map(|name| ColumnFamilyDescriptor::new(name, family_options()));
-        let db = DB::open_cf_descriptors(&options, path, families).map_err(|error| RaftLogError::database("opening", error))?;
+        let families =
+            [RECORDS, META].map(|name| ColumnFamilyDescriptor::new(name, family_options()));
+        let db = DB::open_cf_descriptors(&options, path, families)
+            .map_err(|error| RaftLogError::database("opening", error))?;
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         Ok(Self { db, synced })
@@ -78,8 +84,12 @@ impl RecordDb {
 
     /// Appends records.
     ///
-    /// On return: all of them are on the disk. A crash inside leaves a prefix of earlier appends, and of this one all or nothing.
-    pub(super) fn append(&self, records: impl Iterator<Item = (u64, Vec<u8>)>) -> Result<(), RaftLogError> {
+    /// On return: all of them are on the disk. A crash inside leaves a prefix of earlier appends,
+    /// and of this one all or nothing.
+    pub(super) fn append(
+        &self,
+        records: impl Iterator<Item = (u64, Vec<u8>)>,
+    ) -> Result<(), RaftLogError> {
         let family = self.family(RECORDS)?;
         let mut batch = WriteBatch::default();
         for (index, record) in records {
@@ -93,7 +103,11 @@ impl RecordDb {
     /// On return: they are gone for good. A crash inside leaves all of them or none.
     pub(super) fn truncate(&self, since: u64) -> Result<(), RaftLogError> {
         let mut batch = WriteBatch::default();
-        batch.delete_range_cf(self.family(RECORDS)?, since.to_be_bytes(), u64::MAX.to_be_bytes());
+        batch.delete_range_cf(
+            self.family(RECORDS)?,
+            since.to_be_bytes(),
+            u64::MAX.to_be_bytes(),
+        );
         self.commit(batch)
     }
 
@@ -101,8 +115,11 @@ impl RecordDb {
     ///
     /// On return: they are gone for good. A crash inside leaves all of them or none.
     pub(super) fn purge(&self, purged: &PurgePoint) -> Result<(), RaftLogError> {
-        let (start, last, end) =
-            (0_u64.to_be_bytes(), purged.log_id.index.to_be_bytes(), purged.log_id.index.saturating_add(1).to_be_bytes());
+        let (start, last, end) = (
+            0_u64.to_be_bytes(),
+            purged.log_id.index.to_be_bytes(),
+            purged.log_id.index.saturating_add(1).to_be_bytes(),
+        );
         let mut row = Vec::with_capacity(56);
         put_log_id(&mut row, &purged.log_id);
         row.extend_from_slice(&purged.chain.0);
@@ -110,8 +127,9 @@ impl RecordDb {
         batch.put_cf(self.family(META)?, PURGED, row);
         batch.delete_range_cf(self.family(RECORDS)?, start, end);
         self.commit(batch)?;
-        // Frees whole files at once; the range above covers the rest. This range includes its end: with the exclusive end used above, a
-        // file that ends with the first record after the purge would be deleted, and that record with it.
+        // Frees whole files at once; the range above covers the rest. This range includes its end:
+        // with the exclusive end used above, a file that ends with the first record after the purge
+        // would be deleted, and that record with it.
         self.db
             .delete_file_in_range_cf(self.family(RECORDS)?, start, last)
             .map_err(|error| RaftLogError::database("freeing files of", error))
@@ -128,11 +146,14 @@ impl RecordDb {
         self.commit(batch)
     }
 
-    /// Saves how far the log is committed, without an fsync: it only saves a restarted node some waiting.
+    /// Saves how far the log is committed, without an fsync: it only saves a restarted node some
+    /// waiting.
     pub(super) fn save_committed(&self, committed: &LogId<u64>) -> Result<(), RaftLogError> {
         let mut row = Vec::with_capacity(24);
         put_log_id(&mut row, committed);
-        self.db.put_cf(self.family(META)?, COMMITTED, row).map_err(|error| RaftLogError::database("writing", error))
+        self.db
+            .put_cf(self.family(META)?, COMMITTED, row)
+            .map_err(|error| RaftLogError::database("writing", error))
     }
 
     pub(super) fn vote(&self) -> Result<Option<Vote<u64>>, RaftLogError> {
@@ -144,20 +165,35 @@ impl RecordDb {
     }
 
     pub(super) fn purged(&self) -> Result<Option<PurgePoint>, RaftLogError> {
-        self.meta(PURGED, |cursor| Some(PurgePoint { log_id: cursor.log_id()?, chain: ChainHash(cursor.array()?) }))
+        self.meta(PURGED, |cursor| {
+            Some(PurgePoint {
+                log_id: cursor.log_id()?,
+                chain: ChainHash(cursor.array()?),
+            })
+        })
     }
 
     pub(super) fn record(&self, index: u64) -> Result<Option<Vec<u8>>, RaftLogError> {
-        self.db.get_cf(self.family(RECORDS)?, index.to_be_bytes()).map_err(|error| RaftLogError::database("reading", error))
+        self.db
+            .get_cf(self.family(RECORDS)?, index.to_be_bytes())
+            .map_err(|error| RaftLogError::database("reading", error))
     }
 
     /// Calls `visit` with every record from `from` on, in order of index.
-    pub(super) fn walk(&self, from: u64, mut visit: impl FnMut(u64, &[u8]) -> Result<(), RaftLogError>) -> Result<(), RaftLogError> {
+    pub(super) fn walk(
+        &self,
+        from: u64,
+        mut visit: impl FnMut(u64, &[u8]) -> Result<(), RaftLogError>,
+    ) -> Result<(), RaftLogError> {
         let mut reading = ReadOptions::default();
         reading.fill_cache(false);
         reading.set_readahead_size(4 << 20);
         let start = from.to_be_bytes();
-        let records = self.db.iterator_cf_opt(self.family(RECORDS)?, reading, IteratorMode::From(&start, Direction::Forward));
+        let records = self.db.iterator_cf_opt(
+            self.family(RECORDS)?,
+            reading,
+            IteratorMode::From(&start, Direction::Forward),
+        );
         for row in records {
             let (key, record) = row.map_err(|error| RaftLogError::database("reading", error))?;
             visit(index_of(&key)?, &record)?;
@@ -165,27 +201,46 @@ impl RecordDb {
         Ok(())
     }
 
-    fn meta<T>(&self, key: &'static [u8], read: impl Fn(&mut ByteCursor<'_>) -> Option<T>) -> Result<Option<T>, RaftLogError> {
-        let row = self.db.get_cf(self.family(META)?, key).map_err(|error| RaftLogError::database("reading", error))?;
+    fn meta<T>(
+        &self,
+        key: &'static [u8],
+        read: impl Fn(&mut ByteCursor<'_>) -> Option<T>,
+    ) -> Result<Option<T>, RaftLogError> {
+        let row = self
+            .db
+            .get_cf(self.family(META)?, key)
+            .map_err(|error| RaftLogError::database("reading", error))?;
         let Some(row) = row else { return Ok(None) };
         let mut cursor = ByteCursor(&row);
         let value = read(&mut cursor).filter(|_| cursor.end().is_some());
-        value.map(Some).ok_or_else(|| RaftLogError::Corrupted { reason: format!("meta row {}", key.escape_ascii()) })
+        value.map(Some).ok_or_else(|| RaftLogError::Corrupted {
+            reason: format!("meta row {}", key.escape_ascii()),
+        })
     }
 
     fn commit(&self, batch: WriteBatch) -> Result<(), RaftLogError> {
-        self.db.write_opt(batch, &self.synced).map_err(|error| RaftLogError::database("writing", error))
+        self.db
+            .write_opt(batch, &self.synced)
+            .map_err(|error| RaftLogError::database("writing", error))
     }
 
     fn family(&self, name: &str) -> Result<&ColumnFamily, RaftLogError> {
-        self.db.cf_handle(name).ok_or_else(|| RaftLogError::Corrupted { reason: format!("the column family {name} is missing") })
+        self.db
+            .cf_handle(name)
+            .ok_or_else(|| RaftLogError::Corrupted {
+                reason: format!("the column family {name} is missing"),
+            })
     }
 }
 
 /// Returns whether the file system of `path` supports direct I/O. The probe file never has a name.
 fn supports_direct_io(path: &Path) -> bool {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
-    let directory = if path.exists() { Some(path) } else { path.parent() };
+    let directory = if path.exists() {
+        Some(path)
+    } else {
+        path.parent()
+    };
     directory.is_some_and(|directory| rustix::fs::open(directory, flags, Mode::empty()).is_ok())
 }
 
@@ -199,6 +254,8 @@ fn family_options() -> Options {
 }
 
 fn index_of(key: &[u8]) -> Result<u64, RaftLogError> {
-    let bytes = key.try_into().map_err(|_| RaftLogError::Corrupted { reason: "a record's key is not 8 bytes".to_owned() })?;
+    let bytes = key.try_into().map_err(|_| RaftLogError::Corrupted {
+        reason: "a record's key is not 8 bytes".to_owned(),
+    })?;
     Ok(u64::from_be_bytes(bytes))
 }

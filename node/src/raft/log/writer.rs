@@ -1,11 +1,14 @@
 //! The Raft log's writer thread: the only writer of the database and the high-water file.
 //!
-//! It runs one command at a time, in order of arrival. A command completes only after the database's fsync, and then the write of the mark.
-//! (A mark written in parallel could outlive a lost tail and stop a healthy node.) After the first failed write nothing more is written,
-//! because the disk's content is then unknown: the thread reports the failure and ends, and `main` exits the process.
+//! It runs one command at a time, in order of arrival. A command completes only after the
+//! database's fsync, and then the write of the mark. (A mark written in parallel could outlive a
+//! lost tail and stop a healthy node.) After the first failed write nothing more is written,
+//! because the disk's content is then unknown: the thread reports the failure and ends, and `main`
+//! exits the process.
 //!
-//! Two writes are deferred briefly, to batch them over many appends: the sync of the mark after an append, and the commit position. A
-//! leader does not wait for its own append to complete: see `unsynced`.
+//! Two writes are deferred briefly, to batch them over many appends: the sync of the mark after an
+//! append, and the commit position. A leader does not wait for its own append to complete: see
+//! `unsynced`.
 
 use std::{
     sync::{Arc, mpsc::RecvTimeoutError},
@@ -30,10 +33,12 @@ use crate::{
     raft::types::TypeConfig,
 };
 
-/// How long the mark stays unsynced, and the commit position unwritten. A command in progress finishes first.
+/// How long the mark stays unsynced, and the commit position unwritten. A command in progress
+/// finishes first.
 const DEFERRED_WRITE_DELAY: Duration = Duration::from_millis(10);
 
-/// Waits until the state holds everything up to an index, and makes it durable, so that the log up to there can be purged.
+/// Waits until the state holds everything up to an index, and makes it durable, so that the log up
+/// to there can be purged.
 pub type FlushState = Box<dyn Fn(u64) -> Result<(), String> + Send>;
 
 /// The extent of the Raft log, as readers see it.
@@ -76,35 +81,87 @@ struct WriterState {
 
 impl WriterState {
     fn bounds(&self) -> LogBounds {
-        let Self { vote, purged, tip, sizes, removals } = self;
+        let Self {
+            vote,
+            purged,
+            tip,
+            sizes,
+            removals,
+        } = self;
         let purged = purged.map(|at| at.log_id);
-        LogBounds { vote: *vote, purged, last: tip.log_id, extent: sizes.extent(), removals: *removals }
+        LogBounds {
+            vote: *vote,
+            purged,
+            last: tip.log_id,
+            extent: sizes.extent(),
+            removals: *removals,
+        }
     }
 
     fn mark(&self) -> HighWaterMark {
-        HighWaterMark { vote: self.vote, tip: self.tip }
+        HighWaterMark {
+            vote: self.vote,
+            tip: self.tip,
+        }
     }
 }
 
 impl RaftLogWriter {
     /// Takes over an opened Raft log.
-    pub(super) fn new(opened: VerifiedRaftLog, flush_state: FlushState, failures: FailureReporter) -> (Self, WriterHandle) {
-        let VerifiedRaftLog { records, high_water, vote, purged, tip, sizes, committed: _ } = opened;
-        let state = WriterState { vote, purged, tip, sizes, removals: 0 };
+    pub(super) fn new(
+        opened: VerifiedRaftLog,
+        flush_state: FlushState,
+        failures: FailureReporter,
+    ) -> (Self, WriterHandle) {
+        let VerifiedRaftLog {
+            records,
+            high_water,
+            vote,
+            purged,
+            tip,
+            sizes,
+            committed: _,
+        } = opened;
+        let state = WriterState {
+            vote,
+            purged,
+            tip,
+            sizes,
+            removals: 0,
+        };
         let bounds = Arc::new(ArcSwap::from_pointee(state.bounds()));
         let (handle, requests) = handle::channel();
-        (Self { records: Arc::new(records), bounds, high_water, flush_state, failures, requests, settles_at: None, state }, handle)
+        (
+            Self {
+                records: Arc::new(records),
+                bounds,
+                high_water,
+                flush_state,
+                failures,
+                requests,
+                settles_at: None,
+                state,
+            },
+            handle,
+        )
     }
 
     /// Starts the thread.
     pub(super) fn start(mut self) -> Result<JoinHandle<()>, RaftLogError> {
         let serve = move || while self.serve() {};
-        thread::Builder::new().name("journal".to_owned()).spawn(serve).map_err(|source| RaftLogError::Thread { source })
+        thread::Builder::new()
+            .name("journal".to_owned())
+            .spawn(serve)
+            .map_err(|source| RaftLogError::Thread { source })
     }
 
-    /// Runs the next command, or the deferred writes if they are due first. Returns whether the thread continues.
+    /// Runs the next command, or the deferred writes if they are due first. Returns whether the
+    /// thread continues.
     fn serve(&mut self) -> bool {
-        let next = match self.settles_at.map(|at| at.saturating_duration_since(Instant::now())) {
+        let next = match self
+            .settles_at
+            .map(|at| at.saturating_duration_since(Instant::now()))
+        {
             None => self.requests.next.recv().map_err(RecvTimeoutError::from),
             Some(Duration::ZERO) => Err(RecvTimeoutError::Timeout),
             Some(left) => self.requests.next.recv_timeout(left),
@@ -151,18 +208,22 @@ impl RaftLogWriter {
     }
 
     fn settle_soon(&mut self) {
-        self.settles_at.get_or_insert_with(|| Instant::now() + DEFERRED_WRITE_DELAY);
+        self.settles_at
+            .get_or_insert_with(|| Instant::now() + DEFERRED_WRITE_DELAY);
     }
 
     /// On return: the mark is durable, and the commit position is written.
     fn settle(&mut self) -> Result<(), RaftLogError> {
         self.settles_at = None;
-        self.requests.committed.swap(None).map_or(Ok(()), |committed| self.records.save_committed(&committed))?;
+        self.requests
+            .committed
+            .swap(None)
+            .map_or(Ok(()), |committed| self.records.save_committed(&committed))?;
         self.high_water.sync()
     }
 
-    /// On return: the entries are on the disk, and the mark over them is written. A crash before the mark is synced may leave it
-    /// lower than the log, which is the harmless order.
+    /// On return: the entries are on the disk, and the mark over them is written. A crash before
+    /// the mark is synced may leave it lower than the log, which is the harmless order.
     fn append(&mut self, entries: &[Entry<TypeConfig>]) -> Result<(), RaftLogError> {
         let mut tip = self.state.tip;
         let mut encoded = Vec::with_capacity(entries.len());
@@ -172,18 +233,26 @@ impl RaftLogWriter {
                 return Err(RaftLogError::OutOfOrder { expected, got });
             }
             let (bytes, chain) = record::encode(entry, tip.chain)?;
-            tip = LogTip { log_id: Some(entry.log_id), chain };
+            tip = LogTip {
+                log_id: Some(entry.log_id),
+                chain,
+            };
             encoded.push((got, bytes));
         }
         let sizes: Vec<usize> = encoded.iter().map(|(_, bytes)| bytes.len()).collect();
         self.records.append(encoded.into_iter())?;
         self.state.tip = tip;
-        sizes.into_iter().for_each(|bytes| self.state.sizes.push(bytes));
+        sizes
+            .into_iter()
+            .for_each(|bytes| self.state.sizes.push(bytes));
         self.high_water.raise(&self.state.mark())?;
         self.settle_soon();
-        // Publish before the next unsynced append: readers expect at most one entry beyond the bounds.
+        // Publish before the next unsynced append: readers expect at most one entry beyond the
+        // bounds.
         self.publish_bounds();
-        self.requests.unsynced.send_if_modified(|index| index.take().is_some());
+        self.requests
+            .unsynced
+            .send_if_modified(|index| index.take().is_some());
         Ok(())
     }
 
@@ -194,12 +263,17 @@ impl RaftLogWriter {
         self.raise_mark()
     }
 
-    /// On return: `since` and what followed is gone. A crash inside leaves the lowered mark and the longer log, which opens.
+    /// On return: `since` and what followed is gone. A crash inside leaves the lowered mark and the
+    /// longer log, which opens.
     fn truncate(&mut self, since: &LogId<u64>) -> Result<(), RaftLogError> {
         if since.index >= self.state.tip.next_index() {
             return Ok(());
         }
-        if self.state.purged.is_some_and(|at| at.log_id.index >= since.index) {
+        if self
+            .state
+            .purged
+            .is_some_and(|at| at.log_id.index >= since.index)
+        {
             return Err(RaftLogError::NotInLog(*since));
         }
         let cut = self.state.tip.next_index().saturating_sub(since.index);
@@ -210,24 +284,36 @@ impl RaftLogWriter {
         self.records.truncate(since.index)
     }
 
-    /// On return: `upto` and what came before is gone, and the state that covers it is durable. A crash inside leaves a
-    /// longer log.
+    /// On return: `upto` and what came before is gone, and the state that covers it is durable. A
+    /// crash inside leaves a longer log.
     ///
-    /// A snapshot can cover more than the log holds, or contradict its end: a committed log id at an index that holds another record means
-    /// that this record and all after it were never committed.
+    /// A snapshot can cover more than the log holds, or contradict its end: a committed log id at
+    /// an index that holds another record means that this record and all after it were never
+    /// committed.
     fn purge(&mut self, upto: &LogId<u64>) -> Result<(), RaftLogError> {
-        if self.state.purged.is_some_and(|at| at.log_id.index >= upto.index) {
+        if self
+            .state
+            .purged
+            .is_some_and(|at| at.log_id.index >= upto.index)
+        {
             return Ok(());
         }
-        (self.flush_state)(upto.index).map_err(|reason| RaftLogError::StateNotFlushed { reason })?;
+        (self.flush_state)(upto.index)
+            .map_err(|reason| RaftLogError::StateNotFlushed { reason })?;
         let purged = self.purge_point(upto)?;
         let after = upto.index.saturating_add(1);
-        let first = self.state.purged.map_or(0, |at| at.log_id.index.saturating_add(1));
+        let first = self
+            .state
+            .purged
+            .map_or(0, |at| at.log_id.index.saturating_add(1));
         let takes_all = self.state.tip.next_index() <= after;
         self.state.sizes.drop_front(after.saturating_sub(first));
         self.state.purged = Some(purged);
         if takes_all {
-            self.state.tip = LogTip { log_id: Some(purged.log_id), chain: purged.chain };
+            self.state.tip = LogTip {
+                log_id: Some(purged.log_id),
+                chain: purged.chain,
+            };
         }
         self.publish_removal();
         self.records.purge(&purged)?;
@@ -241,7 +327,10 @@ impl RaftLogWriter {
         }
         let tip = tip_before(&self.records, self.state.purged, after)?;
         if tip.log_id == Some(*upto) {
-            return Ok(PurgePoint { log_id: *upto, chain: tip.chain });
+            return Ok(PurgePoint {
+                log_id: *upto,
+                chain: tip.chain,
+            });
         }
         self.truncate(upto)?;
         Ok(PurgePoint::anchored(*upto))
@@ -256,9 +345,12 @@ impl RaftLogWriter {
 fn failure(error: &RaftLogError) -> Option<Failure> {
     let reason = || error.to_string();
     match error {
-        RaftLogError::File { .. } | RaftLogError::Database { .. } | RaftLogError::StateNotFlushed { .. } => {
-            Some(Failure::DiskFailed { action: "writing the Raft log", reason: reason() })
-        }
+        RaftLogError::File { .. }
+        | RaftLogError::Database { .. }
+        | RaftLogError::StateNotFlushed { .. } => Some(Failure::DiskFailed {
+            action: "writing the Raft log",
+            reason: reason(),
+        }),
         RaftLogError::Corrupted { .. }
         | RaftLogError::RecordDamaged { .. }
         | RaftLogError::ChainBroken { .. }
@@ -290,8 +382,18 @@ mod tests {
         storage::data_dir::{DataDir, NodeIdentity},
     };
 
-    fn start(root: &std::path::Path, adjust: impl FnOnce(&mut RaftLogWriter)) -> (WriterHandle, FailureWatch) {
-        let dir = DataDir::open(root, NodeIdentity { origin: "example.org/log".to_owned(), node_id: 1 }).unwrap();
+    fn start(
+        root: &std::path::Path,
+        adjust: impl FnOnce(&mut RaftLogWriter),
+    ) -> (WriterHandle, FailureWatch) {
+        let dir = DataDir::open(
+            root,
+            NodeIdentity {
+                origin: "example.org/log".to_owned(),
+                node_id: 1,
+            },
+        )
+        .unwrap();
         let (reporter, failures) = failure::channel();
         let opened = open::open(&dir.raft_log(), &dir.high_water()).unwrap();
         let (mut writer, handle) = RaftLogWriter::new(opened, Box::new(|_| Ok(())), reporter);
@@ -302,7 +404,10 @@ mod tests {
 
     fn append(index: u64) -> RaftLogCommand {
         let log_id = LogId::new(CommittedLeaderId::new(1, 1), index);
-        RaftLogCommand::Append(vec![Entry { log_id, payload: EntryPayload::Blank }])
+        RaftLogCommand::Append(vec![Entry {
+            log_id,
+            payload: EntryPayload::Blank,
+        }])
     }
 
     #[tokio::test]
@@ -311,7 +416,10 @@ mod tests {
         let (writer, failures) = start(root.path(), |writer| writer.high_water.break_disk());
         let error = writer.run(append(0)).await.unwrap_err();
         assert!(matches!(error, RaftLogError::File { .. }), "{error}");
-        assert_eq!(ExitCode::from(&failures.failed().await), ExitCode::DiskFailed);
+        assert_eq!(
+            ExitCode::from(&failures.failed().await),
+            ExitCode::DiskFailed
+        );
         let after = writer.run(append(0)).await.unwrap_err();
         assert!(matches!(after, RaftLogError::Stopped), "{after}");
     }
@@ -326,7 +434,12 @@ mod tests {
                 }
             });
             let log_id = LogId::new(CommittedLeaderId::new(1, 1), 0);
-            writer.append_ahead(Entry { log_id, payload: EntryPayload::Blank }).unwrap();
+            writer
+                .append_ahead(Entry {
+                    log_id,
+                    payload: EntryPayload::Blank,
+                })
+                .unwrap();
             let mut gate = writer.unsynced();
             assert_eq!(gate.wait_for(Some(log_id)).await.is_err(), is_broken);
             gate.wait_for(None).await.unwrap();
@@ -347,8 +460,13 @@ mod tests {
     #[test]
     fn the_newest_commit_position_is_written_without_another_command() {
         let root = tempfile::tempdir().unwrap();
-        let opened = open::open(&root.path().join("journal"), &root.path().join("high-water")).unwrap();
-        let (mut writer, handle) = RaftLogWriter::new(opened, Box::new(|_| Ok(())), failure::channel().0);
+        let opened = open::open(
+            &root.path().join("journal"),
+            &root.path().join("high-water"),
+        )
+        .unwrap();
+        let (mut writer, handle) =
+            RaftLogWriter::new(opened, Box::new(|_| Ok(())), failure::channel().0);
         for newest in [3, 9] {
             let log_id = |index| LogId::new(CommittedLeaderId::new(1, 1), index);
             (newest - 2..=newest).for_each(|index| handle.queue_committed(log_id(index)).unwrap());
@@ -361,11 +479,25 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_purged_when_the_state_cannot_be_flushed() {
         let root = tempfile::tempdir().unwrap();
-        let (writer, failures) = start(root.path(), |writer| writer.flush_state = Box::new(|_| Err("no space left".to_owned())));
+        let (writer, failures) = start(root.path(), |writer| {
+            writer.flush_state = Box::new(|_| Err("no space left".to_owned()))
+        });
         writer.run(append(0)).await.unwrap();
-        let error = writer.run(RaftLogCommand::Purge(LogId::new(CommittedLeaderId::new(1, 1), 0))).await.unwrap_err();
-        assert!(matches!(error, RaftLogError::StateNotFlushed { .. }), "{error}");
-        assert_eq!(ExitCode::from(&failures.failed().await), ExitCode::DiskFailed);
+        let error = writer
+            .run(RaftLogCommand::Purge(LogId::new(
+                CommittedLeaderId::new(1, 1),
+                0,
+            )))
+            .await
+            .unwrap_err();
+        assert!(
+            matches!(error, RaftLogError::StateNotFlushed { .. }),
+            "{error}"
+        );
+        assert_eq!(
+            ExitCode::from(&failures.failed().await),
+            ExitCode::DiskFailed
+        );
     }
 
     #[tokio::test]
@@ -373,7 +505,16 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (writer, _) = start(root.path(), |_| ());
         let error = writer.run(append(5)).await.unwrap_err();
-        assert!(matches!(error, RaftLogError::OutOfOrder { expected: 0, got: 5 }), "{error}");
+        assert!(
+            matches!(
+                error,
+                RaftLogError::OutOfOrder {
+                    expected: 0,
+                    got: 5
+                }
+            ),
+            "{error}"
+        );
         writer.run(append(0)).await.unwrap();
     }
 }

@@ -1,6 +1,7 @@
 //! Finds members whose state differs from this node's at the same point of the Raft log.
 //!
-//! It only reports: two nodes cannot tell which of them is wrong. Checkpoints and state commitments decide that by majority.
+//! It only reports: two nodes cannot tell which of them is wrong. Checkpoints and state commitments
+//! decide that by majority.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +13,11 @@ use crate::raft::replica::{LogIndex, StateAt, StateComparison, StateHistory};
 /// What is known of each member's state.
 #[derive(Debug, Default)]
 pub(super) struct DivergenceDetector {
-    /// The oldest state of each member that this node has not reached yet. Newer ones would stay ahead of a node that lags.
+    /// The oldest state of each member that this node has not reached yet. Newer ones would stay
+    /// ahead of a node that lags.
     pending: BTreeMap<u64, StateSample>,
-    /// Where each member first differed. It stays until the member agrees again or is removed, even while it is unreachable.
+    /// Where each member first differed. It stays until the member agrees again or is removed, even
+    /// while it is unreachable.
     diverged: BTreeMap<u64, LogIndex>,
 }
 
@@ -33,11 +36,22 @@ impl DivergenceDetector {
         let newest = digest.map(|digest| StateSample {
             index: LogIndex(status.applied_log_index),
             is_index_exact: status.applied_log_index_exact,
-            state: StateAt { size: TreeSize(status.tree_size), digest },
+            state: StateAt {
+                size: TreeSize(status.tree_size),
+                digest,
+            },
         });
         for sample in self.pending.remove(&node).into_iter().chain(newest) {
-            let StateSample { index, is_index_exact, state } = sample;
-            match if is_index_exact { history.compare_at(index, state) } else { history.compare_by_size(state) } {
+            let StateSample {
+                index,
+                is_index_exact,
+                state,
+            } = sample;
+            match if is_index_exact {
+                history.compare_at(index, state)
+            } else {
+                history.compare_by_size(state)
+            } {
                 StateComparison::Same => drop(self.diverged.remove(&node)),
                 StateComparison::Different => drop(self.diverged.entry(node).or_insert(index)),
                 StateComparison::Ahead => drop(self.pending.entry(node).or_insert(sample)),
@@ -53,7 +67,13 @@ impl DivergenceDetector {
     }
 
     pub(super) fn diverged(&self) -> Vec<Divergence> {
-        self.diverged.iter().map(|(node, index)| Divergence { node_id: *node, applied_log_index: index.0 }).collect()
+        self.diverged
+            .iter()
+            .map(|(node, index)| Divergence {
+                node_id: *node,
+                applied_log_index: index.0,
+            })
+            .collect()
     }
 }
 
@@ -64,12 +84,26 @@ mod tests {
     /// Each Raft entry adds one entry; `branch` tells histories apart.
     fn status(index: u64, branch: u8) -> NodeStatus {
         let state_digest = vec![branch; 32];
-        NodeStatus { applied_log_index: index, applied_log_index_exact: true, tree_size: index, state_digest, ..Default::default() }
+        NodeStatus {
+            applied_log_index: index,
+            applied_log_index_exact: true,
+            tree_size: index,
+            state_digest,
+            ..Default::default()
+        }
     }
 
     fn history(through: u64) -> StateHistory {
         let mut history = StateHistory::default();
-        (1..=through).for_each(|index| history.push(LogIndex(index), StateAt { size: TreeSize(index), digest: Hash([0; 32]) }));
+        (1..=through).for_each(|index| {
+            history.push(
+                LogIndex(index),
+                StateAt {
+                    size: TreeSize(index),
+                    digest: Hash([0; 32]),
+                },
+            )
+        });
         history
     }
 
@@ -79,17 +113,45 @@ mod tests {
             let mut detector = DivergenceDetector::default();
             for own in [10, 20, 30] {
                 assert_eq!(detector.diverged(), []);
-                detector.observe(2, &NodeStatus { applied_log_index_exact, ..status(own + 15, 1) }, &history(own));
-                detector.observe(3, &NodeStatus { applied_log_index_exact, ..status(own + 15, 0) }, &history(own));
+                detector.observe(
+                    2,
+                    &NodeStatus {
+                        applied_log_index_exact,
+                        ..status(own + 15, 1)
+                    },
+                    &history(own),
+                );
+                detector.observe(
+                    3,
+                    &NodeStatus {
+                        applied_log_index_exact,
+                        ..status(own + 15, 0)
+                    },
+                    &history(own),
+                );
             }
-            assert_eq!(detector.diverged(), [Divergence { node_id: 2, applied_log_index: 25 }]);
+            assert_eq!(
+                detector.diverged(),
+                [Divergence {
+                    node_id: 2,
+                    applied_log_index: 25
+                }]
+            );
         }
     }
 
     #[test]
     fn an_inexact_index_of_an_older_release_is_no_difference() {
         let mut detector = DivergenceDetector::default();
-        detector.observe(2, &NodeStatus { applied_log_index: 4, applied_log_index_exact: false, ..status(5, 0) }, &history(10));
+        detector.observe(
+            2,
+            &NodeStatus {
+                applied_log_index: 4,
+                applied_log_index_exact: false,
+                ..status(5, 0)
+            },
+            &history(10),
+        );
         assert_eq!(detector.diverged(), []);
     }
 
@@ -103,6 +165,12 @@ mod tests {
         assert_eq!(detector.diverged().len(), 3);
         detector.observe(2, &status(12, 0), &history(12));
         detector.retain(|node| node != 3);
-        assert_eq!(detector.diverged(), [Divergence { node_id: 4, applied_log_index: 5 }]);
+        assert_eq!(
+            detector.diverged(),
+            [Divergence {
+                node_id: 4,
+                applied_log_index: 5
+            }]
+        );
     }
 }

@@ -1,8 +1,10 @@
-//! The apply thread: the only caller of [`Ledger::apply_in_place`] and the only writer of the state.
+//! The apply thread: the only caller of [`Ledger::apply_in_place`] and the only writer of the
+//! state.
 //!
-//! One command at a time, in the order of arrival: the order of the log. Each Raft entry is one batch in the state. After the
-//! first error nothing is applied any more, because the ledger in memory may be ahead of the state: the thread reports the
-//! failure and ends, and `main` ends the process.
+//! One command at a time, in the order of arrival: the order of the log. Each Raft entry is one
+//! batch in the state. After the first error nothing is applied any more, because the ledger in
+//! memory may be ahead of the state: the thread reports the failure and ends, and `main` ends the
+//! process.
 
 use std::{
     io,
@@ -16,7 +18,9 @@ use proofline_ledger::{Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSiz
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
-use super::{Group, LogIndex, Member, Outcomes, Progress, RecentFacts, StateAt, StateHistory, TypeConfig};
+use super::{
+    Group, LogIndex, Member, Outcomes, Progress, RecentFacts, StateAt, StateHistory, TypeConfig,
+};
 use crate::{
     failure::{Failure, FailureReporter},
     storage::state::{SnapshotFiles, StateDb, StateWriter, StoreError, StoredSnapshot},
@@ -75,10 +79,14 @@ struct ApplierRequest {
 pub(super) struct ApplierHandle(mpsc::Sender<ApplierRequest>);
 
 impl ApplierHandle {
-    /// Runs `command` on the apply thread. An apply returns one element per entry, other commands none.
+    /// Runs `command` on the apply thread. An apply returns one element per entry, other commands
+    /// none.
     pub(super) async fn run(&self, command: ApplierCommand) -> Result<Vec<Outcomes>, ApplyError> {
         let (done, answer) = oneshot::channel();
-        self.0.send(ApplierRequest { command, done }).await.map_err(|_| ApplyError::Stopped)?;
+        self.0
+            .send(ApplierRequest { command, done })
+            .await
+            .map_err(|_| ApplyError::Stopped)?;
         answer.await.map_err(|_| ApplyError::Stopped)?
     }
 }
@@ -117,7 +125,11 @@ pub(super) struct Applier {
 
 impl Applier {
     /// Starts from what the state holds.
-    pub(super) fn new(mut writer: StateWriter, origin: Arc<str>, failures: FailureReporter) -> Result<Self, ApplyError> {
+    pub(super) fn new(
+        mut writer: StateWriter,
+        origin: Arc<str>,
+        failures: FailureReporter,
+    ) -> Result<Self, ApplyError> {
         let database = writer.database();
         let ledger = opened(&database)?;
         writer.written_under(ledger.apply_version())?;
@@ -125,8 +137,18 @@ impl Applier {
         let (progress, _) = watch::channel(Progress::opened(&ledger, applied));
         let (states, _) = broadcast::channel(STATES_MAX);
         let (keys, history) = (RecentKeys::default(), watch::Sender::default());
-        let mut applier =
-            Self { writer, ledger, origin, tally: None, progress, states, keys, facts: RecentFacts::default(), history, failures };
+        let mut applier = Self {
+            writer,
+            ledger,
+            origin,
+            tally: None,
+            progress,
+            states,
+            keys,
+            facts: RecentFacts::default(),
+            history,
+            failures,
+        };
         applier.record_state(applied);
         applier.succeed_if_ended()?;
         Ok(applier)
@@ -177,7 +199,9 @@ impl Applier {
 
     fn execute(&mut self, command: ApplierCommand) -> Result<Vec<Outcomes>, ApplyError> {
         match command {
-            ApplierCommand::Apply(entries) => return entries.iter().map(|entry| self.apply(entry)).collect(),
+            ApplierCommand::Apply(entries) => {
+                return entries.iter().map(|entry| self.apply(entry)).collect();
+            }
             ApplierCommand::Adopt(snapshot) => self.writer.adopt(snapshot)?,
             ApplierCommand::Install(meta, files) => self.install(&meta, &files)?,
             ApplierCommand::Tally(tell) => {
@@ -194,17 +218,27 @@ impl Applier {
     fn apply(&mut self, entry: &Entry<TypeConfig>) -> Result<Outcomes, ApplyError> {
         let outcomes = match &entry.payload {
             EntryPayload::Blank => self.pass(entry, None)?,
-            EntryPayload::Membership(membership) => {
-                self.pass(entry, Some(&StoredMembership::new(Some(entry.log_id), membership.clone())))?
-            }
+            EntryPayload::Membership(membership) => self.pass(
+                entry,
+                Some(&StoredMembership::new(
+                    Some(entry.log_id),
+                    membership.clone(),
+                )),
+            )?,
             EntryPayload::Normal(group) => self.apply_group(group, &entry.log_id)?,
         };
         self.record_state(Some(entry.log_id.index));
-        self.ledger.take_keys().into_iter().for_each(|found| self.keys.push(found));
+        self.ledger
+            .take_keys()
+            .into_iter()
+            .for_each(|found| self.keys.push(found));
         self.facts.extend(self.ledger.take_facts());
         if self.progress.borrow().tree_size != self.ledger.tree_size() {
             // There may be no subscriber.
-            drop(self.states.send(StateAt { size: self.ledger.tree_size(), digest: self.ledger.state_digest() }));
+            drop(self.states.send(StateAt {
+                size: self.ledger.tree_size(),
+                digest: self.ledger.state_digest(),
+            }));
         }
         match (self.progress.borrow().is_ending, self.ledger.is_ending()) {
             (false, true) => tracing::info!("the end of the log is ordered"),
@@ -221,54 +255,102 @@ impl Applier {
 
     fn record_state(&self, applied: Option<u64>) {
         let Some(index) = applied else { return };
-        let state = StateAt { size: self.ledger.tree_size(), digest: self.ledger.state_digest() };
-        self.history.send_modify(|history| history.push(LogIndex(index), state));
+        let state = StateAt {
+            size: self.ledger.tree_size(),
+            digest: self.ledger.state_digest(),
+        };
+        self.history
+            .send_modify(|history| history.push(LogIndex(index), state));
     }
 
     /// Moves the state past one of Raft's own entries, which has no outcomes.
-    fn pass(&self, entry: &Entry<TypeConfig>, membership: Option<&StoredMembership<u64, Member>>) -> Result<Vec<Outcome>, StoreError> {
-        self.writer.commit(std::iter::empty(), &entry.log_id, membership).map(|()| Vec::new())
+    fn pass(
+        &self,
+        entry: &Entry<TypeConfig>,
+        membership: Option<&StoredMembership<u64, Member>>,
+    ) -> Result<Vec<Outcome>, StoreError> {
+        self.writer
+            .commit(std::iter::empty(), &entry.log_id, membership)
+            .map(|()| Vec::new())
     }
 
-    fn apply_group(&mut self, group: &Group, log_id: &LogId<u64>) -> Result<Vec<Outcome>, ApplyError> {
+    fn apply_group(
+        &mut self,
+        group: &Group,
+        log_id: &LogId<u64>,
+    ) -> Result<Vec<Outcome>, ApplyError> {
         let state = self.writer.database();
-        let outcomes = self.ledger.apply_in_place(&*state, &group.prepared(&state.origin(&self.origin)))?;
+        let outcomes = self
+            .ledger
+            .apply_in_place(&*state, &group.prepared(&state.origin(&self.origin)))?;
         group.release_prepared();
-        if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::Forged { .. }))) {
+        if outcomes
+            .iter()
+            .any(|outcome| matches!(outcome, Outcome::Refused(Refusal::Forged { .. })))
+        {
             // A leader checks signatures before it proposes, so this one is faulty or malicious.
             let (leader, log_index) = (log_id.leader_id.node_id, log_id.index);
             match state.successor() {
-                None => tracing::error!(leader, log_index, "the leader proposed what nobody signed; it was refused here"),
-                Some(_) => tracing::warn!(leader, log_index, "refused what is not signed for this log; usual right after a change of logs"),
+                None => tracing::error!(
+                    leader,
+                    log_index,
+                    "the leader proposed what nobody signed; it was refused here"
+                ),
+                Some(_) => tracing::warn!(
+                    leader,
+                    log_index,
+                    "refused what is not signed for this log; usual right after a change of logs"
+                ),
             }
         }
         self.writer.written_under(self.ledger.apply_version())?;
-        self.tally.iter_mut().for_each(|tally| tally.note(&self.ledger.written().collect()));
+        self.tally
+            .iter_mut()
+            .for_each(|tally| tally.note(&self.ledger.written().collect()));
         self.writer.commit(self.ledger.written(), log_id, None)?;
         Ok(outcomes)
     }
 
-    fn install(&mut self, meta: &SnapshotMeta<u64, Member>, files: &SnapshotFiles) -> Result<(), ApplyError> {
+    fn install(
+        &mut self,
+        meta: &SnapshotMeta<u64, Member>,
+        files: &SnapshotFiles,
+    ) -> Result<(), ApplyError> {
         // Set before readers can see the new state, so that they know that it came from a snapshot.
-        self.progress.send_modify(|progress| progress.taken = TreeSize(u64::MAX));
+        self.progress
+            .send_modify(|progress| progress.taken = TreeSize(u64::MAX));
         self.writer.install(meta, files)?;
         self.reopen()?;
         self.succeed_if_ended()
     }
 
-    /// Every node begins the successor right after the Raft entry that published the last checkpoint.
+    /// Every node begins the successor right after the Raft entry that published the last
+    /// checkpoint.
     fn succeed_if_ended(&mut self) -> Result<(), ApplyError> {
-        self.ledger.ending(&*self.writer.database())?.map_or(Ok(()), |ending| self.succeed(ending))
+        self.ledger
+            .ending(&*self.writer.database())?
+            .map_or(Ok(()), |ending| self.succeed(ending))
     }
 
     fn succeed(&mut self, ending: LogEnd) -> Result<(), ApplyError> {
-        let (began, tally) = (std::time::Instant::now(), self.tally.take().unwrap_or_default());
-        tracing::info!(origin = self.ledger.origin(), entries = self.ledger.tree_size().leaves(), "the log has ended");
-        let changes = self.ledger.succeed(&*self.writer.database(), tally, ending).map_err(|error| match error {
-            SuccessionError::Refused(refusal) => ApplyError::NoSuccessor(Box::new(refusal)),
-            SuccessionError::Store(fault) => fault.into(),
-        })?;
-        self.progress.send_modify(|progress| progress.taken = TreeSize(u64::MAX));
+        let (began, tally) = (
+            std::time::Instant::now(),
+            self.tally.take().unwrap_or_default(),
+        );
+        tracing::info!(
+            origin = self.ledger.origin(),
+            entries = self.ledger.tree_size().leaves(),
+            "the log has ended"
+        );
+        let changes = self
+            .ledger
+            .succeed(&*self.writer.database(), tally, ending)
+            .map_err(|error| match error {
+                SuccessionError::Refused(refusal) => ApplyError::NoSuccessor(Box::new(refusal)),
+                SuccessionError::Store(fault) => fault.into(),
+            })?;
+        self.progress
+            .send_modify(|progress| progress.taken = TreeSize(u64::MAX));
         self.writer.succeed(changes)?;
         self.reopen()?;
         tracing::info!(origin = self.ledger.origin(), took = ?began.elapsed(), "the next log has begun");
@@ -279,16 +361,23 @@ impl Applier {
     fn reopen(&mut self) -> Result<(), ApplyError> {
         let state = self.writer.database();
         (self.ledger, self.tally) = (opened(&state)?, None);
-        drop(self.states.send(StateAt { size: self.ledger.tree_size(), digest: self.ledger.state_digest() }));
+        drop(self.states.send(StateAt {
+            size: self.ledger.tree_size(),
+            digest: self.ledger.state_digest(),
+        }));
         let installed = self.progress.borrow().installed + 1;
         let applied = state.position()?.applied.map(|at| at.index);
         self.record_state(applied);
-        self.progress.send_replace(Progress { installed, ..Progress::opened(&self.ledger, applied) });
+        self.progress.send_replace(Progress {
+            installed,
+            ..Progress::opened(&self.ledger, applied)
+        });
         Ok(())
     }
 }
 
-/// Opens the ledger of a state. It records the keys of entries, so that the indexer need not reread them, and the facts of events.
+/// Opens the ledger of a state. It records the keys of entries, so that the indexer need not reread
+/// them, and the facts of events.
 fn opened(state: &StateDb) -> Result<Ledger, StoreFault> {
     let mut ledger = Ledger::open(state)?;
     ledger.note_keys();
@@ -297,19 +386,28 @@ fn opened(state: &StateDb) -> Result<Ledger, StoreFault> {
 }
 
 impl ApplyError {
-    /// Returns the fatal failure for this error; `None` if this node is not at fault, or is just stopping.
+    /// Returns the fatal failure for this error; `None` if this node is not at fault, or is just
+    /// stopping.
     pub(crate) fn failure(&self) -> Option<Failure> {
         let reason = self.to_string();
         match self {
             Self::Unreadable(StoreFault::Damaged { .. } | StoreFault::Corrupted { .. })
             | Self::NoSuccessor(_)
-            | Self::Store(StoreError::Corrupted { .. } | StoreError::PositionDamaged { .. } | StoreError::PointerDamaged { .. }) => {
-                Some(Failure::StorageDamaged { reason })
+            | Self::Store(
+                StoreError::Corrupted { .. }
+                | StoreError::PositionDamaged { .. }
+                | StoreError::PointerDamaged { .. },
+            ) => Some(Failure::StorageDamaged { reason }),
+            Self::Unreadable(StoreFault::Unreadable { .. })
+            | Self::Store(StoreError::File { .. } | StoreError::Database { .. }) => {
+                Some(Failure::DiskFailed {
+                    action: "applying committed entries",
+                    reason,
+                })
             }
-            Self::Unreadable(StoreFault::Unreadable { .. }) | Self::Store(StoreError::File { .. } | StoreError::Database { .. }) => {
-                Some(Failure::DiskFailed { action: "applying committed entries", reason })
-            }
-            Self::Store(StoreError::SnapshotUnlike { .. } | StoreError::LaterVersion(_)) | Self::Thread { .. } | Self::Stopped => None,
+            Self::Store(StoreError::SnapshotUnlike { .. } | StoreError::LaterVersion(_))
+            | Self::Thread { .. }
+            | Self::Stopped => None,
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Raft log compaction: decides when to snapshot and what to purge.
 //!
-//! openraft counts entries, whose size ranges from nothing to megabytes. It also purges after each snapshot regardless of followers that
-//! still need those entries, including those receiving a snapshot (0.9.25, `ProgressEntry::is_log_range_inflight`). Under load such a
-//! follower would need one snapshot after another. So openraft purges nothing by itself, and this module decides: by bytes and entries,
-//! which bounds disk usage and log verification at startup, and by what lagging followers need.
+//! openraft counts entries, whose size ranges from nothing to megabytes. It also purges after each
+//! snapshot regardless of followers that still need those entries, including those receiving a
+//! snapshot (0.9.25, `ProgressEntry::is_log_range_inflight`). Under load such a follower would need
+//! one snapshot after another. So openraft purges nothing by itself, and this module decides: by
+//! bytes and entries, which bounds disk usage and log verification at startup, and by what lagging
+//! followers need.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,7 +22,8 @@ use crate::{
 const UNSNAPSHOT_BYTES_MAX: u64 = 512 << 20;
 /// Log bytes covered by a snapshot that are kept for slightly lagging followers.
 const KEPT_BYTES: u64 = 128 << 20;
-/// Log bytes kept for a follower that is catching up, even if the disk is down to its reserve. With free space there is no limit.
+/// Log bytes kept for a follower that is catching up, even if the disk is down to its reserve. With
+/// free space there is no limit.
 const NEEDED_BYTES_MAX: u64 = 4 << 30;
 /// The same limit in entries, as a multiple of the snapshot interval.
 const NEEDED_SNAPSHOTS_MAX: u64 = 10;
@@ -38,7 +41,8 @@ enum CompactionAction {
     Purge(u64),
 }
 
-/// The lowest log index that a lagging follower needs, and whether the disk has space beyond its reserve.
+/// The lowest log index that a lagging follower needs, and whether the disk has space beyond its
+/// reserve.
 #[derive(Clone, Copy, Debug)]
 struct FollowerNeed {
     from: u64,
@@ -59,10 +63,21 @@ pub async fn compact_log(
         let seen = metrics.borrow_and_update().clone();
         let needed = late
             .lowest_needed_index(&seen, store.oldest_leased(), Instant::now())
-            .map(|from| FollowerNeed { from, has_disk_space: has_disk_space() });
-        store.recall_before(raft.metrics().borrow().purged.map_or(0, |purged| purged.index));
+            .map(|from| FollowerNeed {
+                from,
+                has_disk_space: has_disk_space(),
+            });
+        store.recall_before(
+            raft.metrics()
+                .borrow()
+                .purged
+                .map_or(0, |purged| purged.index),
+        );
         let (snapshot, applied) = (seen.snapshot.next_index(), seen.last_applied.next_index());
-        if applied_before.replace(applied).is_some_and(|before| before != applied) {
+        if applied_before
+            .replace(applied)
+            .is_some_and(|before| before != applied)
+        {
             // This node follows the log, so it waits for no snapshot.
             let arrivals = store.arrivals().clone();
             drop(tokio::task::spawn_blocking(move || arrivals.clear()).await);
@@ -79,16 +94,23 @@ pub async fn compact_log(
     }
 }
 
-/// Followers that may be catching up, each with the next index it needs and the time of its last progress. The key `None` is the oldest
-/// snapshot in transfer.
+/// Followers that may be catching up, each with the next index it needs and the time of its last
+/// progress. The key `None` is the oldest snapshot in transfer.
 #[derive(Debug, Default)]
 struct LaggingFollowers(BTreeMap<Option<u64>, (u64, Instant)>);
 
 impl LaggingFollowers {
-    /// Returns the lowest log index needed by a follower that recently made progress. Only a leader has followers.
-    fn lowest_needed_index(&mut self, seen: &RaftDataMetrics<u64>, oldest_lent: Option<u64>, now: Instant) -> Option<u64> {
+    /// Returns the lowest log index needed by a follower that recently made progress. Only a leader
+    /// has followers.
+    fn lowest_needed_index(
+        &mut self,
+        seen: &RaftDataMetrics<u64>,
+        oldest_lent: Option<u64>,
+        now: Instant,
+    ) -> Option<u64> {
         let followers = seen.replication.clone().unwrap_or_default();
-        self.0.retain(|node, _| node.is_none_or(|node| followers.contains_key(&node)));
+        self.0
+            .retain(|node, _| node.is_none_or(|node| followers.contains_key(&node)));
         if let Some(end) = oldest_lent {
             self.0.insert(None, (end + 1, now));
         }
@@ -99,28 +121,52 @@ impl LaggingFollowers {
                 (*before, *since) = (next, now);
             }
         }
-        let coming_on = self.0.values().filter(|(_, since)| now.duration_since(*since) < PROGRESS_WINDOW);
+        let coming_on = self
+            .0
+            .values()
+            .filter(|(_, since)| now.duration_since(*since) < PROGRESS_WINDOW);
         // A follower with an empty log needs a snapshot first.
-        coming_on.map(|(next, _)| *next).filter(|next| *next > 0).min()
+        coming_on
+            .map(|(next, _)| *next)
+            .filter(|next| *next > 0)
+            .min()
     }
 }
 
 /// Decides by the average record size. `snapshot` and `applied` are exclusive end indexes.
-fn due(log: LogExtent, entries: SnapshotEntries, snapshot: u64, applied: u64, needed: Option<FollowerNeed>) -> CompactionAction {
-    let Some(average) = log.bytes.checked_div(log.records).filter(|bytes| *bytes > 0) else { return CompactionAction::Nothing };
+fn due(
+    log: LogExtent,
+    entries: SnapshotEntries,
+    snapshot: u64,
+    applied: u64,
+    needed: Option<FollowerNeed>,
+) -> CompactionAction {
+    let Some(average) = log
+        .bytes
+        .checked_div(log.records)
+        .filter(|bytes| *bytes > 0)
+    else {
+        return CompactionAction::Nothing;
+    };
     let behind = applied.saturating_sub(snapshot).min(log.records);
     if behind.saturating_mul(average) > UNSNAPSHOT_BYTES_MAX {
         return CompactionAction::Snapshot;
     }
     let kept = (KEPT_BYTES / average).min(entries.kept());
-    let is_long = log.bytes > NEEDED_BYTES_MAX || log.records > entries.0.saturating_mul(NEEDED_SNAPSHOTS_MAX);
-    let end = snapshot.saturating_sub(kept).min(needed.filter(|it| it.has_disk_space || !is_long).map_or(u64::MAX, |it| it.from));
+    let is_long = log.bytes > NEEDED_BYTES_MAX
+        || log.records > entries.0.saturating_mul(NEEDED_SNAPSHOTS_MAX);
+    let end = snapshot.saturating_sub(kept).min(
+        needed
+            .filter(|it| it.has_disk_space || !is_long)
+            .map_or(u64::MAX, |it| it.from),
+    );
     let first = snapshot.saturating_sub(log.records.saturating_sub(behind));
     // Raft waits for each purge: rather a few large ones.
     if end.saturating_sub(first) < kept.max(1) {
         return CompactionAction::Nothing;
     }
-    end.checked_sub(1).map_or(CompactionAction::Nothing, CompactionAction::Purge)
+    end.checked_sub(1)
+        .map_or(CompactionAction::Nothing, CompactionAction::Purge)
 }
 
 #[cfg(test)]
@@ -132,7 +178,10 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     fn log(records: u64, bytes_each: u64) -> LogExtent {
-        LogExtent { records, bytes: records * bytes_each }
+        LogExtent {
+            records,
+            bytes: records * bytes_each,
+        }
     }
 
     /// Returns the action when no follower lags.
@@ -145,7 +194,10 @@ mod tests {
         assert_eq!(alone(LogExtent::default(), 0, 0), CompactionAction::Nothing);
         assert_eq!(alone(log(1000, 1000), 0, 1000), CompactionAction::Nothing);
         assert_eq!(alone(log(512, MIB), 0, 512), CompactionAction::Nothing);
-        assert_eq!(alone(log(19_999, 1000), 20_000, 20_000), CompactionAction::Nothing);
+        assert_eq!(
+            alone(log(19_999, 1000), 20_000, 20_000),
+            CompactionAction::Nothing
+        );
     }
 
     #[test]
@@ -157,28 +209,88 @@ mod tests {
     #[test]
     fn a_log_behind_a_snapshot_is_cut_to_what_followers_may_need() {
         assert_eq!(alone(log(513, MIB), 513, 513), CompactionAction::Purge(384));
-        assert_eq!(alone(log(300, MIB), 1000, 1010), CompactionAction::Purge(871));
-        assert_eq!(alone(log(20_000, 1000), 20_000, 20_000), CompactionAction::Purge(9_999));
-        assert_eq!(due(log(150, 1000), SnapshotEntries::new(150).unwrap(), 300, 300, None), CompactionAction::Purge(224));
+        assert_eq!(
+            alone(log(300, MIB), 1000, 1010),
+            CompactionAction::Purge(871)
+        );
+        assert_eq!(
+            alone(log(20_000, 1000), 20_000, 20_000),
+            CompactionAction::Purge(9_999)
+        );
+        assert_eq!(
+            due(
+                log(150, 1000),
+                SnapshotEntries::new(150).unwrap(),
+                300,
+                300,
+                None
+            ),
+            CompactionAction::Purge(224)
+        );
     }
 
     #[test]
     fn a_log_that_was_just_cut_is_left_alone() {
         assert_eq!(alone(log(129, MIB), 513, 513), CompactionAction::Nothing);
-        assert_eq!(alone(log(10_000, 1000), 20_000, 20_000), CompactionAction::Nothing);
+        assert_eq!(
+            alone(log(10_000, 1000), 20_000, 20_000),
+            CompactionAction::Nothing
+        );
     }
 
     #[test]
     fn what_a_late_node_needs_stays_unless_the_log_is_long_and_the_disk_at_its_reserve() {
-        let with_room = Some(FollowerNeed { from: 1, has_disk_space: true });
-        assert_eq!(due(log(9_000_000, MIB), SnapshotEntries::DEFAULT, 9_000_000, 9_000_000, with_room), CompactionAction::Nothing);
-        let full = |from| Some(FollowerNeed { from, has_disk_space: false });
-        let usual = |records, needed| due(log(records, 1000), SnapshotEntries::DEFAULT, records, records, full(needed));
-        assert_eq!([usual(30_000, 9_999), usual(30_000, 10_000)], [CompactionAction::Nothing, CompactionAction::Purge(9_999)]);
+        let with_room = Some(FollowerNeed {
+            from: 1,
+            has_disk_space: true,
+        });
+        assert_eq!(
+            due(
+                log(9_000_000, MIB),
+                SnapshotEntries::DEFAULT,
+                9_000_000,
+                9_000_000,
+                with_room
+            ),
+            CompactionAction::Nothing
+        );
+        let full = |from| {
+            Some(FollowerNeed {
+                from,
+                has_disk_space: false,
+            })
+        };
+        let usual = |records, needed| {
+            due(
+                log(records, 1000),
+                SnapshotEntries::DEFAULT,
+                records,
+                records,
+                full(needed),
+            )
+        };
+        assert_eq!(
+            [usual(30_000, 9_999), usual(30_000, 10_000)],
+            [CompactionAction::Nothing, CompactionAction::Purge(9_999)]
+        );
         assert_eq!(usual(30_000, 25_000), CompactionAction::Purge(19_999));
-        assert_eq!([usual(200_000, 5_000), usual(200_001, 5_000)], [CompactionAction::Nothing, CompactionAction::Purge(190_000)]);
-        let large = |records| due(log(records, MIB), SnapshotEntries::DEFAULT, records, records, full(1));
-        assert_eq!([large(4096), large(4097)], [CompactionAction::Nothing, CompactionAction::Purge(3968)]);
+        assert_eq!(
+            [usual(200_000, 5_000), usual(200_001, 5_000)],
+            [CompactionAction::Nothing, CompactionAction::Purge(190_000)]
+        );
+        let large = |records| {
+            due(
+                log(records, MIB),
+                SnapshotEntries::DEFAULT,
+                records,
+                records,
+                full(1),
+            )
+        };
+        assert_eq!(
+            [large(4096), large(4097)],
+            [CompactionAction::Nothing, CompactionAction::Purge(3968)]
+        );
     }
 
     #[test]
@@ -187,20 +299,49 @@ mod tests {
         let at = |seconds| begin + Duration::from_secs(seconds);
         let id = |index| LogId::new(CommittedLeaderId::new(1, 1), index);
         let seen = |of: &[(u64, Option<u64>)]| RaftDataMetrics {
-            replication: Some(of.iter().map(|(node, last)| (*node, last.map(id))).collect()),
+            replication: Some(
+                of.iter()
+                    .map(|(node, last)| (*node, last.map(id)))
+                    .collect(),
+            ),
             ..RaftDataMetrics::default()
         };
         let mut late = LaggingFollowers::default();
         let away = [(2, Some(900)), (3, Some(10)), (4, None)];
-        assert_eq!(late.lowest_needed_index(&seen(&away), None, at(0)), Some(11), "a new leader does not know yet who is away");
+        assert_eq!(
+            late.lowest_needed_index(&seen(&away), None, at(0)),
+            Some(11),
+            "a new leader does not know yet who is away"
+        );
         assert_eq!(late.lowest_needed_index(&seen(&away), None, at(11)), None);
-        assert_eq!(late.lowest_needed_index(&seen(&away), Some(500), at(12)), Some(501));
-        assert_eq!(late.lowest_needed_index(&seen(&away), Some(500), at(300)), Some(501));
+        assert_eq!(
+            late.lowest_needed_index(&seen(&away), Some(500), at(12)),
+            Some(501)
+        );
+        assert_eq!(
+            late.lowest_needed_index(&seen(&away), Some(500), at(300)),
+            Some(501)
+        );
         // It arrived, which is seen a moment later.
-        assert_eq!(late.lowest_needed_index(&seen(&away), None, at(301)), Some(501));
-        assert_eq!(late.lowest_needed_index(&seen(&[(2, Some(900)), (3, Some(500))]), None, at(302)), Some(501));
-        assert_eq!(late.lowest_needed_index(&seen(&[(2, Some(900)), (3, Some(700))]), None, at(311)), Some(701));
-        assert_eq!(late.lowest_needed_index(&seen(&[(2, Some(900)), (3, Some(700))]), None, at(322)), None);
-        assert_eq!(late.lowest_needed_index(&RaftDataMetrics::default(), None, at(323)), None);
+        assert_eq!(
+            late.lowest_needed_index(&seen(&away), None, at(301)),
+            Some(501)
+        );
+        assert_eq!(
+            late.lowest_needed_index(&seen(&[(2, Some(900)), (3, Some(500))]), None, at(302)),
+            Some(501)
+        );
+        assert_eq!(
+            late.lowest_needed_index(&seen(&[(2, Some(900)), (3, Some(700))]), None, at(311)),
+            Some(701)
+        );
+        assert_eq!(
+            late.lowest_needed_index(&seen(&[(2, Some(900)), (3, Some(700))]), None, at(322)),
+            None
+        );
+        assert_eq!(
+            late.lowest_needed_index(&RaftDataMetrics::default(), None, at(323)),
+            None
+        );
     }
 }

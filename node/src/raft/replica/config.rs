@@ -1,8 +1,9 @@
 //! How the Raft library is tuned, and why.
 //!
-//! openraft also uses its heartbeat interval as the append timeout, so it must allow for a large group and two fsyncs. Simultaneous
-//! candidates split the vote, so each node draws its election timeout from its own slice of the range. A vote request waits out the longest
-//! timeout of the node that it asks, which is why the slices are close together.
+//! openraft also uses its heartbeat interval as the append timeout, so it must allow for a large
+//! group and two fsyncs. Simultaneous candidates split the vote, so each node draws its election
+//! timeout from its own slice of the range. A vote request waits out the longest timeout of the
+//! node that it asks, which is why the slices are close together.
 
 use std::{num::NonZeroU64, time::Duration};
 
@@ -15,7 +16,8 @@ const INSTALL_SNAPSHOT: Duration = Duration::from_secs(120);
 /// Maximum entries per append; the Raft log's reader limits the bytes.
 const APPEND_ENTRIES_MAX: u64 = 1024;
 
-/// The timeouts of calls between nodes. All are multiples of the heartbeat interval, so that one setting suits them to a network.
+/// The timeouts of calls between nodes. All are multiples of the heartbeat interval, so that one
+/// setting suits them to a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftTimeouts {
     heartbeat: Duration,
@@ -23,17 +25,24 @@ pub struct RaftTimeouts {
 
 impl RaftTimeouts {
     /// For nodes in one region.
-    pub const DEFAULT: Self = Self { heartbeat: Duration::from_millis(250) };
+    pub const DEFAULT: Self = Self {
+        heartbeat: Duration::from_millis(250),
+    };
 
-    /// Takes a heartbeat interval of 100 to 1,000 ms. Beyond that, the fixed timeouts of connecting and cosigning would be too short.
+    /// Takes a heartbeat interval of 100 to 1,000 ms. Beyond that, the fixed timeouts of connecting
+    /// and cosigning would be too short.
     #[must_use]
     pub fn new(heartbeat_ms: u64) -> Option<Self> {
-        (100..=1_000).contains(&heartbeat_ms).then(|| Self { heartbeat: Duration::from_millis(heartbeat_ms) })
+        (100..=1_000).contains(&heartbeat_ms).then(|| Self {
+            heartbeat: Duration::from_millis(heartbeat_ms),
+        })
     }
 
     /// Returns those that Raft was started with.
     pub(crate) fn of(raft: &Raft) -> Self {
-        Self { heartbeat: Duration::from_millis(raft.config().heartbeat_interval) }
+        Self {
+            heartbeat: Duration::from_millis(raft.config().heartbeat_interval),
+        }
     }
 
     /// The heartbeat interval, which is also the append timeout.
@@ -41,12 +50,14 @@ impl RaftTimeouts {
         self.heartbeat
     }
 
-    /// The timeout of a short call to a node, such as a pre-vote, which is also the shortest election timeout.
+    /// The timeout of a short call to a node, such as a pre-vote, which is also the shortest
+    /// election timeout.
     pub(crate) fn call(self) -> Duration {
         self.heartbeat * 2
     }
 
-    /// The leader lease: after hearing from its leader, a node votes for no other node for this long. It is the longest election timeout.
+    /// The leader lease: after hearing from its leader, a node votes for no other node for this
+    /// long. It is the longest election timeout.
     pub(crate) fn lease(self) -> Duration {
         self.heartbeat * 16 / 5
     }
@@ -56,7 +67,8 @@ impl RaftTimeouts {
         self.heartbeat * 14 / 5
     }
 
-    /// How long a quorum may be silent before the leader counts as having lost it. Usually longer than a slow disk takes.
+    /// How long a quorum may be silent before the leader counts as having lost it. Usually longer
+    /// than a slow disk takes.
     pub(crate) fn quorum(self) -> Duration {
         self.heartbeat * 8
     }
@@ -79,7 +91,9 @@ impl SnapshotEntries {
     /// Takes 100 to 1,000,000 entries.
     #[must_use]
     pub fn new(entries: u64) -> Option<Self> {
-        (100..=1_000_000).contains(&entries).then_some(Self(entries))
+        (100..=1_000_000)
+            .contains(&entries)
+            .then_some(Self(entries))
     }
 
     /// Entries covered by a snapshot that are kept for slightly lagging followers.
@@ -105,8 +119,8 @@ pub struct ElectionSlice {
 }
 
 impl ElectionSlice {
-    /// Returns how long a leader may be silent before this node starts an election: the lease, as this node counts it, plus a timeout from
-    /// the slice, picked by the random `lot`.
+    /// Returns how long a leader may be silent before this node starts an election: the lease, as
+    /// this node counts it, plus a timeout from the slice, picked by the random `lot`.
     #[must_use]
     pub fn leader_timeout(self, lot: u64) -> Duration {
         let (low, high) = self.millis();
@@ -138,7 +152,11 @@ impl ElectionSlice {
 ///
 /// # Errors
 /// [`ConfigError`] when the values contradict each other.
-pub fn raft_config(origin: &str, slice: ElectionSlice, snapshot: SnapshotEntries) -> Result<Config, Box<ConfigError>> {
+pub fn raft_config(
+    origin: &str,
+    slice: ElectionSlice,
+    snapshot: SnapshotEntries,
+) -> Result<Config, Box<ConfigError>> {
     let (election_timeout_min, election_timeout_max) = slice.millis();
     Config {
         cluster_name: origin.to_owned(),
@@ -168,45 +186,89 @@ mod tests {
     use super::*;
 
     fn slice(place: u64) -> (u64, u64) {
-        ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT }.millis()
+        ElectionSlice {
+            position: place,
+            nodes: NonZeroU64::new(3).unwrap(),
+            timeouts: RaftTimeouts::DEFAULT,
+        }
+        .millis()
     }
 
     #[test]
     fn three_nodes_draw_from_disjoint_slices() {
-        assert_eq!([slice(0), slice(1), slice(2)], [(500, 600), (600, 700), (700, 800)]);
+        assert_eq!(
+            [slice(0), slice(1), slice(2)],
+            [(500, 600), (600, 700), (700, 800)]
+        );
     }
 
     #[test]
     fn nobody_stands_before_the_lease_of_those_that_are_asked_is_over() {
         let timeout = |place, lot| {
-            ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT }
-                .leader_timeout(lot)
-                .as_millis()
+            ElectionSlice {
+                position: place,
+                nodes: NonZeroU64::new(3).unwrap(),
+                timeouts: RaftTimeouts::DEFAULT,
+            }
+            .leader_timeout(lot)
+            .as_millis()
         };
-        assert_eq!([timeout(0, 0), timeout(0, 99), timeout(0, 100)], [1100, 1199, 1100]);
-        assert_eq!([timeout(1, u64::MAX), timeout(2, 0)], [1300 + u128::from(u64::MAX % 100), 1500]);
+        assert_eq!(
+            [timeout(0, 0), timeout(0, 99), timeout(0, 100)],
+            [1100, 1199, 1100]
+        );
+        assert_eq!(
+            [timeout(1, u64::MAX), timeout(2, 0)],
+            [1300 + u128::from(u64::MAX % 100), 1500]
+        );
         assert!(timeout(0, 0) > u128::from(millis(RaftTimeouts::DEFAULT.lease())));
     }
 
     #[test]
     fn a_log_is_kept_as_long_as_the_operator_says_within_reason() {
-        assert_eq!([99, 100, 1_000_000, 1_000_001].map(|entries| SnapshotEntries::new(entries).is_some()), [false, true, true, false]);
-        let slice = ElectionSlice { position: 0, nodes: NonZeroU64::new(3).unwrap(), timeouts: RaftTimeouts::DEFAULT };
+        assert_eq!(
+            [99, 100, 1_000_000, 1_000_001].map(|entries| SnapshotEntries::new(entries).is_some()),
+            [false, true, true, false]
+        );
+        let slice = ElectionSlice {
+            position: 0,
+            nodes: NonZeroU64::new(3).unwrap(),
+            timeouts: RaftTimeouts::DEFAULT,
+        };
         let kept = |snapshot| {
             let config = raft_config("example.org/log", slice, snapshot).unwrap();
-            (snapshot.kept(), config.replication_lag_threshold, config.max_in_snapshot_log_to_keep)
+            (
+                snapshot.kept(),
+                config.replication_lag_threshold,
+                config.max_in_snapshot_log_to_keep,
+            )
         };
         assert_eq!(kept(SnapshotEntries::DEFAULT), (10_000, 40_000, u64::MAX));
-        assert_eq!(kept(SnapshotEntries::new(100).unwrap()), (50, 200, u64::MAX));
+        assert_eq!(
+            kept(SnapshotEntries::new(100).unwrap()),
+            (50, 200, u64::MAX)
+        );
     }
 
     #[test]
     fn every_slice_makes_a_valid_configuration() {
-        for timeouts in [100, 101, 250, 1_000].map(|heartbeat_ms| RaftTimeouts::new(heartbeat_ms).unwrap()) {
-            for (nodes, position) in (1..=9).flat_map(|nodes| (0..=nodes).map(move |position| (nodes, position))) {
-                let slice = ElectionSlice { position, nodes: NonZeroU64::new(nodes).unwrap(), timeouts };
+        for timeouts in
+            [100, 101, 250, 1_000].map(|heartbeat_ms| RaftTimeouts::new(heartbeat_ms).unwrap())
+        {
+            for (nodes, position) in
+                (1..=9).flat_map(|nodes| (0..=nodes).map(move |position| (nodes, position)))
+            {
+                let slice = ElectionSlice {
+                    position,
+                    nodes: NonZeroU64::new(nodes).unwrap(),
+                    timeouts,
+                };
                 raft_config("example.org/log", slice, SnapshotEntries::DEFAULT).unwrap();
-                assert!(slice.leader_timeout(0) > timeouts.lease() && slice.timeout(0) > timeouts.heartbeat(), "{slice:?}");
+                assert!(
+                    slice.leader_timeout(0) > timeouts.lease()
+                        && slice.timeout(0) > timeouts.heartbeat(),
+                    "{slice:?}"
+                );
             }
         }
     }

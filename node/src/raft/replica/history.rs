@@ -1,7 +1,9 @@
-//! The states that this node had after its most recent Raft entries, so that another node's state can be compared with this one's
-//! at the same point, although a busy cluster never has two nodes there at the same time.
+//! The states that this node had after its most recent Raft entries, so that another node's state
+//! can be compared with this one's at the same point, although a busy cluster never has two nodes
+//! there at the same time.
 //!
-//! Always true: the history has no gap. It has two states at the index at which a log ends: its last, and the successor's first.
+//! Always true: the history has no gap. It has two states at the index at which a log ends: its
+//! last, and the successor's first.
 
 use std::collections::VecDeque;
 
@@ -29,7 +31,11 @@ pub(crate) enum StateComparison {
 
 impl StateHistory {
     pub(crate) fn push(&mut self, index: LogIndex, state: StateAt) {
-        if self.0.back().is_some_and(|(last, _)| index != *last && index.0 != last.0.saturating_add(1)) {
+        if self
+            .0
+            .back()
+            .is_some_and(|(last, _)| index != *last && index.0 != last.0.saturating_add(1))
+        {
             self.0.clear();
         }
         if self.0.len() == STATES_MAX {
@@ -41,25 +47,33 @@ impl StateHistory {
     /// Returns the last Raft entry after which the log had `size` entries.
     pub(crate) fn index_of(&self, size: TreeSize) -> Option<LogIndex> {
         let through = self.0.partition_point(|(_, own)| own.size <= size);
-        self.0.get(through.checked_sub(1)?).filter(|(_, own)| own.size == size).map(|(index, _)| *index)
+        self.0
+            .get(through.checked_sub(1)?)
+            .filter(|(_, own)| own.size == size)
+            .map(|(index, _)| *index)
     }
 
     /// Compares the state that another node had after the Raft entry `index`.
     pub(crate) fn compare_at(&self, index: LogIndex, other: StateAt) -> StateComparison {
         let from = self.0.partition_point(|(at, _)| *at < index);
-        let mut own = self.0.range(from..).take_while(|(at, _)| *at == index).map(|(_, own)| own);
+        let mut own = self
+            .0
+            .range(from..)
+            .take_while(|(at, _)| *at == index)
+            .map(|(_, own)| own);
         match own.find(|own| own.size.log() == other.size.log()) {
             Some(own) if *own == other => StateComparison::Same,
             Some(_) => StateComparison::Different,
-            // At either end of the history, one of the two states of a change of logs may be missing.
+            // At either end of the history, one of the two states of a change of logs may be
+            // missing.
             None if self.0.back().is_none_or(|(last, _)| *last <= index) => StateComparison::Ahead,
             None if from == 0 => StateComparison::Unknown,
             None => StateComparison::Different,
         }
     }
 
-    /// Compares a state whose Raft index is not known exactly. Raft entries are applied whole, so nodes that agree pass through the
-    /// same sizes.
+    /// Compares a state whose Raft index is not known exactly. Raft entries are applied whole, so
+    /// nodes that agree pass through the same sizes.
     pub(crate) fn compare_by_size(&self, other: StateAt) -> StateComparison {
         let from = self.0.partition_point(|(_, own)| own.size < other.size);
         match self.0.get(from) {
@@ -79,34 +93,66 @@ mod tests {
     use super::{StateComparison::*, *};
 
     fn state(size: u64, digest: u8) -> StateAt {
-        StateAt { size: TreeSize(size), digest: Hash([digest; 32]) }
+        StateAt {
+            size: TreeSize(size),
+            digest: Hash([digest; 32]),
+        }
     }
 
     fn history(states: &[(u64, StateAt)]) -> StateHistory {
         let mut history = StateHistory::default();
-        states.iter().for_each(|(index, state)| history.push(LogIndex(*index), *state));
+        states
+            .iter()
+            .for_each(|(index, state)| history.push(LogIndex(*index), *state));
         history
     }
 
     #[test]
     fn a_state_is_compared_with_the_one_at_its_own_index() {
         let history = history(&[(10, state(5, 1)), (11, state(5, 1)), (12, state(8, 2))]);
-        let cases = [(11, state(5, 1)), (11, state(5, 9)), (11, state(8, 2)), (13, state(8, 2)), (9, state(4, 0))];
-        assert_eq!(cases.map(|(index, other)| history.compare_at(LogIndex(index), other)), [Same, Different, Different, Ahead, Unknown]);
-        assert_eq!([4, 5, 6, 8].map(|size| history.index_of(TreeSize(size))), [None, Some(LogIndex(11)), None, Some(LogIndex(12))]);
+        let cases = [
+            (11, state(5, 1)),
+            (11, state(5, 9)),
+            (11, state(8, 2)),
+            (13, state(8, 2)),
+            (9, state(4, 0)),
+        ];
+        assert_eq!(
+            cases.map(|(index, other)| history.compare_at(LogIndex(index), other)),
+            [Same, Different, Different, Ahead, Unknown]
+        );
+        assert_eq!(
+            [4, 5, 6, 8].map(|size| history.index_of(TreeSize(size))),
+            [None, Some(LogIndex(11)), None, Some(LogIndex(12))]
+        );
     }
 
     #[test]
     fn without_an_index_a_size_that_this_node_never_had_is_a_difference() {
         let history = history(&[(10, state(5, 1)), (11, state(8, 2))]);
-        let cases = [state(5, 1), state(5, 9), state(6, 1), state(9, 3), state(4, 0)];
-        assert_eq!(cases.map(|other| history.compare_by_size(other)), [Same, Different, Different, Ahead, Unknown]);
+        let cases = [
+            state(5, 1),
+            state(5, 9),
+            state(6, 1),
+            state(9, 3),
+            state(4, 0),
+        ];
+        assert_eq!(
+            cases.map(|other| history.compare_by_size(other)),
+            [Same, Different, Different, Ahead, Unknown]
+        );
     }
 
     #[test]
     fn what_a_snapshot_skipped_is_unknown() {
         let history = history(&[(10, state(5, 1)), (20, state(30, 2))]);
-        assert_eq!((history.compare_at(LogIndex(15), state(9, 3)), history.compare_by_size(state(9, 3))), (Unknown, Unknown));
+        assert_eq!(
+            (
+                history.compare_at(LogIndex(15), state(9, 3)),
+                history.compare_by_size(state(9, 3))
+            ),
+            (Unknown, Unknown)
+        );
     }
 
     #[test]
@@ -114,16 +160,30 @@ mod tests {
         let (old, new) = (state(5, 1), state(logs::first(1) + 1, 2));
         let whole = history(&[(10, old), (11, old), (11, new), (12, new), (13, new)]);
         assert_eq!(
-            [(11, old), (11, new), (12, old)].map(|(index, other)| whole.compare_at(LogIndex(index), other)),
+            [(11, old), (11, new), (12, old)]
+                .map(|(index, other)| whole.compare_at(LogIndex(index), other)),
             [Same, Same, Different]
         );
-        assert_eq!(history(&[(10, old), (11, old)]).compare_at(LogIndex(11), new), Ahead);
-        assert_eq!(history(&[(11, new), (12, new)]).compare_at(LogIndex(11), old), Unknown);
+        assert_eq!(
+            history(&[(10, old), (11, old)]).compare_at(LogIndex(11), new),
+            Ahead
+        );
+        assert_eq!(
+            history(&[(11, new), (12, new)]).compare_at(LogIndex(11), old),
+            Unknown
+        );
     }
 
     #[test]
     fn the_oldest_states_are_dropped() {
-        let history = history(&(0..=STATES_MAX as u64).map(|index| (index, state(index, 0))).collect::<Vec<_>>());
-        assert_eq!([0, 1].map(|index| history.compare_at(LogIndex(index), state(index, 0))), [Unknown, Same]);
+        let history = history(
+            &(0..=STATES_MAX as u64)
+                .map(|index| (index, state(index, 0)))
+                .collect::<Vec<_>>(),
+        );
+        assert_eq!(
+            [0, 1].map(|index| history.compare_at(LogIndex(index), state(index, 0))),
+            [Unknown, Same]
+        );
     }
 }

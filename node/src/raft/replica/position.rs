@@ -4,7 +4,8 @@ use std::fmt;
 
 use proofline_ledger::{Hash, TreeSize};
 
-/// The index of an entry in the Raft log. Never a ledger entry index: one Raft entry carries many entries, or none.
+/// The index of an entry in the Raft log. Never a ledger entry index: one Raft entry carries many
+/// entries, or none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogIndex(pub u64);
 

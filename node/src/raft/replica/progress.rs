@@ -3,7 +3,8 @@ use tokio::sync::{broadcast, watch};
 
 use super::{LogIndex, RecentFacts, StateAt, StateHistory};
 
-/// How far this node has applied. Published after the state is written, so that subscribers can read it.
+/// How far this node has applied. Published after the state is written, so that subscribers can
+/// read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The last applied Raft entry, `None` before the first.
@@ -14,8 +15,8 @@ pub struct Progress {
     pub apply_version: u32,
     /// Committed time of the newest of them.
     pub last_committed: UnixNanos,
-    /// How many of them this process did not apply itself: what the state held when it was opened, or what came in a
-    /// snapshot. The greatest number while one is being installed.
+    /// How many of them this process did not apply itself: what the state held when it was opened,
+    /// or what came in a snapshot. The greatest number while one is being installed.
     pub taken: TreeSize,
     /// Rises with every snapshot that this process installed: two of them may hold as many entries.
     pub installed: u64,
@@ -49,7 +50,8 @@ pub struct ApplyFeed {
 }
 
 impl Progress {
-    /// Describes a ledger opened over an existing state, from another node or from before a restart.
+    /// Describes a ledger opened over an existing state, from another node or from before a
+    /// restart.
     pub(super) fn opened(ledger: &Ledger, applied: Option<u64>) -> Self {
         let (tree_size, last_committed) = (ledger.tree_size(), ledger.last_committed());
         Self {
@@ -72,7 +74,9 @@ impl Progress {
     /// Describes the ledger after one more Raft entry.
     pub(super) fn after(self, ledger: &Ledger, applied: u64) -> Self {
         let (tree_size, last_committed) = (ledger.tree_size(), ledger.last_committed());
-        let containment_generation = self.containment_generation.max(ledger.containment_generation());
+        let containment_generation = self
+            .containment_generation
+            .max(ledger.containment_generation());
         let outlet_generation = self.outlet_generation.max(ledger.outlet_generation());
         let approval_generation = self.approval_generation.max(ledger.approval_generation());
         Self {

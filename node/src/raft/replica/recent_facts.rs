@@ -1,6 +1,8 @@
-//! The facts of the newest events, so that candidate rules can be simulated without a replay of the log.
+//! The facts of the newest events, so that candidate rules can be simulated without a replay of the
+//! log.
 //!
-//! They are not replicated state, and any of them may be missing. A reader checks each against the digest in its entry.
+//! They are not replicated state, and any of them may be missing. A reader checks each against the
+//! digest in its entry.
 
 use std::{
     collections::VecDeque,
@@ -35,12 +37,19 @@ impl FactsRing {
     /// Skips what is not newer than the newest: a restart applies some entries again.
     fn extend(&mut self, more: impl IntoIterator<Item = IndexedEntry>) {
         for facts in more {
-            if self.facts.back().is_none_or(|newest| newest.index < facts.index) {
+            if self
+                .facts
+                .back()
+                .is_none_or(|newest| newest.index < facts.index)
+            {
                 self.bytes += facts.entry.len();
                 self.facts.push_back(facts);
             }
             while self.facts.len() > RECENT_EVENTS_MAX || self.bytes > BYTES_MAX {
-                self.bytes -= self.facts.pop_front().map_or(self.bytes, |oldest| oldest.entry.len());
+                self.bytes -= self
+                    .facts
+                    .pop_front()
+                    .map_or(self.bytes, |oldest| oldest.entry.len());
             }
         }
     }
@@ -65,9 +74,16 @@ impl RecentFacts {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             read => read.unwrap_or_default(),
         };
-        let content = file.split_last_chunk::<32>().filter(|(content, checksum)| blake3::hash(content) == **checksum);
-        let Some(saved) = content.and_then(|(content, _)| RecentFactsPage::decode(content).ok()) else {
-            return tracing::warn!(file = FILE, "cannot read the facts of recent events: simulations of rules begin with the next ones");
+        let content = file
+            .split_last_chunk::<32>()
+            .filter(|(content, checksum)| blake3::hash(content) == **checksum);
+        let Some(saved) = content.and_then(|(content, _)| RecentFactsPage::decode(content).ok())
+        else {
+            return tracing::warn!(
+                file = FILE,
+                "cannot read the facts of recent events: simulations of rules begin with the next \
+                 ones"
+            );
         };
         let mut ring = self.ring();
         let applied = std::mem::take(&mut *ring).facts;
@@ -84,12 +100,24 @@ impl RecentFacts {
     pub(crate) async fn keep_saved(self, directory: PathBuf, shutdown: CancellationToken) {
         let mut saved = None;
         loop {
-            let is_last = shutdown.run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL)).await.is_none();
-            let (newest, facts, directory) = (self.ring().facts.back().map(|facts| facts.index), self.clone(), directory.clone());
+            let is_last = shutdown
+                .run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL))
+                .await
+                .is_none();
+            let (newest, facts, directory) = (
+                self.ring().facts.back().map(|facts| facts.index),
+                self.clone(),
+                directory.clone(),
+            );
             if newest != saved {
-                match tokio::task::spawn_blocking(move || facts.save(&directory)).await.unwrap_or_else(|error| Err(error.into())) {
+                match tokio::task::spawn_blocking(move || facts.save(&directory))
+                    .await
+                    .unwrap_or_else(|error| Err(error.into()))
+                {
                     Ok(()) => saved = newest,
-                    Err(error) => tracing::warn!(%error, file = FILE, "cannot save the facts of recent events"),
+                    Err(error) => {
+                        tracing::warn!(%error, file = FILE, "cannot save the facts of recent events")
+                    }
                 }
             }
             if is_last {
@@ -105,7 +133,14 @@ mod tests {
 
     fn of(indexes: std::ops::Range<u64>, bytes: usize) -> RecentFacts {
         let facts = RecentFacts::default();
-        facts.extend(indexes.map(|index| IndexedEntry { index, entry: vec![1; bytes].into() }).collect());
+        facts.extend(
+            indexes
+                .map(|index| IndexedEntry {
+                    index,
+                    entry: vec![1; bytes].into(),
+                })
+                .collect(),
+        );
         facts
     }
 

@@ -1,7 +1,7 @@
 //! What happens between opening the two stores and starting Raft.
 //!
-//! Raft would replay the committed part of the log too, but 64 entries at a time however large they are; here it goes by bytes, so
-//! that a restart needs no more memory than normal work.
+//! Raft would replay the committed part of the log too, but 64 entries at a time however large they
+//! are; here it goes by bytes, so that a restart needs no more memory than normal work.
 
 use openraft::{LogId, RaftLogReader as _, StorageError};
 use thiserror::Error;
@@ -40,7 +40,10 @@ pub async fn recover(journal: &mut RaftLog, machine: &StateMachine) -> Result<()
     journal.follow_state(applied).await?;
     let end = next(journal.committed());
     while next(applied) < end {
-        let entries = journal.limited_get_log_entries(next(applied), end).await.map_err(Box::new)?;
+        let entries = journal
+            .limited_get_log_entries(next(applied), end)
+            .await
+            .map_err(Box::new)?;
         let Some(last) = entries.last() else { break };
         applied = Some(last.log_id);
         machine.apply_entries(entries).await?;

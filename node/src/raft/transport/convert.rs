@@ -4,13 +4,19 @@ use openraft::{
     CommittedLeaderId, Entry, EntryPayload, LogId, SnapshotMeta, Vote,
     raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
 };
-use proofline_proto::peer::{self, append_entries_response::Result as AppendResult, log_entry::Payload};
+use proofline_proto::peer::{
+    self, append_entries_response::Result as AppendResult, log_entry::Payload,
+};
 
 use super::PeerError;
 use crate::raft::replica::{Group, Member, TypeConfig};
 
 pub(crate) fn vote(vote: Vote<u64>) -> peer::Vote {
-    peer::Vote { term: vote.leader_id.term, node_id: vote.leader_id.node_id, committed: vote.committed }
+    peer::Vote {
+        term: vote.leader_id.term,
+        node_id: vote.leader_id.node_id,
+        committed: vote.committed,
+    }
 }
 
 pub(super) fn parse_vote(vote: Option<peer::Vote>) -> Result<Vote<u64>, PeerError> {
@@ -22,30 +28,48 @@ pub(super) fn parse_vote(vote: Option<peer::Vote>) -> Result<Vote<u64>, PeerErro
 }
 
 fn log_id(log_id: LogId<u64>) -> peer::LogId {
-    peer::LogId { term: log_id.leader_id.term, node_id: log_id.leader_id.node_id, index: log_id.index }
+    peer::LogId {
+        term: log_id.leader_id.term,
+        node_id: log_id.leader_id.node_id,
+        index: log_id.index,
+    }
 }
 
 fn parse_log_id(log_id: peer::LogId) -> LogId<u64> {
-    LogId::new(CommittedLeaderId::new(log_id.term, log_id.node_id), log_id.index)
+    LogId::new(
+        CommittedLeaderId::new(log_id.term, log_id.node_id),
+        log_id.index,
+    )
 }
 
 fn log_entry(entry: Entry<TypeConfig>) -> Result<peer::LogEntry, PeerError> {
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank(peer::log_entry::Blank {}),
         EntryPayload::Normal(group) => Payload::Group(group.bytes().clone()),
-        EntryPayload::Membership(membership) => Payload::Membership(serde_json::to_vec(&membership)?),
+        EntryPayload::Membership(membership) => {
+            Payload::Membership(serde_json::to_vec(&membership)?)
+        }
     };
-    Ok(peer::LogEntry { log_id: Some(log_id(entry.log_id)), payload: Some(payload) })
+    Ok(peer::LogEntry {
+        log_id: Some(log_id(entry.log_id)),
+        payload: Some(payload),
+    })
 }
 
 fn parse_log_entry(entry: peer::LogEntry) -> Result<Entry<TypeConfig>, PeerError> {
-    let log_id = parse_log_id(entry.log_id.ok_or(PeerError::Malformed("an entry has no log id"))?);
+    let log_id = parse_log_id(
+        entry
+            .log_id
+            .ok_or(PeerError::Malformed("an entry has no log id"))?,
+    );
     let payload = match entry.payload {
         // A kind that this build does not know must not pass for an empty entry.
         None => return Err(PeerError::Malformed("an entry has no payload")),
         Some(Payload::Blank(_)) => EntryPayload::Blank,
         Some(Payload::Group(bytes)) => EntryPayload::Normal(Group::new(bytes)),
-        Some(Payload::Membership(bytes)) => EntryPayload::Membership(serde_json::from_slice(&bytes)?),
+        Some(Payload::Membership(bytes)) => {
+            EntryPayload::Membership(serde_json::from_slice(&bytes)?)
+        }
     };
     Ok(Entry { log_id, payload })
 }
@@ -54,12 +78,18 @@ fn parse_log_entry(entry: peer::LogEntry) -> Result<Entry<TypeConfig>, PeerError
 ///
 /// # Errors
 /// [`PeerError`] when a membership cannot be written.
-pub fn append_request(request: AppendEntriesRequest<TypeConfig>) -> Result<peer::AppendEntriesRequest, PeerError> {
+pub fn append_request(
+    request: AppendEntriesRequest<TypeConfig>,
+) -> Result<peer::AppendEntriesRequest, PeerError> {
     Ok(peer::AppendEntriesRequest {
         vote: Some(vote(request.vote)),
         previous: request.prev_log_id.map(log_id),
         leader_commit: request.leader_commit.map(log_id),
-        entries: request.entries.into_iter().map(log_entry).collect::<Result<_, _>>()?,
+        entries: request
+            .entries
+            .into_iter()
+            .map(log_entry)
+            .collect::<Result<_, _>>()?,
     })
 }
 
@@ -67,12 +97,18 @@ pub fn append_request(request: AppendEntriesRequest<TypeConfig>) -> Result<peer:
 ///
 /// # Errors
 /// [`PeerError`] when it is malformed.
-pub fn parse_append_request(request: peer::AppendEntriesRequest) -> Result<AppendEntriesRequest<TypeConfig>, PeerError> {
+pub fn parse_append_request(
+    request: peer::AppendEntriesRequest,
+) -> Result<AppendEntriesRequest<TypeConfig>, PeerError> {
     Ok(AppendEntriesRequest {
         vote: parse_vote(request.vote)?,
         prev_log_id: request.previous.map(parse_log_id),
         leader_commit: request.leader_commit.map(parse_log_id),
-        entries: request.entries.into_iter().map(parse_log_entry).collect::<Result<_, _>>()?,
+        entries: request
+            .entries
+            .into_iter()
+            .map(parse_log_entry)
+            .collect::<Result<_, _>>()?,
     })
 }
 
@@ -80,44 +116,79 @@ pub fn parse_append_request(request: peer::AppendEntriesRequest) -> Result<Appen
 ///
 /// # Errors
 /// [`PeerError`] when the wire format cannot represent it.
-pub fn append_response(response: AppendEntriesResponse<u64>) -> Result<peer::AppendEntriesResponse, PeerError> {
+pub fn append_response(
+    response: AppendEntriesResponse<u64>,
+) -> Result<peer::AppendEntriesResponse, PeerError> {
     use peer::append_entries_response::{Conflict, Success};
     let result = match response {
         AppendEntriesResponse::Success => AppendResult::Success(Success {}),
         AppendEntriesResponse::PartialSuccess(Some(upto)) => AppendResult::Partial(log_id(upto)),
-        AppendEntriesResponse::PartialSuccess(None) => return Err(PeerError::Malformed("a partial success over nothing")),
+        AppendEntriesResponse::PartialSuccess(None) => {
+            return Err(PeerError::Malformed("a partial success over nothing"));
+        }
         AppendEntriesResponse::Conflict => AppendResult::Conflict(Conflict {}),
         AppendEntriesResponse::HigherVote(higher) => AppendResult::HigherVote(vote(higher)),
     };
-    Ok(peer::AppendEntriesResponse { result: Some(result), commit_may_wait: false })
+    Ok(peer::AppendEntriesResponse {
+        result: Some(result),
+        commit_may_wait: false,
+    })
 }
 
 /// Parses an append response.
 ///
 /// # Errors
 /// [`PeerError`] when it is malformed.
-pub fn parse_append_response(response: peer::AppendEntriesResponse) -> Result<AppendEntriesResponse<u64>, PeerError> {
-    Ok(match response.result.ok_or(PeerError::Malformed("the result is missing"))? {
-        AppendResult::Success(_) => AppendEntriesResponse::Success,
-        AppendResult::Partial(upto) => AppendEntriesResponse::PartialSuccess(Some(parse_log_id(upto))),
-        AppendResult::Conflict(_) => AppendEntriesResponse::Conflict,
-        AppendResult::HigherVote(higher) => AppendEntriesResponse::HigherVote(parse_vote(Some(higher))?),
-    })
+pub fn parse_append_response(
+    response: peer::AppendEntriesResponse,
+) -> Result<AppendEntriesResponse<u64>, PeerError> {
+    Ok(
+        match response
+            .result
+            .ok_or(PeerError::Malformed("the result is missing"))?
+        {
+            AppendResult::Success(_) => AppendEntriesResponse::Success,
+            AppendResult::Partial(upto) => {
+                AppendEntriesResponse::PartialSuccess(Some(parse_log_id(upto)))
+            }
+            AppendResult::Conflict(_) => AppendEntriesResponse::Conflict,
+            AppendResult::HigherVote(higher) => {
+                AppendEntriesResponse::HigherVote(parse_vote(Some(higher))?)
+            }
+        },
+    )
 }
 
 /// Encodes a vote request.
 #[must_use]
 pub fn vote_request(request: &VoteRequest<u64>) -> peer::VoteRequest {
-    peer::VoteRequest { vote: Some(vote(request.vote)), last: request.last_log_id.map(log_id), only_asks: false }
+    peer::VoteRequest {
+        vote: Some(vote(request.vote)),
+        last: request.last_log_id.map(log_id),
+        only_asks: false,
+    }
 }
 
-pub(super) fn parse_vote_request(request: peer::VoteRequest) -> Result<VoteRequest<u64>, PeerError> {
-    Ok(VoteRequest { vote: parse_vote(request.vote)?, last_log_id: request.last.map(parse_log_id) })
+pub(super) fn parse_vote_request(
+    request: peer::VoteRequest,
+) -> Result<VoteRequest<u64>, PeerError> {
+    Ok(VoteRequest {
+        vote: parse_vote(request.vote)?,
+        last_log_id: request.last.map(parse_log_id),
+    })
 }
 
 pub(super) fn vote_response(response: &VoteResponse<u64>) -> peer::VoteResponse {
-    let VoteResponse { vote: of, vote_granted, last_log_id } = response;
-    peer::VoteResponse { vote: Some(vote(*of)), granted: *vote_granted, last: last_log_id.map(log_id) }
+    let VoteResponse {
+        vote: of,
+        vote_granted,
+        last_log_id,
+    } = response;
+    peer::VoteResponse {
+        vote: Some(vote(*of)),
+        granted: *vote_granted,
+        last: last_log_id.map(log_id),
+    }
 }
 
 /// Parses a vote response.
@@ -126,7 +197,11 @@ pub(super) fn vote_response(response: &VoteResponse<u64>) -> peer::VoteResponse 
 /// [`PeerError`] when it is malformed.
 pub fn parse_vote_response(response: peer::VoteResponse) -> Result<VoteResponse<u64>, PeerError> {
     let vote = parse_vote(response.vote)?;
-    Ok(VoteResponse { vote, vote_granted: response.granted, last_log_id: response.last.map(parse_log_id) })
+    Ok(VoteResponse {
+        vote,
+        vote_granted: response.granted,
+        last_log_id: response.last.map(parse_log_id),
+    })
 }
 
 pub(super) fn snapshot_header(
@@ -134,10 +209,17 @@ pub(super) fn snapshot_header(
     meta: &SnapshotMeta<u64, Member>,
     files: u32,
 ) -> Result<peer::SnapshotHeader, PeerError> {
-    Ok(peer::SnapshotHeader { vote: Some(vote(leader_vote)), meta: serde_json::to_vec(meta)?, files, size_bytes: 0 })
+    Ok(peer::SnapshotHeader {
+        vote: Some(vote(leader_vote)),
+        meta: serde_json::to_vec(meta)?,
+        files,
+        size_bytes: 0,
+    })
 }
 
-pub(super) fn parse_snapshot_meta(header: &peer::SnapshotHeader) -> Result<SnapshotMeta<u64, Member>, PeerError> {
+pub(super) fn parse_snapshot_meta(
+    header: &peer::SnapshotHeader,
+) -> Result<SnapshotMeta<u64, Member>, PeerError> {
     Ok(serde_json::from_slice(&header.meta)?)
 }
 
@@ -155,8 +237,15 @@ mod tests {
     }
 
     fn membership() -> Membership<u64, Member> {
-        let member = |name: &str| Member { name: name.to_owned(), peer_address: "h:1".to_owned(), client_address: "h:2".to_owned() };
-        Membership::new(vec![BTreeSet::from([1, 2])], BTreeMap::from([(1, member("a")), (2, member("b"))]))
+        let member = |name: &str| Member {
+            name: name.to_owned(),
+            peer_address: "h:1".to_owned(),
+            client_address: "h:2".to_owned(),
+        };
+        Membership::new(
+            vec![BTreeSet::from([1, 2])],
+            BTreeMap::from([(1, member("a")), (2, member("b"))]),
+        )
     }
 
     #[test]
@@ -166,14 +255,26 @@ mod tests {
             prev_log_id: Some(id(6)),
             leader_commit: None,
             entries: vec![
-                Entry { log_id: id(7), payload: EntryPayload::Blank },
-                Entry { log_id: id(8), payload: EntryPayload::Normal(Group::new(Bytes::from_static(b"group"))) },
-                Entry { log_id: id(9), payload: EntryPayload::Membership(membership()) },
+                Entry {
+                    log_id: id(7),
+                    payload: EntryPayload::Blank,
+                },
+                Entry {
+                    log_id: id(8),
+                    payload: EntryPayload::Normal(Group::new(Bytes::from_static(b"group"))),
+                },
+                Entry {
+                    log_id: id(9),
+                    payload: EntryPayload::Membership(membership()),
+                },
             ],
         };
         let arrived = parse_append_request(append_request(request()).unwrap()).unwrap();
         assert_eq!(arrived.entries, request().entries);
-        assert_eq!((arrived.vote, arrived.prev_log_id, arrived.leader_commit), (Vote::new_committed(4, 2), Some(id(6)), None));
+        assert_eq!(
+            (arrived.vote, arrived.prev_log_id, arrived.leader_commit),
+            (Vote::new_committed(4, 2), Some(id(6)), None)
+        );
     }
 
     #[test]
@@ -187,7 +288,10 @@ mod tests {
             ]
         };
         for (sent, expected) in responses().into_iter().zip(responses()) {
-            assert_eq!(parse_append_response(append_response(sent).unwrap()).unwrap(), expected);
+            assert_eq!(
+                parse_append_response(append_response(sent).unwrap()).unwrap(),
+                expected
+            );
         }
     }
 
@@ -196,12 +300,21 @@ mod tests {
         let request = VoteRequest::new(Vote::new(4, 2), Some(id(9)));
         assert_eq!(parse_vote_request(vote_request(&request)).unwrap(), request);
         let response = VoteResponse::new(Vote::new(4, 2), None, true);
-        assert_eq!(parse_vote_response(vote_response(&response)).unwrap(), response);
+        assert_eq!(
+            parse_vote_response(vote_response(&response)).unwrap(),
+            response
+        );
     }
 
     #[test]
     fn a_message_without_its_vote_is_malformed() {
-        assert!(matches!(parse_vote_request(peer::VoteRequest::default()), Err(PeerError::Malformed(_))));
-        assert!(matches!(parse_append_request(peer::AppendEntriesRequest::default()), Err(PeerError::Malformed(_))));
+        assert!(matches!(
+            parse_vote_request(peer::VoteRequest::default()),
+            Err(PeerError::Malformed(_))
+        ));
+        assert!(matches!(
+            parse_append_request(peer::AppendEntriesRequest::default()),
+            Err(PeerError::Malformed(_))
+        ));
     }
 }

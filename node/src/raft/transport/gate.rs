@@ -1,16 +1,19 @@
-//! Gates Raft's outgoing messages. No other node learns of a commit before this node has synced the entry, and nothing is sent under a
-//! superseded vote.
+//! Gates Raft's outgoing messages. No other node learns of a commit before this node has synced the
+//! entry, and nothing is sent under a superseded vote.
 //!
-//! openraft 0.9.25 leaves the replication tasks of a deposed leader running. Such a task may read the Raft log after the next leader has
-//! rewritten it, and send those entries after one of its own: the receiver's log would then end like the new leader's and differ before
-//! that, which Raft never checks again. A task reads before it calls the network, and Raft saves the newer vote before it changes the log.
-//! So if the vote is still the task's here, what it read is its own log.
+//! openraft 0.9.25 leaves the replication tasks of a deposed leader running. Such a task may read
+//! the Raft log after the next leader has rewritten it, and send those entries after one of its
+//! own: the receiver's log would then end like the new leader's and differ before that, which Raft
+//! never checks again. A task reads before it calls the network, and Raft saves the newer vote
+//! before it changes the log. So if the vote is still the task's here, what it read is its own log.
 
 use openraft::{
     OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
     error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    },
 };
 use tokio::sync::watch;
 
@@ -33,9 +36,12 @@ pub struct GatedNetwork<N> {
 }
 
 impl<N> GatedNetwork<N> {
-    /// Returns this node's vote if it is for a later leader than `vote`. Returned as a response, it stops the replication task.
+    /// Returns this node's vote if it is for a later leader than `vote`. Returned as a response, it
+    /// stops the replication task.
     fn superseding(&self, vote: Vote<u64>) -> Option<Vote<u64>> {
-        self.vote.borrow().filter(|own| own.leader_id > vote.leader_id)
+        self.vote
+            .borrow()
+            .filter(|own| own.leader_id > vote.leader_id)
     }
 }
 
@@ -43,7 +49,11 @@ impl<F: RaftNetworkFactory<TypeConfig>> RaftNetworkFactory<TypeConfig> for Gated
     type Network = GatedNetwork<F::Network>;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Self::Network {
-        GatedNetwork { network: self.network.new_client(target, member).await, unsynced: self.unsynced.clone(), vote: self.vote.clone() }
+        GatedNetwork {
+            network: self.network.new_client(target, member).await,
+            unsynced: self.unsynced.clone(),
+            vote: self.vote.clone(),
+        }
     }
 }
 
@@ -56,12 +66,20 @@ impl<N: RaftNetwork<TypeConfig>> RaftNetwork<TypeConfig> for GatedNetwork<N> {
         if let Some(higher) = self.superseding(rpc.vote) {
             return Ok(AppendEntriesResponse::HigherVote(higher));
         }
-        // The wait counts towards Raft's append timeout. If that passes, the next heartbeat carries the commit.
-        self.unsynced.wait_for(rpc.leader_commit).await.map_err(|error| Unreachable::new(&error))?;
+        // The wait counts towards Raft's append timeout. If that passes, the next heartbeat carries
+        // the commit.
+        self.unsynced
+            .wait_for(rpc.leader_commit)
+            .await
+            .map_err(|error| Unreachable::new(&error))?;
         self.network.append_entries(rpc, option).await
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, RaftRpcError> {
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<u64>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<u64>, RaftRpcError> {
         self.network.vote(rpc, option).await
     }
 
@@ -75,7 +93,9 @@ impl<N: RaftNetwork<TypeConfig>> RaftNetwork<TypeConfig> for GatedNetwork<N> {
         if let Some(higher) = self.superseding(vote) {
             return Ok(SnapshotResponse::new(higher));
         }
-        self.network.full_snapshot(vote, snapshot, cancel, option).await
+        self.network
+            .full_snapshot(vote, snapshot, cancel, option)
+            .await
     }
 
     fn backoff(&self) -> Backoff {

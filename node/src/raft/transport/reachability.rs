@@ -1,4 +1,5 @@
-//! Logs a peer's reachability: once when it is lost, and once when it is back. openraft would log every attempt.
+//! Logs a peer's reachability: once when it is lost, and once when it is back. openraft would log
+//! every attempt.
 
 use std::{
     error::Error,
@@ -35,13 +36,21 @@ struct ReachabilityState {
 impl Reachability {
     /// Starts by assuming that the peer is reachable.
     pub(super) fn new(node: u64, address: String) -> Self {
-        Self { node, address, seen: Mutex::default() }
+        Self {
+            node,
+            address,
+            seen: Mutex::default(),
+        }
     }
 
     /// Records a successful call.
     pub(super) fn succeeded(&self) {
         if self.seen().succeeded() {
-            tracing::info!(node = self.node, address = self.address, "a node can be reached again");
+            tracing::info!(
+                node = self.node,
+                address = self.address,
+                "a node can be reached again"
+            );
         }
     }
 
@@ -73,14 +82,18 @@ impl ReachabilityState {
 
     fn failed(&mut self, now: Instant) -> bool {
         // Only a leader makes calls, so failures from before a gap are irrelevant.
-        let going_on = self.failing.filter(|(_, last)| now.duration_since(*last) < FAILURE_GAP_MAX);
+        let going_on = self
+            .failing
+            .filter(|(_, last)| now.duration_since(*last) < FAILURE_GAP_MAX);
         let since = going_on.map_or(now, |(since, _)| since);
         self.failing = Some((since, now));
         now.duration_since(since) >= LOST_AFTER && !std::mem::replace(&mut self.is_lost, true)
     }
 
     fn snapshot_failed(&mut self, now: Instant) -> bool {
-        let is_due = self.snapshot_logged.is_none_or(|told| now.duration_since(told) >= SNAPSHOT_LOG_INTERVAL);
+        let is_due = self
+            .snapshot_logged
+            .is_none_or(|told| now.duration_since(told) >= SNAPSHOT_LOG_INTERVAL);
         if is_due {
             self.snapshot_logged = Some(now);
         }
@@ -108,11 +121,30 @@ mod tests {
         let mut seen = ReachabilityState::default();
         let begin = Instant::now();
         let at = |ms| begin + Duration::from_millis(ms);
-        assert_eq!([seen.failed(at(0)), seen.failed(at(900)), seen.succeeded()], [false; 3], "a pause");
-        assert_eq!([seen.failed(at(1_000)), seen.failed(at(1_900))], [false; 2], "it counts from the answer on");
-        assert_eq!([seen.failed(at(2_000)), seen.failed(at(3_000))], [true, false]);
+        assert_eq!(
+            [seen.failed(at(0)), seen.failed(at(900)), seen.succeeded()],
+            [false; 3],
+            "a pause"
+        );
+        assert_eq!(
+            [seen.failed(at(1_000)), seen.failed(at(1_900))],
+            [false; 2],
+            "it counts from the answer on"
+        );
+        assert_eq!(
+            [seen.failed(at(2_000)), seen.failed(at(3_000))],
+            [true, false]
+        );
         assert_eq!([seen.succeeded(), seen.succeeded()], [true, false]);
-        assert_eq!([seen.failed(at(4_000)), seen.failed(at(60_000)), seen.failed(at(60_900))], [false; 3], "nobody asked in between");
+        assert_eq!(
+            [
+                seen.failed(at(4_000)),
+                seen.failed(at(60_000)),
+                seen.failed(at(60_900))
+            ],
+            [false; 3],
+            "nobody asked in between"
+        );
         assert!(seen.failed(at(61_000)));
     }
 
@@ -120,7 +152,8 @@ mod tests {
     fn a_snapshot_that_does_not_arrive_is_told_of_once_a_minute() {
         let mut seen = ReachabilityState::default();
         let begin = Instant::now();
-        let told = [0, 1, 59, 60, 100, 120].map(|seconds| seen.snapshot_failed(begin + Duration::from_secs(seconds)));
+        let told = [0, 1, 59, 60, 100, 120]
+            .map(|seconds| seen.snapshot_failed(begin + Duration::from_secs(seconds)));
         assert_eq!(told, [true, false, false, true, false, true]);
     }
 }

@@ -1,7 +1,8 @@
-//! Snapshot transfer between nodes: a header, then each file's name, size and digest followed by its bytes.
+//! Snapshot transfer between nodes: a header, then each file's name, size and digest followed by
+//! its bytes.
 //!
-//! Invariant: a snapshot is not used until every file has arrived with the announced size and digest and is durable. Files are read and
-//! written on dedicated threads, one chunk at a time.
+//! Invariant: a snapshot is not used until every file has arrived with the announced size and
+//! digest and is durable. Files are read and written on dedicated threads, one chunk at a time.
 
 pub(crate) mod sender;
 
@@ -57,7 +58,10 @@ pub enum TransferError {
         announced: u32,
     },
     /// The files match their digests but are corrupt, so the sender's copy is corrupt.
-    #[error("the received snapshot is damaged where it came from ({reason}); the node that leads now must be examined and replaced")]
+    #[error(
+        "the received snapshot is damaged where it came from ({reason}); the node that leads now \
+         must be examined and replaced"
+    )]
     Damaged {
         /// The database's error message.
         reason: String,
@@ -84,7 +88,9 @@ pub(crate) async fn header(
 ) -> Result<SnapshotHeader, TransferError> {
     match next_part(chunks).await? {
         Some(Part::Header(header)) => Ok(header),
-        Some(Part::File(_) | Part::Bytes(_)) | None => Err(TransferError::Unexpected("the header is missing")),
+        Some(Part::File(_) | Part::Bytes(_)) | None => {
+            Err(TransferError::Unexpected("the header is missing"))
+        }
     }
 }
 
@@ -97,7 +103,8 @@ pub(crate) async fn receive(
     announced: u32,
 ) -> Result<SnapshotFiles, TransferError> {
     let (pieces, incoming) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
-    let writing = task::spawn_blocking(move || SnapshotReceiver::new(files, announced).run(incoming));
+    let writing =
+        task::spawn_blocking(move || SnapshotReceiver::new(files, announced).run(incoming));
     let mut broken = None;
     loop {
         match next_part(&mut chunks).await {
@@ -120,12 +127,21 @@ pub(crate) async fn receive(
 }
 
 /// Checks that received files are the snapshot that was announced, and whole.
-pub(super) async fn check(snapshot: Snapshot<TypeConfig>) -> Result<Snapshot<TypeConfig>, TransferError> {
+pub(super) async fn check(
+    snapshot: Snapshot<TypeConfig>,
+) -> Result<Snapshot<TypeConfig>, TransferError> {
     let checking = move || {
         // The digests of the files are of what the sender read from its disk.
-        let checked = snapshot.snapshot.check(&snapshot.meta).and_then(|()| snapshot.snapshot.verify());
+        let checked = snapshot
+            .snapshot
+            .check(&snapshot.meta)
+            .and_then(|()| snapshot.snapshot.verify());
         if checked.is_err() {
-            snapshot.snapshot.arrivals.iter().for_each(crate::storage::state::ReceivedFiles::clear);
+            snapshot
+                .snapshot
+                .arrivals
+                .iter()
+                .for_each(crate::storage::state::ReceivedFiles::clear);
         }
         match checked {
             Ok(()) => Ok(snapshot),
@@ -133,14 +149,21 @@ pub(super) async fn check(snapshot: Snapshot<TypeConfig>) -> Result<Snapshot<Typ
             Err(error) => Err(error.into()),
         }
     };
-    task::spawn_blocking(checking).await.map_err(|_| TransferError::Cancelled)?
+    task::spawn_blocking(checking)
+        .await
+        .map_err(|_| TransferError::Cancelled)?
 }
 
-async fn next_part(chunks: &mut (impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin)) -> Result<Option<Part>, TransferError> {
+async fn next_part(
+    chunks: &mut (impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin),
+) -> Result<Option<Part>, TransferError> {
     match chunks.next().await {
         None => Ok(None),
         Some(Err(status)) => Err(Box::new(status).into()),
-        Some(Ok(chunk)) => chunk.part.map(Some).ok_or(TransferError::Unexpected("an empty part")),
+        Some(Ok(chunk)) => chunk
+            .part
+            .map(Some)
+            .ok_or(TransferError::Unexpected("an empty part")),
     }
 }
 
@@ -163,7 +186,12 @@ struct IncomingFile {
 
 impl SnapshotReceiver {
     fn new(files: SnapshotFiles, announced: u32) -> Self {
-        Self { files, announced, received: 0, current: None }
+        Self {
+            files,
+            announced,
+            received: 0,
+            current: None,
+        }
     }
 
     fn run(mut self, mut parts: mpsc::Receiver<Part>) -> Result<SnapshotFiles, TransferError> {
@@ -173,13 +201,19 @@ impl SnapshotReceiver {
                 Part::Header(_) => return Err(TransferError::Unexpected("a second header")),
                 Part::File(header) => self.begin(header)?,
                 Part::Bytes(bytes) => {
-                    self.current.as_mut().ok_or(TransferError::Unexpected("bytes of no file"))?.write(&bytes)?;
+                    self.current
+                        .as_mut()
+                        .ok_or(TransferError::Unexpected("bytes of no file"))?
+                        .write(&bytes)?;
                 }
             }
         }
         self.end_current()?;
         if self.received != self.announced {
-            return Err(TransferError::Count { received: self.received, announced: self.announced });
+            return Err(TransferError::Count {
+                received: self.received,
+                announced: self.announced,
+            });
         }
         self.files.sync()?;
         Ok(self.files)
@@ -187,25 +221,49 @@ impl SnapshotReceiver {
 
     fn begin(&mut self, header: FileHeader) -> Result<(), TransferError> {
         self.end_current()?;
-        let named = |name: &str| TransferError::Name { name: name.to_owned() };
-        let path = self.files.path_of(&header.name).ok_or_else(|| named(&header.name))?;
+        let named = |name: &str| TransferError::Name {
+            name: name.to_owned(),
+        };
+        let path = self
+            .files
+            .path_of(&header.name)
+            .ok_or_else(|| named(&header.name))?;
         if let Some(arrivals) = self.files.arrivals.as_ref().filter(|_| header.arrived) {
             self.received = self.received.saturating_add(1);
-            return arrivals.link(&header, &path).inspect_err(|_| arrivals.clear()).map_err(|source| TransferError::File { path, source });
+            return arrivals
+                .link(&header, &path)
+                .inspect_err(|_| arrivals.clear())
+                .map_err(|source| TransferError::File { path, source });
         }
         let file = File::create_new(&path).map_err(|source| match source.kind() {
             io::ErrorKind::AlreadyExists => named(&header.name),
-            _ => TransferError::File { path: path.clone(), source },
+            _ => TransferError::File {
+                path: path.clone(),
+                source,
+            },
         })?;
-        self.current = Some(IncomingFile { header, path, file, bytes: 0, hasher: blake3::Hasher::new_derive_key(CONTEXT) });
+        self.current = Some(IncomingFile {
+            header,
+            path,
+            file,
+            bytes: 0,
+            hasher: blake3::Hasher::new_derive_key(CONTEXT),
+        });
         Ok(())
     }
 
     fn end_current(&mut self) -> Result<(), TransferError> {
         if let Some(arriving) = self.current.take() {
             arriving.check()?;
-            let IncomingFile { header, path, file, .. } = arriving;
-            let kept = file.sync_all().and_then(|()| self.files.arrivals.iter().try_for_each(|arrivals| arrivals.keep(&path, &header)));
+            let IncomingFile {
+                header, path, file, ..
+            } = arriving;
+            let kept = file.sync_all().and_then(|()| {
+                self.files
+                    .arrivals
+                    .iter()
+                    .try_for_each(|arrivals| arrivals.keep(&path, &header))
+            });
             kept.map_err(|source| TransferError::File { path, source })?;
             self.received = self.received.saturating_add(1);
         }
@@ -217,10 +275,17 @@ impl IncomingFile {
     fn write(&mut self, piece: &[u8]) -> Result<(), TransferError> {
         self.bytes = self.bytes.saturating_add(piece.len() as u64);
         if self.bytes > self.header.size_bytes {
-            return Err(TransferError::Content { name: self.header.name.clone() });
+            return Err(TransferError::Content {
+                name: self.header.name.clone(),
+            });
         }
         self.hasher.update(piece);
-        self.file.write_all(piece).map_err(|source| TransferError::File { path: self.path.clone(), source })
+        self.file
+            .write_all(piece)
+            .map_err(|source| TransferError::File {
+                path: self.path.clone(),
+                source,
+            })
     }
 
     fn check(&self) -> Result<(), TransferError> {
@@ -228,7 +293,9 @@ impl IncomingFile {
         if self.bytes == self.header.size_bytes && self.header.digest == digest {
             return Ok(());
         }
-        Err(TransferError::Content { name: self.header.name.clone() })
+        Err(TransferError::Content {
+            name: self.header.name.clone(),
+        })
     }
 }
 

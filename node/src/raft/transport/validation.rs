@@ -1,8 +1,9 @@
 //! Rejects appends and snapshots that no leader can have taken from its own log.
 //!
-//! Releases up to 0.2.0 lack the check in `gated`: once deposed, they may send their successor's entries under their old vote.
-//! A receiver can tell when those entries are newer than the vote, or older than the entry before them. It cannot tell when they
-//! are from a term in between, so this narrows the fault of an old sender, and only the sender's check rules it out.
+//! Releases up to 0.2.0 lack the check in `gated`: once deposed, they may send their successor's
+//! entries under their old vote. A receiver can tell when those entries are newer than the vote, or
+//! older than the entry before them. It cannot tell when they are from a term in between, so this
+//! narrows the fault of an old sender, and only the sender's check rules it out.
 
 use openraft::{LogId, LogIdOptionExt as _, Vote, raft::AppendEntriesRequest};
 use thiserror::Error;
@@ -30,7 +31,9 @@ pub enum InvalidLog {
     },
 }
 
-pub(super) fn validate_append(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), InvalidLog> {
+pub(super) fn validate_append(
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> Result<(), InvalidLog> {
     let mut previous = request.prev_log_id;
     for entry in request.entries.iter().map(|entry| entry.log_id) {
         if entry.index != previous.next_index() || Some(entry) <= previous {
@@ -42,9 +45,14 @@ pub(super) fn validate_append(request: &AppendEntriesRequest<TypeConfig>) -> Res
 }
 
 /// Checks the newest entry of an append or a snapshot.
-pub(super) fn validate_last_entry(vote: Vote<u64>, last: Option<LogId<u64>>) -> Result<(), InvalidLog> {
+pub(super) fn validate_last_entry(
+    vote: Vote<u64>,
+    last: Option<LogId<u64>>,
+) -> Result<(), InvalidLog> {
     match last {
-        Some(entry) if entry.leader_id > vote.leader_id => Err(InvalidLog::LaterLeader { entry, vote }),
+        Some(entry) if entry.leader_id > vote.leader_id => {
+            Err(InvalidLog::LaterLeader { entry, vote })
+        }
         Some(_) | None => Ok(()),
     }
 }
@@ -64,7 +72,13 @@ mod tests {
 
     /// Validates an append of node 2 as the leader of term 5.
     fn validate(previous: Option<Id>, entries: &[Id]) -> Result<(), InvalidLog> {
-        let entries = entries.iter().map(|entry| Entry { log_id: id(*entry), payload: EntryPayload::Blank }).collect();
+        let entries = entries
+            .iter()
+            .map(|entry| Entry {
+                log_id: id(*entry),
+                payload: EntryPayload::Blank,
+            })
+            .collect();
         validate_append(&AppendEntriesRequest {
             vote: Vote::new_committed(5, 2),
             prev_log_id: previous.map(id),
@@ -77,21 +91,43 @@ mod tests {
     fn heartbeats_and_entries_of_this_and_earlier_leaders_pass() {
         assert_eq!(validate(None, &[]), Ok(()));
         assert_eq!(validate(Some((5, 2, 9)), &[]), Ok(()));
-        assert_eq!(validate(None, &[(0, 0, 0), (1, 3, 1), (5, 1, 2), (5, 2, 3), (5, 2, 4)]), Ok(()));
+        assert_eq!(
+            validate(
+                None,
+                &[(0, 0, 0), (1, 3, 1), (5, 1, 2), (5, 2, 3), (5, 2, 4)]
+            ),
+            Ok(())
+        );
     }
 
     #[test]
     fn entries_of_a_later_leader_are_rejected_also_within_the_same_term() {
         for later in [(6, 1, 11), (5, 3, 11)] {
-            let expected = InvalidLog::LaterLeader { entry: id(later), vote: Vote::new_committed(5, 2) };
-            assert_eq!(validate(Some((5, 2, 9)), &[(5, 2, 10), later]), Err(expected));
+            let expected = InvalidLog::LaterLeader {
+                entry: id(later),
+                vote: Vote::new_committed(5, 2),
+            };
+            assert_eq!(
+                validate(Some((5, 2, 9)), &[(5, 2, 10), later]),
+                Err(expected)
+            );
         }
     }
 
     #[test]
     fn entries_of_an_earlier_leader_than_their_predecessor_and_gaps_are_rejected() {
-        for (previous, entry) in [(Some((5, 2, 9)), (4, 3, 10)), (Some((5, 2, 9)), (5, 2, 11)), (None, (5, 2, 1))] {
-            assert_eq!(validate(previous, &[entry]), Err(InvalidLog::OutOfOrder { entry: id(entry), previous: previous.map(id) }));
+        for (previous, entry) in [
+            (Some((5, 2, 9)), (4, 3, 10)),
+            (Some((5, 2, 9)), (5, 2, 11)),
+            (None, (5, 2, 1)),
+        ] {
+            assert_eq!(
+                validate(previous, &[entry]),
+                Err(InvalidLog::OutOfOrder {
+                    entry: id(entry),
+                    previous: previous.map(id)
+                })
+            );
         }
     }
 }

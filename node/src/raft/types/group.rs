@@ -8,11 +8,12 @@ use bytes::Bytes;
 use proofline_ledger::PreparedGroup;
 use serde::{Deserialize, Serialize};
 
-/// The payload of one Raft entry: the exact bytes of a `peer.v1.Group`, and a lazily cached parsed form whose signatures were checked.
+/// The payload of one Raft entry: the exact bytes of a `peer.v1.Group`, and a lazily cached parsed
+/// form whose signatures were checked.
 ///
-/// Cloning is cheap, and clones share the parsed form, so that each batch is hashed and checked once per node: by the node
-/// that received it from its client when it is proposed, elsewhere when it arrives from the leader. Only the bytes are
-/// replicated; they alone decide.
+/// Cloning is cheap, and clones share the parsed form, so that each batch is hashed and checked
+/// once per node: by the node that received it from its client when it is proposed, elsewhere when
+/// it arrives from the leader. Only the bytes are replicated; they alone decide.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(from = "Vec<u8>", into = "Vec<u8>")]
 pub struct Group {
@@ -24,13 +25,19 @@ impl Group {
     /// Takes bytes that came from a peer or from the disk.
     #[must_use]
     pub fn new(bytes: Bytes) -> Self {
-        Self { bytes, prepared: Arc::default() }
+        Self {
+            bytes,
+            prepared: Arc::default(),
+        }
     }
 
     /// Takes bytes together with the parsed form that this process made from exactly them.
     #[must_use]
     pub fn with_prepared(bytes: Bytes, prepared: Arc<PreparedGroup>) -> Self {
-        Self { bytes, prepared: Arc::new(ArcSwap::from_pointee(OnceLock::from(prepared))) }
+        Self {
+            bytes,
+            prepared: Arc::new(ArcSwap::from_pointee(OnceLock::from(prepared))),
+        }
     }
 
     /// Returns the exact bytes.
@@ -45,14 +52,16 @@ impl Group {
         self.prepared.load().get().is_some()
     }
 
-    /// Returns the parsed form for the ledger `origin`, making it when it is not there yet. Costs one signature check per
-    /// batch; never call it on an async thread.
+    /// Returns the parsed form for the ledger `origin`, making it when it is not there yet. Costs
+    /// one signature check per batch; never call it on an async thread.
     #[must_use]
     pub fn prepared(&self, origin: &str) -> Arc<PreparedGroup> {
         let slot = self.prepared.load_full();
         let decode = || Arc::new(PreparedGroup::decode(&self.bytes, origin));
         // Groups are prepared ahead of their apply, and a successor may begin in between.
-        Some(slot.get_or_init(decode)).filter(|made| made.is_for(origin)).map_or_else(decode, Arc::clone)
+        Some(slot.get_or_init(decode))
+            .filter(|made| made.is_for(origin))
+            .map_or_else(decode, Arc::clone)
     }
 
     /// Frees the parsed form in all clones: the group was applied.

@@ -1,10 +1,11 @@
 use proofline_ledger::Outcome;
 use serde::{Deserialize, Serialize};
 
-/// The result of applying one Raft entry: one outcome per item of the group, none for Raft's own entries.
+/// The result of applying one Raft entry: one outcome per item of the group, none for Raft's own
+/// entries.
 ///
-/// It passes from the state machine to the proposer, within one process. Raft requires its types to be serializable, but outcomes never
-/// cross the network, so nothing is serialized.
+/// It passes from the state machine to the proposer, within one process. Raft requires its types to
+/// be serializable, but outcomes never cross the network, so nothing is serialized.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcomes {
     #[serde(skip)]

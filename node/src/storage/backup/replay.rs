@@ -1,5 +1,5 @@
-//! Replays a backup on all processors. One thread applies the entries in order. Others read, parse and verify the pages ahead of it, and
-//! one builds the key index behind it.
+//! Replays a backup on all processors. One thread applies the entries in order. Others read, parse
+//! and verify the pages ahead of it, and one builds the key index behind it.
 
 use std::{
     io,
@@ -20,7 +20,8 @@ use crate::storage::{
 };
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Pages that are prepared at once, each on a thread. More would only wait for the thread that applies.
+/// Pages that are prepared at once, each on a thread. More would only wait for the thread that
+/// applies.
 const PAGES_AHEAD_MAX: usize = 4;
 
 /// A page of signatures, and the entries that it covers.
@@ -31,22 +32,45 @@ struct PreparedPage {
 }
 
 fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    thread
+        .join()
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 impl BackupReader {
     /// Replays the first logs into an empty store, each up to one of the `sizes`.
-    pub(crate) fn replay<S: ReplayTarget>(&self, empty: S, sizes: &[u64], is_cancelled: impl Fn() -> bool) -> io::Result<S> {
+    pub(crate) fn replay<S: ReplayTarget>(
+        &self,
+        empty: S,
+        sizes: &[u64],
+        is_cancelled: impl Fn() -> bool,
+    ) -> io::Result<S> {
         let (mut shared, keys, stored) = (empty.shared(), RecentKeys::default(), self.sizes()?);
         let mut replay = Replay::over(empty).map_err(|error| self.diverged(&error))?;
         replay.defer_map_checks(keys.clone());
         for (log, size) in (0..).zip(sizes.iter().copied()) {
-            let Some((head, stored)) = self.heads.iter().zip(&stored).nth(log as usize).filter(|(_, stored)| **stored >= size) else {
-                return Err(io::Error::other(format!("{} lacks the end of log {log}: update the backup", self.root.display())));
+            let Some((head, stored)) = self
+                .heads
+                .iter()
+                .zip(&stored)
+                .nth(log as usize)
+                .filter(|(_, stored)| **stored >= size)
+            else {
+                return Err(io::Error::other(format!(
+                    "{} lacks the end of log {log}: update the backup",
+                    self.root.display()
+                )));
             };
-            self.replay_log(&mut replay, logs::first(log)..size, (&mut shared, &keys), &is_cancelled)?;
+            self.replay_log(
+                &mut replay,
+                logs::first(log)..size,
+                (&mut shared, &keys),
+                &is_cancelled,
+            )?;
             if *stored == size {
-                replay.keep_checkpoints(head.checkpoint.clone(), head.former.clone()).map_err(|error| self.diverged(&error))?;
+                replay
+                    .keep_checkpoints(head.checkpoint.clone(), head.former.clone())
+                    .map_err(|error| self.diverged(&error))?;
             }
         }
         Ok(replay.finish().map_err(|error| self.diverged(&error))?.1)
@@ -64,25 +88,49 @@ impl BackupReader {
         let archive = TileArchiveReader::open(&self.archive(), log)?;
         thread::scope(|scope| {
             let (checks, due) = mpsc::sync_channel::<MapCheck>(1);
-            let indexing = scope.spawn(move || due.into_iter().try_for_each(|check| check.run(shared, keys)));
-            let applied = self.prepare_pages(scope, &archive, range.clone()).try_for_each(|page| {
-                let PreparedPage { first, signatures, entries } = page?;
-                if is_cancelled() {
-                    return Err(io::Error::other("stopped during the replay: the next start begins again"));
-                }
-                if told.elapsed() > LOG_INTERVAL {
-                    tracing::info!(log, done = logs::within(first), of = logs::within(range.end), "restoring");
-                    told = Instant::now();
-                }
-                replay.sign_with_checked(signatures);
-                entries.into_iter().try_for_each(|entry| {
-                    replay.push_parsed(entry).map_err(|error| self.diverged(&error))?;
-                    replay.take_map_checks().into_iter().try_for_each(|check| checks.send(check)).map_err(io::Error::other)
-                })
+            let indexing = scope.spawn(move || {
+                due.into_iter()
+                    .try_for_each(|check| check.run(shared, keys))
             });
+            let applied = self
+                .prepare_pages(scope, &archive, range.clone())
+                .try_for_each(|page| {
+                    let PreparedPage {
+                        first,
+                        signatures,
+                        entries,
+                    } = page?;
+                    if is_cancelled() {
+                        return Err(io::Error::other(
+                            "stopped during the replay: the next start begins again",
+                        ));
+                    }
+                    if told.elapsed() > LOG_INTERVAL {
+                        tracing::info!(
+                            log,
+                            done = logs::within(first),
+                            of = logs::within(range.end),
+                            "restoring"
+                        );
+                        told = Instant::now();
+                    }
+                    replay.sign_with_checked(signatures);
+                    entries.into_iter().try_for_each(|entry| {
+                        replay
+                            .push_parsed(entry)
+                            .map_err(|error| self.diverged(&error))?;
+                        replay
+                            .take_map_checks()
+                            .into_iter()
+                            .try_for_each(|check| checks.send(check))
+                            .map_err(io::Error::other)
+                    })
+                });
             drop(checks);
             // A wrong map is at an earlier entry than anything found since.
-            joined(indexing).map_err(|error| self.diverged(&error)).and(applied)
+            joined(indexing)
+                .map_err(|error| self.diverged(&error))
+                .and(applied)
         })
     }
 
@@ -93,15 +141,32 @@ impl BackupReader {
         archive: &'scope TileArchiveReader,
         mut range: Range<u64>,
     ) -> impl Iterator<Item = io::Result<PreparedPage>> {
-        let ahead = thread::available_parallelism().map_or(1, NonZeroUsize::get).min(PAGES_AHEAD_MAX);
+        let ahead = thread::available_parallelism()
+            .map_or(1, NonZeroUsize::get)
+            .min(PAGES_AHEAD_MAX);
         let (pages, prepared) = mpsc::sync_channel(ahead - 1);
-        let origin = String::from_utf8_lossy(&archive.note).lines().next().unwrap_or_default().to_owned();
+        let origin = String::from_utf8_lossy(&archive.note)
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .to_owned();
         scope.spawn(move || {
             while !range.is_empty() {
-                let (first, origin, path) = (range.start, origin.clone(), self.root.join(logs::backup_page(range.start)));
-                let page =
-                    decoded::<v1::SignaturesPage>(&path).and_then(|it| if it.next_index > first { Ok(it) } else { Err(damaged(&path)) });
-                range.start = page.as_ref().map_or(range.end, |page| page.next_index.min(range.end));
+                let (first, origin, path) = (
+                    range.start,
+                    origin.clone(),
+                    self.root.join(logs::backup_page(range.start)),
+                );
+                let page = decoded::<v1::SignaturesPage>(&path).and_then(|it| {
+                    if it.next_index > first {
+                        Ok(it)
+                    } else {
+                        Err(damaged(&path))
+                    }
+                });
+                range.start = page
+                    .as_ref()
+                    .map_or(range.end, |page| page.next_index.min(range.end));
                 let (covered, mut entries) = (first..range.start, Vec::new());
                 let preparing = scope.spawn(move || {
                     let signatures = CheckedSignatures::check(page?.statements, &origin);
@@ -109,7 +174,11 @@ impl BackupReader {
                         entries.push(ReplayEntry::parse(entry));
                         io::Result::Ok(())
                     })?;
-                    Ok(PreparedPage { first, signatures, entries })
+                    Ok(PreparedPage {
+                        first,
+                        signatures,
+                        entries,
+                    })
                 });
                 if pages.send(preparing).is_err() {
                     return;
@@ -120,6 +189,9 @@ impl BackupReader {
     }
 
     fn diverged(&self, divergence: &Divergence) -> io::Error {
-        io::Error::other(format!("cannot restore {}: {divergence}", self.root.display()))
+        io::Error::other(format!(
+            "cannot restore {}: {divergence}",
+            self.root.display()
+        ))
     }
 }

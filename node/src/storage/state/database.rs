@@ -6,11 +6,14 @@ use std::{path::Path, sync::Arc};
 
 use arc_swap::ArcSwapOption;
 use openraft::{LogId, StoredMembership};
-use proofline_ledger::{ChangeRef, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
+use proofline_ledger::{
+    ChangeRef, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION,
+    listing,
+};
 use proofline_ledger::{Sweep, WritableStore};
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, FlushOptions, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
-    checkpoint::Checkpoint,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, FlushOptions, IteratorMode, Options,
+    ReadOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint,
 };
 use tokio::sync::watch;
 
@@ -33,9 +36,11 @@ const CACHE_BYTES: usize = 48 << 20;
 const CHECKED_FILES_MAX: i32 = 64;
 /// Readahead for full scans.
 const READ_AHEAD_BYTES: usize = 2 << 20;
-/// What a row takes in a batch beside its key and value: its kind, its column family and two lengths.
+/// What a row takes in a batch beside its key and value: its kind, its column family and two
+/// lengths.
 const ROW_FRAME_BYTES: usize = 12;
-/// Batch capacity reserved for the position after the rows. Without it RocksDB copies the whole batch.
+/// Batch capacity reserved for the position after the rows. Without it RocksDB copies the whole
+/// batch.
 const POSITION_BYTES: usize = 128;
 /// Sorts after every key of a table whose keys begin with a hash or a depth.
 const MAX_KEY: [u8; 64] = [u8::MAX; 64];
@@ -53,11 +58,17 @@ pub(super) struct Caches {
 impl Caches {
     /// Shares the block cache with a database whose corruption is not fatal to the node.
     pub(super) fn apart(&self) -> Self {
-        Self { blocks: self.blocks.clone(), damage: watch::Sender::new(None) }
+        Self {
+            blocks: self.blocks.clone(),
+            damage: watch::Sender::new(None),
+        }
     }
 
     pub(super) fn new() -> Self {
-        Self { blocks: Cache::new_lru_cache(CACHE_BYTES), damage: watch::Sender::new(None) }
+        Self {
+            blocks: Cache::new_lru_cache(CACHE_BYTES),
+            damage: watch::Sender::new(None),
+        }
     }
 }
 
@@ -72,7 +83,8 @@ pub struct Successor {
     pub log_public_key: Vec<u8>,
 }
 
-/// An open database directory. When the last holder drops it, it closes, and a retired directory is removed.
+/// An open database directory. When the last holder drops it, it closes, and a retired directory is
+/// removed.
 pub struct StateDb {
     db: DB,
     unlogged: WriteOptions,
@@ -82,18 +94,26 @@ pub struct StateDb {
     /// What compactions drop while a sweep is in progress.
     sweep: Arc<ArcSwapOption<Sweep>>,
     damage: watch::Sender<Option<String>>,
-    // After `db`: a field is dropped after those before it, and the files go only when the database is closed.
+    // After `db`: a field is dropped after those before it, and the files go only when the database
+    // is closed.
     directory: Arc<Directory>,
 }
 
 impl StateDb {
     pub(super) fn open(directory: Arc<Directory>, caches: &Caches) -> Result<Self, StoreError> {
-        Self::open_with(directory, caches, |options, path, families| DB::open_cf_descriptors(options, path, families))
+        Self::open_with(directory, caches, |options, path, families| {
+            DB::open_cf_descriptors(options, path, families)
+        })
     }
 
     /// Opens a database without writing to its directory.
-    pub(super) fn open_to_read(directory: Arc<Directory>, caches: &Caches) -> Result<Self, StoreError> {
-        Self::open_with(directory, caches, |options, path, families| DB::open_cf_descriptors_read_only(options, path, families, false))
+    pub(super) fn open_to_read(
+        directory: Arc<Directory>,
+        caches: &Caches,
+    ) -> Result<Self, StoreError> {
+        Self::open_with(directory, caches, |options, path, families| {
+            DB::open_cf_descriptors_read_only(options, path, families, false)
+        })
     }
 
     fn open_with(
@@ -102,15 +122,31 @@ impl StateDb {
         open: impl FnOnce(&Options, &Path, Vec<ColumnFamilyDescriptor>) -> Result<DB, rocksdb::Error>,
     ) -> Result<Self, StoreError> {
         let sweep = Arc::default();
-        let families = Table::ALL.into_iter().map(|table| (table.name(), swept(table, &sweep, options::of_table(&caches.blocks, table))));
+        let families = Table::ALL.into_iter().map(|table| {
+            (
+                table.name(),
+                swept(table, &sweep, options::of_table(&caches.blocks, table)),
+            )
+        });
         let families = families.chain([(POSITION, options::of_table(&caches.blocks, Table::Head))]);
         let families = families.map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
-        let db =
-            open(&options::of_database(), directory.path(), families.collect()).map_err(|error| StoreError::database("opening", error))?;
+        let db = open(
+            &options::of_database(),
+            directory.path(),
+            families.collect(),
+        )
+        .map_err(|error| StoreError::database("opening", error))?;
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
-        let opened =
-            Self { db, unlogged, write_buffer: WriteBuffer::default(), successor: None, sweep, damage: caches.damage.clone(), directory };
+        let opened = Self {
+            db,
+            unlogged,
+            write_buffer: WriteBuffer::default(),
+            successor: None,
+            sweep,
+            damage: caches.damage.clone(),
+            directory,
+        };
         match opened.apply_version()? {
             later if later > APPLY_VERSION => Err(StoreError::LaterVersion(later)),
             _ => opened.identified(),
@@ -120,8 +156,16 @@ impl StateDb {
     /// Reads which log the state belongs to.
     pub(super) fn identified(mut self) -> Result<Self, StoreError> {
         let log = listing::head(&self)?.size.log();
-        let genesis = if log == 0 { None } else { listing::genesis(&self, log)? };
-        self.successor = genesis.map(|it| Successor { log, origin: it.origin.into(), log_public_key: it.log_public_key });
+        let genesis = if log == 0 {
+            None
+        } else {
+            listing::genesis(&self, log)?
+        };
+        self.successor = genesis.map(|it| Successor {
+            log,
+            origin: it.origin.into(),
+            log_public_key: it.log_public_key,
+        });
         Ok(self)
     }
 
@@ -145,7 +189,9 @@ impl StateDb {
 
     /// Returns the apply version under which the state was last written.
     pub(super) fn apply_version(&self) -> Result<u32, StoreError> {
-        listing::apply_version(self).map_err(|fault| StoreError::Corrupted { reason: fault.to_string() })
+        listing::apply_version(self).map_err(|fault| StoreError::Corrupted {
+            reason: fault.to_string(),
+        })
     }
 
     /// Atomically commits one Raft entry's changes together with its log position.
@@ -164,7 +210,8 @@ impl StateDb {
         let family = self.family(POSITION)?;
         batch.put_cf(family, APPLIED, encode_applied(applied));
         if let Some(membership) = membership {
-            let row = serde_json::to_vec(membership).map_err(|_| StoreError::PositionDamaged { what: "membership" })?;
+            let row = serde_json::to_vec(membership)
+                .map_err(|_| StoreError::PositionDamaged { what: "membership" })?;
             batch.put_cf(family, MEMBERSHIP, row);
         }
         self.write_batch(batch)
@@ -172,12 +219,19 @@ impl StateDb {
 
     /// Atomically writes rows of node-local tables.
     ///
-    /// On return: readers see them. They are not durable: after a crash they are rebuilt from the entries.
+    /// On return: readers see them. They are not durable: after a crash they are rebuilt from the
+    /// entries.
     ///
     /// # Errors
     /// [`StoreError`] when the database fails.
     pub fn write_own(&self, changes: Changes) -> Result<(), StoreError> {
-        debug_assert!(changes.rows.iter().all(|row| Table::OF_ONE_NODE.contains(&row.table)), "what is replicated is written by apply");
+        debug_assert!(
+            changes
+                .rows
+                .iter()
+                .all(|row| Table::OF_ONE_NODE.contains(&row.table)),
+            "what is replicated is written by apply"
+        );
         self.write_batch(self.batch_of(changes.iter())?)
     }
 
@@ -203,12 +257,16 @@ impl StateDb {
         self.write_batch(batch)
     }
 
-    /// Clears tables and frees their disk space. Only for a database that has no readers yet and that a restart would not find.
+    /// Clears tables and frees their disk space. Only for a database that has no readers yet and
+    /// that a restart would not find.
     pub(super) fn empty(&self, tables: impl IntoIterator<Item = Table>) -> Result<(), StoreError> {
         let tables: Vec<Table> = tables.into_iter().collect();
         for table in &tables {
-            // Whole files go at once, whatever their size. The tombstones cover the few that are left.
-            let gone = self.db.delete_file_in_range_cf(self.family(table.name())?, &[][..], &MAX_KEY[..]);
+            // Whole files go at once, whatever their size. The tombstones cover the few that are
+            // left.
+            let gone =
+                self.db
+                    .delete_file_in_range_cf(self.family(table.name())?, &[][..], &MAX_KEY[..]);
             gone.map_err(|error| StoreError::database("freeing files of", error))?;
         }
         self.forget(&tables)
@@ -216,14 +274,23 @@ impl StateDb {
 
     /// Writes after everything that was applied, so that no flush contains the batch without that.
     fn write_batch(&self, batch: WriteBatch) -> Result<(), StoreError> {
-        self.drain_buffer()?.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
+        self.drain_buffer()?
+            .write_opt(batch, &self.unlogged)
+            .map_err(|error| StoreError::database("writing", error))
     }
 
-    fn batch_of<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>> + Clone) -> Result<WriteBatch, StoreError> {
+    fn batch_of<'a>(
+        &self,
+        rows: impl Iterator<Item = ChangeRef<'a>> + Clone,
+    ) -> Result<WriteBatch, StoreError> {
         self.batch(rows.clone(), rows.map(row_bytes).sum())
     }
 
-    fn batch<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>, bytes: usize) -> Result<WriteBatch, StoreError> {
+    fn batch<'a>(
+        &self,
+        rows: impl Iterator<Item = ChangeRef<'a>>,
+        bytes: usize,
+    ) -> Result<WriteBatch, StoreError> {
         let mut batch = WriteBatch::with_capacity_bytes(bytes + POSITION_BYTES);
         let mut of = None;
         for (table, key, value) in rows {
@@ -246,7 +313,11 @@ impl StateDb {
     pub fn frozen(&self) -> FrozenState<'_> {
         // Under the lock, so that the database is not ahead of the layers.
         let layers = self.write_buffer.layers();
-        FrozenState { state: self, snapshot: self.db.snapshot(), layers: layers.clone() }
+        FrozenState {
+            state: self,
+            snapshot: self.db.snapshot(),
+            layers: layers.clone(),
+        }
     }
 
     /// Returns how far the Raft log was applied.
@@ -256,18 +327,29 @@ impl StateDb {
     pub fn position(&self) -> Result<AppliedPosition, StoreError> {
         let gathered = self.write_buffer.layers().applied();
         let written = position_in(&self.db)?;
-        Ok(AppliedPosition { applied: written.applied.max(gathered), ..written })
+        Ok(AppliedPosition {
+            applied: written.applied.max(gathered),
+            ..written
+        })
     }
 
     pub(super) fn flush_durably(&self) -> Result<(), StoreError> {
-        let names = Table::ALL.iter().map(|table| table.name()).chain([POSITION]);
-        let families = names.map(|name| self.family(name)).collect::<Result<Vec<_>, _>>()?;
+        let names = Table::ALL
+            .iter()
+            .map(|table| table.name())
+            .chain([POSITION]);
+        let families = names
+            .map(|name| self.family(name))
+            .collect::<Result<Vec<_>, _>>()?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.drain_buffer()?.flush_cfs_opt(&families, &options).map_err(|error| StoreError::database("flushing", error))
+        self.drain_buffer()?
+            .flush_cfs_opt(&families, &options)
+            .map_err(|error| StoreError::database("flushing", error))
     }
 
-    /// Links the state as it is now into the new directory `path`: one consistent position over all tables.
+    /// Links the state as it is now into the new directory `path`: one consistent position over all
+    /// tables.
     pub(super) fn checkpoint(&self, path: &Path) -> Result<(), StoreError> {
         Checkpoint::new(self.drain_buffer()?)
             .and_then(|checkpoint| checkpoint.create_checkpoint(path))
@@ -284,7 +366,8 @@ impl StateDb {
     }
 
     fn table(&self, table: Table) -> Result<&ColumnFamily, StoreFault> {
-        self.family(table.name()).map_err(|error| fault(table, &error))
+        self.family(table.name())
+            .map_err(|error| fault(table, &error))
     }
 
     /// Classifies a read error. Corruption is always broadcast, because the node must then stop.
@@ -303,10 +386,17 @@ impl StateDb {
         fault
     }
 
-    fn collect(&self, table: Table, rows: impl Iterator<Item = Result<RawRow, rocksdb::Error>>) -> Result<Vec<Row>, StoreFault> {
+    fn collect(
+        &self,
+        table: Table,
+        rows: impl Iterator<Item = Result<RawRow, rocksdb::Error>>,
+    ) -> Result<Vec<Row>, StoreFault> {
         rows.map(|row| {
             let (key, value) = row.map_err(|error| self.unreadable(table, error))?;
-            Ok(Row { key: key.into_vec(), value: value.into_vec() })
+            Ok(Row {
+                key: key.into_vec(),
+                value: value.into_vec(),
+            })
         })
         .collect()
     }
@@ -323,13 +413,31 @@ impl Store for FrozenState<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
         match self.layers.row(table, key) {
             Some(row) => Ok(row),
-            None => self.snapshot.get_cf(self.state.table(table)?, key).map_err(|error| self.state.unreadable(table, error)),
+            None => self
+                .snapshot
+                .get_cf(self.state.table(table)?, key)
+                .map_err(|error| self.state.unreadable(table, error)),
         }
     }
 
-    fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
-        let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
-        let below = |limit| self.state.collect(table, self.snapshot.iterator_cf_opt(self.state.table(table)?, reading, mode).take(limit));
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault> {
+        let Some((reading, mode)) = reading(range, direction) else {
+            return Ok(Vec::new());
+        };
+        let below = |limit| {
+            self.state.collect(
+                table,
+                self.snapshot
+                    .iterator_cf_opt(self.state.table(table)?, reading, mode)
+                    .take(limit),
+            )
+        };
         self.layers.scan((table, range, direction, limit), below)
     }
 }
@@ -339,15 +447,30 @@ impl Store for StateDb {
         if let Some(row) = self.write_buffer.layers().row(table, key) {
             return Ok(row);
         }
-        self.db.get_cf(self.table(table)?, key).map_err(|error| self.unreadable(table, error))
+        self.db
+            .get_cf(self.table(table)?, key)
+            .map_err(|error| self.unreadable(table, error))
     }
 
-    fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault> {
         if self.write_buffer.layers().have_rows_of(table) {
             return self.frozen().scan(table, range, direction, limit);
         }
-        let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
-        self.collect(table, self.db.iterator_cf_opt(self.table(table)?, reading, mode).take(limit))
+        let Some((reading, mode)) = reading(range, direction) else {
+            return Ok(Vec::new());
+        };
+        self.collect(
+            table,
+            self.db
+                .iterator_cf_opt(self.table(table)?, reading, mode)
+                .take(limit),
+        )
     }
 }
 
@@ -364,11 +487,14 @@ impl WritableStore for StateDb {
 
 impl StateDb {
     pub(super) fn write_changes(&self, changes: &Changes) -> Result<(), StoreFault> {
-        self.batch_of(changes.iter()).and_then(|batch| self.write_batch(batch)).map_err(|error| fault(Table::Head, &error))
+        self.batch_of(changes.iter())
+            .and_then(|batch| self.write_batch(batch))
+            .map_err(|error| fault(Table::Head, &error))
     }
 
     pub(super) fn empty_left_tables(&self) -> Result<(), StoreFault> {
-        self.empty(Table::ALL.into_iter().filter(|table| table.is_left())).map_err(|error| fault(Table::Head, &error))
+        self.empty(Table::ALL.into_iter().filter(|table| table.is_left()))
+            .map_err(|error| fault(Table::Head, &error))
     }
 }
 
@@ -378,11 +504,17 @@ fn row_bytes((_, key, value): ChangeRef<'_>) -> usize {
 }
 
 fn fault(table: Table, error: &StoreError) -> StoreFault {
-    StoreFault::Unreadable { table, reason: error.to_string() }
+    StoreFault::Unreadable {
+        table,
+        reason: error.to_string(),
+    }
 }
 
 /// Returns the iterator options for a range; `None` when it is empty.
-fn reading(range: KeyRange<'_>, direction: Direction) -> Option<(ReadOptions, IteratorMode<'static>)> {
+fn reading(
+    range: KeyRange<'_>,
+    direction: Direction,
+) -> Option<(ReadOptions, IteratorMode<'static>)> {
     let mut reading = ReadOptions::default();
     reading.set_iterate_lower_bound(range.from);
     reading.set_iterate_upper_bound(range.to);
@@ -393,7 +525,8 @@ fn reading(range: KeyRange<'_>, direction: Direction) -> Option<(ReadOptions, It
     (range.from < range.to).then_some((reading, mode))
 }
 
-/// Reads how far the state in the database directory `path` was applied, without opening it for writing.
+/// Reads how far the state in the database directory `path` was applied, without opening it for
+/// writing.
 pub(super) fn position_at(path: &Path) -> Result<AppliedPosition, StoreError> {
     let mut options = Options::default();
     options.set_keep_log_file_num(1);
@@ -403,13 +536,18 @@ pub(super) fn position_at(path: &Path) -> Result<AppliedPosition, StoreError> {
     position_in(&db)
 }
 
-/// Reads every row in the database directory `path`, and with it every checksum, without opening it for writing.
+/// Reads every row in the database directory `path`, and with it every checksum, without opening it
+/// for writing.
 pub(super) fn read_all_at(path: &Path, step: impl Fn()) -> Result<(), StoreError> {
     let failed = |error| StoreError::database("reading a snapshot of", error);
     let mut options = Options::default();
     options.set_keep_log_file_num(1);
     options.set_max_open_files(CHECKED_FILES_MAX);
-    let names: Vec<&str> = Table::ALL.iter().map(|table| table.name()).chain([POSITION]).collect();
+    let names: Vec<&str> = Table::ALL
+        .iter()
+        .map(|table| table.name())
+        .chain([POSITION])
+        .collect();
     let db = DB::open_cf_for_read_only(&options, path, &names, false).map_err(failed)?;
     for name in names {
         let mut reading = ReadOptions::default();
@@ -428,17 +566,24 @@ pub(super) fn read_all_at(path: &Path, step: impl Fn()) -> Result<(), StoreError
 
 fn position_in(db: &DB) -> Result<AppliedPosition, StoreError> {
     let family = family_of(db, POSITION)?;
-    let row = |key| db.get_cf(family, key).map_err(|error| StoreError::database("reading", error));
+    let row = |key| {
+        db.get_cf(family, key)
+            .map_err(|error| StoreError::database("reading", error))
+    };
     AppliedPosition::decode(row(APPLIED)?.as_deref(), row(MEMBERSHIP)?.as_deref())
 }
 
 fn family_of<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, StoreError> {
-    db.cf_handle(name).ok_or_else(|| StoreError::Corrupted { reason: format!("the column family {name} is missing") })
+    db.cf_handle(name).ok_or_else(|| StoreError::Corrupted {
+        reason: format!("the column family {name} is missing"),
+    })
 }
 
 impl std::fmt::Debug for StateDb {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("StateDb").field("directory", &self.directory).finish_non_exhaustive()
+        out.debug_struct("StateDb")
+            .field("directory", &self.directory)
+            .finish_non_exhaustive()
     }
 }
 

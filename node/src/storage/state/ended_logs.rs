@@ -50,14 +50,21 @@ impl EndedLog {
     }
 
     fn open_with(path: &Path, end: &v1::Predecessor, caches: &Caches) -> Result<Self, StoreError> {
-        let state = StateDb::open_to_read(Arc::new(Directory::persistent(path.to_owned())), caches)?;
+        let state =
+            StateDb::open_to_read(Arc::new(Directory::persistent(path.to_owned())), caches)?;
         let size = check_end(&state, path, end)?;
         let is_unsigned = path.join(UNSIGNED).exists();
-        Ok(Self { state: Arc::new(state), note: end.checkpoint.clone(), size, is_unsigned, inheritance: Mutex::default() })
+        Ok(Self {
+            state: Arc::new(state),
+            note: end.checkpoint.clone(),
+            size,
+            is_unsigned,
+            inheritance: Mutex::default(),
+        })
     }
 
-    /// Makes the finished directory `path` out of what `fill` writes into an empty database, with the collectors' signatures if `is_signed`.
-    /// A crash inside leaves no `path`.
+    /// Makes the finished directory `path` out of what `fill` writes into an empty database, with
+    /// the collectors' signatures if `is_signed`. A crash inside leaves no `path`.
     pub(crate) fn rebuild<E: From<StoreError>>(
         path: &Path,
         end: &v1::Predecessor,
@@ -66,19 +73,35 @@ impl EndedLog {
     ) -> Result<(), E> {
         let closing = path.with_extension(CLOSING);
         let emptied = remove(&closing).and_then(|()| fs::create_dir_all(&closing));
-        let mark = |()| if is_signed { Ok(()) } else { durable::replace(&closing.join(UNSIGNED), b"rebuilt from tiles\n") };
+        let mark = |()| {
+            if is_signed {
+                Ok(())
+            } else {
+                durable::replace(&closing.join(UNSIGNED), b"rebuilt from tiles\n")
+            }
+        };
         emptied.and_then(mark).map_err(failed(path))?;
-        let SharedState(filled) = fill(SharedState(Arc::new(StateDb::open(Arc::new(Directory::persistent(closing)), &Caches::new())?)))?;
-        let state = Arc::into_inner(filled).ok_or_else(|| failed(path)(io::Error::other("the database is still in use")))?;
+        let SharedState(filled) = fill(SharedState(Arc::new(StateDb::open(
+            Arc::new(Directory::persistent(closing)),
+            &Caches::new(),
+        )?)))?;
+        let state = Arc::into_inner(filled)
+            .ok_or_else(|| failed(path)(io::Error::other("the database is still in use")))?;
         Ok(finish(state, path, end)?)
     }
 
     /// Returns the rows that the log left to its successor. The first call reads all of them.
     pub(crate) fn inheritance(&self) -> Result<Arc<Inheritance>, StoreFault> {
-        let mut known = self.inheritance.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self
+            .inheritance
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         match &*known {
             Some(known) => Ok(Arc::clone(known)),
-            None => Ok(Arc::clone(known.insert(Arc::new(Inheritance::of(&*self.state, ChunkHasher::default())?)))),
+            None => Ok(Arc::clone(known.insert(Arc::new(Inheritance::of(
+                &*self.state,
+                ChunkHasher::default(),
+            )?)))),
         }
     }
 }
@@ -89,8 +112,15 @@ fn check_end(state: &StateDb, path: &Path, end: &v1::Predecessor) -> Result<Tree
         return Ok(head.size);
     }
     let (found, named) = (head.size, &end.origin);
-    let reason = format!("it is not the log {named}, which ends at {}: it ends at {found}, with another root", end.size);
-    Err(StoreError::File { action: "opening", path: path.to_owned(), source: io::Error::other(reason) })
+    let reason = format!(
+        "it is not the log {named}, which ends at {}: it ends at {found}, with another root",
+        end.size
+    );
+    Err(StoreError::File {
+        action: "opening",
+        path: path.to_owned(),
+        source: io::Error::other(reason),
+    })
 }
 
 fn finish(mut state: StateDb, path: &Path, end: &v1::Predecessor) -> Result<(), StoreError> {
@@ -111,7 +141,11 @@ pub struct EndedLogs {
 
 impl EndedLogs {
     pub(super) fn new(root: PathBuf, caches: Caches) -> Self {
-        Self { root, caches, open: Arc::default() }
+        Self {
+            root,
+            caches,
+            open: Arc::default(),
+        }
     }
 
     fn path(&self, log: u32) -> PathBuf {
@@ -121,23 +155,37 @@ impl EndedLogs {
     /// Returns the numbers of the logs before `newest` that are on the disk.
     #[must_use]
     pub fn before(&self, newest: u32) -> BTreeSet<u32> {
-        (0..newest).filter(|log| self.path(*log).with_extension(CLOSING).exists() || self.path(*log).exists()).collect()
+        (0..newest)
+            .filter(|log| {
+                self.path(*log).with_extension(CLOSING).exists() || self.path(*log).exists()
+            })
+            .collect()
     }
 
     fn marker(&self, log: u32) -> PathBuf {
         self.root.with_file_name(format!("had-log-{log}"))
     }
 
-    /// Records which of the logs before `newest` are here, so that their removal is known to be deliberate.
+    /// Records which of the logs before `newest` are here, so that their removal is known to be
+    /// deliberate.
     pub(crate) fn remember(&self, newest: u32) -> Result<(), StoreError> {
-        let mut markers = self.before(newest).into_iter().map(|log| self.marker(log)).filter(|marker| !marker.exists());
-        markers.try_for_each(|marker| durable::replace(&marker, b"delete this file to fetch the log again\n").map_err(failed(&marker)))
+        let mut markers = self
+            .before(newest)
+            .into_iter()
+            .map(|log| self.marker(log))
+            .filter(|marker| !marker.exists());
+        markers.try_for_each(|marker| {
+            durable::replace(&marker, b"delete this file to fetch the log again\n")
+                .map_err(failed(&marker))
+        })
     }
 
     /// Returns the logs before `newest` that were here, and are gone.
     pub(crate) fn moved(&self, newest: u32) -> BTreeSet<u32> {
         let here = self.before(newest);
-        (0..newest).filter(|log| !here.contains(log) && self.marker(*log).exists()).collect()
+        (0..newest)
+            .filter(|log| !here.contains(log) && self.marker(*log).exists())
+            .collect()
     }
 
     /// Refers to the files of a finished log.
@@ -148,35 +196,61 @@ impl EndedLogs {
     /// Returns an empty directory for the files of a log. It is removed when it is dropped.
     pub(crate) fn begin_fetch(&self, log: u32) -> Result<SnapshotFiles, StoreError> {
         let path = self.path(log).with_extension(FETCHING);
-        durable::create_directory(&self.root).and_then(|()| remove(&path)).map_err(failed(&path))?;
+        durable::create_directory(&self.root)
+            .and_then(|()| remove(&path))
+            .map_err(failed(&path))?;
         let directory = Directory::temporary(path);
         directory.create()?;
         Ok(SnapshotFiles::new(Arc::new(directory)))
     }
 
-    /// Verifies every row of fetched files, and that they end as the genesis of the next log says. Then serves them.
-    pub(crate) fn finish_fetch(&self, newest: &StateDb, log: u32, files: &SnapshotFiles) -> Result<(), StoreError> {
-        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|it| it.predecessor) else { return Ok(()) };
+    /// Verifies every row of fetched files, and that they end as the genesis of the next log says.
+    /// Then serves them.
+    pub(crate) fn finish_fetch(
+        &self,
+        newest: &StateDb,
+        log: u32,
+        files: &SnapshotFiles,
+    ) -> Result<(), StoreError> {
+        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|it| it.predecessor) else {
+            return Ok(());
+        };
         files.verify()?;
         drop(EndedLog::open_with(files.path(), &end, &self.caches)?);
         let path = self.path(log);
-        if self.before(log + 1).contains(&log) { Ok(()) } else { durable::rename(files.path(), &path).map_err(failed(&path)) }
+        if self.before(log + 1).contains(&log) {
+            Ok(())
+        } else {
+            durable::rename(files.path(), &path).map_err(failed(&path))
+        }
     }
 
     /// Moves the final state of a log here, replacing what an interrupted attempt left.
     pub(super) fn take(&self, log: u32, from: &Path) -> Result<(), StoreError> {
         let (path, closing) = (self.path(log), self.path(log).with_extension(CLOSING));
-        let emptied = durable::create_directory(&self.root).and_then(|()| remove(&path)).and_then(|()| remove(&closing));
-        emptied.and_then(|()| durable::rename(from, &closing)).map_err(failed(&path))
+        let emptied = durable::create_directory(&self.root)
+            .and_then(|()| remove(&path))
+            .and_then(|()| remove(&closing));
+        emptied
+            .and_then(|()| durable::rename(from, &closing))
+            .map_err(failed(&path))
     }
 
     /// Moves the logs before `newest` here that ended in another data directory.
     pub(crate) fn take_from(&self, other: &Self, newest: u32) -> Result<(), StoreError> {
-        let found = |log| Some(other.path(log)).filter(|path| path.exists()).unwrap_or_else(|| other.path(log).with_extension(CLOSING));
-        other.before(newest).into_iter().try_for_each(|log| self.take(log, &found(log)))
+        let found = |log| {
+            Some(other.path(log))
+                .filter(|path| path.exists())
+                .unwrap_or_else(|| other.path(log).with_extension(CLOSING))
+        };
+        other
+            .before(newest)
+            .into_iter()
+            .try_for_each(|log| self.take(log, &found(log)))
     }
 
-    /// Opens a log before that of `newest`, or closes it if it was moved away. Blocks while it is being finished.
+    /// Opens a log before that of `newest`, or closes it if it was moved away. Blocks while it is
+    /// being finished.
     ///
     /// # Errors
     /// [`StoreError`] when its directory cannot be read, or holds another log.
@@ -190,12 +264,18 @@ impl EndedLogs {
             return Ok(Some(Arc::clone(known)));
         }
         open.remove(&log);
-        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|it| it.predecessor) else { return Ok(None) };
+        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|it| it.predecessor) else {
+            return Ok(None);
+        };
         if !path.exists() {
             if !closing.exists() {
                 return Ok(None);
             }
-            finish(StateDb::open(Arc::new(Directory::persistent(closing)), &self.caches)?, &path, &end)?;
+            finish(
+                StateDb::open(Arc::new(Directory::persistent(closing)), &self.caches)?,
+                &path,
+                &end,
+            )?;
         }
         let opened = Arc::new(EndedLog::open_with(&path, &end, &self.caches)?);
         open.insert(log, Arc::clone(&opened));
@@ -204,9 +284,17 @@ impl EndedLogs {
 }
 
 fn remove(directory: &Path) -> io::Result<()> {
-    if directory.exists() { fs::remove_dir_all(directory) } else { Ok(()) }
+    if directory.exists() {
+        fs::remove_dir_all(directory)
+    } else {
+        Ok(())
+    }
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> StoreError {
-    move |source| StoreError::File { action: "keeping an ended log in", path: path.to_owned(), source }
+    move |source| StoreError::File {
+        action: "keeping an ended log in",
+        path: path.to_owned(),
+        source,
+    }
 }

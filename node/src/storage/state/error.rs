@@ -4,7 +4,8 @@ use thiserror::Error;
 
 use crate::failure::damage::{REPLACE, is_damage};
 
-/// An error opening, reading or writing the state. `exit.rs` maps each to its consequence for the process.
+/// An error opening, reading or writing the state. `exit.rs` maps each to its consequence for the
+/// process.
 #[derive(Debug, Error)]
 pub enum StoreError {
     /// The database detected corruption.
@@ -36,7 +37,10 @@ pub enum StoreError {
         found: String,
     },
     /// A later release wrote it.
-    #[error("the state was written under apply version {0}, which this release does not know: start a newer release")]
+    #[error(
+        "the state was written under apply version {0}, which this release does not know: start a \
+         newer release"
+    )]
     LaterVersion(u32),
     /// A file operation failed.
     #[error("{action} {path} failed: {source}")]
@@ -62,7 +66,9 @@ impl StoreError {
     /// Classifies a database error as corruption or another failure.
     pub(super) fn database(action: &'static str, source: rocksdb::Error) -> Self {
         if is_damage(&source) {
-            return Self::Corrupted { reason: source.into_string() };
+            return Self::Corrupted {
+                reason: source.into_string(),
+            };
         }
         Self::Database { action, source }
     }
@@ -71,10 +77,14 @@ impl StoreError {
 impl From<proofline_ledger::StoreFault> for StoreError {
     fn from(fault: proofline_ledger::StoreFault) -> Self {
         match fault {
-            proofline_ledger::StoreFault::Unreadable { table, reason } => {
-                Self::File { action: "using the table", path: table.name().into(), source: io::Error::other(reason) }
-            }
-            damage => Self::Corrupted { reason: damage.to_string() },
+            proofline_ledger::StoreFault::Unreadable { table, reason } => Self::File {
+                action: "using the table",
+                path: table.name().into(),
+                source: io::Error::other(reason),
+            },
+            damage => Self::Corrupted {
+                reason: damage.to_string(),
+            },
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Leases on snapshots in transfer to other nodes. A receiver needs the log after its snapshot next.
+//! Leases on snapshots in transfer to other nodes. A receiver needs the log after its snapshot
+//! next.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{
@@ -23,8 +24,17 @@ pub(super) struct SnapshotLease {
 
 impl SnapshotLeases {
     pub(super) fn lend(&self, end: u64) -> SnapshotLease {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(end).or_default() += 1;
-        SnapshotLease { ends: Arc::clone(&self.0), end, purged: Arc::clone(&self.1) }
+        *self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(end)
+            .or_default() += 1;
+        SnapshotLease {
+            ends: Arc::clone(&self.0),
+            end,
+            purged: Arc::clone(&self.1),
+        }
     }
 
     pub(super) fn recall_before(&self, purged: u64) {
@@ -33,7 +43,12 @@ impl SnapshotLeases {
 
     /// Returns where the oldest one ends.
     pub(super) fn oldest(&self) -> Option<u64> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).keys().next().copied()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .keys()
+            .next()
+            .copied()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Which directories are in use.
 //!
-//! One small file names the database and the newest snapshot. It is replaced by a rename, so a crash leaves the old pair or
-//! the new pair, and never a database with the wrong snapshot beside it.
+//! One small file names the database and the newest snapshot. It is replaced by a rename, so a
+//! crash leaves the old pair or the new pair, and never a database with the wrong snapshot beside
+//! it.
 
 use std::{
     fs, io,
@@ -20,8 +21,8 @@ use crate::storage::durable;
 pub(super) struct StatePointer {
     pub(super) database: u64,
     pub(super) snapshot: Option<u64>,
-    /// The state's apply version, if above 1. A release that knows only version 1 rejects a pointer with this field, so it cannot apply old
-    /// rules to a newer log.
+    /// The state's apply version, if above 1. A release that knows only version 1 rejects a pointer
+    /// with this field, so it cannot apply old rules to a newer log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) apply_version: Option<u32>,
 }
@@ -33,26 +34,52 @@ pub(super) fn exists(root: &Path) -> bool {
 
 impl StatePointer {
     /// The pointer of a new state.
-    const FIRST: Self = Self { database: 1, snapshot: None, apply_version: None };
+    const FIRST: Self = Self {
+        database: 1,
+        snapshot: None,
+        apply_version: None,
+    };
 
     /// Reads the pointer. A state whose first open never completed starts afresh.
     pub(super) fn read(root: &Path) -> Result<Self, StoreError> {
         let path = file(root);
         match fs::read(&path) {
-            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| StoreError::PointerDamaged { path, reason: error.to_string() }),
+            Ok(bytes) => {
+                serde_json::from_slice(&bytes).map_err(|error| StoreError::PointerDamaged {
+                    path,
+                    reason: error.to_string(),
+                })
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::first(root),
-            Err(source) => Err(StoreError::File { action: "reading", path, source }),
+            Err(source) => Err(StoreError::File {
+                action: "reading",
+                path,
+                source,
+            }),
         }
     }
 
-    /// The pointer is written once the first database is open. Any other directory here was named by a pointer that is now lost, and must
-    /// not be treated as garbage.
+    /// The pointer is written once the first database is open. Any other directory here was named
+    /// by a pointer that is now lost, and must not be treated as garbage.
     fn first(root: &Path) -> Result<Self, StoreError> {
         let first = Self::FIRST.database_path(root);
-        for entry in fs::read_dir(root).map_err(|source| StoreError::File { action: "reading", path: root.to_owned(), source })? {
-            let path = entry.map_err(|source| StoreError::File { action: "reading", path: root.to_owned(), source })?.path();
+        for entry in fs::read_dir(root).map_err(|source| StoreError::File {
+            action: "reading",
+            path: root.to_owned(),
+            source,
+        })? {
+            let path = entry
+                .map_err(|source| StoreError::File {
+                    action: "reading",
+                    path: root.to_owned(),
+                    source,
+                })?
+                .path();
             if path.is_dir() && path != first {
-                return Err(StoreError::PointerDamaged { path: file(root), reason: format!("missing, but {} is there", path.display()) });
+                return Err(StoreError::PointerDamaged {
+                    path: file(root),
+                    reason: format!("missing, but {} is there", path.display()),
+                });
             }
         }
         Ok(Self::FIRST)
@@ -63,8 +90,14 @@ impl StatePointer {
     /// On return: the next start opens these directories. A crash before leaves the former ones.
     pub(super) fn write(&self, root: &Path) -> Result<(), StoreError> {
         let path = file(root);
-        let written = serde_json::to_vec(self).map_err(io::Error::from).and_then(|bytes| durable::replace(&path, &bytes));
-        written.map_err(|source| StoreError::File { action: "writing", path, source })
+        let written = serde_json::to_vec(self)
+            .map_err(io::Error::from)
+            .and_then(|bytes| durable::replace(&path, &bytes));
+        written.map_err(|source| StoreError::File {
+            action: "writing",
+            path,
+            source,
+        })
     }
 
     pub(super) fn database_path(&self, root: &Path) -> PathBuf {
@@ -82,7 +115,9 @@ impl StatePointer {
     fn names(&self, root: &Path, path: &Path) -> bool {
         path == file(root)
             || path == self.database_path(root)
-            || self.snapshot.is_some_and(|number| path == Self::snapshot_name(root, number))
+            || self
+                .snapshot
+                .is_some_and(|number| path == Self::snapshot_name(root, number))
     }
 }
 
@@ -93,16 +128,27 @@ pub(super) struct DirectoryCounter(AtomicU64);
 impl DirectoryCounter {
     /// Removes everything that `pointer` does not name, and continues after its numbers.
     pub(super) fn clean(root: &Path, pointer: &StatePointer) -> Result<Self, StoreError> {
-        let failed = |source| StoreError::File { action: "cleaning", path: root.to_owned(), source };
+        let failed = |source| StoreError::File {
+            action: "cleaning",
+            path: root.to_owned(),
+            source,
+        };
         for entry in fs::read_dir(root).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if pointer.names(root, &path) {
                 continue;
             }
             tracing::info!(path = %path.display(), "removing what interrupted work left behind");
-            if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }.map_err(failed)?;
+            if path.is_dir() {
+                fs::remove_dir_all(&path)
+            } else {
+                fs::remove_file(&path)
+            }
+            .map_err(failed)?;
         }
-        Ok(Self(AtomicU64::new(pointer.database.max(pointer.snapshot.unwrap_or(0)))))
+        Ok(Self(AtomicU64::new(
+            pointer.database.max(pointer.snapshot.unwrap_or(0)),
+        )))
     }
 
     pub(super) fn next(&self) -> u64 {

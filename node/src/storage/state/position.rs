@@ -20,27 +20,42 @@ pub(super) const MEMBERSHIP: &[u8] = b"membership";
 /// Term, leader and index, big-endian.
 pub(super) fn encode_applied(log_id: &LogId<u64>) -> Vec<u8> {
     let LogId { leader_id, index } = log_id;
-    [leader_id.term, leader_id.node_id, *index].iter().flat_map(|number| number.to_be_bytes()).collect()
+    [leader_id.term, leader_id.node_id, *index]
+        .iter()
+        .flat_map(|number| number.to_be_bytes())
+        .collect()
 }
 
 fn decode_applied(row: &[u8]) -> Option<LogId<u64>> {
     let (term, rest) = row.split_first_chunk::<8>()?;
     let (leader, index) = rest.split_first_chunk::<8>()?;
     let leader = CommittedLeaderId::new(u64::from_be_bytes(*term), u64::from_be_bytes(*leader));
-    Some(LogId::new(leader, u64::from_be_bytes(index.try_into().ok()?)))
+    Some(LogId::new(
+        leader,
+        u64::from_be_bytes(index.try_into().ok()?),
+    ))
 }
 
 impl AppliedPosition {
     /// Reads the two rows; a state that never applied anything has neither.
-    pub(super) fn decode(applied: Option<&[u8]>, membership: Option<&[u8]>) -> Result<Self, StoreError> {
+    pub(super) fn decode(
+        applied: Option<&[u8]>,
+        membership: Option<&[u8]>,
+    ) -> Result<Self, StoreError> {
         let applied = match applied {
-            Some(row) => Some(decode_applied(row).ok_or(StoreError::PositionDamaged { what: "applied" })?),
+            Some(row) => {
+                Some(decode_applied(row).ok_or(StoreError::PositionDamaged { what: "applied" })?)
+            }
             None => None,
         };
         let membership = match membership {
-            Some(row) => serde_json::from_slice(row).map_err(|_| StoreError::PositionDamaged { what: "membership" })?,
+            Some(row) => serde_json::from_slice(row)
+                .map_err(|_| StoreError::PositionDamaged { what: "membership" })?,
             None => StoredMembership::default(),
         };
-        Ok(Self { applied, membership })
+        Ok(Self {
+            applied,
+            membership,
+        })
     }
 }

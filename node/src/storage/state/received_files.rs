@@ -1,6 +1,8 @@
-//! Resumable snapshot transfer: keeps the SST files that arrived complete, so that a retry does not resend them, even after a restart.
+//! Resumable snapshot transfer: keeps the SST files that arrived complete, so that a retry does not
+//! resend them, even after a restart.
 //!
-//! Each is a hard link `arriving/<name>-<size>.<digest>`, made after the file was checked and fsynced.
+//! Each is a hard link `arriving/<name>-<size>.<digest>`, made after the file was checked and
+//! fsynced.
 
 use std::{
     collections::BTreeSet,
@@ -27,12 +29,16 @@ fn stem(header: &FileHeader) -> String {
 
 impl ReceivedFiles {
     pub(super) fn new(root: PathBuf) -> Self {
-        Self { root, steps: Arc::default() }
+        Self {
+            root,
+            steps: Arc::default(),
+        }
     }
 
     /// The caller has checked that the name is that of a snapshot's file.
     fn path(&self, header: &FileHeader) -> PathBuf {
-        self.root.join(format!("{}.{}", stem(header), hex::encode(&header.digest)))
+        self.root
+            .join(format!("{}.{}", stem(header), hex::encode(&header.digest)))
     }
 
     /// Increments the progress counter that the sender polls.
@@ -46,8 +52,13 @@ impl ReceivedFiles {
 
     pub(crate) fn keep(&self, file: &Path, header: &FileHeader) -> io::Result<()> {
         fs::create_dir_all(&self.root)?;
-        fs::hard_link(file, self.path(header))
-            .or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
+        fs::hard_link(file, self.path(header)).or_else(|error| {
+            if error.kind() == io::ErrorKind::AlreadyExists {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })
     }
 
     pub(crate) fn link(&self, header: &FileHeader, to: &Path) -> io::Result<()> {
@@ -59,13 +70,21 @@ impl ReceivedFiles {
         let wanted: BTreeSet<String> = coming.iter().map(stem).collect();
         let digest = |file: fs::DirEntry| {
             let name = file.file_name().into_string().ok()?;
-            let digest = name.rsplit_once('.').filter(|(stem, _)| wanted.contains(*stem)).and_then(|(_, digest)| hex::decode(digest).ok());
+            let digest = name
+                .rsplit_once('.')
+                .filter(|(stem, _)| wanted.contains(*stem))
+                .and_then(|(_, digest)| hex::decode(digest).ok());
             if digest.is_none() {
                 drop(fs::remove_file(file.path()));
             }
             digest
         };
-        fs::read_dir(&self.root).into_iter().flatten().flatten().filter_map(digest).collect()
+        fs::read_dir(&self.root)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(digest)
+            .collect()
     }
 
     /// Forgets all files. What cannot be removed now goes with the next transfer.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use proofline_ledger::{Changes, Direction, KeyRange, Row, Store, StoreFault, Table, WritableStore};
+use proofline_ledger::{
+    Changes, Direction, KeyRange, Row, Store, StoreFault, Table, WritableStore,
+};
 
 use super::database::StateDb;
 
@@ -20,7 +22,13 @@ impl Store for SharedState {
         self.0.get(table, key)
     }
 
-    fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault> {
         self.0.scan(table, range, direction, limit)
     }
 }

@@ -2,9 +2,14 @@
 
 use std::{fs, path::PathBuf, sync::Arc};
 
-use proofline_ledger::{Changes, Direction, KeyRange, Row, Store, StoreFault, Table, WritableStore, listing};
+use proofline_ledger::{
+    Changes, Direction, KeyRange, Row, Store, StoreFault, Table, WritableStore, listing,
+};
 
-use super::{EndedLogs, ReplayTarget, SharedState, StateDb, StoreError, database::Caches, directory::Directory, pointer::StatePointer};
+use super::{
+    EndedLogs, ReplayTarget, SharedState, StateDb, StoreError, database::Caches,
+    directory::Directory, pointer::StatePointer,
+};
 use crate::storage::{data_dir::DataDir, durable};
 
 impl ReplayTarget for RestoreTarget {
@@ -13,7 +18,8 @@ impl ReplayTarget for RestoreTarget {
     }
 }
 
-/// A state that is being filled. It becomes the directory's with [`Self::finish`]; a crash before leaves the directory without a state.
+/// A state that is being filled. It becomes the directory's with [`Self::finish`]; a crash before
+/// leaves the directory without a state.
 pub(crate) struct RestoreTarget {
     state: SharedState,
     ended: EndedLogs,
@@ -23,21 +29,36 @@ pub(crate) struct RestoreTarget {
 
 impl RestoreTarget {
     pub(crate) fn begin(dir: &DataDir) -> Result<Self, StoreError> {
-        let (scratch, caches) = (Directory::temporary(dir.root().join("restoring")), Caches::new());
+        let (scratch, caches) = (
+            Directory::temporary(dir.root().join("restoring")),
+            Caches::new(),
+        );
         let target = StatePointer::read(&dir.state())?.database_path(&dir.state());
         for left_over in [scratch.path(), &target] {
             drop(fs::remove_dir_all(left_over));
         }
         scratch.create()?;
-        let state = StateDb::open(Arc::new(Directory::persistent(scratch.path().join("db"))), &caches)?;
-        Ok(Self { state: SharedState(Arc::new(state)), ended: EndedLogs::new(dir.logs(), caches), scratch, target })
+        let state = StateDb::open(
+            Arc::new(Directory::persistent(scratch.path().join("db"))),
+            &caches,
+        )?;
+        Ok(Self {
+            state: SharedState(Arc::new(state)),
+            ended: EndedLogs::new(dir.logs(), caches),
+            scratch,
+            target,
+        })
     }
 
     pub(crate) fn finish(self) -> Result<(), StoreError> {
         self.state.0.flush_durably()?;
         drop(self.state);
         let renamed = durable::rename(&self.scratch.path().join("db"), &self.target);
-        renamed.map_err(|source| StoreError::File { action: "restoring", path: self.target, source })
+        renamed.map_err(|source| StoreError::File {
+            action: "restoring",
+            path: self.target,
+            source,
+        })
     }
 }
 
@@ -46,7 +67,13 @@ impl Store for RestoreTarget {
         self.state.get(table, key)
     }
 
-    fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault> {
         self.state.scan(table, range, direction, limit)
     }
 }
@@ -57,9 +84,19 @@ impl WritableStore for RestoreTarget {
     }
 
     fn leave_log(&mut self) -> Result<(), StoreFault> {
-        let (log, copy) = (listing::head(&self.state)?.size.log(), self.scratch.path().join("ended"));
-        let kept = self.state.0.checkpoint(&copy).and_then(|()| self.ended.take(log, &copy));
-        kept.map_err(|error| StoreFault::Unreadable { table: Table::Entries, reason: error.to_string() })?;
+        let (log, copy) = (
+            listing::head(&self.state)?.size.log(),
+            self.scratch.path().join("ended"),
+        );
+        let kept = self
+            .state
+            .0
+            .checkpoint(&copy)
+            .and_then(|()| self.ended.take(log, &copy));
+        kept.map_err(|error| StoreFault::Unreadable {
+            table: Table::Entries,
+            reason: error.to_string(),
+        })?;
         self.state.leave_log()
     }
 }

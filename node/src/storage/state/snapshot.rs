@@ -44,11 +44,18 @@ pub struct StoredSnapshot {
 
 impl SnapshotFiles {
     pub(super) fn new(directory: Arc<Directory>) -> Self {
-        Self { directory, loan: None, arrivals: None }
+        Self {
+            directory,
+            loan: None,
+            arrivals: None,
+        }
     }
 
     pub(super) fn arriving(self, arrivals: ReceivedFiles) -> Self {
-        Self { arrivals: Some(arrivals), ..self }
+        Self {
+            arrivals: Some(arrivals),
+            ..self
+        }
     }
 
     /// Returns whether the log after this snapshot was purged, which makes sending it useless.
@@ -63,10 +70,15 @@ impl SnapshotFiles {
 
     /// Returns the same files with a lease, for sending.
     pub(super) fn lent(&self, loan: SnapshotLease) -> Self {
-        Self { directory: Arc::clone(&self.directory), loan: Some(Arc::new(loan)), arrivals: None }
+        Self {
+            directory: Arc::clone(&self.directory),
+            loan: Some(Arc::new(loan)),
+            arrivals: None,
+        }
     }
 
-    /// Refers to files under a path that this value does not own: nothing there is created, read or removed.
+    /// Refers to files under a path that this value does not own: nothing there is created, read or
+    /// removed.
     #[must_use]
     pub fn named(path: PathBuf) -> Self {
         Self::new(Arc::new(Directory::persistent(path)))
@@ -87,13 +99,21 @@ impl SnapshotFiles {
     /// # Errors
     /// [`StoreError::File`] when the directory cannot be read.
     pub fn list(&self) -> Result<Vec<SnapshotFile>, StoreError> {
-        let failed = |source| StoreError::File { action: "listing", path: self.directory.path().to_owned(), source };
+        let failed = |source| StoreError::File {
+            action: "listing",
+            path: self.directory.path().to_owned(),
+            source,
+        };
         let mut files = Vec::new();
         for entry in fs::read_dir(self.directory.path()).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let size_bytes = entry.metadata().map_err(failed)?.len();
             match entry.file_name().into_string() {
-                Ok(name) if is_snapshot_file(&name) => files.push(SnapshotFile { name, size_bytes, path: entry.path() }),
+                Ok(name) if is_snapshot_file(&name) => files.push(SnapshotFile {
+                    name,
+                    size_bytes,
+                    path: entry.path(),
+                }),
                 // RocksDB's info logs and lock files.
                 Ok(_) | Err(_) => {}
             }
@@ -118,27 +138,37 @@ impl SnapshotFiles {
         self.directory.sync()
     }
 
-    /// Opens the files as the database that they must be, and compares what they cover with what was announced.
+    /// Opens the files as the database that they must be, and compares what they cover with what
+    /// was announced.
     ///
     /// # Errors
-    /// [`StoreError::SnapshotUnlike`] when they cover something else, another one when they are no database.
+    /// [`StoreError::SnapshotUnlike`] when they cover something else, another one when they are no
+    /// database.
     pub fn check(&self, announced: &SnapshotMeta<u64, Member>) -> Result<(), StoreError> {
         let found = meta(database::position_at(self.directory.path())?);
-        if announced.last_log_id == found.last_log_id && announced.last_membership == found.last_membership {
+        if announced.last_log_id == found.last_log_id
+            && announced.last_membership == found.last_membership
+        {
             return Ok(());
         }
-        Err(StoreError::SnapshotUnlike { announced: announced.to_string(), found: found.to_string() })
+        Err(StoreError::SnapshotUnlike {
+            announced: announced.to_string(),
+            found: found.to_string(),
+        })
     }
 
-    /// Reads all rows to verify every checksum, so that corruption at the sender does not spread here.
+    /// Reads all rows to verify every checksum, so that corruption at the sender does not spread
+    /// here.
     ///
     /// # Errors
-    /// [`StoreError::Corrupted`] when the files do not hold what was written to them, another one when they cannot be read.
+    /// [`StoreError::Corrupted`] when the files do not hold what was written to them, another one
+    /// when they cannot be read.
     pub fn verify(&self) -> Result<(), StoreError> {
         database::read_all_at(self.directory.path(), || self.step())
     }
 
-    /// Fills the new directory `to` with the same content: files that are never written again are shared, the others copied.
+    /// Fills the new directory `to` with the same content: files that are never written again are
+    /// shared, the others copied.
     ///
     /// On return: the new directory is durable. A crash before that leaves garbage in it.
     pub(super) fn link_into(&self, to: &Directory) -> Result<(), StoreError> {
@@ -146,8 +176,16 @@ impl SnapshotFiles {
         for file in self.list()? {
             self.step();
             let target = to.path().join(&file.name);
-            let linked = if is_table(&file.name) { fs::hard_link(&file.path, &target) } else { fs::copy(&file.path, &target).map(drop) };
-            linked.map_err(|source| StoreError::File { action: "linking", path: target, source })?;
+            let linked = if is_table(&file.name) {
+                fs::hard_link(&file.path, &target)
+            } else {
+                fs::copy(&file.path, &target).map(drop)
+            };
+            linked.map_err(|source| StoreError::File {
+                action: "linking",
+                path: target,
+                source,
+            })?;
         }
         to.sync()
     }
@@ -157,7 +195,11 @@ impl StoredSnapshot {
     /// Reads what the snapshot in `directory` covers.
     pub(super) fn load(number: u64, directory: Arc<Directory>) -> Result<Self, StoreError> {
         let position = database::position_at(directory.path())?;
-        Ok(Self { meta: meta(position), files: SnapshotFiles::new(directory), number })
+        Ok(Self {
+            meta: meta(position),
+            files: SnapshotFiles::new(directory),
+            number,
+        })
     }
 
     /// Returns whether this one covers more than `other`.
@@ -168,18 +210,27 @@ impl StoredSnapshot {
 
 /// Describes a snapshot of `position`. The same position gives the same description, on every node.
 fn meta(position: AppliedPosition) -> SnapshotMeta<u64, Member> {
-    let AppliedPosition { applied, membership } = position;
+    let AppliedPosition {
+        applied,
+        membership,
+    } = position;
     let snapshot_id = applied.map_or_else(|| "empty".to_owned(), |at| at.to_string());
-    SnapshotMeta { last_log_id: applied, last_membership: membership, snapshot_id }
+    SnapshotMeta {
+        last_log_id: applied,
+        last_membership: membership,
+        snapshot_id,
+    }
 }
 
 fn index(log_id: Option<LogId<u64>>) -> Option<u64> {
     log_id.map(|at| at.index)
 }
 
-/// Accepts exactly the names that a database directory needs; nothing that could lead out of the directory.
+/// Accepts exactly the names that a database directory needs; nothing that could lead out of the
+/// directory.
 fn is_snapshot_file(name: &str) -> bool {
-    let numbered = |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let numbered =
+        |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     name == "CURRENT"
         || name.strip_prefix("MANIFEST-").is_some_and(numbered)
         || name.strip_prefix("OPTIONS-").is_some_and(numbered)
@@ -195,7 +246,20 @@ mod tests {
         for name in ["CURRENT", "MANIFEST-000005", "OPTIONS-000007", "000012.sst"] {
             assert!(is_snapshot_file(name), "{name}");
         }
-        for name in ["", ".", "..", "LOCK", "LOG", "IDENTITY", "../CURRENT", "/CURRENT", "MANIFEST-", ".sst", "a/1.sst", "1.sst/.."] {
+        for name in [
+            "",
+            ".",
+            "..",
+            "LOCK",
+            "LOG",
+            "IDENTITY",
+            "../CURRENT",
+            "/CURRENT",
+            "MANIFEST-",
+            ".sst",
+            "a/1.sst",
+            "1.sst/..",
+        ] {
             assert!(!is_snapshot_file(name), "{name}");
         }
     }

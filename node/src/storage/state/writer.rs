@@ -3,11 +3,14 @@ use std::sync::Arc;
 use openraft::{LogId, SnapshotMeta, StoredMembership};
 use proofline_ledger::{ChangeRef, Changes, Table, WritableStore as _};
 
-use super::{SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory, pointer::StatePointer};
+use super::{
+    SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory,
+    pointer::StatePointer,
+};
 use crate::member::Member;
 
-/// The single writer of the replicated state: commits applied entries, and sets the newest snapshot. It belongs to the apply thread.
-/// Node-local tables are written by the indexer.
+/// The single writer of the replicated state: commits applied entries, and sets the newest
+/// snapshot. It belongs to the apply thread. Node-local tables are written by the indexer.
 #[derive(Debug)]
 pub struct StateWriter {
     store: StateStore,
@@ -50,7 +53,10 @@ impl StateWriter {
         if apply_version <= self.pointer.apply_version.unwrap_or(1) {
             return Ok(());
         }
-        self.point(StatePointer { apply_version: Some(apply_version), ..self.pointer })
+        self.point(StatePointer {
+            apply_version: Some(apply_version),
+            ..self.pointer
+        })
     }
 
     /// Makes a snapshot that was built here the newest one, unless a newer one came meanwhile.
@@ -63,36 +69,55 @@ impl StateWriter {
         if !built.is_newer_than(self.store.snapshot().as_deref()) {
             return Ok(());
         }
-        self.point(StatePointer { snapshot: Some(built.number), ..self.pointer })?;
+        self.point(StatePointer {
+            snapshot: Some(built.number),
+            ..self.pointer
+        })?;
         self.replace_snapshot(built);
         Ok(())
     }
 
     /// Replaces the state by a snapshot that came from the leader as `announced`.
     ///
-    /// On return: the state and the newest snapshot are durably this one. A crash before that leaves the former state and garbage. Readers
-    /// that hold a view of the former state keep it.
+    /// On return: the state and the newest snapshot are durably this one. A crash before that
+    /// leaves the former state and garbage. Readers that hold a view of the former state keep it.
     ///
     /// # Errors
-    /// [`StoreError::SnapshotUnlike`] when the files hold something else; otherwise when the disk fails.
-    pub fn install(&mut self, announced: &SnapshotMeta<u64, Member>, received: &SnapshotFiles) -> Result<(), StoreError> {
+    /// [`StoreError::SnapshotUnlike`] when the files hold something else; otherwise when the disk
+    /// fails.
+    pub fn install(
+        &mut self,
+        announced: &SnapshotMeta<u64, Member>,
+        received: &SnapshotFiles,
+    ) -> Result<(), StoreError> {
         let number = self.store.numbers.next();
         let root = self.store.root.clone();
         let kept = Directory::temporary(StatePointer::snapshot_name(&root, number));
         received.link_into(&kept)?;
         let files = SnapshotFiles::new(Arc::new(kept));
         files.check(announced)?;
-        let stored = StoredSnapshot { meta: announced.clone(), files, number };
+        let stored = StoredSnapshot {
+            meta: announced.clone(),
+            files,
+            number,
+        };
 
         let live = Directory::temporary(StatePointer::database_name(&root, number));
         received.link_into(&live)?;
         let live = Arc::new(live);
         let database = StateDb::open(Arc::clone(&live), &self.store.caches)?;
-        // The sender's node-local tables are unverified. Delete them durably before a restart can find this state.
+        // The sender's node-local tables are unverified. Delete them durably before a restart can
+        // find this state.
         database.empty(Table::OF_ONE_NODE)?;
         database.flush_durably()?;
-        let apply_version = Some(database.apply_version()?).filter(|version| *version > 1).max(self.pointer.apply_version);
-        self.point(StatePointer { database: number, snapshot: Some(number), apply_version })?;
+        let apply_version = Some(database.apply_version()?)
+            .filter(|version| *version > 1)
+            .max(self.pointer.apply_version);
+        self.point(StatePointer {
+            database: number,
+            snapshot: Some(number),
+            apply_version,
+        })?;
         live.keep();
         self.store.current.swap(Arc::new(database)).retire();
         self.replace_snapshot(stored);
@@ -100,9 +125,11 @@ impl StateWriter {
         Ok(())
     }
 
-    /// Replaces the state by that of the next log, and keeps the old one among the ended logs. Both share their files.
+    /// Replaces the state by that of the next log, and keeps the old one among the ended logs. Both
+    /// share their files.
     ///
-    /// On return: the state is the successor's, after any crash. A crash before leaves the old state, which ends again.
+    /// On return: the state is the successor's, after any crash. A crash before leaves the old
+    /// state, which ends again.
     ///
     /// # Errors
     /// [`StoreError`] when the disk fails.
@@ -110,9 +137,13 @@ impl StateWriter {
         let (old, root) = (self.store.view(), self.store.root.clone());
         let copy = |number| {
             let copy = Directory::temporary(StatePointer::database_name(&root, number));
-            old.checkpoint(copy.path()).and_then(|()| copy.sync()).map(|()| copy)
+            old.checkpoint(copy.path())
+                .and_then(|()| copy.sync())
+                .map(|()| copy)
         };
-        self.store.ended.take(old.log(), copy(self.store.numbers.next())?.path())?;
+        self.store
+            .ended
+            .take(old.log(), copy(self.store.numbers.next())?.path())?;
         tracing::info!(log = old.log(), "the ended log is kept");
 
         let number = self.store.numbers.next();
@@ -122,7 +153,11 @@ impl StateWriter {
         database.write(changes)?;
         database.flush_durably()?;
         let database = database.identified()?;
-        self.point(StatePointer { database: number, apply_version: Some(database.apply_version()?), ..self.pointer })?;
+        self.point(StatePointer {
+            database: number,
+            apply_version: Some(database.apply_version()?),
+            ..self.pointer
+        })?;
         live.keep();
         self.store.current.swap(Arc::new(database)).retire();
         Ok(())

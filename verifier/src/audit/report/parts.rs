@@ -5,12 +5,21 @@ pub(super) fn badge(tone: &str, label: &str) -> String {
 }
 
 pub(super) fn proof_badge(is_proven: bool) -> String {
-    if is_proven { badge("good", "Proven") } else { badge("open", "Not proven") }
+    if is_proven {
+        badge("good", "Proven")
+    } else {
+        badge("open", "Not proven")
+    }
 }
 
 pub(super) fn capitalised(text: &str) -> String {
     let mut characters = text.chars();
-    characters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(characters).collect()
+    characters
+        .next()
+        .map(|first| first.to_ascii_uppercase())
+        .into_iter()
+        .chain(characters)
+        .collect()
 }
 
 pub(super) fn sentence(text: &str) -> String {

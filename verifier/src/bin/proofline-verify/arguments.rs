@@ -26,11 +26,13 @@ const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
     None => env!("CARGO_PKG_VERSION"),
 };
 
-/// Verifies evidence of a Proofline ledger offline. It reads only the given files, and trusts only the policy
+/// Verifies evidence of a Proofline ledger offline. It reads only the given files, and trusts only
+/// the policy
 #[derive(Debug, Parser)]
 #[command(name = "proofline-verify", version = VERSION, after_help = AFTER_HELP)]
 pub(crate) struct Arguments {
-    /// Evidence files of any kind: .tlog-proof, .cose-receipt, .session-proof, .session-evidence, .evidence.zip
+    /// Evidence files of any kind: .tlog-proof, .cose-receipt, .session-proof, .session-evidence,
+    /// .evidence.zip
     #[arg(value_name = "FILE", required = true)]
     pub(crate) files: Vec<PathBuf>,
 
@@ -46,7 +48,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_enum, default_value_t = OutputFormat::Human)]
     pub(crate) output: OutputFormat,
 
-    /// Write a report for people as one HTML page; it shows no content of a file that is not verified
+    /// Write a report for people as one HTML page; it shows no content of a file that is not
+    /// verified
     #[arg(long, value_name = "HTML")]
     pub(crate) report: Option<PathBuf>,
 
@@ -54,7 +57,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "OLDER_CHECKPOINT")]
     pub(crate) consistent_with: Option<PathBuf>,
 
-    /// Consistency proof from that checkpoint to the one in the files; not needed if both have the same size
+    /// Consistency proof from that checkpoint to the one in the files; not needed if both have the
+    /// same size
     #[arg(long, value_name = "PROOF", requires = "consistent_with")]
     pub(crate) consistency_proof: Option<PathBuf>,
 }

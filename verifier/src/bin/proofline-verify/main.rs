@@ -1,4 +1,5 @@
-//! `proofline-verify`: checks files of evidence against a policy file. No network, no clock, no trust in the ledger.
+//! `proofline-verify`: checks files of evidence against a policy file. No network, no clock, no
+//! trust in the ledger.
 
 mod arguments;
 
@@ -10,8 +11,8 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::Parser as _;
 use proofline_verifier::{
-    ConsistencyProof, FileReports, HeldCheckpoint, HtmlReport, Integrity, KeyError, Policy, PolicyError, PolicyLineError, Report, escape,
-    escape_json, verify, verify_cose_receipt,
+    ConsistencyProof, FileReports, HeldCheckpoint, HtmlReport, Integrity, KeyError, Policy,
+    PolicyError, PolicyLineError, Report, escape, escape_json, verify, verify_cose_receipt,
 };
 
 use crate::arguments::{Arguments, OutputFormat};
@@ -41,25 +42,43 @@ fn main() -> ExitCode {
     }
 }
 
-/// A policy that needs a newer verifier leaves the evidence undecided; everything else wrong with the arguments is usage.
+/// A policy that needs a newer verifier leaves the evidence undecided; everything else wrong with
+/// the arguments is usage.
 fn exit_code_of(error: &anyhow::Error) -> u8 {
     match error.downcast_ref::<PolicyError>() {
-        Some(PolicyError::Line { source: PolicyLineError::Key(KeyError::UnsupportedType(_)), .. }) => Integrity::Undecided.exit_code(),
+        Some(PolicyError::Line {
+            source: PolicyLineError::Key(KeyError::UnsupportedType(_)),
+            ..
+        }) => Integrity::Undecided.exit_code(),
         Some(_) | None => USAGE,
     }
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<u8> {
-    let policy = read(&arguments.policy).with_context(|| format!("policy {}", arguments.policy.display()))?;
-    let policy = Policy::parse(&policy).with_context(|| format!("policy {}", arguments.policy.display()))?;
-    policy.warnings().try_for_each(|warning| writeln!(io::stderr(), "warning: {warning}"))?;
+    let policy = read(&arguments.policy)
+        .with_context(|| format!("policy {}", arguments.policy.display()))?;
+    let policy =
+        Policy::parse(&policy).with_context(|| format!("policy {}", arguments.policy.display()))?;
+    policy
+        .warnings()
+        .try_for_each(|warning| writeln!(io::stderr(), "warning: {warning}"))?;
     let held = held_checkpoint(arguments)?;
     if let Some(path) = &arguments.report {
         check_replaceable(path)?;
     }
-    let entry = arguments.entry.as_deref().map(|path| read(path).with_context(|| path.display().to_string())).transpose()?;
+    let entry = arguments
+        .entry
+        .as_deref()
+        .map(|path| read(path).with_context(|| path.display().to_string()))
+        .transpose()?;
     let mut output = io::BufWriter::new(io::stdout().lock());
-    let reports = print(&mut output, arguments, &policy, &ExtraInputs { entry, held }).and_then(|reports| output.flush().map(|()| reports));
+    let reports = print(
+        &mut output,
+        arguments,
+        &policy,
+        &ExtraInputs { entry, held },
+    )
+    .and_then(|reports| output.flush().map(|()| reports));
     Ok(reports.context("cannot write")?.exit_code())
 }
 
@@ -69,8 +88,14 @@ struct ExtraInputs {
     held: Option<HeldCheckpoint>,
 }
 
-/// Verifies the files in order. Text output streams each report and ends with a summary; JSON output is one document.
-fn print(output: &mut impl io::Write, arguments: &Arguments, policy: &Policy, extra: &ExtraInputs) -> io::Result<FileReports> {
+/// Verifies the files in order. Text output streams each report and ends with a summary; JSON
+/// output is one document.
+fn print(
+    output: &mut impl io::Write,
+    arguments: &Arguments,
+    policy: &Policy,
+    extra: &ExtraInputs,
+) -> io::Result<FileReports> {
     let held = extra.held.as_ref();
     let mut reports = FileReports::default();
     let mut page = HtmlReport::default();
@@ -78,7 +103,9 @@ fn print(output: &mut impl io::Write, arguments: &Arguments, policy: &Policy, ex
         let name = file.to_string_lossy().into_owned();
         let report = match (&extra.entry, read(file)) {
             (Some(entry), Ok(file)) => verify_cose_receipt(&file, Some(entry), policy, held),
-            (None, Ok(file)) if arguments.report.is_some() => page.verify(&name, &file, policy, held),
+            (None, Ok(file)) if arguments.report.is_some() => {
+                page.verify(&name, &file, policy, held)
+            }
             (None, Ok(file)) => verify(&file, policy, held),
             (_, Err(error)) => {
                 let report = Report::unreadable(error.to_string());
@@ -93,7 +120,11 @@ fn print(output: &mut impl io::Write, arguments: &Arguments, policy: &Policy, ex
     }
     match arguments.output {
         OutputFormat::Human => write!(output, "{}", reports.summary())?,
-        OutputFormat::Json => writeln!(output, "{}", escape_json(&serde_json::to_string_pretty(&reports.to_json())?))?,
+        OutputFormat::Json => writeln!(
+            output,
+            "{}",
+            escape_json(&serde_json::to_string_pretty(&reports.to_json())?)
+        )?,
     }
     if let (Some(path), Some(page)) = (&arguments.report, page.render()) {
         std::fs::write(path, page)?;
@@ -107,13 +138,21 @@ fn check_replaceable(path: &Path) -> anyhow::Result<()> {
         return Ok(());
     }
     let mut begin = Vec::new();
-    File::open(path)?.take(PAGE_BEGIN.len() as u64).read_to_end(&mut begin)?;
-    anyhow::ensure!(begin.is_empty() || begin == PAGE_BEGIN, "{} exists and is not a report, so it was not replaced", path.display());
+    File::open(path)?
+        .take(PAGE_BEGIN.len() as u64)
+        .read_to_end(&mut begin)?;
+    anyhow::ensure!(
+        begin.is_empty() || begin == PAGE_BEGIN,
+        "{} exists and is not a report, so it was not replaced",
+        path.display()
+    );
     Ok(())
 }
 
 fn held_checkpoint(arguments: &Arguments) -> anyhow::Result<Option<HeldCheckpoint>> {
-    let Some(path) = &arguments.consistent_with else { return Ok(None) };
+    let Some(path) = &arguments.consistent_with else {
+        return Ok(None);
+    };
     let file = read(path).with_context(|| path.display().to_string())?;
     let checkpoint = proofline_verifier::checkpoint_in(&file).unwrap_or(file);
     let proof = match &arguments.consistency_proof {
@@ -128,12 +167,20 @@ fn held_checkpoint(arguments: &Arguments) -> anyhow::Result<Option<HeldCheckpoin
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     if path.is_dir() {
-        return Err(io::Error::new(io::ErrorKind::IsADirectory, "it is a directory. If evidence was unpacked, give the original zip file"));
+        return Err(io::Error::new(
+            io::ErrorKind::IsADirectory,
+            "it is a directory. If evidence was unpacked, give the original zip file",
+        ));
     }
     let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("longer than {FILE_BYTES_MAX} bytes")));
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("longer than {FILE_BYTES_MAX} bytes"),
+        ));
     }
     Ok(bytes)
 }

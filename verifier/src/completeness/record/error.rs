@@ -41,8 +41,13 @@ impl RecordError {
             Self::Page(error) => error.check(),
             Self::SampleUncounted => CheckName::Question,
             Self::CutShort(_) | Self::Order(_) => CheckName::PageOrder,
-            Self::OtherTenant(_) | Self::NoGenesis(_) | Self::EntryMissing(..) => CheckName::PageEntries,
-            Self::StrayList(_) | Self::RangeOrder(_) | Self::ListGap(_) | Self::TooManyEvents(_) => CheckName::KeyRanges,
+            Self::OtherTenant(_) | Self::NoGenesis(_) | Self::EntryMissing(..) => {
+                CheckName::PageEntries
+            }
+            Self::StrayList(_)
+            | Self::RangeOrder(_)
+            | Self::ListGap(_)
+            | Self::TooManyEvents(_) => CheckName::KeyRanges,
             Self::NotCarried(..) => CheckName::KeysCarried,
         }
     }
@@ -50,6 +55,10 @@ impl RecordError {
 
 impl Refusal for RecordError {
     fn outcome(&self) -> Outcome {
-        if let Self::Page(error) = self { error.outcome() } else { Outcome::Failed }
+        if let Self::Page(error) = self {
+            error.outcome()
+        } else {
+            Outcome::Failed
+        }
     }
 }

@@ -30,14 +30,22 @@ pub(crate) enum Placement {
 
 impl Placement {
     /// A misdated entry is within every period that it may be of.
-    pub(crate) fn of(entry: &LogEntry, query: &v1::TenantQuery, misdated: Option<v1::MisdatedStretch>) -> Self {
+    pub(crate) fn of(
+        entry: &LogEntry,
+        query: &v1::TenantQuery,
+        misdated: Option<v1::MisdatedStretch>,
+    ) -> Self {
         let (index, unix_ns) = (entry.index.0, entry.committed_unix_ns);
         let (from_unix_ns, to_unix_ns) = (query.from_unix_ns, query.to_unix_ns);
-        let (from_unix_ns, to_unix_ns) = misdated.map_or((from_unix_ns, to_unix_ns), |stretch| stretch.widen(from_unix_ns, to_unix_ns));
+        let (from_unix_ns, to_unix_ns) = misdated.map_or((from_unix_ns, to_unix_ns), |stretch| {
+            stretch.widen(from_unix_ns, to_unix_ns)
+        });
 
         if index < query.from_index || unix_ns < from_unix_ns {
             Self::Before
-        } else if (query.to_index != 0 && index >= query.to_index) || (to_unix_ns != 0 && unix_ns >= to_unix_ns) {
+        } else if (query.to_index != 0 && index >= query.to_index)
+            || (to_unix_ns != 0 && unix_ns >= to_unix_ns)
+        {
             Self::After
         } else {
             Self::Within
@@ -56,7 +64,8 @@ pub(crate) struct ActivityTally {
 impl ActivityTally {
     pub(crate) fn add(&mut self, other: Self) {
         self.events = self.events.saturating_add(other.events);
-        (self.last_index, self.last_unix_ns) = (self.last_index, self.last_unix_ns).max((other.last_index, other.last_unix_ns));
+        (self.last_index, self.last_unix_ns) =
+            (self.last_index, self.last_unix_ns).max((other.last_index, other.last_unix_ns));
     }
 }
 
@@ -102,7 +111,8 @@ pub(super) struct LogRecord {
     pub(super) misdated: Option<v1::MisdatedStretch>,
     pub(super) entries: Vec<KnownEntry>,
     lists: BTreeMap<EntryKey, KnownList>,
-    /// The activities of the period's events before `kinds_from`, as counted here and as the node reports them.
+    /// The activities of the period's events before `kinds_from`, as counted here and as the node
+    /// reports them.
     pub(super) counted_activity: BTreeMap<String, ActivityTally>,
     pub(super) reported_activity: Vec<v1::ActivityCount>,
     /// The activity of each later event, hashed.
@@ -110,13 +120,22 @@ pub(super) struct LogRecord {
 }
 
 impl LogRecord {
-    pub(super) fn new(checkpoint: &VerifiedCheckpoint, note: &[u8], commitment_index: u64, misdated: Option<v1::MisdatedStretch>) -> Self {
-        let map_of_loss = checkpoint.end.filter(|end| end.size() == checkpoint.size && commitment_index == checkpoint.size.0);
-        let commitment = map_of_loss.and_then(|end| end.map_root).map(|map_root| Commitment {
-            index: EntryIndex(commitment_index),
-            size: checkpoint.size,
-            map_root,
-        });
+    pub(super) fn new(
+        checkpoint: &VerifiedCheckpoint,
+        note: &[u8],
+        commitment_index: u64,
+        misdated: Option<v1::MisdatedStretch>,
+    ) -> Self {
+        let map_of_loss = checkpoint
+            .end
+            .filter(|end| end.size() == checkpoint.size && commitment_index == checkpoint.size.0);
+        let commitment = map_of_loss
+            .and_then(|end| end.map_root)
+            .map(|map_root| Commitment {
+                index: EntryIndex(commitment_index),
+                size: checkpoint.size,
+                map_root,
+            });
         Self {
             checkpoint: checkpoint.clone(),
             note: note.to_vec(),
@@ -137,24 +156,44 @@ impl LogRecord {
     }
 
     /// Verifies the log's next page, which is page `number` of the file, and returns its entries.
-    pub(super) fn push(&mut self, page: &v1::LineagePage, number: u64, query: &v1::TenantQuery) -> Result<Vec<AnswerEntry>, RecordError> {
-        let at = |fault: AnswerFault| RecordError::Page(AnswerError { page: number, fault });
+    pub(super) fn push(
+        &mut self,
+        page: &v1::LineagePage,
+        number: u64,
+        query: &v1::TenantQuery,
+    ) -> Result<Vec<AnswerEntry>, RecordError> {
+        let at = |fault: AnswerFault| {
+            RecordError::Page(AnswerError {
+                page: number,
+                fault,
+            })
+        };
         self.check_order(page).map_err(at)?;
         let shown = verify_included_entries(page, &self.checkpoint).map_err(at)?;
-        batch_parts::verify(shown.values().map(|it| &it.entry), page, &self.checkpoint).map_err(|error| at(error.into()))?;
+        batch_parts::verify(shown.values().map(|it| &it.entry), page, &self.checkpoint)
+            .map_err(|error| at(error.into()))?;
         for (one, exact) in shown.values().zip(&page.entries) {
             self.add_entry(&one.entry, &exact.entry, query)?;
             if self.commitment_index != 0 && exact.index == self.commitment_index {
-                self.commitment = Some(Commitment::read(one.entry.index, Some(&one.entry)).map_err(|error| at(error.into()))?);
+                self.commitment = Some(
+                    Commitment::read(one.entry.index, Some(&one.entry))
+                        .map_err(|error| at(error.into()))?,
+                );
             }
         }
         for range in &page.ranges {
-            let commitment = self.commitment.ok_or_else(|| at(CommitmentError::Missing(EntryIndex(self.commitment_index)).into()))?;
-            let parsed = ListRange::verify_map(range, &commitment.map_root).map_err(|error| at(error.into()))?;
-            parsed.verify_list(&range.range_path, commitment.size.0).map_err(|error| at(error.into()))?;
+            let commitment = self.commitment.ok_or_else(|| {
+                at(CommitmentError::Missing(EntryIndex(self.commitment_index)).into())
+            })?;
+            let parsed = ListRange::verify_map(range, &commitment.map_root)
+                .map_err(|error| at(error.into()))?;
+            parsed
+                .verify_list(&range.range_path, commitment.size.0)
+                .map_err(|error| at(error.into()))?;
             self.add_range(parsed.key, range, &query.tenant_id)?;
         }
-        (self.pages, self.has_ended, self.is_unsigned) = (self.pages + 1, page.last, self.is_unsigned || page.unsigned);
+        (self.pages, self.has_ended, self.is_unsigned) =
+            (self.pages + 1, page.last, self.is_unsigned || page.unsigned);
         Ok(shown.into_values().collect())
     }
 
@@ -174,9 +213,18 @@ impl LogRecord {
         }
     }
 
-    fn add_entry(&mut self, entry: &LogEntry, exact: &[u8], query: &v1::TenantQuery) -> Result<(), RecordError> {
+    fn add_entry(
+        &mut self,
+        entry: &LogEntry,
+        exact: &[u8],
+        query: &v1::TenantQuery,
+    ) -> Result<(), RecordError> {
         let (index, unix_ns) = (entry.index.0, entry.committed_unix_ns);
-        if self.entries.last().is_some_and(|last| last.index >= index || last.unix_ns > unix_ns) {
+        if self
+            .entries
+            .last()
+            .is_some_and(|last| last.index >= index || last.unix_ns > unix_ns)
+        {
             return Err(RecordError::Order(entry.index));
         }
         let EntryKinds { tenant, kinds } = EntryKinds::of(entry, exact);
@@ -186,40 +234,74 @@ impl LogRecord {
         }
         let version = match (&entry.body, action_of(entry)) {
             (Body::Genesis(genesis), _) => {
-                self.loss_before = genesis.predecessor.as_ref().and_then(|predecessor| predecessor.loss());
+                self.loss_before = genesis
+                    .predecessor
+                    .as_ref()
+                    .and_then(|predecessor| predecessor.loss());
                 genesis.apply_version
             }
             (_, Some(Action::RaiseApplyVersion(raise))) => raise.to,
             _ => 0,
         };
-        self.kinds_from = self.kinds_from.or((version >= KINDS_VERSION).then_some(index));
+        self.kinds_from = self
+            .kinds_from
+            .or((version >= KINDS_VERSION).then_some(index));
         let placement = Placement::of(entry, query, self.misdated);
-        if let Some(activity) = activity_of(entry).filter(|_| query.activity && placement == Placement::Within) {
+        if let Some(activity) =
+            activity_of(entry).filter(|_| query.activity && placement == Placement::Within)
+        {
             if self.kinds_from.is_some() {
-                self.activity_digests.insert(index, blake3::hash(activity.as_bytes()));
+                self.activity_digests
+                    .insert(index, blake3::hash(activity.as_bytes()));
             } else {
-                self.counted_activity.entry(activity).or_default().add(ActivityTally {
-                    events: 1,
-                    last_index: index,
-                    last_unix_ns: unix_ns,
-                });
+                self.counted_activity
+                    .entry(activity)
+                    .or_default()
+                    .add(ActivityTally {
+                        events: 1,
+                        last_index: index,
+                        last_unix_ns: unix_ns,
+                    });
             }
         }
-        let kinds = kinds.into_iter().fold(0, |bits, kind| bits | 1 << kind as u16);
-        self.entries.push(KnownEntry { index, unix_ns, placement, kinds, is_of_all_tenants });
+        let kinds = kinds
+            .into_iter()
+            .fold(0, |bits, kind| bits | 1 << kind as u16);
+        self.entries.push(KnownEntry {
+            index,
+            unix_ns,
+            placement,
+            kinds,
+            is_of_all_tenants,
+        });
         Ok(())
     }
 
-    fn add_range(&mut self, key: EntryKey, range: &v1::KeyRange, tenant: &str) -> Result<(), RecordError> {
-        let is_own = key.tenant_id == tenant && matches!(key.dimension, Dimension::Kind | Dimension::Activity);
+    fn add_range(
+        &mut self,
+        key: EntryKey,
+        range: &v1::KeyRange,
+        tenant: &str,
+    ) -> Result<(), RecordError> {
+        let is_own = key.tenant_id == tenant
+            && matches!(key.dimension, Dimension::Kind | Dimension::Activity);
         if !is_own && (key.dimension, key.tenant_id.as_str()) != (Dimension::Kind, ALL_TENANTS) {
             return Err(RecordError::StrayList(key));
         }
-        let list = self.lists.entry(key.clone()).or_insert(KnownList { count: range.count, positions: Vec::new(), indexes: Vec::new() });
-        if list.positions.last().is_some_and(|last| *last >= range.from) {
+        let list = self.lists.entry(key.clone()).or_insert(KnownList {
+            count: range.count,
+            positions: Vec::new(),
+            indexes: Vec::new(),
+        });
+        if list
+            .positions
+            .last()
+            .is_some_and(|last| *last >= range.from)
+        {
             return Err(RecordError::RangeOrder(key));
         }
-        list.positions.extend((range.from..).take(range.indexes.len()));
+        list.positions
+            .extend((range.from..).take(range.indexes.len()));
         list.indexes.extend(&range.indexes);
         Ok(())
     }
@@ -227,36 +309,64 @@ impl LogRecord {
     /// Returns the entries of a window that are in the file.
     pub(super) fn entries_in(&self, window: &Range<u64>) -> &[KnownEntry] {
         let at = |index: u64| self.entries.partition_point(|entry| entry.index < index);
-        self.entries.get(at(window.start)..at(window.end)).unwrap_or_default()
+        self.entries
+            .get(at(window.start)..at(window.end))
+            .unwrap_or_default()
     }
 
     /// Returns the keys of the activities that the file has ranges of.
     pub(super) fn activities(&self) -> impl Iterator<Item = &EntryKey> {
-        self.lists.keys().filter(|key| key.dimension == Dimension::Activity)
+        self.lists
+            .keys()
+            .filter(|key| key.dimension == Dimension::Activity)
     }
 
-    /// Returns the positions of a list whose indexes are in a window. The file must show the positions on both sides of each edge.
-    pub(super) fn positions(&self, key: &EntryKey, window: &Range<u64>) -> Result<Range<u64>, RecordError> {
+    /// Returns the positions of a list whose indexes are in a window. The file must show the
+    /// positions on both sides of each edge.
+    pub(super) fn positions(
+        &self,
+        key: &EntryKey,
+        window: &Range<u64>,
+    ) -> Result<Range<u64>, RecordError> {
         let edge = |list: &KnownList, index: u64| {
             let known = list.indexes.partition_point(|listed| *listed < index);
             let position = list.positions.get(known).copied().unwrap_or(list.count);
-            let after_previous = known.checked_sub(1).and_then(|previous| list.positions.get(previous)).map_or(0, |previous| previous + 1);
+            let after_previous = known
+                .checked_sub(1)
+                .and_then(|previous| list.positions.get(previous))
+                .map_or(0, |previous| previous + 1);
             (position == after_previous).then_some(position)
         };
-        let span = self.lists.get(key).and_then(|list| Some(edge(list, window.start)?..edge(list, window.end)?));
+        let span = self
+            .lists
+            .get(key)
+            .and_then(|list| Some(edge(list, window.start)?..edge(list, window.end)?));
         span.ok_or_else(|| RecordError::ListGap(key.clone()))
     }
 
     /// Returns the entry at a position of a list. It must be in the file, and carry the key.
     pub(super) fn listed(&self, key: &EntryKey, position: u64) -> Result<&KnownEntry, RecordError> {
-        let index = self.lists.get(key).and_then(|list| list.indexes.get(list.positions.binary_search(&position).ok()?));
+        let index = self.lists.get(key).and_then(|list| {
+            list.indexes
+                .get(list.positions.binary_search(&position).ok()?)
+        });
         let index = *index.ok_or_else(|| RecordError::ListGap(key.clone()))?;
-        let entry =
-            self.entries_in(&(index..index + 1)).first().ok_or_else(|| RecordError::EntryMissing(EntryIndex(index), key.clone()))?;
-        let is_carried = match EntryKind::from_str_name(&format!("ENTRY_KIND_{}", key.value)).filter(|_| key.dimension == Dimension::Kind) {
-            Some(kind) => entry.is(kind) && entry.is_of_all_tenants == (key.tenant_id == ALL_TENANTS),
+        let entry = self
+            .entries_in(&(index..index + 1))
+            .first()
+            .ok_or_else(|| RecordError::EntryMissing(EntryIndex(index), key.clone()))?;
+        let is_carried = match EntryKind::from_str_name(&format!("ENTRY_KIND_{}", key.value))
+            .filter(|_| key.dimension == Dimension::Kind)
+        {
+            Some(kind) => {
+                entry.is(kind) && entry.is_of_all_tenants == (key.tenant_id == ALL_TENANTS)
+            }
             None => self.activity_digests.get(&index) == Some(&blake3::hash(key.value.as_bytes())),
         };
-        if is_carried { Ok(entry) } else { Err(RecordError::NotCarried(EntryIndex(index), key.clone())) }
+        if is_carried {
+            Ok(entry)
+        } else {
+            Err(RecordError::NotCarried(EntryIndex(index), key.clone()))
+        }
     }
 }

@@ -1,7 +1,9 @@
-//! A strict reader for the subset of zip that evidence files use: one central directory and contiguous members.
+//! A strict reader for the subset of zip that evidence files use: one central directory and
+//! contiguous members.
 //!
-//! Invariants: local and central headers agree, every byte is accounted for, member names are unique, and no member is decompressed beyond
-//! its declared size or the format's limits. Timestamps, attributes and extra fields are ignored.
+//! Invariants: local and central headers agree, every byte is accounted for, member names are
+//! unique, and no member is decompressed beyond its declared size or the format's limits.
+//! Timestamps, attributes and extra fields are ignored.
 
 use std::collections::BTreeMap;
 
@@ -30,12 +32,14 @@ const FLAGS_ALLOWED: u16 = 0x0806;
 pub(crate) enum ArchiveError {
     /// Not the layout of a zip file.
     #[error(
-        "the zip file is damaged, or uses a layout that evidence files do not allow: {0}. If it was unpacked and packed again, ask for the original file"
+        "the zip file is damaged, or uses a layout that evidence files do not allow: {0}. If it \
+         was unpacked and packed again, ask for the original file"
     )]
     Layout(&'static str),
     /// A member name that evidence files do not use.
     #[error(
-        "the zip file has a member {0:?}, which evidence files do not allow. If it was unpacked and packed again, ask for the original file"
+        "the zip file has a member {0:?}, which evidence files do not allow. If it was unpacked \
+         and packed again, ask for the original file"
     )]
     Name(String),
     /// A duplicate member.
@@ -79,23 +83,38 @@ impl<'a> Archive<'a> {
         let (mut unpacked, mut at) = (0_u64, 0_usize);
         for _ in 0..count {
             let (header, local_at) = central(&mut directory)?;
-            let name = String::from_utf8(header.name.clone()).map_err(|_| ArchiveError::Layout("a name is not UTF-8"))?;
+            let name = String::from_utf8(header.name.clone())
+                .map_err(|_| ArchiveError::Layout("a name is not UTF-8"))?;
             if local_at != at {
                 return Err(ArchiveError::Layout("members do not follow each other"));
             }
             let data = local(file, &mut at, &header)?;
             unpacked += u64::from(header.bytes);
             let possible = u64::from(header.packed_bytes).saturating_mul(DEFLATE_RATIO_MAX) + 64;
-            let bytes_max = if name.starts_with("tables/") { TABLE_BYTES_MAX } else { MEMBER_BYTES_MAX };
-            if unpacked > UNPACKED_BYTES_MAX || header.bytes > bytes_max || u64::from(header.bytes) > possible {
+            let bytes_max = if name.starts_with("tables/") {
+                TABLE_BYTES_MAX
+            } else {
+                MEMBER_BYTES_MAX
+            };
+            if unpacked > UNPACKED_BYTES_MAX
+                || header.bytes > bytes_max
+                || u64::from(header.bytes) > possible
+            {
                 return Err(ArchiveError::TooLarge(name));
             }
-            if members.insert(name.clone(), CompressedMember { header, data }).is_some() {
+            if members
+                .insert(name.clone(), CompressedMember { header, data })
+                .is_some()
+            {
                 return Err(ArchiveError::Twice(name));
             }
         }
         let is_whole = directory.is_empty() && at == directory_at;
-        if is_whole { Ok(Self { members }) } else { Err(ArchiveError::Layout("bytes belong to no member")) }
+        if is_whole {
+            Ok(Self { members })
+        } else {
+            Err(ArchiveError::Layout("bytes belong to no member"))
+        }
     }
 
     /// Returns the names, in their order.
@@ -105,7 +124,9 @@ impl<'a> Archive<'a> {
 
     /// Unpacks a member; `None` when there is none of this name.
     pub(super) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, ArchiveError> {
-        let Some(member) = self.members.get(name) else { return Ok(None) };
+        let Some(member) = self.members.get(name) else {
+            return Ok(None);
+        };
         let failed = || ArchiveError::Unpack(name.to_owned());
         let bytes = match member.header.method {
             STORED => member.data.to_vec(),
@@ -113,8 +134,13 @@ impl<'a> Archive<'a> {
         };
         let mut crc = Crc::new();
         crc.update(&bytes);
-        let is_as_said = bytes.len() == member.header.bytes as usize && crc.sum() == member.header.crc;
-        if is_as_said { Ok(Some(bytes)) } else { Err(failed()) }
+        let is_as_said =
+            bytes.len() == member.header.bytes as usize && crc.sum() == member.header.crc;
+        if is_as_said {
+            Ok(Some(bytes))
+        } else {
+            Err(failed())
+        }
     }
 }
 
@@ -122,20 +148,38 @@ impl<'a> Archive<'a> {
 fn inflate(packed: &[u8], bytes: usize) -> Option<Vec<u8>> {
     let mut unpacked = Vec::with_capacity(bytes + 1);
     let mut stream = Decompress::new(false);
-    let status = stream.decompress_vec(packed, &mut unpacked, FlushDecompress::Finish).ok()?;
+    let status = stream
+        .decompress_vec(packed, &mut unpacked, FlushDecompress::Finish)
+        .ok()?;
     (status == Status::StreamEnd && stream.total_in() == packed.len() as u64).then_some(unpacked)
 }
 
 /// Finds the central directory; returns its bytes, its offset and its member count.
 fn directory(file: &[u8]) -> Result<(&[u8], usize, u16), ArchiveError> {
     const NO_END: ArchiveError = ArchiveError::Layout("it does not end as a zip file does");
-    let (rest, mut end) = file.len().checked_sub(END_BYTES).and_then(|at| file.split_at_checked(at)).ok_or(NO_END)?;
+    let (rest, mut end) = file
+        .len()
+        .checked_sub(END_BYTES)
+        .and_then(|at| file.split_at_checked(at))
+        .ok_or(NO_END)?;
     let signature = u32_of(&mut end).ok_or(NO_END)?;
     let disks = (u16_of(&mut end), u16_of(&mut end));
-    let counts = (u16_of(&mut end).ok_or(NO_END)?, u16_of(&mut end).ok_or(NO_END)?);
-    let (size, at) = (u32_of(&mut end).ok_or(NO_END)? as usize, u32_of(&mut end).ok_or(NO_END)? as usize);
-    let is_plain = signature == 0x0605_4b50 && disks == (Some(0), Some(0)) && counts.0 == counts.1 && u16_of(&mut end) == Some(0);
-    let (_, directory) = rest.split_at_checked(at).filter(|(_, directory)| is_plain && directory.len() == size).ok_or(NO_END)?;
+    let counts = (
+        u16_of(&mut end).ok_or(NO_END)?,
+        u16_of(&mut end).ok_or(NO_END)?,
+    );
+    let (size, at) = (
+        u32_of(&mut end).ok_or(NO_END)? as usize,
+        u32_of(&mut end).ok_or(NO_END)? as usize,
+    );
+    let is_plain = signature == 0x0605_4b50
+        && disks == (Some(0), Some(0))
+        && counts.0 == counts.1
+        && u16_of(&mut end) == Some(0);
+    let (_, directory) = rest
+        .split_at_checked(at)
+        .filter(|(_, directory)| is_plain && directory.len() == size)
+        .ok_or(NO_END)?;
     Ok((directory, at, counts.0))
 }
 
@@ -157,13 +201,26 @@ fn central(directory: &mut &[u8]) -> Result<(MemberHeader, usize), ArchiveError>
     let is_known = header.flags & !FLAGS_ALLOWED == 0 && matches!(header.method, STORED | DEFLATED);
     let is_stored_whole = header.method != STORED || header.packed_bytes == header.bytes;
     if !is_header || comment_bytes != 0 || disk != Some(0) || !is_known || !is_stored_whole {
-        return Err(ArchiveError::Layout("a member is encrypted, streamed, commented on, or packed in another way"));
+        return Err(ArchiveError::Layout(
+            "a member is encrypted, streamed, commented on, or packed in another way",
+        ));
     }
-    Ok((MemberHeader { name: name.to_vec(), ..header }, at))
+    Ok((
+        MemberHeader {
+            name: name.to_vec(),
+            ..header
+        },
+        at,
+    ))
 }
 
-/// Reads the local header at an offset, which must match the central one, and the compressed data after it. Advances the offset past both.
-fn local<'a>(file: &'a [u8], at: &mut usize, expected: &MemberHeader) -> Result<&'a [u8], ArchiveError> {
+/// Reads the local header at an offset, which must match the central one, and the compressed data
+/// after it. Advances the offset past both.
+fn local<'a>(
+    file: &'a [u8],
+    at: &mut usize,
+    expected: &MemberHeader,
+) -> Result<&'a [u8], ArchiveError> {
     const DAMAGED: ArchiveError = ArchiveError::Layout("a header before a member");
     let (_, rest) = file.split_at_checked(*at).ok_or(DAMAGED)?;
     let (mut fixed, rest) = rest.split_at_checked(LOCAL_BYTES).ok_or(DAMAGED)?;
@@ -173,21 +230,41 @@ fn local<'a>(file: &'a [u8], at: &mut usize, expected: &MemberHeader) -> Result<
     let (header, name_bytes, extra_bytes) = shared(fixed).ok_or(DAMAGED)?;
     let (name, rest) = rest.split_at_checked(name_bytes).ok_or(DAMAGED)?;
     let (_, rest) = rest.split_at_checked(extra_bytes).ok_or(DAMAGED)?;
-    let (data, _) = rest.split_at_checked(expected.packed_bytes as usize).ok_or(DAMAGED)?;
-    if !is_header || *expected != (MemberHeader { name: name.to_vec(), ..header }) {
+    let (data, _) = rest
+        .split_at_checked(expected.packed_bytes as usize)
+        .ok_or(DAMAGED)?;
+    if !is_header
+        || *expected
+            != (MemberHeader {
+                name: name.to_vec(),
+                ..header
+            })
+    {
         return Err(ArchiveError::Layout("the headers of a member differ"));
     }
     *at += LOCAL_BYTES + name_bytes + extra_bytes + data.len();
     Ok(data)
 }
 
-/// Reads the fields common to both headers, starting at the flags, and the lengths of the name and the extra fields.
+/// Reads the fields common to both headers, starting at the flags, and the lengths of the name and
+/// the extra fields.
 fn shared(fixed: &mut &[u8]) -> Option<(MemberHeader, usize, usize)> {
     let (flags, method) = (u16_of(fixed)?, u16_of(fixed)?);
     skip(fixed, 4);
     let (crc, packed_bytes, bytes) = (u32_of(fixed)?, u32_of(fixed)?, u32_of(fixed)?);
     let (name_bytes, extra_bytes) = (u16_of(fixed)?, u16_of(fixed)?);
-    Some((MemberHeader { flags, method, crc, packed_bytes, bytes, name: Vec::new() }, name_bytes.into(), extra_bytes.into()))
+    Some((
+        MemberHeader {
+            flags,
+            method,
+            crc,
+            packed_bytes,
+            bytes,
+            name: Vec::new(),
+        },
+        name_bytes.into(),
+        extra_bytes.into(),
+    ))
 }
 
 fn u16_of(bytes: &mut &[u8]) -> Option<u16> {

@@ -9,7 +9,8 @@ use crate::coordinate::EntryIndex;
 use crate::evidence::decode_file;
 use crate::payload::Disclosure;
 
-/// The payloads of a file. Nothing is checked here: use it only after the file's integrity was verified.
+/// The payloads of a file. Nothing is checked here: use it only after the file's integrity was
+/// verified.
 pub(crate) struct DisclosedPayloads<'a> {
     members: BundleMembers<'a>,
     listed: BTreeMap<PayloadId, State>,
@@ -19,15 +20,27 @@ impl<'a> DisclosedPayloads<'a> {
     /// Returns `None` unless the file is an `.evidence.zip` that was exported with its payloads.
     pub(crate) fn open(file: &'a [u8]) -> Option<Self> {
         let members = BundleMembers::open(file).ok()?;
-        let list: v1::PayloadList = decode_file("PayloadList", &members.read("payloads.binpb").ok()??).ok()?;
-        let listed = list.payloads.into_iter().filter_map(|one| Some(((EntryIndex(one.index), one.digest), one.state?)));
-        Some(Self { members, listed: listed.collect() })
+        let list: v1::PayloadList =
+            decode_file("PayloadList", &members.read("payloads.binpb").ok()??).ok()?;
+        let listed = list
+            .payloads
+            .into_iter()
+            .filter_map(|one| Some(((EntryIndex(one.index), one.digest), one.state?)));
+        Some(Self {
+            members,
+            listed: listed.collect(),
+        })
     }
 
     pub(crate) fn get(&self, index: EntryIndex, commitment: &v1::Commitment) -> Disclosure {
         let id = (index, commitment.digest.clone());
         match self.listed.get(&id) {
-            Some(State::Salt(_)) => self.members.read(&content_name(&id)).ok().flatten().map_or(Disclosure::Absent, Disclosure::Content),
+            Some(State::Salt(_)) => self
+                .members
+                .read(&content_name(&id))
+                .ok()
+                .flatten()
+                .map_or(Disclosure::Absent, Disclosure::Content),
             Some(State::ErasedBy(by)) => Disclosure::ErasedBy(*by),
             None => Disclosure::Absent,
         }

@@ -10,7 +10,9 @@ use v1::entry_core::Body;
 use super::archive::ArchiveError;
 use super::members::BundleMembers;
 use super::payloads::{PayloadError, PayloadVerifier};
-use crate::completeness::{AnswerEntry, AnswerError, RecordError, batch_id_of_event, batch_id_of_statement};
+use crate::completeness::{
+    AnswerEntry, AnswerError, RecordError, batch_id_of_event, batch_id_of_statement,
+};
 use crate::consistency::ConsistencyError;
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
@@ -83,8 +85,15 @@ impl PageError {
     /// Records the failure of one of a file's page checks. Those before it passed so far.
     pub(super) fn record(self, report: &mut Report, checks: &[CheckName]) {
         let check = self.check();
-        for earlier in checks.iter().take_while(|name| **name != check && checks.contains(&check)) {
-            report.record_check(*earlier, |()| "passed on the pages that were read".to_owned(), Ok::<_, Self>(()));
+        for earlier in checks
+            .iter()
+            .take_while(|name| **name != check && checks.contains(&check))
+        {
+            report.record_check(
+                *earlier,
+                |()| "passed on the pages that were read".to_owned(),
+                Ok::<_, Self>(()),
+            );
         }
         report.record_check(check, |(): &()| String::new(), Err(self));
     }
@@ -101,24 +110,37 @@ pub(super) struct EntryVerifier<'a> {
 
 impl<'a> EntryVerifier<'a> {
     pub(super) fn new(members: &'a BundleMembers<'a>, payloads: PayloadVerifier) -> Self {
-        Self { members, unused_facts: members.facts.clone(), payloads, checked_facts: 0, missing_facts: 0, signed_by_nodes: 0 }
+        Self {
+            members,
+            unused_facts: members.facts.clone(),
+            payloads,
+            checked_facts: 0,
+            missing_facts: 0,
+            signed_by_nodes: 0,
+        }
     }
 
-    /// Checks the collectors of all events on a page, and the commands, facts and payloads of those entries that the file is about.
+    /// Checks the collectors of all events on a page, and the commands, facts and payloads of those
+    /// entries that the file is about.
     pub(super) fn verify_page(
         &mut self,
         page: &v1::LineagePage,
         (found, beside): (&[AnswerEntry], &[AnswerEntry]),
         registry: &Registry,
     ) -> Result<(), PageError> {
-        let statements: BTreeMap<_, _> =
-            page.statements.iter().filter_map(|part| part.statement.as_ref()).map(|it| (batch_id_of_statement(it), it)).collect();
+        let statements: BTreeMap<_, _> = page
+            .statements
+            .iter()
+            .filter_map(|part| part.statement.as_ref())
+            .map(|it| (batch_id_of_statement(it), it))
+            .collect();
         for one in found.iter().chain(beside) {
             if let (Body::Event(recorded), Some(event)) = (&one.entry.body, &one.entry.event) {
                 let place = batch_id_of_event(&recorded.at.clone().unwrap_or_default());
                 if let Some(statement) = statements.get(&place) {
                     verify_key(one.entry.index, statement, registry).map_err(PageError::Key)?;
-                    verify_scope(one.entry.index, event, &statement.collector_id, registry).map_err(PageError::Scope)?;
+                    verify_scope(one.entry.index, event, &statement.collector_id, registry)
+                        .map_err(PageError::Scope)?;
                 }
             }
         }
@@ -134,7 +156,10 @@ impl<'a> EntryVerifier<'a> {
             Body::Command(command) => drop(registry.authorised(entry, command)?),
             Body::ErasureDeferred(deferred) => {
                 let command = deferred.command.clone().unwrap_or_default();
-                if !matches!(registry.authorised(entry, &command)?, Action::EraseSubject(_) | Action::ErasePayloads(_)) {
+                if !matches!(
+                    registry.authorised(entry, &command)?,
+                    Action::EraseSubject(_) | Action::ErasePayloads(_)
+                ) {
                     return Err(CommandError::NoAction { index: entry.index }.into());
                 }
             }
@@ -151,9 +176,13 @@ impl<'a> EntryVerifier<'a> {
             | Body::InheritedCollector(_)
             | Body::InheritedPasskey(_) => {}
         }
-        let Some(decision) = &entry.decision else { return Ok(()) };
+        let Some(decision) = &entry.decision else {
+            return Ok(());
+        };
         match self.members.facts_of(entry.index)? {
-            Some(facts) if facts_digest(&facts)[..] != decision.facts_digest => Err(PageError::OtherFacts(entry.index)),
+            Some(facts) if facts_digest(&facts)[..] != decision.facts_digest => {
+                Err(PageError::OtherFacts(entry.index))
+            }
             Some(_) => {
                 self.unused_facts.remove(&entry.index);
                 self.checked_facts += 1;
@@ -161,8 +190,11 @@ impl<'a> EntryVerifier<'a> {
             }
             None => {
                 // Built-in findings need no rule, and no facts are stored for them.
-                let is_missing =
-                    decision.findings.iter().any(|it| it.kind() != v1::FindingKind::BuiltIn) && !decision.facts_digest.is_empty();
+                let is_missing = decision
+                    .findings
+                    .iter()
+                    .any(|it| it.kind() != v1::FindingKind::BuiltIn)
+                    && !decision.facts_digest.is_empty();
                 self.missing_facts += u64::from(is_missing);
                 Ok(())
             }
@@ -171,7 +203,9 @@ impl<'a> EntryVerifier<'a> {
 
     /// Checks that all facts and payloads of the file belong to its entries.
     pub(super) fn finish(&self) -> Result<(), PageError> {
-        self.unused_facts.first().map_or(Ok(()), |index| Err(PageError::StrayFacts(*index)))?;
+        self.unused_facts
+            .first()
+            .map_or(Ok(()), |index| Err(PageError::StrayFacts(*index)))?;
         Ok(self.payloads.end()?)
     }
 
@@ -183,15 +217,28 @@ impl<'a> EntryVerifier<'a> {
             (self.payloads.missing, NotProven::PayloadsMissing),
             (self.payloads.erased, NotProven::ErasureCarriedOut),
         ];
-        open.into_iter().filter(|(count, _)| *count > 0).map(|(_, name)| name).collect()
+        open.into_iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(_, name)| name)
+            .collect()
     }
 
     /// Describes a check that passed on every page.
     pub(super) fn describe(&self, name: CheckName) -> String {
-        let PayloadVerifier { given, erased, missing, .. } = &self.payloads;
+        let PayloadVerifier {
+            given,
+            erased,
+            missing,
+            ..
+        } = &self.payloads;
         match name {
-            CheckName::Facts => format!("{} decisions with their facts, {} without", self.checked_facts, self.missing_facts),
-            CheckName::Payloads => format!("{given} given as committed, {erased} erased, {missing} not included"),
+            CheckName::Facts => format!(
+                "{} decisions with their facts, {} without",
+                self.checked_facts, self.missing_facts
+            ),
+            CheckName::Payloads => {
+                format!("{given} given as committed, {erased} erased, {missing} not included")
+            }
             _ => "holds on every page".to_owned(),
         }
     }

@@ -25,40 +25,67 @@ pub(super) struct BundleLog {
 
 impl BundleLog {
     /// Runs the checkpoint, genesis and command checks for every log of a file, oldest first.
-    pub(super) fn all(report: &mut Report, members: &BundleMembers<'_>, newest: &VerifiedCheckpoint, policy: &Policy) -> Option<Vec<Self>> {
+    pub(super) fn all(
+        report: &mut Report,
+        members: &BundleMembers<'_>,
+        newest: &VerifiedCheckpoint,
+        policy: &Policy,
+    ) -> Option<Vec<Self>> {
         let (unmade, mut all) = (report.checks.clone(), Vec::new());
         for log in members.earlier.iter().copied().map(Some).chain([None]) {
-            // Reset the checks, so that one that passed for an earlier log is not reported as passed if this log fails before it.
+            // Reset the checks, so that one that passed for an earlier log is not reported as
+            // passed if this log fails before it.
             report.checks.clone_from(&unmade);
             let (note, registrations) = readable(report, read(members, log))?;
             let checkpoint = trust(report, &note, policy, None)?;
-            let is_earlier =
-                |log: u32| log < newest.log() && logs::split(checkpoint.origin.as_str()) == (logs::split(newest.origin.as_str()).0, log);
+            let is_earlier = |log: u32| {
+                log < newest.log()
+                    && logs::split(checkpoint.origin.as_str())
+                        == (logs::split(newest.origin.as_str()).0, log)
+            };
             if let Some(log) = log.filter(|log| !is_earlier(*log)) {
                 return report.record_check(
                     CheckName::Origin,
                     |_| String::new(),
-                    Err(MemberError::OtherLog { log, origin: checkpoint.origin }),
+                    Err(MemberError::OtherLog {
+                        log,
+                        origin: checkpoint.origin,
+                    }),
                 );
             }
             let proven = registrations::verify_set(&registrations, &checkpoint);
-            let commands = report.record_check(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
+            let commands = report.record_check(
+                CheckName::RegistrationsInclusion,
+                |it| format!("{} entries", it.len()),
+                proven,
+            )?;
             let genesis = registrations::genesis(&commands, &checkpoint, policy);
-            let genesis = report.record_check(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
+            let genesis = report.record_check(
+                CheckName::Genesis,
+                |_| "names this origin and the policy's log key".to_owned(),
+                genesis,
+            )?;
             let registry = registrations::replay(genesis, &commands);
             let registry = report.record_check(
                 CheckName::CommandSignatures,
                 |_| "operators with the role signed each command".to_owned(),
                 registry,
             )?;
-            all.push(Self { checkpoint, note, registry, commands });
+            all.push(Self {
+                checkpoint,
+                note,
+                registry,
+                commands,
+            });
         }
         Some(all)
     }
 
     /// Returns the repair of time with which the log began, if it did.
     pub(super) fn repair_before(&self) -> Option<v1::MisdatedStretch> {
-        let v1::entry_core::Body::Genesis(genesis) = &self.commands.first()?.body else { return None };
+        let v1::entry_core::Body::Genesis(genesis) = &self.commands.first()?.body else {
+            return None;
+        };
         genesis.predecessor.as_ref()?.misdated
     }
 
@@ -68,15 +95,29 @@ impl BundleLog {
         logs.iter().find(|log| log.checkpoint.origin == own.origin)
     }
 
-    /// Verifies an older checkpoint of this log with a consistency proof. A log grows while it is queried, so the parts of an answer have
-    /// different checkpoints.
-    pub(super) fn prefix(&self, older: Checkpoint, proof: &[u8]) -> Result<VerifiedCheckpoint, ConsistencyError> {
+    /// Verifies an older checkpoint of this log with a consistency proof. A log grows while it is
+    /// queried, so the parts of an answer have different checkpoints.
+    pub(super) fn prefix(
+        &self,
+        older: Checkpoint,
+        proof: &[u8],
+    ) -> Result<VerifiedCheckpoint, ConsistencyError> {
         let (proof, newer) = (ConsistencyProof::parse(proof)?, &self.checkpoint);
         if (proof.older, proof.newer) != (older.size, newer.size) {
-            return Err(ConsistencyError::OtherSizes { from: proof.older, to: proof.newer, older: older.size, newer: newer.size });
+            return Err(ConsistencyError::OtherSizes {
+                from: proof.older,
+                to: proof.newer,
+                older: older.size,
+                newer: newer.size,
+            });
         }
         verify_consistency(older.head(), newer.head(), &proof.path)?;
-        Ok(VerifiedCheckpoint { size: older.size, root: older.root, cosigners: Vec::new(), ..newer.clone() })
+        Ok(VerifiedCheckpoint {
+            size: older.size,
+            root: older.root,
+            cosigners: Vec::new(),
+            ..newer.clone()
+        })
     }
 }
 
@@ -87,24 +128,55 @@ pub(super) fn expected(
     newest: &VerifiedCheckpoint,
     policy: &Policy,
 ) -> Option<SpanVerifier> {
-    let read = || members.read(QUESTION)?.map(|bytes| decode_file::<v1::LineageQuestion>("LineageQuestion", &bytes)).transpose();
-    let Some(mut question) = readable(report, read())? else { return Some(SpanVerifier::of_one_log(newest.log())) };
+    let read = || {
+        members
+            .read(QUESTION)?
+            .map(|bytes| decode_file::<v1::LineageQuestion>("LineageQuestion", &bytes))
+            .transpose()
+    };
+    let Some(mut question) = readable(report, read())? else {
+        return Some(SpanVerifier::of_one_log(newest.log()));
+    };
     let span = logs::log_of(question.from_index)..=logs::log_of(question.to_index);
     // The pages prove which index a time bound resolves to.
-    for (unix_ns, index) in [(question.from_unix_ns, &mut question.from_index), (question.to_unix_ns, &mut question.to_index)] {
+    for (unix_ns, index) in [
+        (question.from_unix_ns, &mut question.from_index),
+        (question.to_unix_ns, &mut question.to_index),
+    ] {
         if unix_ns != 0 {
             *index = 0;
         }
     }
-    Some(SpanVerifier::new(policy, newest.origin.as_str(), question, span))
+    Some(SpanVerifier::new(
+        policy,
+        newest.origin.as_str(),
+        question,
+        span,
+    ))
 }
 
-fn read(members: &BundleMembers<'_>, log: Option<u32>) -> Result<(Vec<u8>, v1::Registrations), FormatError> {
+fn read(
+    members: &BundleMembers<'_>,
+    log: Option<u32>,
+) -> Result<(Vec<u8>, v1::Registrations), FormatError> {
     let folder = log.map(|log| format!("logs/{log}/")).unwrap_or_default();
     let note = part(members.read(&format!("{folder}checkpoint"))?, "checkpoint")?;
-    Ok((note, decode_file("Registrations", &part(members.read(&format!("{folder}registrations.binpb"))?, "registrations")?)?))
+    Ok((
+        note,
+        decode_file(
+            "Registrations",
+            &part(
+                members.read(&format!("{folder}registrations.binpb"))?,
+                "registrations",
+            )?,
+        )?,
+    ))
 }
 
 pub(super) fn readable<T>(report: &mut Report, read: Result<T, FormatError>) -> Option<T> {
-    if read.is_ok() { read.ok() } else { report.record_check(CheckName::Format, |_| String::new(), read) }
+    if read.is_ok() {
+        read.ok()
+    } else {
+        report.record_check(CheckName::Format, |_| String::new(), read)
+    }
 }

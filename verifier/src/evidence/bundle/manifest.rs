@@ -1,4 +1,5 @@
-//! `manifest.json` lists the members of an evidence file. It is unsigned: each field is either cross-checked or an unverified claim.
+//! `manifest.json` lists the members of an evidence file. It is unsigned: each field is either
+//! cross-checked or an unverified claim.
 
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
@@ -43,8 +44,15 @@ impl ManifestMember {
     /// Describes a member by its bytes.
     #[must_use]
     pub fn of(name: &str, bytes: &[u8]) -> Self {
-        let sha256 = Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
-        Self { name: name.to_owned(), sha256, bytes: bytes.len() as u64 }
+        let sha256 = Sha256::digest(bytes)
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        Self {
+            name: name.to_owned(),
+            sha256,
+            bytes: bytes.len() as u64,
+        }
     }
 }
 
@@ -79,8 +87,14 @@ impl Manifest {
     }
 
     pub(super) fn parse_as(expected: &str, bytes: &[u8]) -> Result<Self, ManifestError> {
-        let document: Value = serde_json::from_slice(bytes).map_err(|error| ManifestError::Json(error.to_string()))?;
-        let mut parts = FieldReader(document.as_object().cloned().ok_or(ManifestError::Part("an object"))?);
+        let document: Value = serde_json::from_slice(bytes)
+            .map_err(|error| ManifestError::Json(error.to_string()))?;
+        let mut parts = FieldReader(
+            document
+                .as_object()
+                .cloned()
+                .ok_or(ManifestError::Part("an object"))?,
+        );
         let format = parts.text("format")?;
         if format != expected {
             return Err(ManifestError::Version(format));
@@ -127,8 +141,16 @@ impl Manifest {
 fn parse_members(value: &Value) -> Result<Vec<ManifestMember>, ManifestError> {
     let mut members: Vec<ManifestMember> = Vec::new();
     for one in value.as_array().ok_or(ManifestError::Part("members"))? {
-        let mut parts = FieldReader(one.as_object().cloned().ok_or(ManifestError::Part("a member"))?);
-        let member = ManifestMember { name: parts.text("name")?, sha256: parts.text("sha256")?, bytes: parts.number("bytes")? };
+        let mut parts = FieldReader(
+            one.as_object()
+                .cloned()
+                .ok_or(ManifestError::Part("a member"))?,
+        );
+        let member = ManifestMember {
+            name: parts.text("name")?,
+            sha256: parts.text("sha256")?,
+            bytes: parts.number("bytes")?,
+        };
         parts.end()?;
         if members.last().is_some_and(|last| last.name >= member.name) {
             return Err(ManifestError::Part("the order of the members"));
@@ -158,6 +180,9 @@ impl FieldReader {
     }
 
     fn end(self) -> Result<(), ManifestError> {
-        self.0.into_iter().next().map_or(Ok(()), |(name, _)| Err(ManifestError::Unknown(name)))
+        self.0
+            .into_iter()
+            .next()
+            .map_or(Ok(()), |(name, _)| Err(ManifestError::Unknown(name)))
     }
 }

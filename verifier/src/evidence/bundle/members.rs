@@ -28,13 +28,23 @@ pub(super) enum MemberError {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     #[error("the manifest names {manifest:?}, the file has {file:?}")]
-    Names { manifest: Vec<String>, file: Vec<String> },
+    Names {
+        manifest: Vec<String>,
+        file: Vec<String>,
+    },
     #[error("{0:?} does not match its size and digest in the manifest")]
     Bytes(String),
     #[error("the manifest names origin {manifest:?}, the checkpoint {checkpoint}")]
-    OtherOrigin { manifest: String, checkpoint: KeyName },
+    OtherOrigin {
+        manifest: String,
+        checkpoint: KeyName,
+    },
     #[error("the manifest says {what} {named}, the file has {found}")]
-    Count { what: &'static str, named: u64, found: u64 },
+    Count {
+        what: &'static str,
+        named: u64,
+        found: u64,
+    },
     #[error("{0:?} is missing, or is not what the entries of the file give")]
     NotRebuilt(String),
     #[error("logs/{log}/checkpoint is of {origin}, which is not that earlier log of this ledger")]
@@ -78,16 +88,33 @@ impl<'a> BundleMembers<'a> {
     pub(super) fn open(file: &'a [u8]) -> Result<Self, FormatError> {
         let archive = Archive::parse(file)?;
         let (mut pages, mut facts, mut contents) = (0_u64, BTreeSet::new(), BTreeSet::new());
-        let (mut earlier, has_logs) = (BTreeSet::new(), archive.names().any(|name| name == QUESTION));
+        let (mut earlier, has_logs) = (
+            BTreeSet::new(),
+            archive.names().any(|name| name == QUESTION),
+        );
         let (mut derived, is_audit) = (Vec::new(), archive.names().any(|name| name == SCOPE));
         for name in archive.names() {
             match (page_number(name), facts_index(name)) {
                 (Some(number), _) if number == pages => pages += 1,
                 (None, Some(index)) => drop(facts.insert(index)),
-                (None, None) if let Some(place) = parse_content_name(name) => drop(contents.insert(place)),
-                (None, None) if [MANIFEST, "checkpoint", "registrations.binpb", "consistency-proof", "payloads.binpb"].contains(&name) => {}
+                (None, None) if let Some(place) = parse_content_name(name) => {
+                    drop(contents.insert(place))
+                }
+                (None, None)
+                    if [
+                        MANIFEST,
+                        "checkpoint",
+                        "registrations.binpb",
+                        "consistency-proof",
+                        "payloads.binpb",
+                    ]
+                    .contains(&name) => {}
                 (None, None) if name == if is_audit { SCOPE } else { LOSS_REPORTS } => {}
-                (None, None) if is_audit && (name == REPORT_NAME || name.starts_with("tables/")) => derived.push(name.to_owned()),
+                (None, None)
+                    if is_audit && (name == REPORT_NAME || name.starts_with("tables/")) =>
+                {
+                    derived.push(name.to_owned())
+                }
                 (None, None)
                     if (has_logs || is_audit)
                         && let Some(log) = log_number(name) =>
@@ -95,16 +122,36 @@ impl<'a> BundleMembers<'a> {
                     earlier.extend([log]);
                 }
                 (None, None)
-                    if has_logs && !is_audit && (name == QUESTION || name.strip_prefix("prefixes/").and_then(parse_decimal).is_some()) => {}
+                    if has_logs
+                        && !is_audit
+                        && (name == QUESTION
+                            || name
+                                .strip_prefix("prefixes/")
+                                .and_then(parse_decimal)
+                                .is_some()) => {}
                 _ => return Err(ArchiveError::Name(name.to_owned()).into()),
             }
         }
         if pages == 0 {
             return Err(FormatError::Missing("page"));
         }
-        let format = if is_audit { AUDIT_FORMAT } else { EVIDENCE_FORMAT };
-        let manifest = Manifest::parse_as(format, &part(archive.read(MANIFEST)?, "manifest.json")?)?;
-        Ok(Self { archive, manifest, pages, facts, contents, earlier, is_audit, derived })
+        let format = if is_audit {
+            AUDIT_FORMAT
+        } else {
+            EVIDENCE_FORMAT
+        };
+        let manifest =
+            Manifest::parse_as(format, &part(archive.read(MANIFEST)?, "manifest.json")?)?;
+        Ok(Self {
+            archive,
+            manifest,
+            pages,
+            facts,
+            contents,
+            earlier,
+            is_audit,
+            derived,
+        })
     }
 
     /// Unpacks a member.
@@ -114,15 +161,31 @@ impl<'a> BundleMembers<'a> {
 
     /// Reads what collectors have reported as lost, according to the exporter.
     pub(super) fn loss_reports(&self) -> Result<v1::LossReportList, FormatError> {
-        decode_file("LossReportList", &self.read(LOSS_REPORTS)?.unwrap_or_default())
+        decode_file(
+            "LossReportList",
+            &self.read(LOSS_REPORTS)?.unwrap_or_default(),
+        )
     }
 
     /// Checks that the members are those of the manifest, byte for byte.
     pub(super) fn check(&self) -> Result<(), MemberError> {
-        let named: Vec<_> = self.manifest.members.iter().map(|it| it.name.clone()).collect();
-        let found: Vec<_> = self.archive.names().filter(|name| *name != MANIFEST).map(str::to_owned).collect();
+        let named: Vec<_> = self
+            .manifest
+            .members
+            .iter()
+            .map(|it| it.name.clone())
+            .collect();
+        let found: Vec<_> = self
+            .archive
+            .names()
+            .filter(|name| *name != MANIFEST)
+            .map(str::to_owned)
+            .collect();
         if named != found {
-            return Err(MemberError::Names { manifest: named, file: found });
+            return Err(MemberError::Names {
+                manifest: named,
+                file: found,
+            });
         }
         for member in &self.manifest.members {
             let bytes = self.read(&member.name)?.unwrap_or_default();
@@ -152,7 +215,9 @@ fn page_number(name: &str) -> Option<u64> {
 
 fn log_number(name: &str) -> Option<u32> {
     let (log, member) = name.strip_prefix("logs/")?.split_once('/')?;
-    u32::try_from(parse_decimal(log)?).ok().filter(|_| ["checkpoint", "registrations.binpb"].contains(&member))
+    u32::try_from(parse_decimal(log)?)
+        .ok()
+        .filter(|_| ["checkpoint", "registrations.binpb"].contains(&member))
 }
 
 fn parse_content_name(name: &str) -> Option<(EntryIndex, Vec<u8>)> {
@@ -164,7 +229,9 @@ fn parse_content_name(name: &str) -> Option<(EntryIndex, Vec<u8>)> {
 
 fn parse_digest(text: &str) -> Option<Vec<u8>> {
     let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    (text.len() == 64).then(|| (0..64).step_by(2).map(byte).collect()).flatten()
+    (text.len() == 64)
+        .then(|| (0..64).step_by(2).map(byte).collect())
+        .flatten()
 }
 
 fn facts_index(name: &str) -> Option<EntryIndex> {

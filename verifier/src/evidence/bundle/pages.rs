@@ -52,45 +52,94 @@ pub(super) struct CheckedPages<'a> {
 }
 
 impl<'a> PageVerifier<'a> {
-    pub(super) fn new(members: &'a BundleMembers<'a>, logs: &'a [BundleLog], answer: SpanVerifier, entries: EntryVerifier<'a>) -> Self {
-        Self { members, logs, answer, entries, cut: CutResources::default() }
+    pub(super) fn new(
+        members: &'a BundleMembers<'a>,
+        logs: &'a [BundleLog],
+        answer: SpanVerifier,
+        entries: EntryVerifier<'a>,
+    ) -> Self {
+        Self {
+            members,
+            logs,
+            answer,
+            entries,
+            cut: CutResources::default(),
+        }
     }
 
     /// Runs the checks on every page and records their outcomes in the report.
-    pub(super) fn verify(mut self, report: &mut Report, on_page: &mut dyn FnMut(&VerifiedPage)) -> Option<CheckedPages<'a>> {
+    pub(super) fn verify(
+        mut self,
+        report: &mut Report,
+        on_page: &mut dyn FnMut(&VerifiedPage),
+    ) -> Option<CheckedPages<'a>> {
         let pages = self.members.pages;
-        let result = (0..pages).try_for_each(|number| self.verify_page(number, on_page)).and_then(|()| self.entries.finish());
-        result.map_err(|error| error.record(report, &PAGE_CHECKS)).ok()?;
+        let result = (0..pages)
+            .try_for_each(|number| self.verify_page(number, on_page))
+            .and_then(|()| self.entries.finish());
+        result
+            .map_err(|error| error.record(report, &PAGE_CHECKS))
+            .ok()?;
         let stretches = self.answer.stretches().to_vec();
         let summary = self.answer.finish()?;
         if stretches.len() > 1 {
-            let describe = |(): &()| format!("{} logs without a gap, as far as the pages go", stretches.len());
+            let describe = |(): &()| {
+                format!(
+                    "{} logs without a gap, as far as the pages go",
+                    stretches.len()
+                )
+            };
             report.record_check(CheckName::Logs, describe, Ok::<_, PageError>(()));
         }
         for name in PAGE_CHECKS {
-            report.record_check(name, |()| describe(name, pages, &summary, &self.entries), Ok::<_, PageError>(()));
+            report.record_check(
+                name,
+                |()| describe(name, pages, &summary, &self.entries),
+                Ok::<_, PageError>(()),
+            );
         }
-        Some(CheckedPages { resource_gap: self.cut.gap(&summary.question), summary, stretches, entries: self.entries })
+        Some(CheckedPages {
+            resource_gap: self.cut.gap(&summary.question),
+            summary,
+            stretches,
+            entries: self.entries,
+        })
     }
 
-    fn verify_page(&mut self, number: u64, on_page: &mut dyn FnMut(&VerifiedPage)) -> Result<(), PageError> {
+    fn verify_page(
+        &mut self,
+        number: u64,
+        on_page: &mut dyn FnMut(&VerifiedPage),
+    ) -> Result<(), PageError> {
         let page: v1::LineagePage = decode_file("LineagePage", &self.members.page(number)?)?;
         let (verified, registry) = self.push(&page)?;
-        self.entries.verify_page(&page, (&verified.found, &verified.beside), registry)?;
-        verified.found.iter().for_each(|one| self.cut.add(&one.entry));
+        self.entries
+            .verify_page(&page, (&verified.found, &verified.beside), registry)?;
+        verified
+            .found
+            .iter()
+            .for_each(|one| self.cut.add(&one.entry));
         on_page(&verified);
         Ok(())
     }
 
-    /// Verifies a page under the checkpoint that the file has for its log, or under a proven prefix of that one.
+    /// Verifies a page under the checkpoint that the file has for its log, or under a proven prefix
+    /// of that one.
     fn push(&mut self, page: &v1::LineagePage) -> Result<(VerifiedPage, &'a Registry), PageError> {
         let own = Checkpoint::parse_note(&page.checkpoint).ok();
         let named = BundleLog::of_page(self.logs, page);
-        let log = named.or(self.logs.last()).ok_or(FormatError::Missing("checkpoint"))?;
-        let verified = if let Some(own) = own.filter(|_| named.is_some() && page.checkpoint != log.note)
-            && let Some(proof) = self.members.read(&format!("prefixes/{}", own.size)).map_err(FormatError::from)?
+        let log = named
+            .or(self.logs.last())
+            .ok_or(FormatError::Missing("checkpoint"))?;
+        let verified = if let Some(own) =
+            own.filter(|_| named.is_some() && page.checkpoint != log.note)
+            && let Some(proof) = self
+                .members
+                .read(&format!("prefixes/{}", own.size))
+                .map_err(FormatError::from)?
         {
-            self.answer.push(page, &log.prefix(own, &proof)?, &page.checkpoint)?
+            self.answer
+                .push(page, &log.prefix(own, &proof)?, &page.checkpoint)?
         } else {
             self.answer.push(page, &log.checkpoint, &log.note)?
         };
@@ -98,16 +147,33 @@ impl<'a> PageVerifier<'a> {
     }
 }
 
-fn describe(name: CheckName, pages: u64, summary: &AnswerSummary, entries: &EntryVerifier<'_>) -> String {
+fn describe(
+    name: CheckName,
+    pages: u64,
+    summary: &AnswerSummary,
+    entries: &EntryVerifier<'_>,
+) -> String {
     match name {
         CheckName::PageOrder => format!("{pages} pages of one answer"),
-        CheckName::EntriesInclusion => format!("{} entries of the answer, and what stands beside them", summary.entries),
+        CheckName::EntriesInclusion => format!(
+            "{} entries of the answer, and what stands beside them",
+            summary.entries
+        ),
         CheckName::Commitment => summary.commitment.map_or_else(
             || "no key was asked about, or nothing vouches for lists".to_owned(),
-            |(index, size)| format!("entry {index} vouches for the lists of {} entries", size.within_log()),
+            |(index, size)| {
+                format!(
+                    "entry {index} vouches for the lists of {} entries",
+                    size.within_log()
+                )
+            },
         ),
-        CheckName::Walk if summary.question.starts.is_empty() => "every entry of the window, without a gap".to_owned(),
-        CheckName::Walk => "every list that the question leads to, as far as the pages go".to_owned(),
+        CheckName::Walk if summary.question.starts.is_empty() => {
+            "every entry of the window, without a gap".to_owned()
+        }
+        CheckName::Walk => {
+            "every list that the question leads to, as far as the pages go".to_owned()
+        }
         _ => entries.describe(name),
     }
 }

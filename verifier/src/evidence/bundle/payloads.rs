@@ -1,4 +1,5 @@
-//! Verifies the payloads of an evidence file: included content matches its commitment, and claimed erasures were ordered.
+//! Verifies the payloads of an evidence file: included content matches its commitment, and claimed
+//! erasures were ordered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,16 +36,33 @@ pub(super) enum PayloadError {
     #[error("entry {index}: the content of a payload is missing")]
     NoContent { index: EntryIndex },
     #[error("entry {index}: {source}")]
-    Mismatch { index: EntryIndex, source: PayloadMismatch },
-    #[error("entry {index}: a payload is said to be erased at index {by}, and the file holds no erasure there")]
+    Mismatch {
+        index: EntryIndex,
+        source: PayloadMismatch,
+    },
+    #[error(
+        "entry {index}: a payload is said to be erased at index {by}, and the file holds no \
+         erasure there"
+    )]
     NoErasure { index: EntryIndex, by: EntryIndex },
-    #[error("entry {index}: a payload is said to be erased at index {by}, and that erasure is about another subject or tenant")]
+    #[error(
+        "entry {index}: a payload is said to be erased at index {by}, and that erasure is about \
+         another subject or tenant"
+    )]
     OtherSubject { index: EntryIndex, by: EntryIndex },
-    #[error("entry {index}: a payload is said to be erased at index {by}, and that erasure is about other sessions, entries or payloads")]
+    #[error(
+        "entry {index}: a payload is said to be erased at index {by}, and that erasure is about \
+         other sessions, entries or payloads"
+    )]
     OtherPayloads { index: EntryIndex, by: EntryIndex },
-    #[error("entry {index}: a payload is said to be erased at index {by}, before it was committed to")]
+    #[error(
+        "entry {index}: a payload is said to be erased at index {by}, before it was committed to"
+    )]
     ErasedBefore { index: EntryIndex, by: EntryIndex },
-    #[error("entry {index}: the event names no data subject for the payload, so no erasure can apply to it")]
+    #[error(
+        "entry {index}: the event names no data subject for the payload, so no erasure can apply \
+         to it"
+    )]
     NoSubject { index: EntryIndex },
 }
 
@@ -52,7 +70,11 @@ impl Refusal for PayloadError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Format(error) => error.outcome(),
-            Self::Unpack(_) | Self::Mismatch { source: PayloadMismatch::Algorithm, .. } => Outcome::NotChecked,
+            Self::Unpack(_)
+            | Self::Mismatch {
+                source: PayloadMismatch::Algorithm,
+                ..
+            } => Outcome::NotChecked,
             Self::Order
             | Self::Stray(_)
             | Self::StrayContent(_)
@@ -88,15 +110,24 @@ pub(super) struct PayloadVerifier {
 
 impl PayloadVerifier {
     /// Reads the file's payload list, and the erasures among its proven commands.
-    pub(super) fn open<'a>(members: &BundleMembers<'_>, commands: impl Iterator<Item = &'a LogEntry>) -> Result<Self, PayloadError> {
+    pub(super) fn open<'a>(
+        members: &BundleMembers<'_>,
+        commands: impl Iterator<Item = &'a LogEntry>,
+    ) -> Result<Self, PayloadError> {
         let list: v1::PayloadList = match members.read("payloads.binpb")? {
             Some(bytes) => decode_file("PayloadList", &bytes)?,
             None => v1::PayloadList::default(),
         };
         let mut said = BTreeMap::new();
         for one in list.payloads {
-            let (place, state) = ((EntryIndex(one.index), one.digest), one.state.ok_or(PayloadError::Order)?);
-            if said.last_key_value().is_some_and(|(last, _)| *last >= place) {
+            let (place, state) = (
+                (EntryIndex(one.index), one.digest),
+                one.state.ok_or(PayloadError::Order)?,
+            );
+            if said
+                .last_key_value()
+                .is_some_and(|(last, _)| *last >= place)
+            {
                 return Err(PayloadError::Order);
             }
             said.insert(place, state);
@@ -105,16 +136,35 @@ impl PayloadVerifier {
         if let Some(stray) = members.contents.iter().find(|place| !is_given(place)) {
             return Err(PayloadError::StrayContent(content_name(stray)));
         }
-        let erasures = commands.filter_map(|entry| Some((entry.index, erasure(entry)?))).collect();
-        Ok(Self { listed: said, erasures, named: Vec::new(), given: 0, erased: 0, missing: 0 })
+        let erasures = commands
+            .filter_map(|entry| Some((entry.index, erasure(entry)?)))
+            .collect();
+        Ok(Self {
+            listed: said,
+            erasures,
+            named: Vec::new(),
+            given: 0,
+            erased: 0,
+            missing: 0,
+        })
     }
 
     /// Checks the disclosed payloads of one entry of the answer.
-    pub(super) fn check(&mut self, members: &BundleMembers<'_>, entry: &LogEntry) -> Result<(), PayloadError> {
-        let Some(event) = &entry.event else { return Ok(()) };
+    pub(super) fn check(
+        &mut self,
+        members: &BundleMembers<'_>,
+        entry: &LogEntry,
+    ) -> Result<(), PayloadError> {
+        let Some(event) = &entry.event else {
+            return Ok(());
+        };
         let index = entry.index;
         let mut digests = BTreeSet::new();
-        for commitment in event.payloads.iter().filter(|it| digests.insert(it.digest.clone())) {
+        for commitment in event
+            .payloads
+            .iter()
+            .filter(|it| digests.insert(it.digest.clone()))
+        {
             let place = (index, commitment.digest.clone());
             let told = match self.listed.remove(&place) {
                 None => {
@@ -122,8 +172,11 @@ impl PayloadVerifier {
                     continue;
                 }
                 Some(State::Salt(salt)) => {
-                    let content = members.read(&content_name(&place))?.ok_or(PayloadError::NoContent { index })?;
-                    verify_payload(commitment, &salt, &content).map_err(|source| PayloadError::Mismatch { index, source })?;
+                    let content = members
+                        .read(&content_name(&place))?
+                        .ok_or(PayloadError::NoContent { index })?;
+                    verify_payload(commitment, &salt, &content)
+                        .map_err(|source| PayloadError::Mismatch { index, source })?;
                     self.given += 1;
                     format!("{} bytes as committed", content.len())
                 }
@@ -134,26 +187,53 @@ impl PayloadVerifier {
                 }
             };
             if self.named.len() < NAMED_MAX {
-                self.named.push(Fact { name: "payload", value: format!("entry {index}, {:?}: {told}", commitment.name) });
+                self.named.push(Fact {
+                    name: "payload",
+                    value: format!("entry {index}, {:?}: {told}", commitment.name),
+                });
             }
         }
         Ok(())
     }
 
-    fn check_erased(&self, index: EntryIndex, by: EntryIndex, event: &v1::Event, commitment: &v1::Commitment) -> Result<(), PayloadError> {
-        match self.erasures.get(&by).ok_or(PayloadError::NoErasure { index, by })? {
+    fn check_erased(
+        &self,
+        index: EntryIndex,
+        by: EntryIndex,
+        event: &v1::Event,
+        commitment: &v1::Commitment,
+    ) -> Result<(), PayloadError> {
+        match self
+            .erasures
+            .get(&by)
+            .ok_or(PayloadError::NoErasure { index, by })?
+        {
             Erasure::Subject(erased) => {
-                let subject = DataSubject::of(event, commitment).ok_or(PayloadError::NoSubject { index })?;
+                let subject =
+                    DataSubject::of(event, commitment).ok_or(PayloadError::NoSubject { index })?;
                 // A commitment that names owners has the initiator as its data subject.
-                let is_owner = |owner| *erased == DataSubject { subject: owner, ..subject.clone() };
+                let is_owner = |owner| {
+                    *erased
+                        == DataSubject {
+                            subject: owner,
+                            ..subject.clone()
+                        }
+                };
                 if *erased != subject && !content::owners(commitment).any(is_owner) {
                     return Err(PayloadError::OtherSubject { index, by });
                 }
             }
             Erasure::Payloads(erased) => {
-                let is_in_session = event.session.as_ref().is_some_and(|session| erased.session_ids.contains(&session.session_id));
+                let is_in_session = event
+                    .session
+                    .as_ref()
+                    .is_some_and(|session| erased.session_ids.contains(&session.session_id));
                 let is_same_content = is_in_session && erased.digests.contains(&commitment.digest);
-                let is_named = if erased.entry_index == 0 { is_in_session } else { is_same_content || erased.entry_index == index.0 };
+                let is_named = if erased.entry_index == 0 {
+                    is_in_session
+                } else {
+                    is_same_content || erased.entry_index == index.0
+                };
                 if erased.tenant_id != event.tenant_id || !is_named {
                     return Err(PayloadError::OtherPayloads { index, by });
                 }
@@ -163,24 +243,35 @@ impl PayloadVerifier {
                 }
             }
         }
-        if by > index { Ok(()) } else { Err(PayloadError::ErasedBefore { index, by }) }
+        if by > index {
+            Ok(())
+        } else {
+            Err(PayloadError::ErasedBefore { index, by })
+        }
     }
 
     /// Checks that every listed payload belongs to an entry of the answer.
     pub(super) fn end(&self) -> Result<(), PayloadError> {
-        self.listed.first_key_value().map_or(Ok(()), |((index, _), _)| Err(PayloadError::Stray(*index)))
+        self.listed
+            .first_key_value()
+            .map_or(Ok(()), |((index, _), _)| Err(PayloadError::Stray(*index)))
     }
 
     /// Returns the report lines for individual payloads.
     pub(super) fn facts(&self) -> Vec<Fact> {
         let more = (self.given + self.erased).saturating_sub(self.named.len() as u64);
-        let more = (more > 0).then(|| Fact { name: "payload", value: format!("{more} more") });
+        let more = (more > 0).then(|| Fact {
+            name: "payload",
+            value: format!("{more} more"),
+        });
         self.named.iter().cloned().chain(more).collect()
     }
 }
 
 fn erasure(entry: &LogEntry) -> Option<Erasure> {
-    let Body::Command(signed) = &entry.body else { return None };
+    let Body::Command(signed) = &entry.body else {
+        return None;
+    };
     let command: v1::Command = prost::Message::decode(&signed.command[..]).ok()?;
     match command.action? {
         Action::EraseSubject(it) => Some(Erasure::Subject(DataSubject::erased_by(&it))),

@@ -1,4 +1,5 @@
-//! `proofline access admit`: issues certificates and registrations for people, collectors and nodes.
+//! `proofline access admit`: issues certificates and registrations for people, collectors and
+//! nodes.
 
 mod certifier;
 mod commands;
@@ -12,7 +13,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use proofline_joining::{Fingerprint, JoinRequest, JoinResponse as Given, Member, NodePlacement, RequestedIdentity};
+use proofline_joining::{
+    Fingerprint, JoinRequest, JoinResponse as Given, Member, NodePlacement, RequestedIdentity,
+};
 use proofline_proto::v1;
 use proofline_views::{
     Connection,
@@ -53,7 +56,8 @@ pub(crate) struct AdmitArguments {
     /// Registrar and key file, repeatable [default: the profile's]
     #[arg(long = "signer", value_name = "OPERATOR=KEYFILE", value_parser = signer)]
     pub(crate) signers: Vec<SignerFile>,
-    /// Lost node that the new one replaces: it is retired, and removed once the new one has caught up
+    /// Lost node that the new one replaces: it is retired, and removed once the new one has caught
+    /// up
     #[arg(long, value_name = "NODE_ID")]
     pub(crate) in_place_of: Option<u64>,
     /// Id of the new node [default: the next unused one]
@@ -65,8 +69,8 @@ pub(crate) struct AdmitArguments {
     /// All nodes are lost: admit one new node that will restore this backup; needs no cluster
     #[arg(long, value_name = "BACKUP", conflicts_with_all = ["in_place_of", "new_log"])]
     pub(crate) restores: Option<PathBuf>,
-    /// A majority is lost: add the new nodes to this plan of `proofline-node recover plan`, replace the root for calls between nodes, and
-    /// sign the order; needs no cluster
+    /// A majority is lost: add the new nodes to this plan of `proofline-node recover plan`, replace
+    /// the root for calls between nodes, and sign the order; needs no cluster
     #[arg(long, value_name = "PLAN", requires = "roots", conflicts_with_all = ["in_place_of", "node_id", "new_log", "restores"])]
     pub(crate) recovers: Option<PathBuf>,
     /// Admit without a confirmation
@@ -87,118 +91,242 @@ pub(crate) struct RequestFile {
 impl RequestFile {
     fn read(path: &Path) -> Result<Self> {
         let (request, shown) = (JoinRequest::read(path)?, || path.display().to_string());
-        let signing_key =
-            hex::decode(request.keys.signing.as_deref().unwrap_or("")).context("the signing key is not hex").with_context(shown)?;
+        let signing_key = hex::decode(request.keys.signing.as_deref().unwrap_or(""))
+            .context("the signing key is not hex")
+            .with_context(shown)?;
         let vantages = match &request.wants {
-            RequestedIdentity::Collector { vantages, .. } => vantages.iter().map(|name| VantageName::parse(name)).collect(),
+            RequestedIdentity::Collector { vantages, .. } => vantages
+                .iter()
+                .map(|name| VantageName::parse(name))
+                .collect(),
             RequestedIdentity::Person { .. } | RequestedIdentity::Node { .. } => Ok(Vec::new()),
         };
-        Ok(Self { path: path.to_owned(), request, signing_key, vantages: vantages.with_context(shown)? })
+        Ok(Self {
+            path: path.to_owned(),
+            request,
+            signing_key,
+            vantages: vantages.with_context(shown)?,
+        })
     }
 }
 
 /// The result of one request.
 pub(crate) enum AdmissionResult {
     /// The answer is written.
-    Admitted { answer: PathBuf, fingerprint: Fingerprint },
+    Admitted {
+        answer: PathBuf,
+        fingerprint: Fingerprint,
+    },
     /// The request needs another person's signature first.
     Pending { whom: &'static str },
 }
 
-pub(super) async fn run(arguments: AdmitArguments, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    arguments: AdmitArguments,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     if let Some(plan) = &arguments.recovers {
         return recovery::admit(plan, &arguments, connect);
     }
-    let mut asked = arguments.requests.iter().map(|path| RequestFile::read(path)).collect::<Result<Vec<_>>>()?;
+    let mut asked = arguments
+        .requests
+        .iter()
+        .map(|path| RequestFile::read(path))
+        .collect::<Result<Vec<_>>>()?;
     ensure_no_name_twice(&asked)?;
     confirm_requests(&asked, "Admit all of them?", arguments.yes)?;
     let certifier = Certifier::sign(&mut asked, &arguments)?;
     let outcomes = match (&arguments.new_log, &arguments.restores) {
         (Some(origin), _) => write_answers(&asked, &new_log::found(&asked, origin)?, &certifier)?,
-        (None, Some(backup)) => write_answers(&asked, &[restore::admit(&asked, backup, arguments.node_id)?], &certifier)?,
+        (None, Some(backup)) => write_answers(
+            &asked,
+            &[restore::admit(&asked, backup, arguments.node_id)?],
+            &certifier,
+        )?,
         (None, None) => commands::admit(&mut asked, &certifier, &arguments, &connect()?).await?,
     };
     Ok(report(&asked, &outcomes))
 }
 
 fn confirm_requests(asked: &[RequestFile], question: &str, yes: bool) -> Result<()> {
-    let row = |it: &RequestFile| [it.request.name.clone(), it.request.summary(), it.request.fingerprint().to_string()];
-    err!("{}", table(["NAME", "ASKS TO BE", "FINGERPRINT"], asked.iter().map(row)));
+    let row = |it: &RequestFile| {
+        [
+            it.request.name.clone(),
+            it.request.summary(),
+            it.request.fingerprint().to_string(),
+        ]
+    };
+    err!(
+        "{}",
+        table(["NAME", "ASKS TO BE", "FINGERPRINT"], asked.iter().map(row))
+    );
     if !yes && !confirm(question, "use --yes to admit without a confirmation")? {
         bail!("no request was admitted");
     }
     Ok(())
 }
 
-fn write_answers(files: &[RequestFile], answers: &[Given], certifier: &Certifier) -> Result<Vec<AdmissionResult>> {
+fn write_answers(
+    files: &[RequestFile],
+    answers: &[Given],
+    certifier: &Certifier,
+) -> Result<Vec<AdmissionResult>> {
     certifier.record(files)?;
-    files.iter().zip(answers).map(|(file, answer)| write_answer(file, answer)).collect()
+    files
+        .iter()
+        .zip(answers)
+        .map(|(file, answer)| write_answer(file, answer))
+        .collect()
 }
 
 /// Writes the answer beside the request.
 pub(crate) fn write_answer(file: &RequestFile, answer: &Given) -> Result<AdmissionResult> {
-    let path = file.path.with_file_name(format!("{}.answer", file.request.name));
+    let path = file
+        .path
+        .with_file_name(format!("{}.answer", file.request.name));
     let fingerprint = answer.write(&path)?;
-    Ok(AdmissionResult::Admitted { answer: path, fingerprint })
+    Ok(AdmissionResult::Admitted {
+        answer: path,
+        fingerprint,
+    })
 }
 
 /// Builds the part of an answer that all requesters get.
-pub(crate) fn answer(file: &RequestFile, origin: &str, policy: &str, endpoints: &[String]) -> Result<Given> {
-    let certificates = file.request.certificates.clone().context("the request has no certificates")?;
+pub(crate) fn answer(
+    file: &RequestFile,
+    origin: &str,
+    policy: &str,
+    endpoints: &[String],
+) -> Result<Given> {
+    let certificates = file
+        .request
+        .certificates
+        .clone()
+        .context("the request has no certificates")?;
     let JoinRequest { name, wants, .. } = &file.request;
-    Ok(Given::new(name.clone(), wants.clone(), origin.to_owned(), policy.to_owned(), endpoints.to_vec(), certificates))
+    Ok(Given::new(
+        name.clone(),
+        wants.clone(),
+        origin.to_owned(),
+        policy.to_owned(),
+        endpoints.to_vec(),
+        certificates,
+    ))
 }
 
 /// Places a node in a ledger that exists already.
 fn placement(node_id: u64, genesis: &v1::Genesis, members: Vec<Member>) -> NodePlacement {
-    let (genesis, log_public_key) = (hex::encode(genesis.encode_to_vec()), hex::encode(&genesis.log_public_key));
-    NodePlacement { node_id, founds: false, genesis, log_public_key, members }
+    let (genesis, log_public_key) = (
+        hex::encode(genesis.encode_to_vec()),
+        hex::encode(&genesis.log_public_key),
+    );
+    NodePlacement {
+        node_id,
+        founds: false,
+        genesis,
+        log_public_key,
+        members,
+    }
 }
 
 fn report(asked: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput {
     let row = |(asked, outcome): (&RequestFile, &AdmissionResult)| match outcome {
-        AdmissionResult::Admitted { answer, fingerprint } => {
-            [asked.request.name.clone(), answer.display().to_string(), fingerprint.to_string()]
-        }
-        AdmissionResult::Pending { whom } => [asked.request.name.clone(), asked.path.display().to_string(), format!("goes to {whom}")],
+        AdmissionResult::Admitted {
+            answer,
+            fingerprint,
+        } => [
+            asked.request.name.clone(),
+            answer.display().to_string(),
+            fingerprint.to_string(),
+        ],
+        AdmissionResult::Pending { whom } => [
+            asked.request.name.clone(),
+            asked.path.display().to_string(),
+            format!("goes to {whom}"),
+        ],
     };
-    let mut text = table(["NAME", "FILE", "FINGERPRINT"], asked.iter().zip(outcomes).map(row));
-    let has_answers = outcomes.iter().any(|it| matches!(it, AdmissionResult::Admitted { .. }));
+    let mut text = table(
+        ["NAME", "FILE", "FINGERPRINT"],
+        asked.iter().zip(outcomes).map(row),
+    );
+    let has_answers = outcomes
+        .iter()
+        .any(|it| matches!(it, AdmissionResult::Admitted { .. }));
     if has_answers {
         text.push_str(
-            "\nsend each answer to its requester, and tell the fingerprint by phone or in person: anyone who can replace the file can forge the log\n",
+            "\nsend each answer to its requester, and tell the fingerprint by phone or in person: \
+             anyone who can replace the file can forge the log\n",
         );
     }
     for (file, outcome) in asked.iter().zip(outcomes) {
         if let AdmissionResult::Pending { .. } = outcome {
-            text.push_str(&format!("\nnext: proofline access admit {}\n", proofline_proto::shell::quote(&file.path.to_string_lossy())));
+            text.push_str(&format!(
+                "\nnext: proofline access admit {}\n",
+                proofline_proto::shell::quote(&file.path.to_string_lossy())
+            ));
         }
     }
     let requests = asked.iter().zip(outcomes).map(|(file, outcome)| {
         let name = file.request.name.clone();
         match outcome {
-            AdmissionResult::Admitted { answer, fingerprint } => {
-                Admission::Admitted { name, answer: answer.display().to_string(), fingerprint: fingerprint.to_string() }
-            }
-            AdmissionResult::Pending { whom } => Admission::Pending { name, request: file.path.display().to_string(), waits_for: whom },
+            AdmissionResult::Admitted {
+                answer,
+                fingerprint,
+            } => Admission::Admitted {
+                name,
+                answer: answer.display().to_string(),
+                fingerprint: fingerprint.to_string(),
+            },
+            AdmissionResult::Pending { whom } => Admission::Pending {
+                name,
+                request: file.path.display().to_string(),
+                waits_for: whom,
+            },
         }
     });
-    CommandOutput::new(text, AdmissionReport { requests: requests.collect() })
+    CommandOutput::new(
+        text,
+        AdmissionReport {
+            requests: requests.collect(),
+        },
+    )
 }
 
 /// Returns the node's host and ports.
 pub(crate) fn addresses(wants: &RequestedIdentity) -> Option<(String, String)> {
-    let RequestedIdentity::Node { host, peer_port, client_port, .. } = wants else { return None };
+    let RequestedIdentity::Node {
+        host,
+        peer_port,
+        client_port,
+        ..
+    } = wants
+    else {
+        return None;
+    };
     // An address of IPv6 needs brackets before a port.
-    let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-    Some((format!("{host}:{peer_port}"), format!("{host}:{client_port}")))
+    let host = if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.clone()
+    };
+    Some((
+        format!("{host}:{peer_port}"),
+        format!("{host}:{client_port}"),
+    ))
 }
 
 /// Fails if two requests have the same name.
 fn ensure_no_name_twice(files: &[RequestFile]) -> Result<()> {
     for (at, it) in files.iter().enumerate() {
-        let is_twice = files.iter().take(at).any(|other| other.request.name == it.request.name);
-        ensure!(!is_twice, "two requests have the same name: {}", it.request.name);
+        let is_twice = files
+            .iter()
+            .take(at)
+            .any(|other| other.request.name == it.request.name);
+        ensure!(
+            !is_twice,
+            "two requests have the same name: {}",
+            it.request.name
+        );
     }
     Ok(())
 }

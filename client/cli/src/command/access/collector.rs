@@ -14,13 +14,15 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum CollectorCommand {
     /// Register a collector, or replace its key and scope
-    #[command(after_help = "Example:\n  proofline access collector register gateway --key gateway.key.pem \
-        --spiffe-id spiffe://acme.example/collector/gateway --tenant acme --vantage gateway-observed --signer alice=alice.key.pem")]
+    #[command(
+        after_help = "Example:\n  proofline access collector register gateway --key gateway.key.pem \
+        --spiffe-id spiffe://acme.example/collector/gateway --tenant acme --vantage gateway-observed --signer alice=alice.key.pem"
+    )]
     Register(Box<CollectorRegistration>),
     /// Revoke a collector: the ledger then rejects everything that it signs
-    #[command(
-        after_help = "Example:\n  proofline access collector revoke gateway --reason 'host compromised' --signer alice=alice.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline access collector revoke gateway --reason 'host compromised' \
+                      --signer alice=alice.key.pem")]
     Revoke {
         /// Collector id
         id: String,
@@ -31,7 +33,9 @@ pub(crate) enum CollectorCommand {
         signing: SigningArguments,
     },
     /// List collectors
-    #[command(after_help = "Examples:\n  proofline access collector list\n  proofline access collector list --tenant acme")]
+    #[command(after_help = "Examples:\n  \
+                      proofline access collector list\n  \
+                      proofline access collector list --tenant acme")]
     List {
         /// List only collectors of this tenant [default: all, which needs a role for all tenants]
         #[arg(long, value_name = "TENANT")]
@@ -82,11 +86,21 @@ pub(crate) struct CollectorRegistration {
     signing: SigningArguments,
 }
 
-pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: CollectorCommand,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     match command {
         CollectorCommand::Register(it) => register(*it, connection).await,
-        CollectorCommand::Revoke { id, reason, signing } => {
-            let action = Action::RevokeCollector(v1::RevokeCollector { collector_id: id, reason });
+        CollectorCommand::Revoke {
+            id,
+            reason,
+            signing,
+        } => {
+            let action = Action::RevokeCollector(v1::RevokeCollector {
+                collector_id: id,
+                reason,
+            });
             submit(action, &signing, connection).await
         }
         CollectorCommand::List { tenant } => list(tenant.as_deref(), connection).await,
@@ -94,14 +108,21 @@ pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> R
     }
 }
 
-async fn register(arguments: CollectorRegistration, connection: &Connection) -> Result<CommandOutput> {
+async fn register(
+    arguments: CollectorRegistration,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let action = Action::RegisterCollector(v1::RegisterCollector {
         public_key: arguments.public_key.load()?,
         collector_id: arguments.id,
         spiffe_id: arguments.spiffe_id,
         tenant_id: arguments.tenant,
         agents: arguments.agents,
-        vantages: arguments.vantages.into_iter().map(|name| v1::Vantage::from(name).into()).collect(),
+        vantages: arguments
+            .vantages
+            .into_iter()
+            .map(|name| v1::Vantage::from(name).into())
+            .collect(),
         events_per_hour: arguments.events_per_hour,
         sessions_per_hour: arguments.sessions_per_hour,
         payload_bytes_per_hour: arguments.payload_bytes_per_hour,
@@ -112,19 +133,50 @@ async fn register(arguments: CollectorRegistration, connection: &Connection) -> 
 
 pub(crate) async fn list(tenant: Option<&str>, connection: &Connection) -> Result<CommandOutput> {
     let list = views::collector::list(tenant, connection).await?.value;
-    Ok(CommandOutput::new(table(HEADINGS, list.collectors.iter().map(|collector| row(collector))), list))
+    Ok(CommandOutput::new(
+        table(
+            HEADINGS,
+            list.collectors.iter().map(|collector| row(collector)),
+        ),
+        list,
+    ))
 }
 
-const HEADINGS: [&str; 6] = ["COLLECTOR", "TENANT", "IDENTITY", "AGENTS", "PUBLIC KEY", "STATE"];
+const HEADINGS: [&str; 6] = [
+    "COLLECTOR",
+    "TENANT",
+    "IDENTITY",
+    "AGENTS",
+    "PUBLIC KEY",
+    "STATE",
+];
 
 fn row(collector: &v1::CollectorSummary) -> [String; 6] {
     let registration = collector.registration.clone().unwrap_or_default();
-    let key: String = hex::encode(&registration.public_key).chars().take(16).collect();
+    let key: String = hex::encode(&registration.public_key)
+        .chars()
+        .take(16)
+        .collect();
     let state = match collector.revoked_at_index {
-        0 => format!("registered at {}{}", collector.valid_from_index, if registration.no_history { ", no history" } else { "" }),
+        0 => format!(
+            "registered at {}{}",
+            collector.valid_from_index,
+            if registration.no_history {
+                ", no history"
+            } else {
+                ""
+            }
+        ),
         at => format!("revoked at {at}"),
     };
-    [registration.collector_id, registration.tenant_id, registration.spiffe_id, registration.agents.join(" "), key, state]
+    [
+        registration.collector_id,
+        registration.tenant_id,
+        registration.spiffe_id,
+        registration.agents.join(" "),
+        key,
+        state,
+    ]
 }
 
 async fn head(id: String, lane: u32, connection: &Connection) -> Result<CommandOutput> {
@@ -133,7 +185,10 @@ async fn head(id: String, lane: u32, connection: &Connection) -> Result<CommandO
     let text = facts([
         ("lane", lane.state.to_owned()),
         ("epoch", lane.head.epoch.to_string()),
-        ("last batch", format!("{} of epoch {}", last.sequence, last.epoch)),
+        (
+            "last batch",
+            format!("{} of epoch {}", last.sequence, last.epoch),
+        ),
         ("digest", hex::encode(&last.digest)),
     ]);
     Ok(CommandOutput::new(text, lane))

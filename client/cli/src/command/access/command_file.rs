@@ -30,9 +30,9 @@ pub(crate) enum CommandFileCommand {
         file: PathBuf,
     },
     /// Show a command, and add your signature; works offline
-    #[command(
-        after_help = "Examples:\n  proofline access command sign node-4.command --signer bob=bob.key.pem\n  proofline access command sign node-4.command --submit"
-    )]
+    #[command(after_help = "Examples:\n  \
+                      proofline access command sign node-4.command --signer bob=bob.key.pem\n  \
+                      proofline access command sign node-4.command --submit")]
     Sign {
         /// File that --sign-to wrote; your signature is added to it
         file: PathBuf,
@@ -54,13 +54,24 @@ pub(crate) enum CommandFileCommand {
     },
 }
 
-pub(super) async fn run(command: CommandFileCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: CommandFileCommand,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         CommandFileCommand::Show { file } => {
             let command = CommandFile::read(&file)?;
-            Ok(CommandOutput::new(command_text(&command)?, command.document()))
+            Ok(CommandOutput::new(
+                command_text(&command)?,
+                command.document(),
+            ))
         }
-        CommandFileCommand::Sign { file, signer, submit: submits, yes } => {
+        CommandFileCommand::Sign {
+            file,
+            signer,
+            submit: submits,
+            yes,
+        } => {
             let mut command = CommandFile::read(&file)?;
             let signatory = match signer {
                 Some(signer) => signer.load()?,
@@ -70,12 +81,23 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl Fn() -> Resul
                 if io::stdin().is_terminal() {
                     errln!("{}", command_text(&command)?);
                 }
-                let instead = "check the command with `proofline access command show`, then give --yes";
-                ensure!(confirm(&format!("Sign this as {}?", escape(&signatory.operator_id)), instead)?, "not signed");
+                let instead =
+                    "check the command with `proofline access command show`, then give --yes";
+                ensure!(
+                    confirm(
+                        &format!("Sign this as {}?", escape(&signatory.operator_id)),
+                        instead
+                    )?,
+                    "not signed"
+                );
             }
             command.sign(&signatory)?;
             command.replace(&file)?;
-            if submits && command.is_signed_by_enough() { submit(command, &connect()?).await } else { Ok(written(&command, &file)?.into()) }
+            if submits && command.is_signed_by_enough() {
+                submit(command, &connect()?).await
+            } else {
+                Ok(written(&command, &file)?.into())
+            }
         }
         CommandFileCommand::Submit { file } => submit(CommandFile::read(&file)?, &connect()?).await,
     }

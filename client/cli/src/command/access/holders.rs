@@ -46,41 +46,115 @@ pub(crate) struct RemoveArguments {
 pub(super) async fn list(connection: &Connection) -> Result<CommandOutput> {
     let list = access::list(connection).await?.value;
     let row = |holder: &Holder| {
-        let calls = holder.grants.iter().map(|grant| format!("{} of {}", lower_case(grant.role()), grant.tenant_id));
-        let signs = holder.operator.iter().flat_map(|key| key.roles()).map(lower_case);
-        let passkeys = holder.passkeys.iter().map(|it| format!("passkey for {}", enrolment::tenants(it).join(" and ")));
-        let appends = holder.collectors.iter().map(|it| format!("events of {} as {}", it.tenant_id, it.collector_id));
-        let joined = |parts: Vec<String>| if parts.is_empty() { "-".to_owned() } else { parts.join(", ") };
-        [holder.name.clone(), joined(calls.collect()), joined(signs.chain(passkeys).chain(appends).collect())]
+        let calls = holder
+            .grants
+            .iter()
+            .map(|grant| format!("{} of {}", lower_case(grant.role()), grant.tenant_id));
+        let signs = holder
+            .operator
+            .iter()
+            .flat_map(|key| key.roles())
+            .map(lower_case);
+        let passkeys = holder
+            .passkeys
+            .iter()
+            .map(|it| format!("passkey for {}", enrolment::tenants(it).join(" and ")));
+        let appends = holder
+            .collectors
+            .iter()
+            .map(|it| format!("events of {} as {}", it.tenant_id, it.collector_id));
+        let joined = |parts: Vec<String>| {
+            if parts.is_empty() {
+                "-".to_owned()
+            } else {
+                parts.join(", ")
+            }
+        };
+        [
+            holder.name.clone(),
+            joined(calls.collect()),
+            joined(signs.chain(passkeys).chain(appends).collect()),
+        ]
     };
-    Ok(CommandOutput::new(table(["NAME", "CALLS AS", "SIGNS"], list.holders.iter().map(row)), list))
+    Ok(CommandOutput::new(
+        table(["NAME", "CALLS AS", "SIGNS"], list.holders.iter().map(row)),
+        list,
+    ))
 }
 
 fn lower_case(role: impl std::fmt::Debug) -> String {
     format!("{role:?}").to_lowercase()
 }
 
-pub(super) async fn remove(arguments: RemoveArguments, connection: &Connection) -> Result<CommandOutput> {
-    let RemoveArguments { name, reason, roots, signing } = arguments;
-    let roots = roots.map(|roots| RootStore::open(&roots, || Ok(passphrase("the roots")?.to_string()))).transpose()?;
-    let (named, others): (Vec<_>, Vec<_>) =
-        access::list(connection).await?.value.holders.into_iter().partition(|holder| holder.name == name || holder.spiffe_id == name);
+pub(super) async fn remove(
+    arguments: RemoveArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let RemoveArguments {
+        name,
+        reason,
+        roots,
+        signing,
+    } = arguments;
+    let roots = roots
+        .map(|roots| RootStore::open(&roots, || Ok(passphrase("the roots")?.to_string())))
+        .transpose()?;
+    let (named, others): (Vec<_>, Vec<_>) = access::list(connection)
+        .await?
+        .value
+        .holders
+        .into_iter()
+        .partition(|holder| holder.name == name || holder.spiffe_id == name);
     let holder = match named.as_slice() {
-        [] => bail!("nobody named {name:?} has access: see `proofline access list`. `proofline ca remove` only stops renewals"),
+        [] => bail!(
+            "nobody named {name:?} has access: see `proofline access list`. `proofline ca remove` \
+             only stops renewals"
+        ),
         [holder] => holder,
         several => {
-            let ids: Vec<_> = several.iter().map(|holder| holder.spiffe_id.as_str()).collect();
-            bail!("{} holders have this name: give one of {}", ids.len(), ids.join(", "))
+            let ids: Vec<_> = several
+                .iter()
+                .map(|holder| holder.spiffe_id.as_str())
+                .collect();
+            bail!(
+                "{} holders have this name: give one of {}",
+                ids.len(),
+                ids.join(", ")
+            )
         }
     };
-    ensure!(others.iter().any(Holder::is_administrator), "no other certificate may submit commands for all tenants: admit one first");
+    ensure!(
+        others.iter().any(Holder::is_administrator),
+        "no other certificate may submit commands for all tenants: admit one first"
+    );
     let by = signatories(&signing.signers, connection)?;
-    let is_own_key = |key: &&v1::OperatorKey| by.iter().any(|signer| signer.operator_id == key.operator_id);
-    ensure!(!holder.operator.as_deref().iter().any(is_own_key), "{name} cannot sign this: other registrars must");
-    let origin = connection.client.learn_logs().await?.newest_origin().to_owned();
+    let is_own_key = |key: &&v1::OperatorKey| {
+        by.iter()
+            .any(|signer| signer.operator_id == key.operator_id)
+    };
+    ensure!(
+        !holder.operator.as_deref().iter().any(is_own_key),
+        "{name} cannot sign this: other registrars must"
+    );
+    let origin = connection
+        .client
+        .learn_logs()
+        .await?
+        .newest_origin()
+        .to_owned();
 
-    let (mut removal, mut exit) = (Removal { name: holder.name.clone(), done: Vec::new(), left: Vec::new() }, Exit::Done);
-    let at_once = SigningArguments { sign_to: None, ..signing.clone() };
+    let (mut removal, mut exit) = (
+        Removal {
+            name: holder.name.clone(),
+            done: Vec::new(),
+            left: Vec::new(),
+        },
+        Exit::Done,
+    );
+    let at_once = SigningArguments {
+        sign_to: None,
+        ..signing.clone()
+    };
     let mut failure = None;
     for action in revocations(holder, &reason, by.len() > 1 && signing.sign_to.is_none()) {
         let words = describe::action_detail(&action);
@@ -89,7 +163,9 @@ pub(super) async fn remove(arguments: RemoveArguments, connection: &Connection) 
             Ok(submitted) => {
                 err!("{}", submitted.text);
                 exit = submitted.exit;
-                removal.left.push(format!("check that this is in the log: {words}"));
+                removal
+                    .left
+                    .push(format!("check that this is in the log: {words}"));
             }
             Err(error) => {
                 removal.left.push(words);
@@ -99,29 +175,71 @@ pub(super) async fn remove(arguments: RemoveArguments, connection: &Connection) 
     }
     match &roots {
         _ if holder.spiffe_id.is_empty() => (),
-        Some(roots) if roots.remove(&holder.spiffe_id)?.is_some() => removal.done.push(format!("stop renewing {}", holder.spiffe_id)),
-        Some(_) => removal.left.push(format!("these roots did not sign for {}: stop its renewal at its issuer", holder.spiffe_id)),
-        None => removal.left.push(format!("the keeper of the root keys runs: proofline ca remove {}", quote(&holder.spiffe_id))),
+        Some(roots) if roots.remove(&holder.spiffe_id)?.is_some() => removal
+            .done
+            .push(format!("stop renewing {}", holder.spiffe_id)),
+        Some(_) => removal.left.push(format!(
+            "these roots did not sign for {}: stop its renewal at its issuer",
+            holder.spiffe_id
+        )),
+        None => removal.left.push(format!(
+            "the keeper of the root keys runs: proofline ca remove {}",
+            quote(&holder.spiffe_id)
+        )),
     }
     let mut next = String::new();
-    if let Some(key) = holder.operator.as_ref().filter(|_| by.len() < 2 || signing.sign_to.is_some()) {
-        let file = signing.sign_to.clone().unwrap_or_else(|| format!("remove-{}.command", holder.name.replace('/', "-")).into());
-        let action = Action::RevokeOperator(v1::RevokeOperator { operator_id: key.operator_id.clone(), reason });
-        let registrars =
-            others.iter().filter_map(|it| it.operator.as_ref()).filter(|it| it.roles().any(|it| it == v1::OperatorRole::Registrar));
+    if let Some(key) = holder
+        .operator
+        .as_ref()
+        .filter(|_| by.len() < 2 || signing.sign_to.is_some())
+    {
+        let file = signing
+            .sign_to
+            .clone()
+            .unwrap_or_else(|| format!("remove-{}.command", holder.name.replace('/', "-")).into());
+        let action = Action::RevokeOperator(v1::RevokeOperator {
+            operator_id: key.operator_id.clone(),
+            reason,
+        });
+        let registrars = others
+            .iter()
+            .filter_map(|it| it.operator.as_ref())
+            .filter(|it| it.roles().any(|it| it == v1::OperatorRole::Registrar));
         if registrars.count() < 2 {
             removal.left.push(describe::action_detail(&action));
-            failure = Some(anyhow!("two registrars must remain: admit another one, and repeat this command"));
+            failure = Some(anyhow!(
+                "two registrars must remain: admit another one, and repeat this command"
+            ));
         } else {
-            removal.left.push(format!("a second registrar signs {}: {}", file.display(), describe::action_detail(&action)));
-            next = format!("\nnext: proofline access command sign {} --submit\n", quote(&file.to_string_lossy()));
-            let to_file = SigningArguments { sign_to: Some(file), ..signing };
-            failure =
-                submit_for(&origin, action, &by, &to_file, connection).await.context("the signing key is not revoked").err().or(failure);
+            removal.left.push(format!(
+                "a second registrar signs {}: {}",
+                file.display(),
+                describe::action_detail(&action)
+            ));
+            next = format!(
+                "\nnext: proofline access command sign {} --submit\n",
+                quote(&file.to_string_lossy())
+            );
+            let to_file = SigningArguments {
+                sign_to: Some(file),
+                ..signing
+            };
+            failure = submit_for(&origin, action, &by, &to_file, connection)
+                .await
+                .context("the signing key is not revoked")
+                .err()
+                .or(failure);
         }
     }
-    let lines = removal.done.iter().map(|it| ("done", it)).chain(removal.left.iter().map(|it| ("LEFT", it)));
-    let text = lines.map(|(state, what)| format!("{state}  {}\n", escape(what))).collect::<String>() + &next;
+    let lines = removal
+        .done
+        .iter()
+        .map(|it| ("done", it))
+        .chain(removal.left.iter().map(|it| ("LEFT", it)));
+    let text = lines
+        .map(|(state, what)| format!("{state}  {}\n", escape(what)))
+        .collect::<String>()
+        + &next;
     let output = CommandOutput::new(text, removal).with_exit(exit);
     Ok(match failure {
         Some(error) => output.with_error(error),
@@ -130,10 +248,22 @@ pub(super) async fn remove(arguments: RemoveArguments, connection: &Connection) 
 }
 
 fn revocations(holder: &Holder, reason: &str, with_key: bool) -> Vec<Action> {
-    let grants = holder.grants.iter().map(|grant| Action::RevokeRole(v1::RevokeRole { grant: Some(grant.0.clone()) }));
-    let collectors =
-        holder.collectors.iter().map(|it| v1::RevokeCollector { collector_id: it.collector_id.clone(), reason: reason.to_owned() });
+    let grants = holder.grants.iter().map(|grant| {
+        Action::RevokeRole(v1::RevokeRole {
+            grant: Some(grant.0.clone()),
+        })
+    });
+    let collectors = holder.collectors.iter().map(|it| v1::RevokeCollector {
+        collector_id: it.collector_id.clone(),
+        reason: reason.to_owned(),
+    });
     let key = holder.operator.iter().filter(|_| with_key);
-    let key = key.map(|it| v1::RevokeOperator { operator_id: it.operator_id.clone(), reason: reason.to_owned() });
-    grants.chain(collectors.map(Action::RevokeCollector)).chain(key.map(Action::RevokeOperator)).collect()
+    let key = key.map(|it| v1::RevokeOperator {
+        operator_id: it.operator_id.clone(),
+        reason: reason.to_owned(),
+    });
+    grants
+        .chain(collectors.map(Action::RevokeCollector))
+        .chain(key.map(Action::RevokeOperator))
+        .collect()
 }

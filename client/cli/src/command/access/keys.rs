@@ -46,7 +46,10 @@ pub(crate) enum KeysCommand {
     Tenant(TenantKeysArguments),
 }
 
-pub(super) fn run(command: KeysCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) fn run(
+    command: KeysCommand,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         KeysCommand::Generate { file, passphrase } => {
             let key = generate_key()?;
@@ -73,11 +76,23 @@ pub(super) fn run(command: KeysCommand, connect: impl FnOnce() -> Result<Connect
 }
 
 fn locked(file: &Path, key: &SigningKey) -> Result<Zeroizing<String>> {
-    Ok(lock_key(&key.to_pkcs8_pem(Default::default())?, &new_passphrase(&file.display().to_string())?)?)
+    Ok(lock_key(
+        &key.to_pkcs8_pem(Default::default())?,
+        &new_passphrase(&file.display().to_string())?,
+    )?)
 }
 
 fn show(file: &Path, key: &SigningKey) -> CommandOutput {
     let public_key = hex::encode(key.verifying_key().as_bytes());
-    let text = facts([("file", file.display().to_string()), ("public key", public_key.clone())]);
-    CommandOutput::new(text, KeyReport { file: file.display().to_string(), public_key })
+    let text = facts([
+        ("file", file.display().to_string()),
+        ("public key", public_key.clone()),
+    ]);
+    CommandOutput::new(
+        text,
+        KeyReport {
+            file: file.display().to_string(),
+            public_key,
+        },
+    )
 }

@@ -30,21 +30,30 @@ pub(crate) enum OperatorCommand {
         #[command(flatten)]
         public_key: PublicKeyArguments,
         /// Role of the signing key, which decides what it may sign, repeatable
-        #[arg(long = "role", value_enum, required_unless_present = "passkey", conflicts_with = "passkey")]
+        #[arg(
+            long = "role",
+            value_enum,
+            required_unless_present = "passkey",
+            conflicts_with = "passkey"
+        )]
         roles: Vec<OperatorRoleName>,
         #[command(flatten)]
         passkey: PasskeyArguments,
-        /// This person's subject in events, or their e-mail address; operators cannot approve their own requests
+        /// This person's subject in events, or their e-mail address; operators cannot approve their
+        /// own requests
         #[arg(long, default_value = "")]
         subject: String,
-        /// Tenant whose key gives the pseudonym of an address. With --passkey: a tenant that it may sign for, repeatable
+        /// Tenant whose key gives the pseudonym of an address. With --passkey: a tenant that it may
+        /// sign for, repeatable
         #[arg(long = "tenant", env = "PROOFLINE_TENANT", value_name = "TENANT")]
         tenants: Vec<String>,
         #[command(flatten)]
         signing: SigningArguments,
     },
     /// Revoke an operator's signing key and all their passkeys, or one passkey
-    #[command(after_help = "Example:\n  proofline access operator revoke carol --reason left --signer alice=a.pem --signer bob=b.pem")]
+    #[command(after_help = "Example:\n  \
+                      proofline access operator revoke carol --reason left --signer alice=a.pem \
+                      --signer bob=b.pem")]
     Revoke {
         /// Operator id
         id: String,
@@ -64,7 +73,8 @@ pub(crate) enum OperatorCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct PasskeyArguments {
-    /// Enrolment that the signing page printed. A passkey answers approvals, contains, and handles incidents
+    /// Enrolment that the signing page printed. A passkey answers approvals, contains, and handles
+    /// incidents
     #[arg(long, value_name = "TEXT", requires_all = ["fingerprint", "page", "tenants"])]
     passkey: Option<String>,
     /// Fingerprint of the passkey, as the person reads it to you from their own screen
@@ -76,19 +86,30 @@ pub(crate) struct PasskeyArguments {
 }
 
 impl PasskeyArguments {
-    /// Returns the passkey, if one is given, once it is known to be this person's and of the right page.
+    /// Returns the passkey, if one is given, once it is known to be this person's and of the right
+    /// page.
     fn checked(self, operator_id: &str) -> Result<Option<v1::Passkey>> {
-        let (Some(text), Some(fingerprint), Some(page)) = (self.passkey, self.fingerprint, self.page) else { return Ok(None) };
+        let (Some(text), Some(fingerprint), Some(page)) =
+            (self.passkey, self.fingerprint, self.page)
+        else {
+            return Ok(None);
+        };
         let (named, passkey) = enrolment::parse(&text)?;
-        ensure!(named == operator_id, "this passkey was made for operator {named:?}, not {operator_id:?}");
         ensure!(
-            page.strip_prefix(&passkey.page_origin).is_some_and(|path| path.is_empty() || path.starts_with('/')),
-            "this passkey was made on {:?}, not on {page}: whoever serves that page could sign with it",
+            named == operator_id,
+            "this passkey was made for operator {named:?}, not {operator_id:?}"
+        );
+        ensure!(
+            page.strip_prefix(&passkey.page_origin)
+                .is_some_and(|path| path.is_empty() || path.starts_with('/')),
+            "this passkey was made on {:?}, not on {page}: whoever serves that page could sign \
+             with it",
             passkey.page_origin
         );
         ensure!(
             enrolment::has_fingerprint(&passkey, &fingerprint),
-            "the enrolment does not have the fingerprint {fingerprint}: it may have been replaced on its way to you"
+            "the enrolment does not have the fingerprint {fingerprint}: it may have been replaced \
+             on its way to you"
         );
         Ok(Some(passkey))
     }
@@ -109,36 +130,107 @@ impl From<OperatorRoleName> for v1::OperatorRole {
     }
 }
 
-pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: OperatorCommand,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     match command {
-        OperatorCommand::Register { id, public_key, roles, passkey, subject, tenants, signing } => {
+        OperatorCommand::Register {
+            id,
+            public_key,
+            roles,
+            passkey,
+            subject,
+            tenants,
+            signing,
+        } => {
             let action = match passkey.checked(&id)? {
                 Some(passkey) => {
-                    ensure!(!subject.is_empty(), UsageError("a passkey needs --subject, so that nobody approves their own agent's call"));
-                    ensure!(tenants.iter().all(|tenant| tenant != "*"), UsageError("a passkey is for named tenants, not for '*'"));
+                    ensure!(
+                        !subject.is_empty(),
+                        UsageError(
+                            "a passkey needs --subject, so that nobody approves their own agent's \
+                             call"
+                        )
+                    );
+                    ensure!(
+                        tenants.iter().all(|tenant| tenant != "*"),
+                        UsageError("a passkey is for named tenants, not for '*'")
+                    );
                     let tenants = views::names::passkey_subjects(&tenants, &subject, connection)?;
-                    Action::RegisterPasskey(v1::RegisterPasskey { operator_id: id, passkey: Some(passkey), tenants })
+                    Action::RegisterPasskey(v1::RegisterPasskey {
+                        operator_id: id,
+                        passkey: Some(passkey),
+                        tenants,
+                    })
                 }
                 None => {
-                    ensure!(tenants.len() <= 1, UsageError("a signing key has one subject: give --tenant once"));
-                    let subject = views::names::operator_subject(tenants.first().map(String::as_str), &subject, connection)?;
-                    let roles = roles.into_iter().map(|name| v1::OperatorRole::from(name).into()).collect();
-                    let operator = v1::OperatorKey { operator_id: id, public_key: public_key.load()?, roles, subject };
-                    Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) })
+                    ensure!(
+                        tenants.len() <= 1,
+                        UsageError("a signing key has one subject: give --tenant once")
+                    );
+                    let subject = views::names::operator_subject(
+                        tenants.first().map(String::as_str),
+                        &subject,
+                        connection,
+                    )?;
+                    let roles = roles
+                        .into_iter()
+                        .map(|name| v1::OperatorRole::from(name).into())
+                        .collect();
+                    let operator = v1::OperatorKey {
+                        operator_id: id,
+                        public_key: public_key.load()?,
+                        roles,
+                        subject,
+                    };
+                    Action::RegisterOperator(v1::RegisterOperator {
+                        operator: Some(operator),
+                    })
                 }
             };
             submit(action, &signing, connection).await
         }
-        OperatorCommand::Revoke { id, passkey: None, reason, signing } => {
-            submit(Action::RevokeOperator(v1::RevokeOperator { operator_id: id, reason }), &signing, connection).await
+        OperatorCommand::Revoke {
+            id,
+            passkey: None,
+            reason,
+            signing,
+        } => {
+            submit(
+                Action::RevokeOperator(v1::RevokeOperator {
+                    operator_id: id,
+                    reason,
+                }),
+                &signing,
+                connection,
+            )
+            .await
         }
-        OperatorCommand::Revoke { id, passkey: Some(fingerprint), reason, signing } => {
-            let operators = views::registry::operators(connection).await?.value.operators;
-            let mut own =
-                operators.iter().flat_map(|it| &it.passkeys).filter(|it| it.operator_id == id).filter_map(|it| it.passkey.as_ref());
+        OperatorCommand::Revoke {
+            id,
+            passkey: Some(fingerprint),
+            reason,
+            signing,
+        } => {
+            let operators = views::registry::operators(connection)
+                .await?
+                .value
+                .operators;
+            let mut own = operators
+                .iter()
+                .flat_map(|it| &it.passkeys)
+                .filter(|it| it.operator_id == id)
+                .filter_map(|it| it.passkey.as_ref());
             let found = own.find(|passkey| enrolment::has_fingerprint(passkey, &fingerprint));
-            let found = found.with_context(|| format!("{id} has no passkey {fingerprint}: see `proofline access operator list`"))?;
-            let revocation = v1::RevokePasskey { operator_id: id, credential_id: found.credential_id.clone(), reason };
+            let found = found.with_context(|| {
+                format!("{id} has no passkey {fingerprint}: see `proofline access operator list`")
+            })?;
+            let revocation = v1::RevokePasskey {
+                operator_id: id,
+                credential_id: found.credential_id.clone(),
+                reason,
+            };
             submit(Action::RevokePasskey(revocation), &signing, connection).await
         }
         OperatorCommand::List => list(connection).await,
@@ -147,17 +239,34 @@ pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Re
 
 pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
     let list = views::registry::operators(connection).await?.value;
-    let active = list.operators.iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.operator.as_ref());
-    let note = active.filter_map(clear_subject_warning).collect::<Vec<_>>().join("\n");
-    Ok(CommandOutput::new(table(HEADINGS, list.operators.iter().flat_map(|operator| rows(operator))), list).with_note(note))
+    let active = list
+        .operators
+        .iter()
+        .filter(|it| it.revoked_at_index == 0)
+        .filter_map(|it| it.operator.as_ref());
+    let note = active
+        .filter_map(clear_subject_warning)
+        .collect::<Vec<_>>()
+        .join("\n");
+    Ok(CommandOutput::new(
+        table(
+            HEADINGS,
+            list.operators.iter().flat_map(|operator| rows(operator)),
+        ),
+        list,
+    )
+    .with_note(note))
 }
 
-/// Warns of an operator whose subject is an address, which the ledger cannot match with the pseudonym in events.
+/// Warns of an operator whose subject is an address, which the ledger cannot match with the
+/// pseudonym in events.
 pub(crate) fn clear_subject_warning(operator: &v1::OperatorKey) -> Option<String> {
     proofline_client::has_address(&operator.subject).then(|| {
         format!(
-            "warning: the log has the address of operator {} in clear, while events have its pseudonym, so the ledger cannot stop them from \
-             approving their own calls. Register them again with `proofline access operator register --subject ADDRESS --tenant TENANT`",
+            "warning: the log has the address of operator {} in clear, while events have its \
+             pseudonym, so the ledger cannot stop them from approving their own calls. Register \
+             them again with `proofline access operator register --subject ADDRESS --tenant \
+             TENANT`",
             proofline_verifier::escape(&operator.operator_id)
         )
     })
@@ -168,7 +277,10 @@ const HEADINGS: [&str; 5] = ["OPERATOR", "ROLES", "SUBJECT", "PUBLIC KEY", "STAT
 /// Returns a row for the signing key, and one for each passkey.
 fn rows(summary: &v1::OperatorSummary) -> Vec<[String; 5]> {
     let operator = summary.operator.clone().unwrap_or_default();
-    let roles: Vec<_> = operator.roles().map(|role| role.label().to_ascii_lowercase()).collect();
+    let roles: Vec<_> = operator
+        .roles()
+        .map(|role| role.label().to_ascii_lowercase())
+        .collect();
     let key: String = hex::encode(&operator.public_key).chars().take(16).collect();
     let state = match summary.revoked_at_index {
         0 => "registered".to_owned(),
@@ -176,11 +288,34 @@ fn rows(summary: &v1::OperatorSummary) -> Vec<[String; 5]> {
     };
     let of_passkey = |it: &v1::RegisterPasskey| {
         let subjects: BTreeSet<_> = it.tenants.iter().map(|it| it.subject.as_str()).collect();
-        let (tenants, subjects) = (enrolment::tenants(it).join(" "), Vec::from_iter(subjects).join(" "));
-        let fingerprint = it.passkey.as_ref().map_or_else(|| "?".to_owned(), enrolment::fingerprint);
-        [it.operator_id.clone(), format!("passkey for {tenants}"), subjects, fingerprint, state.clone()]
+        let (tenants, subjects) = (
+            enrolment::tenants(it).join(" "),
+            Vec::from_iter(subjects).join(" "),
+        );
+        let fingerprint = it
+            .passkey
+            .as_ref()
+            .map_or_else(|| "?".to_owned(), enrolment::fingerprint);
+        [
+            it.operator_id.clone(),
+            format!("passkey for {tenants}"),
+            subjects,
+            fingerprint,
+            state.clone(),
+        ]
     };
     let has_row = !key.is_empty() || summary.passkeys.is_empty();
-    let of_key = has_row.then(|| [operator.operator_id, roles.join(" "), operator.subject, key, state.clone()]);
-    of_key.into_iter().chain(summary.passkeys.iter().map(of_passkey)).collect()
+    let of_key = has_row.then(|| {
+        [
+            operator.operator_id,
+            roles.join(" "),
+            operator.subject,
+            key,
+            state.clone(),
+        ]
+    });
+    of_key
+        .into_iter()
+        .chain(summary.passkeys.iter().map(of_passkey))
+        .collect()
 }

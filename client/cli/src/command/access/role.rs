@@ -14,14 +14,14 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum RoleCommand {
     /// Grant a role to a client certificate; it decides what the holder may call
-    #[command(
-        after_help = "Example:\n  proofline access role grant spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                            proofline access role grant spiffe://acme.example/auditor auditor \
+                            --tenant acme --signer alice=a.pem")]
     Grant(RoleArguments),
     /// Revoke a role of a client certificate
-    #[command(
-        after_help = "Example:\n  proofline access role revoke spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                            proofline access role revoke spiffe://acme.example/auditor auditor \
+                            --tenant acme --signer alice=a.pem")]
     Revoke(RoleArguments),
     /// List the roles of client certificates. `access collector list` shows the collectors
     #[command(after_help = "Example:\n  proofline access role list")]
@@ -65,8 +65,18 @@ impl From<RoleName> for v1::Role {
 
 pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result<CommandOutput> {
     let (action, signing) = match command {
-        RoleCommand::Grant(it) => (Action::GrantRole(v1::GrantRole { grant: Some(grant(&it)) }), it.signing),
-        RoleCommand::Revoke(it) => (Action::RevokeRole(v1::RevokeRole { grant: Some(grant(&it)) }), it.signing),
+        RoleCommand::Grant(it) => (
+            Action::GrantRole(v1::GrantRole {
+                grant: Some(grant(&it)),
+            }),
+            it.signing,
+        ),
+        RoleCommand::Revoke(it) => (
+            Action::RevokeRole(v1::RevokeRole {
+                grant: Some(grant(&it)),
+            }),
+            it.signing,
+        ),
         RoleCommand::List => return list(connection).await,
     };
     submit(action, &signing, connection).await
@@ -74,9 +84,17 @@ pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result
 
 pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
     let list = views::registry::roles(connection).await?.value;
-    let rows =
-        list.grants.iter().map(|grant| [grant.spiffe_id.clone(), grant.role().label().to_ascii_lowercase(), grant.tenant_id.clone()]);
-    Ok(CommandOutput::new(table(["IDENTITY", "ROLE", "TENANT"], rows), list))
+    let rows = list.grants.iter().map(|grant| {
+        [
+            grant.spiffe_id.clone(),
+            grant.role().label().to_ascii_lowercase(),
+            grant.tenant_id.clone(),
+        ]
+    });
+    Ok(CommandOutput::new(
+        table(["IDENTITY", "ROLE", "TENANT"], rows),
+        list,
+    ))
 }
 
 fn grant(arguments: &RoleArguments) -> v1::RoleGrant {

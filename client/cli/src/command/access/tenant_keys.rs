@@ -44,9 +44,15 @@ pub(crate) struct TenantKeysArguments {
     pseudonym_of: Option<String>,
 }
 
-pub(super) fn run(arguments: &TenantKeysArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) fn run(
+    arguments: &TenantKeysArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let (tenant, keys) = (arguments.tenant.as_str(), &connection.tenant_keys);
-    ensure!(!matches!(tenant, "" | "*"), "each tenant has its own keys: give one as --tenant");
+    ensure!(
+        !matches!(tenant, "" | "*"),
+        "each tenant has its own keys: give one as --tenant"
+    );
     for file in &arguments.add {
         let older = TenantKeys::read_file(file)?;
         ensure!(!older.is_empty(), "{} does not exist", file.display());
@@ -63,17 +69,53 @@ pub(super) fn run(arguments: &TenantKeysArguments, connection: &Connection) -> R
         keys.ensure_digest_key(tenant)?;
     }
     let found = keys.report(tenant)?;
-    let file = |purpose, it: KeyFile| TenantKeyFile { purpose, file: it.path.display().to_string(), fingerprints: it.fingerprints };
-    let older = found.older.into_iter().map(|it| file("older_pseudonym", it));
-    let files = [file("pseudonym", found.pseudonym)].into_iter().chain(older).chain([file("digest", found.digest)]).collect();
-    let pseudonym =
-        arguments.pseudonym_of.as_ref().map(|address| names::operator_subject(Some(tenant), address, connection)).transpose()?;
-    let report = TenantKeyReport { tenant: tenant.to_owned(), files, pseudonym };
+    let file = |purpose, it: KeyFile| TenantKeyFile {
+        purpose,
+        file: it.path.display().to_string(),
+        fingerprints: it.fingerprints,
+    };
+    let older = found
+        .older
+        .into_iter()
+        .map(|it| file("older_pseudonym", it));
+    let files = [file("pseudonym", found.pseudonym)]
+        .into_iter()
+        .chain(older)
+        .chain([file("digest", found.digest)])
+        .collect();
+    let pseudonym = arguments
+        .pseudonym_of
+        .as_ref()
+        .map(|address| names::operator_subject(Some(tenant), address, connection))
+        .transpose()?;
+    let report = TenantKeyReport {
+        tenant: tenant.to_owned(),
+        files,
+        pseudonym,
+    };
     let row = |it: &TenantKeyFile| {
-        let fingerprints = if it.fingerprints.is_empty() { "missing".to_owned() } else { it.fingerprints.join(" ") };
+        let fingerprints = if it.fingerprints.is_empty() {
+            "missing".to_owned()
+        } else {
+            it.fingerprints.join(" ")
+        };
         [it.purpose.replace('_', " "), fingerprints, it.file.clone()]
     };
-    let mut text = table(["KEY", "FINGERPRINTS, CURRENT FIRST", "FILE"], report.files.iter().map(row));
-    text.extend(report.pseudonym.iter().map(|pseudonym| format!("\n{}", facts([("pseudonym", pseudonym.clone())]))));
-    Ok(CommandOutput::new(text, report).with_note(if arguments.rotate { AFTER_ROTATION.to_owned() } else { String::new() }))
+    let mut text = table(
+        ["KEY", "FINGERPRINTS, CURRENT FIRST", "FILE"],
+        report.files.iter().map(row),
+    );
+    text.extend(
+        report
+            .pseudonym
+            .iter()
+            .map(|pseudonym| format!("\n{}", facts([("pseudonym", pseudonym.clone())]))),
+    );
+    Ok(
+        CommandOutput::new(text, report).with_note(if arguments.rotate {
+            AFTER_ROTATION.to_owned()
+        } else {
+            String::new()
+        }),
+    )
 }

@@ -34,9 +34,11 @@ pub(crate) enum ClassificationName {
 #[derive(Debug, Subcommand)]
 pub(crate) enum PurposeCommand {
     /// Declare what agents may do under this purpose, or replace the declaration
-    #[command(
-        after_help = "Example:\n  proofline agent purpose declare refunds --tenant acme --tool lookup --tool refund --resource 'crm://orders/*' \\\n      --classification-max confidential --valid-days 90 --signer alice=alice.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline agent purpose declare refunds --tenant acme --tool lookup --tool \
+                      refund --resource 'crm://orders/*' \\\n      \
+                      --classification-max confidential --valid-days 90 --signer \
+                      alice=alice.key.pem")]
     Declare(Box<PurposeArguments>),
     /// Propose a purpose from what an agent was allowed to do, and show what it would have stopped
     #[command(after_help = "\
@@ -101,9 +103,21 @@ pub(crate) struct PurposeArguments {
 pub(super) async fn run(command: PurposeCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         PurposeCommand::Declare(it) => declare(*it, connection).await,
-        PurposeCommand::Propose { agent, tenant, id, window } => {
-            let proposal =
-                views::review::propose_purpose(id.as_ref().unwrap_or(&agent), &agent, &tenant, &window.into(), connection).await?.value;
+        PurposeCommand::Propose {
+            agent,
+            tenant,
+            id,
+            window,
+        } => {
+            let proposal = views::review::propose_purpose(
+                id.as_ref().unwrap_or(&agent),
+                &agent,
+                &tenant,
+                &window.into(),
+                connection,
+            )
+            .await?
+            .value;
             let exit = query_result::exit_of(proposal.summary.completeness());
             Ok(CommandOutput::new(proposal_text(&proposal), proposal).with_exit(exit))
         }
@@ -112,16 +126,28 @@ pub(super) async fn run(command: PurposeCommand, connection: &Connection) -> Res
 }
 
 fn any(names: &[String]) -> String {
-    if names.is_empty() { "any".to_owned() } else { names.join(" ") }
+    if names.is_empty() {
+        "any".to_owned()
+    } else {
+        names.join(" ")
+    }
 }
 
 fn amount(purpose: &v1::DeclarePurpose) -> String {
-    if purpose.amount_max_minor == 0 { "any".to_owned() } else { format!("{} minor units", purpose.amount_max_minor) }
+    if purpose.amount_max_minor == 0 {
+        "any".to_owned()
+    } else {
+        format!("{} minor units", purpose.amount_max_minor)
+    }
 }
 
 fn proposal_text(proposal: &PurposeProposal) -> String {
     let (purpose, stopped) = (&proposal.purpose.0, &proposal.stopped);
-    let classification = purpose.classification_max().label().to_ascii_lowercase().replace("unspecified", "any");
+    let classification = purpose
+        .classification_max()
+        .label()
+        .to_ascii_lowercase()
+        .replace("unspecified", "any");
     let mut text = facts([
         ("from", format!("{} allowed calls", proposal.calls_allowed)),
         ("tools", any(&purpose.allowed_tools)),
@@ -129,26 +155,50 @@ fn proposal_text(proposal: &PurposeProposal) -> String {
         ("classification", classification),
         ("regions", any(&purpose.regions)),
         ("amount", amount(purpose)),
-        ("would have stopped", format!("{} of {} calls", stopped.len(), proposal.calls_checked)),
+        (
+            "would have stopped",
+            format!("{} of {} calls", stopped.len(), proposal.calls_checked),
+        ),
     ]);
     if !stopped.is_empty() {
-        let row =
-            |it: &StoppedCall| [it.index.to_string(), it.session_id.clone(), it.tool.clone(), it.verdict.to_owned(), it.limits.join(", ")];
+        let row = |it: &StoppedCall| {
+            [
+                it.index.to_string(),
+                it.session_id.clone(),
+                it.tool.clone(),
+                it.verdict.to_owned(),
+                it.limits.join(", "),
+            ]
+        };
         text += &format!(
             "\n{}",
-            table(["ENTRY", "SESSION", "TOOL", "VERDICT THEN", "OUTSIDE BY"], stopped.iter().take(STOPPED_SHOWN).map(row))
+            table(
+                ["ENTRY", "SESSION", "TOOL", "VERDICT THEN", "OUTSIDE BY"],
+                stopped.iter().take(STOPPED_SHOWN).map(row)
+            )
         );
     }
     if stopped.len() > STOPPED_SHOWN {
-        text += &format!("and {} more, which --output json lists\n", stopped.len() - STOPPED_SHOWN);
+        text += &format!(
+            "and {} more, which --output json lists\n",
+            stopped.len() - STOPPED_SHOWN
+        );
     }
-    format!("{text}\n{}\n{}\n", query_result::summary(&proposal.summary), proposal.command)
+    format!(
+        "{text}\n{}\n{}\n",
+        query_result::summary(&proposal.summary),
+        proposal.command
+    )
 }
 
 async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let list = views::registry::purposes(tenant, connection).await?.value;
     let rows = list.purposes.iter().map(|it| {
-        let ends = if it.expires_unix_ns == 0 { "never".to_owned() } else { rfc3339_of_nanoseconds(it.expires_unix_ns) };
+        let ends = if it.expires_unix_ns == 0 {
+            "never".to_owned()
+        } else {
+            rfc3339_of_nanoseconds(it.expires_unix_ns)
+        };
         [
             it.purpose_id.clone(),
             any(&it.allowed_tools),
@@ -159,23 +209,42 @@ async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput
             it.description.clone(),
         ]
     });
-    let headings = ["PURPOSE", "TOOLS", "RESOURCES", "REGIONS", "AMOUNT", "ENDS", "DESCRIPTION"];
+    let headings = [
+        "PURPOSE",
+        "TOOLS",
+        "RESOURCES",
+        "REGIONS",
+        "AMOUNT",
+        "ENDS",
+        "DESCRIPTION",
+    ];
     Ok(CommandOutput::new(table(headings, rows), list))
 }
 
 async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result<CommandOutput> {
-    let PurposeArguments { id, tenant, tools, resources, classification_max, regions, amount_max, valid_days, description, signing } =
-        arguments;
+    let PurposeArguments {
+        id,
+        tenant,
+        tools,
+        resources,
+        classification_max,
+        regions,
+        amount_max,
+        valid_days,
+        description,
+        signing,
+    } = arguments;
     let expires_unix_ns = match valid_days {
         Some(days) => clock::unix_ns_after(DAY * days),
         None => 0,
     };
-    let classification = classification_max.map_or(v1::Classification::Unspecified, |name| match name {
-        ClassificationName::Public => v1::Classification::Public,
-        ClassificationName::Internal => v1::Classification::Internal,
-        ClassificationName::Confidential => v1::Classification::Confidential,
-        ClassificationName::Restricted => v1::Classification::Restricted,
-    });
+    let classification =
+        classification_max.map_or(v1::Classification::Unspecified, |name| match name {
+            ClassificationName::Public => v1::Classification::Public,
+            ClassificationName::Internal => v1::Classification::Internal,
+            ClassificationName::Confidential => v1::Classification::Confidential,
+            ClassificationName::Restricted => v1::Classification::Restricted,
+        });
     let declared = v1::DeclarePurpose {
         tenant_id: tenant,
         purpose_id: id,

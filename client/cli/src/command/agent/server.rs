@@ -14,9 +14,9 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServerCommand {
     /// Register an MCP server; rules may still object to one without --approved
-    #[command(
-        after_help = "Example:\n  proofline agent server register mcp-files --tenant acme --approved --business-owner ops --technical-owner it --signer alice=alice.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline agent server register mcp-files --tenant acme --approved \
+                      --business-owner ops --technical-owner it --signer alice=alice.key.pem")]
     Register(Box<ServerArguments>),
     /// List MCP servers, also unregistered ones that events name
     #[command(after_help = "Example:\n  proofline agent server list --tenant acme")]
@@ -58,15 +58,42 @@ pub(super) async fn run(command: ServerCommand, connection: &Connection) -> Resu
 }
 
 async fn register(arguments: ServerArguments, connection: &Connection) -> Result<CommandOutput> {
-    let ServerArguments { id, tenant, name, business_owner, technical_owner, approved, signing } = arguments;
-    let server = v1::RegisterServer { tenant_id: tenant, server_id: id, name, business_owner, technical_owner, approved };
+    let ServerArguments {
+        id,
+        tenant,
+        name,
+        business_owner,
+        technical_owner,
+        approved,
+        signing,
+    } = arguments;
+    let server = v1::RegisterServer {
+        tenant_id: tenant,
+        server_id: id,
+        name,
+        business_owner,
+        technical_owner,
+        approved,
+    };
     submit(Action::RegisterServer(server), &signing, connection).await
 }
 
 async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let list = views::registry::servers(tenant, connection).await?.value;
-    let headings = ["SERVER", "STATE", "FIRST SEEN", "BUSINESS OWNER", "TECHNICAL OWNER"];
-    Ok(CommandOutput::new(table(headings, list.servers.iter().map(|server| row(server.0.clone()))), list))
+    let headings = [
+        "SERVER",
+        "STATE",
+        "FIRST SEEN",
+        "BUSINESS OWNER",
+        "TECHNICAL OWNER",
+    ];
+    Ok(CommandOutput::new(
+        table(
+            headings,
+            list.servers.iter().map(|server| row(server.0.clone())),
+        ),
+        list,
+    ))
 }
 
 fn row(summary: v1::ServerSummary) -> [String; 5] {
@@ -77,5 +104,11 @@ fn row(summary: v1::ServerSummary) -> [String; 5] {
     };
     let seen = describe::time(summary.first_seen_unix_ns);
     let registration = summary.registration.unwrap_or_default();
-    [summary.server_id, state.to_owned(), seen, registration.business_owner, registration.technical_owner]
+    [
+        summary.server_id,
+        state.to_owned(),
+        seen,
+        registration.business_owner,
+        registration.technical_owner,
+    ]
 }

@@ -28,14 +28,14 @@ pub(crate) enum ToolCommand {
     /// Draft a tool map from an MCP server's list of tools; works offline
     Draft(draft::DraftArguments),
     /// Approve one definition of a tool, and no other
-    #[command(
-        after_help = "Example:\n  proofline agent tool pin query 3d40...9f --server crm --tenant acme --reason 'release 4 reviewed' --signer alice=alice.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline agent tool pin query 3d40...9f --server crm --tenant acme --reason \
+                      'release 4 reviewed' --signer alice=alice.key.pem")]
     Pin(PinArguments),
     /// Approve one more definition of a tool
-    #[command(
-        after_help = "Example:\n  proofline agent tool accept query 71ac...02 --server crm --tenant acme --reason 'canary of release 5' --signer alice=alice.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline agent tool accept query 71ac...02 --server crm --tenant acme \
+                      --reason 'canary of release 5' --signer alice=alice.key.pem")]
     Accept(PinArguments),
 }
 
@@ -61,16 +61,24 @@ pub(crate) struct PinArguments {
 
 fn digest(text: &str) -> Result<[u8; 32], String> {
     let mut digest = [0; 32];
-    hex::decode_to_slice(text, &mut digest).map_err(|_| "expected a SHA-256 digest: 64 hex digits".to_owned())?;
+    hex::decode_to_slice(text, &mut digest)
+        .map_err(|_| "expected a SHA-256 digest: 64 hex digits".to_owned())?;
     Ok(digest)
 }
 
-pub(super) async fn run(command: ToolCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: ToolCommand,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         ToolCommand::List { tenant, drifted } => list(&tenant, drifted, &connect()?).await,
         ToolCommand::Draft(it) => draft::run(&it).await,
-        ToolCommand::Pin(it) => submit(Action::PinTool(pin(&it, false)), &it.signing, &connect()?).await,
-        ToolCommand::Accept(it) => submit(Action::PinTool(pin(&it, true)), &it.signing, &connect()?).await,
+        ToolCommand::Pin(it) => {
+            submit(Action::PinTool(pin(&it, false)), &it.signing, &connect()?).await
+        }
+        ToolCommand::Accept(it) => {
+            submit(Action::PinTool(pin(&it, true)), &it.signing, &connect()?).await
+        }
     }
 }
 
@@ -88,8 +96,18 @@ fn pin(arguments: &PinArguments, beside_others: bool) -> v1::PinTool {
 async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<CommandOutput> {
     let mut list = views::registry::tools(tenant, connection).await?.value;
     list.tools.retain(|tool| tool.drift || !drifted);
-    let headings = ["SERVER", "TOOL", "STATE", "NEWEST DEFINITION", "SINCE", "GOOD"];
-    Ok(CommandOutput::new(table(headings, list.tools.iter().map(|tool| row(tool.0.clone()))), list))
+    let headings = [
+        "SERVER",
+        "TOOL",
+        "STATE",
+        "NEWEST DEFINITION",
+        "SINCE",
+        "GOOD",
+    ];
+    Ok(CommandOutput::new(
+        table(headings, list.tools.iter().map(|tool| row(tool.0.clone()))),
+        list,
+    ))
 }
 
 fn row(tool: v1::ToolSummary) -> [String; 6] {
@@ -98,9 +116,28 @@ fn row(tool: v1::ToolSummary) -> [String; 6] {
         (false, true) => "as first seen",
         (false, false) => "pinned",
     };
-    let good = if tool.pinned_sha256.is_empty() { vec![tool.first_sha256] } else { tool.pinned_sha256 };
+    let good = if tool.pinned_sha256.is_empty() {
+        vec![tool.first_sha256]
+    } else {
+        tool.pinned_sha256
+    };
     let good: Vec<String> = good.iter().map(hex::encode).collect();
-    let since = if tool.newest_unix_ns == 0 { String::new() } else { describe::time(tool.newest_unix_ns) };
-    let state = if tool.reported_by.is_empty() { state.to_owned() } else { format!("{state}, as {} reports", tool.reported_by) };
-    [tool.server_id, tool.tool_name, state, hex::encode(&tool.newest_sha256), since, good.join(" ")]
+    let since = if tool.newest_unix_ns == 0 {
+        String::new()
+    } else {
+        describe::time(tool.newest_unix_ns)
+    };
+    let state = if tool.reported_by.is_empty() {
+        state.to_owned()
+    } else {
+        format!("{state}, as {} reports", tool.reported_by)
+    };
+    [
+        tool.server_id,
+        tool.tool_name,
+        state,
+        hex::encode(&tool.newest_sha256),
+        since,
+        good.join(" "),
+    ]
 }

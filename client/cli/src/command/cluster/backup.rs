@@ -10,12 +10,16 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar};
-use proofline_client::{Backup, BackupReport, CallError, Link, PayloadBackupCheck, PayloadBackupReport};
+use proofline_client::{
+    Backup, BackupReport, CallError, Link, PayloadBackupCheck, PayloadBackupReport,
+};
 use proofline_proto::v1;
 use proofline_views::{
     Connection,
     connection::CheckedCheckpoint,
-    report::evidence::{BackupResult, BackupVerification, PayloadBackupResult, PayloadVerification},
+    report::evidence::{
+        BackupResult, BackupVerification, PayloadBackupResult, PayloadVerification,
+    },
 };
 use rustix::fs::Mode;
 
@@ -41,15 +45,22 @@ pub(crate) struct BackupArguments {
     /// Directory of the backup, created if missing
     directory: PathBuf,
     /// Why the backup is made; recorded in the log
-    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
     purpose: String,
     /// MiB of old files to read again, beginning with those checked longest ago; or `all`
     #[arg(long, value_name = "MIB", default_value_t = Backup::REREAD_BYTES >> 20, value_parser = mib_or_all)]
     reread: u64,
-    /// Back up payloads too, encrypted. Each run destroys the keys of those that were erased or have expired
+    /// Back up payloads too, encrypted. Each run destroys the keys of those that were erased or
+    /// have expired
     #[arg(long, requires = "keys")]
     payloads: bool,
-    /// Directory for the keys of the payloads, outside the backup. Keep no old copy of it. With --check, each payload is decrypted
+    /// Directory for the keys of the payloads, outside the backup. Keep no old copy of it. With
+    /// --check, each payload is decrypted
     #[arg(long, value_name = "DIR", requires = "uses_keys")]
     keys: Option<PathBuf>,
     /// Verify every file of the backup offline, and change nothing
@@ -61,7 +72,12 @@ pub(crate) struct BackupArguments {
 }
 
 fn mib_or_all(text: &str) -> Result<u64, String> {
-    if text == "all" { Ok(u64::MAX) } else { text.parse().map_err(|_| "give a whole number of MiB, or `all`".to_owned()) }
+    if text == "all" {
+        Ok(u64::MAX)
+    } else {
+        text.parse()
+            .map_err(|_| "give a whole number of MiB, or `all`".to_owned())
+    }
 }
 
 pub(super) async fn run(
@@ -69,22 +85,44 @@ pub(super) async fn run(
     global: &GlobalOptions,
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
-    if arguments.check { check(arguments, global) } else { update(arguments, &connect()?).await }
+    if arguments.check {
+        check(arguments, global)
+    } else {
+        update(arguments, &connect()?).await
+    }
 }
 
 async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<CommandOutput> {
-    let backup = Backup::at(&arguments.directory).rereading(arguments.reread.saturating_mul(1 << 20));
+    let backup =
+        Backup::at(&arguments.directory).rereading(arguments.reread.saturating_mul(1 << 20));
     ensure!(
         arguments.payloads || !backup.has_payloads(),
-        "this backup holds payloads, which erasures reach only through their keys: give --payloads --keys DIR"
+        "this backup holds payloads, which erasures reach only through their keys: give \
+         --payloads --keys DIR"
     );
-    make_private(&arguments.directory).with_context(|| arguments.directory.display().to_string())?;
-    let request = &v1::BeginBackupRequest { purpose: proofline_views::names::free_text("*", &arguments.purpose, connection)? };
-    let begun = connection.client.call(|link: Link| async move { link.logs_api().begin_backup(request.clone()).await }).await?;
+    make_private(&arguments.directory)
+        .with_context(|| arguments.directory.display().to_string())?;
+    let request = &v1::BeginBackupRequest {
+        purpose: proofline_views::names::free_text("*", &arguments.purpose, connection)?,
+    };
+    let begun = connection
+        .client
+        .call(|link: Link| async move { link.logs_api().begin_backup(request.clone()).await })
+        .await?;
     connection.client.all_published().await?;
-    let CheckedCheckpoint { note, checkpoint, .. } = connection.checked_checkpoint().await?;
+    let CheckedCheckpoint {
+        note, checkpoint, ..
+    } = connection.checked_checkpoint().await?;
     let (policy, bar) = (connection.policy()?, progress::bar(0, "entries"));
-    let report = backup.update(&connection.client, &policy, (&checkpoint, &note), &begun.peer_roots, advancing(&bar)).await;
+    let report = backup
+        .update(
+            &connection.client,
+            &policy,
+            (&checkpoint, &note),
+            &begun.peer_roots,
+            advancing(&bar),
+        )
+        .await;
     bar.finish_and_clear();
     let BackupReport {
         entries,
@@ -99,14 +137,19 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         ..
     } = report?;
     for folder in set_aside {
-        errln!("the backup has entries that the ledger lost: they are kept in {}", folder.display());
+        errln!(
+            "the backup has entries that the ledger lost: they are kept in {}",
+            folder.display()
+        );
     }
 
     let payloads = match &arguments.keys {
         Some(keys) => Some(update_payloads(&backup, keys, &request.purpose, connection).await?),
         None => None,
     };
-    let unavailable = payloads.as_ref().map_or(0, |payloads| payloads.unavailable.0);
+    let unavailable = payloads
+        .as_ref()
+        .map_or(0, |payloads| payloads.unavailable.0);
     if unavailable == 0 {
         report_finished(connection).await;
     }
@@ -116,8 +159,20 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         ("backup", format!("{directory}, verified")),
         ("origin", checkpoint.origin.to_string()),
         ("entries", entries.to_string()),
-        ("fetched", format!("{fetched_entries} entries, and {fetched_signature_bytes} bytes of signatures and facts")),
-        ("checked", format!("{files} files exist with the right size; reread {reread} of {old}; wrote {}", HumanBytes(written_bytes))),
+        (
+            "fetched",
+            format!(
+                "{fetched_entries} entries, and {fetched_signature_bytes} bytes of signatures and \
+                 facts"
+            ),
+        ),
+        (
+            "checked",
+            format!(
+                "{files} files exist with the right size; reread {reread} of {old}; wrote {}",
+                HumanBytes(written_bytes)
+            ),
+        ),
         ("repaired", named(&repaired)),
     ];
     rows.extend(payloads.iter().map(|it| {
@@ -129,7 +184,13 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
             ),
         )
     }));
-    rows.push(("not in it", format!("{}private keys, certificates, the trust policy", if payloads.is_some() { "" } else { "payloads, " })));
+    rows.push((
+        "not in it",
+        format!(
+            "{}private keys, certificates, the trust policy",
+            if payloads.is_some() { "" } else { "payloads, " }
+        ),
+    ));
     let result = BackupResult {
         directory,
         origin: checkpoint.origin.to_string(),
@@ -147,8 +208,10 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     };
     let output = CommandOutput::new(facts(rows), result);
     if unavailable > 0 {
-        let error =
-            anyhow!("{unavailable} payloads are not in the backup, because no node could read them: see `proofline cluster status`");
+        let error = anyhow!(
+            "{unavailable} payloads are not in the backup, because no node could read them: see \
+             `proofline cluster status`"
+        );
         return Ok(output.with_error(error).with_exit(Exit::Undecided));
     }
     Ok(output)
@@ -158,21 +221,44 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
 fn make_private(directory: &Path) -> io::Result<()> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     match fs::metadata(directory).map(|found| found.permissions().mode()) {
-        Ok(mode) if mode & 0o007 != 0 => fs::set_permissions(directory, Permissions::from_mode(mode & !0o007)).or_else(|error| {
-            errln!("warning: every user of this machine may enter {}: {error}", directory.display());
-            Ok(())
-        }),
+        Ok(mode) if mode & 0o007 != 0 => {
+            fs::set_permissions(directory, Permissions::from_mode(mode & !0o007)).or_else(|error| {
+                errln!(
+                    "warning: every user of this machine may enter {}: {error}",
+                    directory.display()
+                );
+                Ok(())
+            })
+        }
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-async fn update_payloads(backup: &Backup, keys: &Path, purpose: &str, connection: &Connection) -> Result<PayloadBackupResult> {
+async fn update_payloads(
+    backup: &Backup,
+    keys: &Path,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<PayloadBackupResult> {
     let counter = progress::counter("payloads");
-    let purpose = if purpose.is_empty() { "backup" } else { purpose };
-    let report = backup.update_payloads(&connection.client, keys, purpose, || counter.inc(1)).await;
+    let purpose = if purpose.is_empty() {
+        "backup"
+    } else {
+        purpose
+    };
+    let report = backup
+        .update_payloads(&connection.client, keys, purpose, || counter.inc(1))
+        .await;
     counter.finish_and_clear();
-    let PayloadBackupReport { added, destroyed, waiting, unavailable, repaired_files, .. } = report?;
+    let PayloadBackupReport {
+        added,
+        destroyed,
+        waiting,
+        unavailable,
+        repaired_files,
+        ..
+    } = report?;
     Ok(PayloadBackupResult {
         added: added.into(),
         destroyed: destroyed.into(),
@@ -184,10 +270,16 @@ async fn update_payloads(backup: &Backup, keys: &Path, purpose: &str, connection
 
 /// Tells the nodes the time of this backup. Earlier releases do not keep it.
 async fn report_finished(connection: &Connection) {
-    let call = |link: Link| async move { link.cluster_api().finish_backup(v1::FinishBackupRequest {}).await };
+    let call = |link: Link| async move {
+        link.cluster_api()
+            .finish_backup(v1::FinishBackupRequest {})
+            .await
+    };
     match connection.with_short_timeout().client.call(call).await {
         Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => (),
-        Err(error) => errln!("warning: `proofline cluster status` will not show this backup: {error}"),
+        Err(error) => {
+            errln!("warning: `proofline cluster status` will not show this backup: {error}")
+        }
         Ok(_) => (),
     }
 }
@@ -195,9 +287,15 @@ async fn report_finished(connection: &Connection) {
 /// Works offline.
 fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandOutput> {
     let directory = arguments.directory.display().to_string();
-    ensure!(arguments.directory.is_dir(), "{directory} is not a directory: name the one that `proofline cluster backup` wrote");
-    let has_policy = arguments.policy.is_some() || global.profile.is_some() || identity::profile().is_some();
-    let policy = has_policy.then(|| verify::policy(arguments.policy.as_deref(), global)).transpose()?;
+    ensure!(
+        arguments.directory.is_dir(),
+        "{directory} is not a directory: name the one that `proofline cluster backup` wrote"
+    );
+    let has_policy =
+        arguments.policy.is_some() || global.profile.is_some() || identity::profile().is_some();
+    let policy = has_policy
+        .then(|| verify::policy(arguments.policy.as_deref(), global))
+        .transpose()?;
     let bar = progress::bar(0, "entries");
     let backup = Backup::at(&arguments.directory);
     let found = backup.check(policy.as_ref(), advancing(&bar));
@@ -206,35 +304,72 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
 
     // The entries say which payloads there should be.
     let has_entries = found.damaged.is_empty() && found.missing.is_empty();
-    let mut payloads = if has_entries { backup.check_payloads(arguments.keys.as_deref())? } else { None };
+    let mut payloads = if has_entries {
+        backup.check_payloads(arguments.keys.as_deref())?
+    } else {
+        None
+    };
     if let Some(payloads) = &mut payloads {
         found.damaged.append(&mut payloads.damaged);
         found.missing.append(&mut payloads.missing);
     }
     ensure!(
         arguments.keys.is_none() || payloads.is_some() || !has_entries,
-        "{directory} has no payloads with an inventory: run `proofline cluster backup --payloads` first"
+        "{directory} has no payloads with an inventory: run `proofline cluster backup --payloads` \
+         first"
     );
 
-    let with_payloads = if backup.has_payloads() { " --payloads --keys DIR" } else { "" };
-    let repair = format!("repair it with `proofline cluster backup {directory} --reread all{with_payloads}`");
+    let with_payloads = if backup.has_payloads() {
+        " --payloads --keys DIR"
+    } else {
+        ""
+    };
+    let repair = format!(
+        "repair it with `proofline cluster backup {directory} --reread all{with_payloads}`"
+    );
     let (verdict, exit) = if !found.damaged.is_empty() {
         (format!("DAMAGED: {repair}"), Exit::ProvenWrong)
-    } else if !found.missing.is_empty() || payloads.as_ref().is_some_and(|payloads| payloads.lacking > 0) {
+    } else if !found.missing.is_empty()
+        || payloads
+            .as_ref()
+            .is_some_and(|payloads| payloads.lacking > 0)
+    {
         (format!("INCOMPLETE: {repair}"), Exit::Undecided)
     } else if let Some((log, error)) = found.untrusted {
-        return Err(error)
-            .with_context(|| format!("every file is intact, but the trust policy does not accept the checkpoint of log {log}"));
+        return Err(error).with_context(|| {
+            format!(
+                "every file is intact, but the trust policy does not accept the checkpoint of log \
+                 {log}"
+            )
+        });
     } else if has_policy {
-        ("VERIFIED: every file is intact, and the policy trusts every checkpoint".to_owned(), Exit::Done)
+        (
+            "VERIFIED: every file is intact, and the policy trusts every checkpoint".to_owned(),
+            Exit::Done,
+        )
     } else {
-        ("INTACT: every file matches the backup's own checkpoints; give --policy to check whose they are".to_owned(), Exit::Done)
+        (
+            "INTACT: every file matches the backup's own checkpoints; give --policy to check \
+             whose they are"
+                .to_owned(),
+            Exit::Done,
+        )
     };
-    let (logs, entries) = (found.checkpoints.len(), found.checkpoints.iter().map(|it| it.size.within_log().0).sum::<u64>());
+    let (logs, entries) = (
+        found.checkpoints.len(),
+        found
+            .checkpoints
+            .iter()
+            .map(|it| it.size.within_log().0)
+            .sum::<u64>(),
+    );
     let rows = [
         ("backup", directory.clone()),
         ("verdict", verdict.clone()),
-        ("intact logs", format!("{logs}, with {entries} entries in {} files", found.files)),
+        (
+            "intact logs",
+            format!("{logs}, with {entries} entries in {} files", found.files),
+        ),
         ("payloads", describe_payloads(&backup, payloads.as_ref())),
         ("damaged", named(&found.damaged)),
         ("missing", named(&found.missing)),
@@ -249,17 +384,28 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
         files: found.files.into(),
         damaged: found.damaged,
         missing: found.missing,
-        payloads: payloads.map(|found| PayloadVerification { readable: found.readable.map(Into::into), lacking: found.lacking.into() }),
+        payloads: payloads.map(|found| PayloadVerification {
+            readable: found.readable.map(Into::into),
+            lacking: found.lacking.into(),
+        }),
     };
     Ok(CommandOutput::new(facts(rows), result).with_exit(exit))
 }
 
 fn describe_payloads(backup: &Backup, found: Option<&PayloadBackupCheck>) -> String {
     match found {
-        None if backup.has_payloads() => "NOT CHECKED: they have no inventory yet, or the entries are damaged".to_owned(),
+        None if backup.has_payloads() => {
+            "NOT CHECKED: they have no inventory yet, or the entries are damaged".to_owned()
+        }
         None => "none".to_owned(),
-        Some(PayloadBackupCheck { readable: Some(readable), lacking, .. }) => format!("{readable} decrypted, {lacking} lacking"),
-        Some(PayloadBackupCheck { lacking, .. }) => format!("{lacking} lacking; their keys are NOT CHECKED: give --keys DIR"),
+        Some(PayloadBackupCheck {
+            readable: Some(readable),
+            lacking,
+            ..
+        }) => format!("{readable} decrypted, {lacking} lacking"),
+        Some(PayloadBackupCheck { lacking, .. }) => {
+            format!("{lacking} lacking; their keys are NOT CHECKED: give --keys DIR")
+        }
     }
 }
 
@@ -273,7 +419,9 @@ fn advancing(bar: &ProgressBar) -> impl FnMut(u64, u64) {
 fn named(files: &[String]) -> String {
     match files.split_at_checked(NAMED_MAX) {
         _ if files.is_empty() => "none".to_owned(),
-        Some((first, rest)) if !rest.is_empty() => format!("{}, and {} more", first.join(", "), rest.len()),
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{}, and {} more", first.join(", "), rest.len())
+        }
         _ => files.join(", "),
     }
 }

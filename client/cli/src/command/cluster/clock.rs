@@ -24,7 +24,8 @@ minute from this machine's. It needs OPERATOR of '*'.
 Example:
   proofline cluster clock accept")]
     Accept,
-    /// Bring back a ledger whose time is in the future: end its log, and begin the successor now. Takes two registrars
+    /// Bring back a ledger whose time is in the future: end its log, and begin the successor now.
+    /// Takes two registrars
     #[command(after_help = "\
 Correct the nodes' clocks first. This cannot be undone, and release 0.3.0 can verify neither the successor nor the end of this log. Every \
 approval ends, and so does every sign-in since the clocks went wrong.
@@ -50,15 +51,29 @@ Examples:
 pub(super) async fn run(command: ClockCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         ClockCommand::Accept => accept(connection).await,
-        ClockCommand::Repair { reason, wrong_since, log_key, signing } => {
-            let repair = v1::TimeRepair { at_unix_ns: clock::now_unix_ns(), wrong_since_unix_ns: wrong_since.unwrap_or_default() };
+        ClockCommand::Repair {
+            reason,
+            wrong_since,
+            log_key,
+            signing,
+        } => {
+            let repair = v1::TimeRepair {
+                at_unix_ns: clock::now_unix_ns(),
+                wrong_since_unix_ns: wrong_since.unwrap_or_default(),
+            };
             logs::end::end(reason, Some(repair), log_key, &signing, connection).await
         }
     }
 }
 
 async fn accept(connection: &Connection) -> Result<CommandOutput> {
-    let call = |link: Link| async move { link.cluster_api().accept_clock(v1::AcceptClockRequest { unix_ns: clock::now_unix_ns() }).await };
+    let call = |link: Link| async move {
+        link.cluster_api()
+            .accept_clock(v1::AcceptClockRequest {
+                unix_ns: clock::now_unix_ns(),
+            })
+            .await
+    };
     let nodes = connection.client.call(call).await?.nodes;
 
     let result = |node: &v1::NodeClock| match (node.error.as_str(), node.step_s) {
@@ -66,12 +81,22 @@ async fn accept(connection: &Connection) -> Result<CommandOutput> {
         ("", step_s) => format!("accepted a step of {step_s:+} s"),
         (error, _) => format!("NOT ACCEPTED: {}", escape(error)),
     };
-    let text = table(["NODE", "CLOCK"], nodes.iter().map(|node| [node.name.clone(), result(node)]));
+    let text = table(
+        ["NODE", "CLOCK"],
+        nodes.iter().map(|node| [node.name.clone(), result(node)]),
+    );
 
     let refused = nodes.iter().filter(|node| !node.error.is_empty()).count();
-    let output = CommandOutput::new(text, ClockAcceptance { nodes: nodes.into_iter().map(Proto).collect() });
+    let output = CommandOutput::new(
+        text,
+        ClockAcceptance {
+            nodes: nodes.into_iter().map(Proto).collect(),
+        },
+    );
     if refused > 0 {
-        return Ok(output.with_error(anyhow!("{refused} nodes have not accepted their clocks")).with_exit(Exit::Degraded));
+        return Ok(output
+            .with_error(anyhow!("{refused} nodes have not accepted their clocks"))
+            .with_exit(Exit::Degraded));
     }
     Ok(output)
 }

@@ -134,7 +134,8 @@ pub(super) fn run(command: GenesisCommand) -> Result<CommandOutput> {
         GenesisCommand::Create { plan, out, policy } => create(&plan, &out, policy.as_deref()),
         GenesisCommand::Show { file } => {
             let bytes = fs::read(&file).with_context(|| file.display().to_string())?;
-            let genesis: v1::Genesis = decode_canonical("Genesis", &bytes).with_context(|| file.display().to_string())?;
+            let genesis: v1::Genesis =
+                decode_canonical("Genesis", &bytes).with_context(|| file.display().to_string())?;
             check_genesis(&genesis).with_context(|| file.display().to_string())?;
             show(&genesis, &file)
         }
@@ -148,7 +149,11 @@ fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<CommandOutpu
     check_genesis(&genesis)?;
     let of_auditors = policy_of(&genesis)?.encode();
     check_callers(&genesis)?;
-    genesis.operators.iter().filter_map(crate::command::access::operator::clear_subject_warning).for_each(|line| errln!("{line}"));
+    genesis
+        .operators
+        .iter()
+        .filter_map(crate::command::access::operator::clear_subject_warning)
+        .for_each(|line| errln!("{line}"));
     write_new(out, &genesis.encode_to_vec())?;
     policy.map_or(Ok(()), |path| write_new(path, of_auditors.as_bytes()))?;
     show(&genesis, out)
@@ -156,19 +161,33 @@ fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<CommandOutpu
 
 fn genesis(plan: GenesisPlan) -> Result<v1::Genesis> {
     let operator = |it: Operator| -> Result<v1::OperatorKey> {
-        let public_key = public_key(&it.public_key).with_context(|| format!("operator {:?}", it.id))?;
+        let public_key =
+            public_key(&it.public_key).with_context(|| format!("operator {:?}", it.id))?;
         Ok(v1::OperatorKey {
             operator_id: it.id,
             public_key,
-            roles: it.roles.into_iter().map(|role| role.of_contract().into()).collect(),
+            roles: it
+                .roles
+                .into_iter()
+                .map(|role| role.of_contract().into())
+                .collect(),
             subject: it.subject,
         })
     };
     let node = |it: Node| -> Result<v1::NodeKey> {
-        let public_key = public_key(&it.public_key).with_context(|| format!("node {:?}", it.name))?;
-        Ok(v1::NodeKey { node_id: it.id, name: it.name, public_key })
+        let public_key =
+            public_key(&it.public_key).with_context(|| format!("node {:?}", it.name))?;
+        Ok(v1::NodeKey {
+            node_id: it.id,
+            name: it.name,
+            public_key,
+        })
     };
-    let grant = |it: Grant| v1::RoleGrant { spiffe_id: it.spiffe_id, role: it.role.of_contract().into(), tenant_id: it.tenant };
+    let grant = |it: Grant| v1::RoleGrant {
+        spiffe_id: it.spiffe_id,
+        role: it.role.of_contract().into(),
+        tenant_id: it.tenant,
+    };
     let apply_version = plan.apply_version.unwrap_or(APPLY_VERSION_FINAL);
     ensure!(
         (1..=APPLY_VERSION_FINAL).contains(&apply_version),
@@ -179,7 +198,11 @@ fn genesis(plan: GenesisPlan) -> Result<v1::Genesis> {
         predecessor: None,
         apply_version,
         log_public_key: public_key(&plan.log_public_key).context("log_public_key")?,
-        operators: plan.operators.into_iter().map(operator).collect::<Result<_>>()?,
+        operators: plan
+            .operators
+            .into_iter()
+            .map(operator)
+            .collect::<Result<_>>()?,
         nodes: plan.nodes.into_iter().map(node).collect::<Result<_>>()?,
         grants: plan.grants.into_iter().map(grant).collect(),
     })
@@ -187,7 +210,11 @@ fn genesis(plan: GenesisPlan) -> Result<v1::Genesis> {
 
 fn public_key(text: &str) -> Result<Vec<u8>> {
     let bytes = hex::decode(text)?;
-    if bytes.len() == 32 { Ok(bytes) } else { bail!("an Ed25519 public key has 32 bytes: 64 hex digits") }
+    if bytes.len() == 32 {
+        Ok(bytes)
+    } else {
+        bail!("an Ed25519 public key has 32 bytes: 64 hex digits")
+    }
 }
 
 pub(super) fn write_new(path: &Path, content: &[u8]) -> Result<()> {
@@ -196,18 +223,39 @@ pub(super) fn write_new(path: &Path, content: &[u8]) -> Result<()> {
 
 fn show(genesis: &v1::Genesis, file: &Path) -> Result<CommandOutput> {
     let sha256 = hex::encode(Sha256::digest(genesis.encode_to_vec()));
-    let responders = genesis.operators.iter().filter(|operator| operator.roles.contains(&v1::OperatorRole::Responder.into())).count();
+    let responders = genesis
+        .operators
+        .iter()
+        .filter(|operator| operator.roles.contains(&v1::OperatorRole::Responder.into()))
+        .count();
     let mut text = facts([
         ("file", file.display().to_string()),
         ("SHA-256", sha256.clone()),
         ("origin", genesis.origin.clone()),
         ("operators", genesis.operators.len().to_string()),
-        ("may seal", if responders == 0 { "nobody, until a responder key is registered".to_owned() } else { responders.to_string() }),
+        (
+            "may seal",
+            if responders == 0 {
+                "nobody, until a responder key is registered".to_owned()
+            } else {
+                responders.to_string()
+            },
+        ),
         ("nodes", genesis.nodes.len().to_string()),
     ]);
     let whole = Proto(genesis.clone());
-    text.push_str(&format!("\n{}\n", escape_json(&serde_json::to_string_pretty(&whole)?)));
-    Ok(CommandOutput::new(text, GenesisReport { file: file.display().to_string(), sha256, genesis: whole }))
+    text.push_str(&format!(
+        "\n{}\n",
+        escape_json(&serde_json::to_string_pretty(&whole)?)
+    ));
+    Ok(CommandOutput::new(
+        text,
+        GenesisReport {
+            file: file.display().to_string(),
+            sha256,
+            genesis: whole,
+        },
+    ))
 }
 
 impl OperatorRole {

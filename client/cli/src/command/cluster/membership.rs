@@ -16,9 +16,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Subcommand)]
 pub(crate) enum MembershipCommand {
     /// Add a node: it catches up and fetches payloads before it votes. Register its key first
-    #[command(
-        after_help = "Example:\n  proofline cluster node add 4 --peer-address node-4.example:7400 --client-address node-4.example:7443"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline cluster node add 4 --peer-address node-4.example:7400 \
+                      --client-address node-4.example:7443")]
     Add {
         /// Raft id of the node: one that no node ever had
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
@@ -30,7 +30,12 @@ pub(crate) enum MembershipCommand {
         #[arg(long, value_name = "ADDRESS")]
         client_address: String,
         /// Name in the peer certificate [default: node-<NODE_ID>]
-        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+        #[arg(
+            long,
+            value_name = "NAME",
+            default_value = "",
+            hide_default_value = true
+        )]
         name: String,
         /// Seconds that the node may take to catch up and to fetch payloads
         #[arg(long, value_name = "SECONDS", default_value = "86400", value_parser = seconds)]
@@ -54,22 +59,70 @@ pub(crate) enum MembershipCommand {
     },
 }
 
-pub(super) async fn run(command: MembershipCommand, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: MembershipCommand,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let (change, within) = match command {
-        MembershipCommand::Add { node_id, peer_address, client_address, name, within, lose_payloads } => {
-            let member = v1::Member { node_id, peer_address, client_address, name };
-            (v1::ChangeMembershipRequest { add: vec![member], lose_payloads, ..Default::default() }, within)
+        MembershipCommand::Add {
+            node_id,
+            peer_address,
+            client_address,
+            name,
+            within,
+            lose_payloads,
+        } => {
+            let member = v1::Member {
+                node_id,
+                peer_address,
+                client_address,
+                name,
+            };
+            (
+                v1::ChangeMembershipRequest {
+                    add: vec![member],
+                    lose_payloads,
+                    ..Default::default()
+                },
+                within,
+            )
         }
-        MembershipCommand::Remove { node_ids, within, lose_payloads } => {
-            (v1::ChangeMembershipRequest { remove: node_ids, lose_payloads, ..Default::default() }, within)
-        }
+        MembershipCommand::Remove {
+            node_ids,
+            within,
+            lose_payloads,
+        } => (
+            v1::ChangeMembershipRequest {
+                remove: node_ids,
+                lose_payloads,
+                ..Default::default()
+            },
+            within,
+        ),
     };
-    let catch_up_within_s = u32::try_from(within.as_secs()).unwrap_or(u32::MAX).clamp(1, CATCH_UP_MAX_S);
-    let change = v1::ChangeMembershipRequest { catch_up_within_s, ..change };
+    let catch_up_within_s = u32::try_from(within.as_secs())
+        .unwrap_or(u32::MAX)
+        .clamp(1, CATCH_UP_MAX_S);
+    let change = v1::ChangeMembershipRequest {
+        catch_up_within_s,
+        ..change
+    };
     // Leave time for the response after the node's own timeout.
     let within = within + RESPONSE_TIMEOUT;
     let voters = connection.client.change_membership(change, within).await?;
     connection.client.learn_members().await;
-    let text = format!("voters: {}\n", voters.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
-    Ok(CommandOutput::new(text, MembershipReport { voters: voters.into_iter().map(Decimal).collect() }))
+    let text = format!(
+        "voters: {}\n",
+        voters
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ")
+    );
+    Ok(CommandOutput::new(
+        text,
+        MembershipReport {
+            voters: voters.into_iter().map(Decimal).collect(),
+        },
+    ))
 }

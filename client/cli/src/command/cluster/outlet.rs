@@ -20,11 +20,14 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum OutletCommand {
     /// Make a key file, to copy into the outlet keys directory of every node
-    #[command(after_help = "Example:\n  proofline cluster outlet key outlets/ssf-2026.key.pem --kind rsa")]
+    #[command(
+        after_help = "Example:\n  proofline cluster outlet key outlets/ssf-2026.key.pem --kind rsa"
+    )]
     Key {
         /// New file, named <KEY_ID>.key.pem, or <KEY_ID>.secret for a shared secret
         file: PathBuf,
-        /// RSA (2048 bits) for RS256, Ed25519 for EdDSA and webhooks, or a shared secret for a webhook whose receiver checks only HMAC
+        /// RSA (2048 bits) for RS256, Ed25519 for EdDSA and webhooks, or a shared secret for a
+        /// webhook whose receiver checks only HMAC
         #[arg(long, value_enum)]
         kind: KeyKind,
     },
@@ -39,12 +42,15 @@ pub(crate) enum OutletCommand {
         tenant: String,
     },
     /// List the deliveries of an outlet or of a containment
-    #[command(
-        after_help = "Example:\n  proofline cluster outlet deliveries idp --tenant acme\n  proofline cluster outlet deliveries --containment 7 --tenant acme"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline cluster outlet deliveries idp --tenant acme\n  \
+                      proofline cluster outlet deliveries --containment 7 --tenant acme")]
     Deliveries {
         /// Id of the outlet
-        #[arg(required_unless_present = "containment", conflicts_with = "containment")]
+        #[arg(
+            required_unless_present = "containment",
+            conflicts_with = "containment"
+        )]
         outlet: Option<String>,
         /// Number of the containment
         #[arg(long, value_name = "ID")]
@@ -54,16 +60,20 @@ pub(crate) enum OutletCommand {
         tenant: String,
     },
     /// Resume a paused outlet, or one that was disabled because its endpoint was gone
-    #[command(after_help = "Example:\n  proofline cluster outlet resume idp --reason 'new token' --signer alice=alice.key.pem")]
+    #[command(after_help = "Example:\n  \
+                      proofline cluster outlet resume idp --reason 'new token' --signer \
+                      alice=alice.key.pem")]
     Resume(OutletChange),
     /// Send a Shared Signals verification event to test delivery
-    #[command(
-        after_help = "Example:\n  proofline cluster outlet verify idp --reason 'new receiver' --signer alice=alice.key.pem\n  proofline cluster outlet deliveries idp --tenant acme"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline cluster outlet verify idp --reason 'new receiver' --signer \
+                      alice=alice.key.pem\n  \
+                      proofline cluster outlet deliveries idp --tenant acme")]
     Verify {
         /// Id of the outlet
         id: String,
-        /// Text that the receiver asked to get back, at most 256 bytes. A strict receiver refuses any other [default: none]
+        /// Text that the receiver asked to get back, at most 256 bytes. A strict receiver refuses
+        /// any other [default: none]
         #[arg(long)]
         state: Option<String>,
         /// Reason, recorded in the log
@@ -73,9 +83,9 @@ pub(crate) enum OutletCommand {
         signing: SigningArguments,
     },
     /// Remove an outlet and its waiting messages; takes two registrars
-    #[command(
-        after_help = "Example:\n  proofline cluster outlet remove idp --reason replaced --signer alice=a.pem --sign-to remove-idp.command"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline cluster outlet remove idp --reason replaced --signer alice=a.pem \
+                      --sign-to remove-idp.command")]
     Remove(OutletChange),
 }
 
@@ -116,7 +126,8 @@ pub(crate) enum OutletRegistration {
         /// Signature algorithm of the tokens; the CAEP interoperability profile needs RS256
         #[arg(long, value_enum, default_value_t = AlgorithmName::Rs256)]
         algorithm: AlgorithmName,
-        /// Subject of the tokens: the principal (simple), or session, user, application and tenant (complex)
+        /// Subject of the tokens: the principal (simple), or session, user, application and tenant
+        /// (complex)
         #[arg(long, value_enum, default_value_t = SubjectName::Simple)]
         subject: SubjectName,
         /// Send the bearer token from the file <ID>.token on the node
@@ -137,7 +148,12 @@ pub(crate) enum OutletRegistration {
         #[arg(long, conflicts_with = "escalations_only")]
         approvals: bool,
         /// Also send findings of this severity or higher, once per rule and session
-        #[arg(long, value_enum, value_name = "SEVERITY", conflicts_with = "escalations_only")]
+        #[arg(
+            long,
+            value_enum,
+            value_name = "SEVERITY",
+            conflicts_with = "escalations_only"
+        )]
         findings_from: Option<SeverityName>,
     },
     /// A channel of Slack: a sentence and a link for each message
@@ -157,7 +173,12 @@ Example:\n  proofline cluster outlet register slack on-call --tenant acme --key-
         #[arg(long, conflicts_with = "escalations_only")]
         approvals: bool,
         /// Also send findings of this severity or higher, once per rule and session
-        #[arg(long, value_enum, value_name = "SEVERITY", conflicts_with = "escalations_only")]
+        #[arg(
+            long,
+            value_enum,
+            value_name = "SEVERITY",
+            conflicts_with = "escalations_only"
+        )]
         findings_from: Option<SeverityName>,
     },
 }
@@ -179,10 +200,22 @@ pub(crate) struct OutletArguments {
     #[arg(long, value_name = "URL")]
     console: Option<String>,
     /// Outlet that receives messages which are not acknowledged in time
-    #[arg(long, value_name = "ID", requires = "escalate_after", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "ID",
+        requires = "escalate_after",
+        default_value = "",
+        hide_default_value = true
+    )]
     escalate_to: String,
     /// Seconds until an unacknowledged message is escalated
-    #[arg(long, value_name = "SECONDS", requires = "escalate_to", default_value_t = 0, hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        requires = "escalate_to",
+        default_value_t = 0,
+        hide_default_value = true
+    )]
     escalate_after: u32,
     /// Send only messages that another outlet escalates
     #[arg(long)]
@@ -206,20 +239,57 @@ pub(crate) enum SubjectName {
 impl OutletRegistration {
     /// Returns the outlet to register, and its signers.
     fn into_parts(self) -> Result<(v1::Outlet, SigningArguments)> {
-        let format = if matches!(self, Self::Slack { .. }) { v1::WebhookFormat::Slack } else { v1::WebhookFormat::Unspecified };
+        let format = if matches!(self, Self::Slack { .. }) {
+            v1::WebhookFormat::Slack
+        } else {
+            v1::WebhookFormat::Unspecified
+        };
         Ok(match self {
-            Self::Webhook { common, approvals, findings_from } | Self::Slack { common, approvals, findings_from } => {
+            Self::Webhook {
+                common,
+                approvals,
+                findings_from,
+            }
+            | Self::Slack {
+                common,
+                approvals,
+                findings_from,
+            } => {
                 // The ledger refuses it too, but by then the secret is on the disk of every node.
                 ensure!(
-                    format != v1::WebhookFormat::Slack || Endpoint::parse(&common.endpoint).is_some_and(|it| it.path.is_empty()),
-                    UsageError("give only the scheme and host as --endpoint: the whole address is a secret, for the file <KEY_ID>.url")
+                    format != v1::WebhookFormat::Slack
+                        || Endpoint::parse(&common.endpoint).is_some_and(|it| it.path.is_empty()),
+                    UsageError(
+                        "give only the scheme and host as --endpoint: the whole address is a \
+                         secret, for the file <KEY_ID>.url"
+                    )
                 );
-                let webhook = v1::Webhook { endpoint: common.endpoint.clone(), key_id: common.key_id.clone(), format: format.into() };
+                let webhook = v1::Webhook {
+                    endpoint: common.endpoint.clone(),
+                    key_id: common.key_id.clone(),
+                    format: format.into(),
+                };
                 let (outlet, signing) = common.into_parts(Kind::Webhook(webhook));
-                let findings_from = findings_from.map_or(v1::Severity::Unspecified, Into::into).into();
-                (v1::Outlet { approvals, findings_from, ..outlet }, signing)
+                let findings_from = findings_from
+                    .map_or(v1::Severity::Unspecified, Into::into)
+                    .into();
+                (
+                    v1::Outlet {
+                        approvals,
+                        findings_from,
+                        ..outlet
+                    },
+                    signing,
+                )
             }
-            Self::Stream { common, issuer, audience, algorithm, subject, bearer } => {
+            Self::Stream {
+                common,
+                issuer,
+                audience,
+                algorithm,
+                subject,
+                bearer,
+            } => {
                 let algorithm = match algorithm {
                     AlgorithmName::Rs256 => v1::SigningAlgorithm::Rs256,
                     AlgorithmName::Eddsa => v1::SigningAlgorithm::Eddsa,
@@ -228,7 +298,11 @@ impl OutletRegistration {
                     SubjectName::Simple => v1::SubjectForm::Simple,
                     SubjectName::Complex => v1::SubjectForm::Complex,
                 };
-                let authorization = if bearer { v1::ReceiverAuthorization::BearerToken } else { v1::ReceiverAuthorization::None };
+                let authorization = if bearer {
+                    v1::ReceiverAuthorization::BearerToken
+                } else {
+                    v1::ReceiverAuthorization::None
+                };
                 let stream = v1::SharedSignals {
                     issuer,
                     audience,
@@ -260,48 +334,114 @@ impl OutletArguments {
     }
 }
 
-pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: OutletCommand,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         OutletCommand::Key { file, kind } => key(&file, kind),
         OutletCommand::Register(registration) => {
             let (outlet, signing) = registration.into_parts()?;
-            submit(Action::RegisterOutlet(v1::RegisterOutlet { outlet: Some(outlet) }), &signing, &connect()?).await
+            submit(
+                Action::RegisterOutlet(v1::RegisterOutlet {
+                    outlet: Some(outlet),
+                }),
+                &signing,
+                &connect()?,
+            )
+            .await
         }
         OutletCommand::List { tenant } => list(&tenant, &connect()?).await,
-        OutletCommand::Deliveries { outlet, containment, tenant } => deliveries(&tenant, outlet.as_deref(), containment, &connect()?).await,
+        OutletCommand::Deliveries {
+            outlet,
+            containment,
+            tenant,
+        } => deliveries(&tenant, outlet.as_deref(), containment, &connect()?).await,
         OutletCommand::Resume(it) => {
-            submit(Action::ResumeOutlet(v1::ResumeOutlet { outlet_id: it.id, reason: it.reason }), &it.signing, &connect()?).await
+            submit(
+                Action::ResumeOutlet(v1::ResumeOutlet {
+                    outlet_id: it.id,
+                    reason: it.reason,
+                }),
+                &it.signing,
+                &connect()?,
+            )
+            .await
         }
-        OutletCommand::Verify { id, state, reason, signing } => {
+        OutletCommand::Verify {
+            id,
+            state,
+            reason,
+            signing,
+        } => {
             let connection = connect()?;
             let state = match state {
                 Some(state) => state,
                 None => default_state(&connection).await?,
             };
-            submit(Action::VerifyOutlet(v1::VerifyOutlet { outlet_id: id, state, reason }), &signing, &connection).await
+            submit(
+                Action::VerifyOutlet(v1::VerifyOutlet {
+                    outlet_id: id,
+                    state,
+                    reason,
+                }),
+                &signing,
+                &connection,
+            )
+            .await
         }
         OutletCommand::Remove(it) => {
-            submit(Action::RemoveOutlet(v1::RemoveOutlet { outlet_id: it.id, reason: it.reason }), &it.signing, &connect()?).await
+            submit(
+                Action::RemoveOutlet(v1::RemoveOutlet {
+                    outlet_id: it.id,
+                    reason: it.reason,
+                }),
+                &it.signing,
+                &connect()?,
+            )
+            .await
         }
     }
 }
 
-/// Returns an empty state, as the framework specifies. Apply version 1 requires one, and gets a random one.
+/// Returns an empty state, as the framework specifies. Apply version 1 requires one, and gets a
+/// random one.
 async fn default_state(connection: &Connection) -> Result<String> {
-    let ask = |link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await };
-    if connection.with_short_timeout().client.call(ask).await.is_ok_and(|own| own.apply_version >= 2) {
+    let ask = |link: Link| async move {
+        link.browse_api()
+            .get_own_roles(v1::GetOwnRolesRequest {})
+            .await
+    };
+    if connection
+        .with_short_timeout()
+        .client
+        .call(ask)
+        .await
+        .is_ok_and(|own| own.apply_version >= 2)
+    {
         return Ok(String::new());
     }
-    errln!("note: no node confirms apply version 2, so the event gets a random state, which a strict receiver refuses");
+    errln!(
+        "note: no node confirms apply version 2, so the event gets a random state, which a strict \
+         receiver refuses"
+    );
     let mut state = [0; 16];
     getrandom::fill(&mut state)?;
     Ok(hex::encode(state))
 }
 
 fn key(file: &Path, kind: KeyKind) -> Result<CommandOutput> {
-    let suffix = if kind == KeyKind::Secret { ".secret" } else { ".key.pem" };
-    let id = file.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(suffix));
-    let id = id.with_context(|| format!("name the file <KEY_ID>{suffix}, so that the nodes find it"))?;
+    let suffix = if kind == KeyKind::Secret {
+        ".secret"
+    } else {
+        ".key.pem"
+    };
+    let id = file
+        .file_name()
+        .and_then(|name| name.to_str())
+        .and_then(|name| name.strip_suffix(suffix));
+    let id =
+        id.with_context(|| format!("name the file <KEY_ID>{suffix}, so that the nodes find it"))?;
     let public_key = match kind {
         KeyKind::Rsa => {
             write_pem(file, &generate_rsa_key()?)?;
@@ -311,52 +451,103 @@ fn key(file: &Path, kind: KeyKind) -> Result<CommandOutput> {
         KeyKind::Secret => {
             let mut secret = zeroize::Zeroizing::new([0; 32]);
             getrandom::fill(secret.as_mut_slice())?;
-            write_pem(file, &zeroize::Zeroizing::new(format!("whsec_{}\n", BASE64_STANDARD.encode(secret.as_slice()))))?;
-            errln!("warning: anyone with this secret can forge messages. Give it to one receiver only, or use --kind ed25519");
+            write_pem(
+                file,
+                &zeroize::Zeroizing::new(format!(
+                    "whsec_{}\n",
+                    BASE64_STANDARD.encode(secret.as_slice())
+                )),
+            )?;
+            errln!(
+                "warning: anyone with this secret can forge messages. Give it to one receiver \
+                 only, or use --kind ed25519"
+            );
             String::new()
         }
         KeyKind::Ed25519 => {
             let key = generate_key()?;
             write_key(file, &key)?;
-            format!("whpk_{}", BASE64_STANDARD.encode(key.verifying_key().as_bytes()))
+            format!(
+                "whpk_{}",
+                BASE64_STANDARD.encode(key.verifying_key().as_bytes())
+            )
         }
     };
     let shown = file.display().to_string();
-    let text = facts([("file", shown.clone()), ("key id", id.to_owned()), ("public key", public_key.clone())]);
-    Ok(CommandOutput::new(text, OutletKeyReport { file: shown, key_id: id.to_owned(), public_key }))
+    let text = facts([
+        ("file", shown.clone()),
+        ("key id", id.to_owned()),
+        ("public key", public_key.clone()),
+    ]);
+    Ok(CommandOutput::new(
+        text,
+        OutletKeyReport {
+            file: shown,
+            key_id: id.to_owned(),
+            public_key,
+        },
+    ))
 }
 
 async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let list = views::outlet::list(tenant, connection).await?.value;
     let mut text = table(
-        ["ID", "TENANT", "KIND", "ENDPOINT", "STATE", "WAITING", "LAST"],
+        [
+            "ID", "TENANT", "KIND", "ENDPOINT", "STATE", "WAITING", "LAST",
+        ],
         list.outlets.iter().map(|outlet| views::outlet::row(outlet)),
     );
     for it in &list.outlets {
         let id = it.outlet.as_ref().map_or("", |outlet| &outlet.outlet_id);
         for node in it.nodes.iter().filter(|node| !node.problem.is_empty()) {
-            text += &proofline_verifier::escape(&format!("{id}: node {}: {}", node.node_id, node.problem));
+            text += &proofline_verifier::escape(&format!(
+                "{id}: node {}: {}",
+                node.node_id, node.problem
+            ));
             text.push('\n');
         }
         if it.dropped > 0 {
-            text += &proofline_verifier::escape(&format!("{id}: {} messages were dropped, because too many waited", it.dropped));
+            text += &proofline_verifier::escape(&format!(
+                "{id}: {} messages were dropped, because too many waited",
+                it.dropped
+            ));
             text.push('\n');
         }
         if it.not_addressable > 0 {
-            text += &proofline_verifier::escape(&format!("{id}: {} changes have no subject that this stream can name", it.not_addressable));
+            text += &proofline_verifier::escape(&format!(
+                "{id}: {} changes have no subject that this stream can name",
+                it.not_addressable
+            ));
             text.push('\n');
         }
     }
     Ok(CommandOutput::new(text, list))
 }
 
-async fn deliveries(tenant: &str, outlet: Option<&str>, containment: Option<u64>, connection: &Connection) -> Result<CommandOutput> {
-    let list = views::outlet::deliveries(tenant, outlet, containment, connection).await?.value;
-    let headings = ["ENTRY", "OUTLET", "ABOUT", "RESULT", "STATUS", "ERROR", "ATTEMPTS", "AFTER"];
-    let mut text = table(headings, list.deliveries.iter().map(|recorded| delivery_row(recorded)));
+async fn deliveries(
+    tenant: &str,
+    outlet: Option<&str>,
+    containment: Option<u64>,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let list = views::outlet::deliveries(tenant, outlet, containment, connection)
+        .await?
+        .value;
+    let headings = [
+        "ENTRY", "OUTLET", "ABOUT", "RESULT", "STATUS", "ERROR", "ATTEMPTS", "AFTER",
+    ];
+    let mut text = table(
+        headings,
+        list.deliveries
+            .iter()
+            .map(|recorded| delivery_row(recorded)),
+    );
     if !list.pending.is_empty() {
         text += "waiting\n";
-        text += &table(["ENTRY", "ABOUT", "SINCE", "JTI"], list.pending.iter().map(|pending| pending_row(pending)));
+        text += &table(
+            ["ENTRY", "ABOUT", "SINCE", "JTI"],
+            list.pending.iter().map(|pending| pending_row(pending)),
+        );
     }
     Ok(CommandOutput::new(text, list))
 }
@@ -368,18 +559,38 @@ fn delivery_row(recorded: &v1::RecordedDelivery) -> [String; 8] {
         it.outlet_id.clone(),
         about(it.containment_id, recorded.of_event, it.entry_index),
         describe::delivery_result(it.result()),
-        if it.http_status == 0 { "-".to_owned() } else { it.http_status.to_string() },
+        if it.http_status == 0 {
+            "-".to_owned()
+        } else {
+            it.http_status.to_string()
+        },
         it.error.clone(),
         it.attempts.to_string(),
-        describe::delay(recorded.committed_unix_ns.saturating_sub(recorded.change_unix_ns)),
+        describe::delay(
+            recorded
+                .committed_unix_ns
+                .saturating_sub(recorded.change_unix_ns),
+        ),
     ]
 }
 
 fn pending_row(pending: &v1::PendingDelivery) -> [String; 4] {
-    let kind = pending.signal.as_ref().map(v1::Signal::kind).unwrap_or_default();
-    let is_of_event = matches!(kind, v1::SignalKind::ApprovalWaits | v1::SignalKind::Finding);
+    let kind = pending
+        .signal
+        .as_ref()
+        .map(v1::Signal::kind)
+        .unwrap_or_default();
+    let is_of_event = matches!(
+        kind,
+        v1::SignalKind::ApprovalWaits | v1::SignalKind::Finding
+    );
     let about = about(pending.containment_id, is_of_event, pending.entry_index);
-    [pending.entry_index.to_string(), about, describe::time(pending.change_unix_ns), pending.jti.clone()]
+    [
+        pending.entry_index.to_string(),
+        about,
+        describe::time(pending.change_unix_ns),
+        pending.jti.clone(),
+    ]
 }
 
 /// Names a containment, or what else a message is about.

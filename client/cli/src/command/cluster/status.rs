@@ -16,7 +16,11 @@ use crate::{
 pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
     let report = views::cluster::status(connection).await?.value;
     let status = &report.status;
-    let leader = status.nodes.iter().find(|node| node.node_id == status.leader_id).map_or("none", |node| node.name.as_str());
+    let leader = status
+        .nodes
+        .iter()
+        .find(|node| node.node_id == status.leader_id)
+        .map_or("none", |node| node.name.as_str());
     let warned = match report.warnings.len() {
         0 => String::new(),
         1 => ", with a warning".to_owned(),
@@ -27,30 +31,79 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
         ("state", report.health.in_words() + &warned),
         ("leader", leader.to_owned()),
         ("term", status.term.to_string()),
-        ("may still fail", format!("{} of {} nodes", status.failure_tolerance, status.nodes.len())),
+        (
+            "may still fail",
+            format!(
+                "{} of {} nodes",
+                status.failure_tolerance,
+                status.nodes.len()
+            ),
+        ),
         ("apply version", views::cluster::version(status)),
     ];
     if let Some(found) = &status.redundancy {
-        rows.push(("signing keys", format!("{} registrars, {} responders", found.registrars, found.responders)));
+        rows.push((
+            "signing keys",
+            format!(
+                "{} registrars, {} responders",
+                found.registrars, found.responders
+            ),
+        ));
         rows.push(("last backup", redundancy::last_backup(found)));
-        rows.extend(found.ended_logs.iter().map(|ended| ("ended log", format!("{}: {}", ended.log, redundancy::copies(ended)))));
+        rows.extend(found.ended_logs.iter().map(|ended| {
+            (
+                "ended log",
+                format!("{}: {}", ended.log, redundancy::copies(ended)),
+            )
+        }));
     }
     let mut text = facts(rows);
     text.push('\n');
-    let headings = ["NODE", "ROLE", "CLIENTS", "ENTRIES", "CHECKPOINT", "RAFT LOG", "CLOCK", "VERSION", "ERROR"];
-    text.push_str(&table(headings, status.nodes.iter().map(views::cluster::row)));
-    text.extend(views::cluster::node_problems(&status.nodes).iter().map(|line| format!("\n{line}\n")));
+    let headings = [
+        "NODE",
+        "ROLE",
+        "CLIENTS",
+        "ENTRIES",
+        "CHECKPOINT",
+        "RAFT LOG",
+        "CLOCK",
+        "VERSION",
+        "ERROR",
+    ];
+    text.push_str(&table(
+        headings,
+        status.nodes.iter().map(views::cluster::row),
+    ));
+    text.extend(
+        views::cluster::node_problems(&status.nodes)
+            .iter()
+            .map(|line| format!("\n{line}\n")),
+    );
     text.extend(views::cluster::unreached(&status.nodes).map(|line| format!("\n{line}\n")));
     if !report.ending.is_empty() {
         text.push('\n');
-        text.extend(report.ending.iter().map(|expiry| format!("{}\n", escape(&expiry.in_words()))));
+        text.extend(
+            report
+                .ending
+                .iter()
+                .map(|expiry| format!("{}\n", escape(&expiry.in_words()))),
+        );
     }
-    text.extend(report.warnings.iter().map(|warning| format!("\nwarning: {}\n", escape(warning))));
+    text.extend(
+        report
+            .warnings
+            .iter()
+            .map(|warning| format!("\nwarning: {}\n", escape(warning))),
+    );
     for tenant in &status.tenants_without_retention {
-        let (tenant, argument) = (escape(tenant), escape(&proofline_proto::shell::quote(tenant)));
+        let (tenant, argument) = (
+            escape(tenant),
+            escape(&proofline_proto::shell::quote(tenant)),
+        );
         text.push_str(&format!(
-            "\nwarning: tenant {tenant} stores content without a retention, so it is never deleted. Set one with \
-             `proofline payload retention set DAYS --tenant {argument} --reason REASON`, which two registrars sign\n"
+            "\nwarning: tenant {tenant} stores content without a retention, so it is never \
+             deleted. Set one with `proofline payload retention set DAYS --tenant {argument} \
+             --reason REASON`, which two registrars sign\n"
         ));
     }
     if report.unconfirmed {
@@ -58,7 +111,9 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
     }
     let exit = match report.health {
         ClusterHealth::Healthy if !report.unconfirmed => Exit::Done,
-        ClusterHealth::Healthy | ClusterHealth::Degraded(_) | ClusterHealth::Unhealthy(_) => Exit::Degraded,
+        ClusterHealth::Healthy | ClusterHealth::Degraded(_) | ClusterHealth::Unhealthy(_) => {
+            Exit::Degraded
+        }
         ClusterHealth::NoLeader | ClusterHealth::NoQuorum(_) => Exit::Unreachable,
         ClusterHealth::Diverged(_) => Exit::ProvenWrong,
     };

@@ -9,7 +9,9 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::PolicyOverTime;
 use proofline_verifier::{Policy, checkpoint_in};
-use proofline_views::{Connection, checkpoint::EndedLogs, describe::entries_in_words, report::admin::PolicyReport};
+use proofline_views::{
+    Connection, checkpoint::EndedLogs, describe::entries_in_words, report::admin::PolicyReport,
+};
 
 use super::genesis::write_new;
 use crate::{
@@ -18,9 +20,10 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  proofline cluster trust-policy --install\n  proofline cluster trust-policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip"
-)]
+#[command(after_help = "Examples:\n  \
+                  proofline cluster trust-policy --install\n  \
+                  proofline cluster trust-policy --out ledger-2.policy --for may.checkpoint \
+                  run-42.evidence.zip")]
 pub(crate) struct TrustPolicyArguments {
     /// New trust policy file: it requires the log key and a majority of the nodes
     #[arg(long, value_name = "FILE", required_unless_present = "install")]
@@ -34,35 +37,85 @@ pub(crate) struct TrustPolicyArguments {
 }
 
 /// Derives the trust policy from the log. The current policy must verify at least a prefix of it.
-pub(super) async fn run(TrustPolicyArguments { out, older, .. }: &TrustPolicyArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    TrustPolicyArguments { out, older, .. }: &TrustPolicyArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let present = connection.own_policy()?;
-    let earlier = older.iter().map(|path| read_note(path).with_context(|| path.display().to_string())).collect::<Result<Vec<_>>>()?;
+    let earlier = older
+        .iter()
+        .map(|path| read_note(path).with_context(|| path.display().to_string()))
+        .collect::<Result<Vec<_>>>()?;
     let (derived, checkpoint) = profile_policy::derive(earlier, connection).await?;
     match out {
         Some(out) => write_new(out, derived.policy.encode().as_bytes())?,
-        None => errln!("the old trust policy is kept in {}", profile_policy::install(&derived, connection)?.display()),
+        None => errln!(
+            "the old trust policy is kept in {}",
+            profile_policy::install(&derived, connection)?.display()
+        ),
     }
-    let (out, PolicyOverTime { policy: found, vouched, .. }) = (out.as_ref().unwrap_or(&connection.profile.policy), derived);
-    let (nodes, mut left_out) = (names(&found, |_| true), names(&present, |key| !holds(&found, key)));
+    let (
+        out,
+        PolicyOverTime {
+            policy: found,
+            vouched,
+            ..
+        },
+    ) = (out.as_ref().unwrap_or(&connection.profile.policy), derived);
+    let (nodes, mut left_out) = (
+        names(&found, |_| true),
+        names(&present, |key| !holds(&found, key)),
+    );
     left_out.extend(present.uncounted().map(str::to_owned));
-    let ended: Vec<_> = found.ended_logs(checkpoint.origin.as_str()).cloned().collect();
-    let changed = if ended.is_empty() { "nodes" } else { "nodes and logs" };
-    let by_registrars =
-        format!("{} by the current trust policy, later changes of {changed} by the registrars' signatures", entries_in_words(vouched));
+    let ended: Vec<_> = found
+        .ended_logs(checkpoint.origin.as_str())
+        .cloned()
+        .collect();
+    let changed = if ended.is_empty() {
+        "nodes"
+    } else {
+        "nodes and logs"
+    };
+    let by_registrars = format!(
+        "{} by the current trust policy, later changes of {changed} by the registrars' signatures",
+        entries_in_words(vouched)
+    );
     let rows = [
         ("file", out.display().to_string()),
-        ("from the log", format!("{}, root {}", entries_in_words(checkpoint.size), checkpoint.root)),
-        ("vouched for", if vouched == checkpoint.size { "by the current trust policy".to_owned() } else { by_registrars }),
+        (
+            "from the log",
+            format!(
+                "{}, root {}",
+                entries_in_words(checkpoint.size),
+                checkpoint.root
+            ),
+        ),
+        (
+            "vouched for",
+            if vouched == checkpoint.size {
+                "by the current trust policy".to_owned()
+            } else {
+                by_registrars
+            },
+        ),
         ("nodes", nodes.join(" ")),
-        ("needed", format!("{} of {}", nodes.len() / 2 + 1, nodes.len())),
+        (
+            "needed",
+            format!("{} of {}", nodes.len() / 2 + 1, nodes.len()),
+        ),
         ("former sets", found.former().len().to_string()),
         ("not in it", left_out.join(" ")),
     ];
     let ended = EndedLogs::new(&ended);
     let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
-    let note = "retired nodes count only for their own time. If an external witness is among those left out, add its lines by hand\n";
+    let note = "retired nodes count only for their own time. If an external witness is among \
+                those left out, add its lines by hand\n";
 
-    let text = if left_out.is_empty() { text } else { text + note };
+    let text = if left_out.is_empty() {
+        text
+    } else {
+        text + note
+    };
     Ok(CommandOutput::new(
         text,
         PolicyReport {
@@ -79,13 +132,20 @@ pub(super) async fn run(TrustPolicyArguments { out, older, .. }: &TrustPolicyArg
 }
 
 fn read_note(path: &Path) -> Result<Vec<u8>> {
-    checkpoint_in(&fs::read(path)?).context("neither a checkpoint nor an evidence file that contains one")
+    checkpoint_in(&fs::read(path)?)
+        .context("neither a checkpoint nor an evidence file that contains one")
 }
 
 fn names(policy: &Policy, wanted: impl Fn(&[u8]) -> bool) -> Vec<String> {
-    policy.witnesses().filter(|(_, witness)| wanted(witness.key.public_key())).map(|(name, _)| name.to_owned()).collect()
+    policy
+        .witnesses()
+        .filter(|(_, witness)| wanted(witness.key.public_key()))
+        .map(|(name, _)| name.to_owned())
+        .collect()
 }
 
 fn holds(policy: &Policy, key: &[u8]) -> bool {
-    policy.witnesses().any(|(_, witness)| witness.key.public_key() == key)
+    policy
+        .witnesses()
+        .any(|(_, witness)| witness.key.public_key() == key)
 }

@@ -7,7 +7,9 @@ use proofline_ledger::limits::APPLY_VERSION_FINAL;
 use proofline_proto::v1::{self, command::Action};
 use proofline_views::Connection;
 
-use crate::{arguments::SigningArguments, command::signing::submit, exit::UsageError, output::CommandOutput};
+use crate::{
+    arguments::SigningArguments, command::signing::submit, exit::UsageError, output::CommandOutput,
+};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -29,21 +31,34 @@ pub(crate) struct UpgradeArguments {
     signing: SigningArguments,
 }
 
-pub(super) async fn run(arguments: UpgradeArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    arguments: UpgradeArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let to = arguments.to.unwrap_or(APPLY_VERSION_FINAL);
     if to > APPLY_VERSION_FINAL && !arguments.draft {
-        return Err(
-            UsageError("this apply version may still change, and later releases may not open a log that uses it. For a log that you will delete, give --draft").into()
-        );
+        return Err(UsageError(
+            "this apply version may still change, and later releases may not open a log that uses \
+             it. For a log that you will delete, give --draft",
+        )
+        .into());
     }
-    let action = Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: arguments.reason });
-    submit(action, &arguments.signing, connection).await.map_err(|error| match error.downcast_ref() {
-        // The first release cannot decode this command.
-        Some(CommandError::Call(CallError::Refused(refusal)))
-            if refusal.reason == Reason::Malformed && refusal.message.contains("canonical") =>
-        {
-            error.context("the leader runs a release that does not know this command: upgrade the nodes first")
-        }
-        _ => error,
-    })
+    let action = Action::RaiseApplyVersion(v1::RaiseApplyVersion {
+        to,
+        reason: arguments.reason,
+    });
+    submit(action, &arguments.signing, connection)
+        .await
+        .map_err(|error| match error.downcast_ref() {
+            // The first release cannot decode this command.
+            Some(CommandError::Call(CallError::Refused(refusal)))
+                if refusal.reason == Reason::Malformed && refusal.message.contains("canonical") =>
+            {
+                error.context(
+                    "the leader runs a release that does not know this command: upgrade the nodes \
+                     first",
+                )
+            }
+            _ => error,
+        })
 }

@@ -20,51 +20,84 @@ use crate::{
 };
 
 const OF_CLUSTER: &str = "relay/relay.toml";
-const OF_SYSTEM: [&str; 2] = ["/etc/proofline-relay/relay.toml", "/etc/proofline/relay.toml"];
+const OF_SYSTEM: [&str; 2] = [
+    "/etc/proofline-relay/relay.toml",
+    "/etc/proofline/relay.toml",
+];
 
-/// Returns the first configuration that the user can write and whose relay has this address, if one is given: that of the profile's
-/// development cluster, that of the default one, or the system's.
+/// Returns the first configuration that the user can write and whose relay has this address, if one
+/// is given: that of the profile's development cluster, that of the default one, or the system's.
 pub(super) fn find(global: &GlobalOptions, address: Option<&str>) -> Result<Option<RelayConfig>> {
-    let of_profile = global.profile.as_deref().and_then(|profile| Some(profile.parent()?.parent()?.join(OF_CLUSTER)));
-    let state = env::var_os("XDG_STATE_HOME").map(PathBuf::from).or_else(|| Some(Path::new(&env::var_os("HOME")?).join(".local/state")));
+    let of_profile = global
+        .profile
+        .as_deref()
+        .and_then(|profile| Some(profile.parent()?.parent()?.join(OF_CLUSTER)));
+    let state = env::var_os("XDG_STATE_HOME")
+        .map(PathBuf::from)
+        .or_else(|| Some(Path::new(&env::var_os("HOME")?).join(".local/state")));
     // With a profile, another cluster's relay is not what the user means.
-    let default =
-        state.filter(|_| global.profile.is_none() || address.is_some()).map(|state| state.join("proofline/cluster").join(OF_CLUSTER));
-    for path in of_profile.into_iter().chain(default).chain(OF_SYSTEM.map(PathBuf::from)) {
+    let default = state
+        .filter(|_| global.profile.is_none() || address.is_some())
+        .map(|state| state.join("proofline/cluster").join(OF_CLUSTER));
+    for path in of_profile
+        .into_iter()
+        .chain(default)
+        .chain(OF_SYSTEM.map(PathBuf::from))
+    {
         if File::options().append(true).open(&path).is_err() {
             continue;
         }
         let config = RelayConfig::read(&path)?;
-        if address.is_none() || config.address()?.as_deref() == address.map(|it| it.replace("//localhost:", "//127.0.0.1:")).as_deref() {
+        if address.is_none()
+            || config.address()?.as_deref()
+                == address
+                    .map(|it| it.replace("//localhost:", "//127.0.0.1:"))
+                    .as_deref()
+        {
             return Ok(Some(config));
         }
     }
     Ok(None)
 }
 
-/// Returns `proofline-relay`, which hooks run: the one beside this program, or else the first in PATH.
+/// Returns `proofline-relay`, which hooks run: the one beside this program, or else the first in
+/// PATH.
 pub(super) fn program() -> Result<PathBuf> {
     let beside = env::current_exe()?.parent().map(Path::to_owned);
     let path = env::var_os("PATH").unwrap_or_default();
-    let found =
-        beside.into_iter().chain(env::split_paths(&path)).map(|directory| directory.join("proofline-relay")).find(|it| it.is_file());
-    found.context("hooks need the program proofline-relay, which is neither beside this one nor in PATH: install it")
+    let found = beside
+        .into_iter()
+        .chain(env::split_paths(&path))
+        .map(|directory| directory.join("proofline-relay"))
+        .find(|it| it.is_file());
+    found.context(
+        "hooks need the program proofline-relay, which is neither beside this one nor in PATH: \
+         install it",
+    )
 }
 
 /// Returns the directory of the development cluster that a relay belongs to.
 fn cluster_directory(config: &RelayConfig) -> Option<&Path> {
-    config.path.ancestors().nth(2).filter(|root| root.join("cluster.json").is_file())
+    config
+        .path
+        .ancestors()
+        .nth(2)
+        .filter(|root| root.join("cluster.json").is_file())
 }
 
-/// Returns the commands that a user of a relay's development cluster needs next, or `None` if it has no such cluster.
+/// Returns the commands that a user of a relay's development cluster needs next, or `None` if it
+/// has no such cluster.
 pub(super) fn next_steps(config: &RelayConfig, caller: &NewCaller) -> Option<String> {
     let root = cluster_directory(config)?;
     let quoted = |file: &str| shell::quote(&root.join(file).to_string_lossy());
     Some(format!(
-        "In a terminal of your own:\n  export PROOFLINE_PROFILE={} PROOFLINE_TENANT={}\n  \
+        "In a terminal of your own:\n  \
+         export PROOFLINE_PROFILE={} PROOFLINE_TENANT={}\n  \
          proofline session list --newest   # what it did; `session show ID` has the commands\n  \
-         proofline approval grant NUMBER --reason REASON --signer rita={}   # let a held call run\n  \
-         proofline agent server register NAME --approved --signer alice={}   # allow each MCP server that it uses",
+         proofline approval grant NUMBER --reason REASON --signer rita={}   # let a held call \
+         run\n  \
+         proofline agent server register NAME --approved --signer alice={}   # allow each MCP \
+         server that it uses",
         quoted("clients/admin.toml"),
         shell::quote(&caller.tenant),
         quoted("keys/rita.key.pem"),
@@ -86,30 +119,78 @@ struct RulesLine {
 
 impl DevelopmentCluster {
     /// Returns the development cluster of a relay, if it has one and no rules are in force there.
-    pub(super) async fn without_rules(config: &RelayConfig, global: &GlobalOptions) -> Result<Option<Self>> {
-        let Some(root) = cluster_directory(config) else { return Ok(None) };
-        let admin = GlobalOptions { profile: Some(root.join("clients/admin.toml")), held: None, node: None, ..global.clone() };
+    pub(super) async fn without_rules(
+        config: &RelayConfig,
+        global: &GlobalOptions,
+    ) -> Result<Option<Self>> {
+        let Some(root) = cluster_directory(config) else {
+            return Ok(None);
+        };
+        let admin = GlobalOptions {
+            profile: Some(root.join("clients/admin.toml")),
+            held: None,
+            node: None,
+            ..global.clone()
+        };
         let connection = crate::connection::open(&admin)?;
-        let call = |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest::default()).await };
+        let call = |link: Link| async move {
+            link.control_api()
+                .get_rules(v1::GetRulesRequest::default())
+                .await
+        };
         let has_rules = !connection.client.call(call).await?.rules.is_empty();
-        Ok((!has_rules).then(|| Self { root: root.to_owned(), connection }))
+        Ok((!has_rules).then(|| Self {
+            root: root.to_owned(),
+            connection,
+        }))
     }
 
     pub(super) fn summary(&self) -> String {
-        format!("Activate the rule packs proofline and coding-agents: the development cluster in {} has no rules", self.root.display())
+        format!(
+            "Activate the rule packs proofline and coding-agents: the development cluster in {} \
+             has no rules",
+            self.root.display()
+        )
     }
 
     pub(super) async fn activate_rules(&self) -> Result<()> {
-        let [alice, bob] =
-            ["alice", "bob"].map(|name| format!("--signer={name}={}", self.root.join(format!("keys/{name}.key.pem")).display()));
+        let [alice, bob] = ["alice", "bob"].map(|name| {
+            format!(
+                "--signer={name}={}",
+                self.root.join(format!("keys/{name}.key.pem")).display()
+            )
+        });
         let directory = tempfile::tempdir()?;
-        let simulation = directory.path().join("simulation.json").display().to_string();
+        let simulation = directory
+            .path()
+            .join("simulation.json")
+            .display()
+            .to_string();
         let simulate = vec!["simulate", "--out", &simulation];
-        let activate = vec!["activate", "--simulation", &simulation, "--reason", "proofline connect", &alice, &bob];
+        let activate = vec![
+            "activate",
+            "--simulation",
+            &simulation,
+            "--reason",
+            "proofline connect",
+            &alice,
+            &bob,
+        ];
         for words in [simulate, activate] {
-            let line = RulesLine::try_parse_from(["rules"].into_iter().chain(words).chain(["proofline", "coding-agents"]))?;
-            let output = Box::pin(rules::run(line.command, || Ok(self.connection.clone()))).await.context("cannot activate the rules")?;
-            ensure!(output.exit == Exit::Done, "cannot activate the rules: {}", output.text);
+            let line = RulesLine::try_parse_from(
+                ["rules"]
+                    .into_iter()
+                    .chain(words)
+                    .chain(["proofline", "coding-agents"]),
+            )?;
+            let output = Box::pin(rules::run(line.command, || Ok(self.connection.clone())))
+                .await
+                .context("cannot activate the rules")?;
+            ensure!(
+                output.exit == Exit::Done,
+                "cannot activate the rules: {}",
+                output.text
+            );
         }
         Ok(())
     }

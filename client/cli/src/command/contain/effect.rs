@@ -13,21 +13,40 @@ use crate::output::{CommandOutput, facts, table};
 
 pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let report = EffectReport::load(id, tenant, connection).await?.value;
-    let (continuing, continuing_sessions) = super::continuing::of(&report.effect.containment, connection).await;
-    let report = EffectReport { continuing_sessions, ..report };
+    let (continuing, continuing_sessions) =
+        super::continuing::of(&report.effect.containment, connection).await;
+    let report = EffectReport {
+        continuing_sessions,
+        ..report
+    };
     let rows = report.entries.iter().map(|after| {
         let [index, _, kind, what, actor, decision] = after.entry.row();
-        let what = after.carried_out.iter().fold(what, |what, action| format!("{what}: {}", in_words(action)));
-        [format!("+{}", describe::delay(after.delay_ns.0)), index, kind, what, actor, decision]
+        let what = after
+            .carried_out
+            .iter()
+            .fold(what, |what, action| format!("{what}: {}", in_words(action)));
+        [
+            format!("+{}", describe::delay(after.delay_ns.0)),
+            index,
+            kind,
+            what,
+            actor,
+            decision,
+        ]
     });
     let entries = table(["AFTER", "ENTRY", "KIND", "WHAT", "WHO", "DECISION"], rows);
     Ok(CommandOutput::new(
-        format!("{}{}{continuing}\n{entries}", violations_line(&report.effect.carried_out), summary(&report.effect)),
+        format!(
+            "{}{}{continuing}\n{entries}",
+            violations_line(&report.effect.carried_out),
+            summary(&report.effect)
+        ),
         report,
     ))
 }
 
-/// The first line says what a responder needs first: whether the agent continued despite the denials.
+/// The first line says what a responder needs first: whether the agent continued despite the
+/// denials.
 fn violations_line(carried_out: &[BlockedAction]) -> String {
     let Some(first) = carried_out.iter().min_by_key(|action| action.index) else {
         return "no denied action was reported as carried out\n".to_owned();
@@ -35,26 +54,65 @@ fn violations_line(carried_out: &[BlockedAction]) -> String {
     let (outcome, what) = (first.index, in_words(first));
     let line = match carried_out.len() {
         1 => format!("1 action was carried out although it was denied: entry {outcome} ({what})"),
-        count => format!("{count} actions were carried out although they were denied, the first by entry {outcome} ({what})"),
+        count => format!(
+            "{count} actions were carried out although they were denied, the first by entry \
+             {outcome} ({what})"
+        ),
     };
     format!("{}\n", escape(&line))
 }
 
 fn summary(effect: &ContainmentEffect) -> String {
     let (containment, none) = (&effect.containment, || "none".to_owned());
-    let target = containment.subject().map_or_else(String::new, describe::target);
-    let verdicts: Vec<String> = effect.verdicts.iter().map(|(verdict, count)| format!("{count} {verdict}")).collect();
-    let allowed = |first| format!("{} EVENTS WERE ALLOWED, the first is entry {first}", effect.allowed.len());
-    let rejections = Rejections { entries: effect.rejected.iter().map(|index| index.0).collect(), is_unknown: effect.rejected_unknown };
+    let target = containment
+        .subject()
+        .map_or_else(String::new, describe::target);
+    let verdicts: Vec<String> = effect
+        .verdicts
+        .iter()
+        .map(|(verdict, count)| format!("{count} {verdict}"))
+        .collect();
+    let allowed = |first| {
+        format!(
+            "{} EVENTS WERE ALLOWED, the first is entry {first}",
+            effect.allowed.len()
+        )
+    };
+    let rejections = Rejections {
+        entries: effect.rejected.iter().map(|index| index.0).collect(),
+        is_unknown: effect.rejected_unknown,
+    };
     facts([
-        ("containment", format!("{} {target}", describe::containment_action(containment.action()))),
+        (
+            "containment",
+            format!(
+                "{} {target}",
+                describe::containment_action(containment.action())
+            ),
+        ),
         ("began", describe::time(containment.began_unix_ns)),
-        ("by", format!("{}: {}", containment.ordered_by(), containment.reason)),
+        (
+            "by",
+            format!("{}: {}", containment.ordered_by(), containment.reason),
+        ),
         ("state", containment.state_label()),
-        ("events since", if verdicts.is_empty() { none() } else { verdicts.join(", ") }),
+        (
+            "events since",
+            if verdicts.is_empty() {
+                none()
+            } else {
+                verdicts.join(", ")
+            },
+        ),
         (
             "last event",
-            effect.last_event.map_or_else(none, |last| format!("entry {}, {} after", last.index, describe::delay(last.delay_ns.0))),
+            effect.last_event.map_or_else(none, |last| {
+                format!(
+                    "entry {}, {} after",
+                    last.index,
+                    describe::delay(last.delay_ns.0)
+                )
+            }),
         ),
         ("allowed", effect.allowed.first().map_or_else(none, allowed)),
         ("rejected after a seal", rejections.to_string()),
@@ -62,8 +120,16 @@ fn summary(effect: &ContainmentEffect) -> String {
 }
 
 fn in_words(action: &BlockedAction) -> String {
-    let tool = if action.tool.is_empty() { "an action without a tool" } else { action.tool.as_str() };
-    if action.resource.is_empty() { tool.to_owned() } else { format!("{tool} {}", action.resource) }
+    let tool = if action.tool.is_empty() {
+        "an action without a tool"
+    } else {
+        action.tool.as_str()
+    };
+    if action.resource.is_empty() {
+        tool.to_owned()
+    } else {
+        format!("{tool} {}", action.resource)
+    }
 }
 
 #[cfg(test)]
@@ -82,7 +148,8 @@ mod tests {
         };
         assert_eq!(
             violations_line(&[action(11, "crm://8"), action(9, "crm://7\u{1b}[2J")]),
-            "2 actions were carried out although they were denied, the first by entry 9 (refund crm://7\\u{1b}[2J)\n"
+            "2 actions were carried out although they were denied, the first by entry 9 (refund \
+             crm://7\\u{1b}[2J)\n"
         );
         assert!(violations_line(&[]).starts_with("no denied action"));
     }

@@ -8,7 +8,9 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use proofline_client::{AppendError, AppendReport, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey};
+use proofline_client::{
+    AppendError, AppendReport, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey,
+};
 use proofline_forms as form;
 use proofline_ledger::misformed;
 use proofline_proto::{clock, v1};
@@ -50,25 +52,37 @@ pub(crate) struct AppendArguments {
     /// Tenant of events without a tenant_id [default: the profile's]
     #[arg(long, env = "PROOFLINE_TENANT")]
     pub(crate) tenant: Option<String>,
-    /// Vantage of events without one: where they were observed [default: the profile's, else self-reported]
+    /// Vantage of events without one: where they were observed [default: the profile's, else
+    /// self-reported]
     #[arg(long, value_enum)]
     pub(crate) vantage: Option<VantageName>,
-    /// Append the events exactly as given; secrets, e-mail addresses and user names in them then stay in the log for ever
+    /// Append the events exactly as given; secrets, e-mail addresses and user names in them then
+    /// stay in the log for ever
     #[arg(long)]
     pub(crate) no_privacy_filter: bool,
 }
 
-pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    mut arguments: AppendArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let own = arguments.lane.named(connection)?;
     if arguments.vantage.is_none() {
         arguments.vantage = own.vantage()?;
     }
     arguments.tenant = arguments.tenant.or(own.tenant);
     let collector = arguments.lane.open(connection)?;
-    let mut collector = if arguments.no_privacy_filter { collector.without_privacy_filter() } else { collector };
+    let mut collector = if arguments.no_privacy_filter {
+        collector.without_privacy_filter()
+    } else {
+        collector
+    };
     let scope = CollectorScope::of(&own.id, connection).await;
     check(&arguments, &scope)?;
-    let mut appending = AppendProgress { scope, ..AppendProgress::default() };
+    let mut appending = AppendProgress {
+        scope,
+        ..AppendProgress::default()
+    };
     let ended = appending.append_all(&arguments, &mut collector).await;
     warn_of_loss(&collector);
     let ended = ended.and(appending.take(&collector.take_untold()));
@@ -77,9 +91,10 @@ pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection)
         let answer = appending.answer();
         return Ok(match collector.close().await {
             Ok(_) => answer,
-            Err(error) => {
-                answer.with_error(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
-            }
+            Err(error) => answer.with_error(
+                anyhow::Error::from(error)
+                    .context("every event is in the log, but closing the lane got no answer"),
+            ),
         });
     };
     let how_far = match error.downcast_ref() {
@@ -96,7 +111,9 @@ fn check(arguments: &AppendArguments, scope: &CollectorScope) -> Result<()> {
     }
     for (number, json) in events(&arguments.file)? {
         let event = json.and_then(|json| read(&json, arguments, scope));
-        event.and_then(check_form).with_context(|| format!("line {number}; nothing was appended"))?;
+        event
+            .and_then(check_form)
+            .with_context(|| format!("line {number}; nothing was appended"))?;
     }
     Ok(())
 }
@@ -125,29 +142,45 @@ fn check_form(event: SourceEvent) -> Result<()> {
     }
 }
 
-/// The collector's registration, if a node returned it. Checked locally because the ledger records rejections permanently.
+/// The collector's registration, if a node returned it. Checked locally because the ledger records
+/// rejections permanently.
 #[derive(Default)]
 struct CollectorScope(Option<v1::RegisterCollector>);
 
 impl CollectorScope {
     async fn of(collector: &str, connection: &Connection) -> Self {
-        let request = v1::GetCollectorHeadRequest { collector_id: collector.to_owned(), lane: 0 };
+        let request = v1::GetCollectorHeadRequest {
+            collector_id: collector.to_owned(),
+            lane: 0,
+        };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.ingest_api().get_collector_head(request).await }
         };
         // If this call fails, the append fails with the same error.
-        Self(connection.with_short_timeout().client.call(call).await.ok().and_then(|head| head.registration))
+        Self(
+            connection
+                .with_short_timeout()
+                .client
+                .call(call)
+                .await
+                .ok()
+                .and_then(|head| head.registration),
+        )
     }
 
     fn check(&self, event: &v1::Event) -> Result<()> {
-        let Some(registered) = &self.0 else { return Ok(()) };
+        let Some(registered) = &self.0 else {
+            return Ok(());
+        };
         let id = &registered.collector_id;
         if !registered.vantages.contains(&event.vantage) {
-            let spelled = |vantage: v1::Vantage| vantage.label().to_ascii_lowercase().replace('_', "-");
+            let spelled =
+                |vantage: v1::Vantage| vantage.label().to_ascii_lowercase().replace('_', "-");
             let allowed: Vec<_> = registered.vantages().map(spelled).collect();
             bail!(
-                "collector {id} may not report as {}: it is registered for {}; choose one with --vantage",
+                "collector {id} may not report as {}: it is registered for {}; choose one with \
+                 --vantage",
                 spelled(event.vantage()),
                 allowed.join(", ")
             );
@@ -166,10 +199,14 @@ impl CollectorScope {
 fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Result<SourceEvent> {
     let mut event: v1::Event = form::from_json("Event", json)?;
     if event.tenant_id.is_empty() {
-        event.tenant_id = arguments.tenant.clone().context("the event has no tenant_id: add it, or give --tenant")?;
+        event.tenant_id = arguments
+            .tenant
+            .clone()
+            .context("the event has no tenant_id: add it, or give --tenant")?;
     }
     if event.vantage == 0 {
-        event.vantage = v1::Vantage::from(arguments.vantage.unwrap_or(VantageName::SelfReported)).into();
+        event.vantage =
+            v1::Vantage::from(arguments.vantage.unwrap_or(VantageName::SelfReported)).into();
     }
     if event.observed_unix_ns == 0 {
         event.observed_unix_ns = clock::now_unix_ns();
@@ -179,7 +216,11 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Re
     }
     scope.check(&event)?;
     let bytes = event.encoded_len();
-    ensure!(bytes <= EVENT_BYTES_MAX, "the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}: move content into payloads");
+    ensure!(
+        bytes <= EVENT_BYTES_MAX,
+        "the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}: move content into \
+         payloads"
+    );
     let source = SourceKey::of("event", &[event.tenant_id.as_bytes(), &event.event_id]);
     Ok(SourceEvent::read_from(source, &event))
 }
@@ -197,8 +238,13 @@ struct AppendProgress {
 }
 
 impl AppendProgress {
-    /// On success every line is in the log. Events before an unreadable line are in the log or in the journal.
-    async fn append_all(&mut self, arguments: &AppendArguments, collector: &mut Collector) -> Result<()> {
+    /// On success every line is in the log. Events before an unreadable line are in the log or in
+    /// the journal.
+    async fn append_all(
+        &mut self,
+        arguments: &AppendArguments,
+        collector: &mut Collector,
+    ) -> Result<()> {
         let mut events = events(&arguments.file)?;
         loop {
             let (mut some, mut unreadable) = (Vec::new(), None);
@@ -222,10 +268,19 @@ impl AppendProgress {
     }
 
     /// Appends events, given with their line numbers. With no events, flushes the journal.
-    async fn append(&mut self, some: Vec<(u64, SourceEvent)>, collector: &mut Collector) -> Result<()> {
-        self.in_flight = some.iter().filter_map(|(number, event)| Some((*number, event.source?))).collect();
+    async fn append(
+        &mut self,
+        some: Vec<(u64, SourceEvent)>,
+        collector: &mut Collector,
+    ) -> Result<()> {
+        self.in_flight = some
+            .iter()
+            .filter_map(|(number, event)| Some((*number, event.source?)))
+            .collect();
         let last = some.last().map(|(number, _)| *number);
-        let appended = collector.append(some.into_iter().map(|(_, event)| event).collect()).await?;
+        let appended = collector
+            .append(some.into_iter().map(|(_, event)| event).collect())
+            .await?;
         self.taken = last.unwrap_or(self.taken);
         self.in_flight.clear();
         self.take(&appended)
@@ -233,17 +288,27 @@ impl AppendProgress {
 
     /// Describes up to which line events are in the log or in the journal.
     fn progress_message(&self, collector: &Collector) -> String {
-        let signed = self.in_flight.iter().take_while(|(_, source)| collector.knows(source)).last();
+        let signed = self
+            .in_flight
+            .iter()
+            .take_while(|(_, source)| collector.knows(source))
+            .last();
         let taken = signed.map_or(self.taken, |(number, _)| *number);
         match (taken, collector.waiting_events()) {
             (0, 0) => "nothing was appended".to_owned(),
             (0, waiting) => {
-                format!("nothing of this was appended; the journal still has {waiting} events of earlier runs, which the next append sends")
+                format!(
+                    "nothing of this was appended; the journal still has {waiting} events of \
+                     earlier runs, which the next append sends"
+                )
             }
-            (_, 0) => format!("the events up to line {taken} are in the log; the later ones were not appended"),
+            (_, 0) => format!(
+                "the events up to line {taken} are in the log; the later ones were not appended"
+            ),
             (_, waiting) => format!(
-                "do not append the events up to line {taken} again: they are in the log, or among the {waiting} events in the journal, which \
-                 the next append sends. The later events were not appended"
+                "do not append the events up to line {taken} again: they are in the log, or among \
+                 the {waiting} events in the journal, which the next append sends. The later \
+                 events were not appended"
             ),
         }
     }
@@ -259,7 +324,11 @@ impl AppendProgress {
 
     fn take(&mut self, appended: &AppendReport) -> Result<()> {
         self.summary.add(appended);
-        let mut all = appended.earlier.iter().map(|it| (it, true)).chain(appended.receipts.iter().map(|it| (it, false)));
+        let mut all = appended
+            .earlier
+            .iter()
+            .map(|it| (it, true))
+            .chain(appended.receipts.iter().map(|it| (it, false)));
         all.try_for_each(|(receipt, is_earlier)| self.receipts.push(receipt, is_earlier))
             .context("cannot keep the receipts in a temporary file")
     }
@@ -267,15 +336,36 @@ impl AppendProgress {
     /// A rejected event is recorded only as a rejection, so the output must point it out.
     fn answer(self) -> CommandOutput {
         let rejected = self.summary.rejected();
-        let but = if rejected > 0 { format!(", {rejected} REJECTED: the log records the rejection, not the event") } else { String::new() };
-        let waited = if self.summary.earlier > 0 { ", including events from the journal" } else { "" };
-        let summary = format!("\n{} appended{waited}, {} known before{but}\n", self.summary.appended, self.summary.known);
-        let (result, receipts) =
-            (AppendResult { receipts: Vec::new(), earlier: Vec::new(), summary: self.summary.counts() }, self.receipts);
+        let but = if rejected > 0 {
+            format!(", {rejected} REJECTED: the log records the rejection, not the event")
+        } else {
+            String::new()
+        };
+        let waited = if self.summary.earlier > 0 {
+            ", including events from the journal"
+        } else {
+            ""
+        };
+        let summary = format!(
+            "\n{} appended{waited}, {} known before{but}\n",
+            self.summary.appended, self.summary.known
+        );
+        let (result, receipts) = (
+            AppendResult {
+                receipts: Vec::new(),
+                earlier: Vec::new(),
+                summary: self.summary.counts(),
+            },
+            self.receipts,
+        );
         let output = CommandOutput::streamed(move |format| match format {
             OutputFormat::Json => receipts.print_json(&result),
             OutputFormat::Table => receipts.print_table(&summary),
         });
-        output.with_exit(if rejected > 0 { Exit::Failed } else { Exit::Done })
+        output.with_exit(if rejected > 0 {
+            Exit::Failed
+        } else {
+            Exit::Done
+        })
     }
 }

@@ -40,10 +40,19 @@ const BATCH_EVENTS: usize = 512;
 /// Time after which a partial batch is sent when the input pauses.
 const LINGER: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(command: ImportCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: ImportCommand,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
-        ImportCommand::Otlp(it) => import::<traces::OtlpReader>(&it, &it.common, &it.map, it.payloads.as_deref(), connect).await,
-        ImportCommand::Ocsf(it) => import::<ocsf::OcsfReader>(&it, &it.common, &ToolMapArguments::default(), None, connect).await,
+        ImportCommand::Otlp(it) => {
+            import::<traces::OtlpReader>(&it, &it.common, &it.map, it.payloads.as_deref(), connect)
+                .await
+        }
+        ImportCommand::Ocsf(it) => {
+            import::<ocsf::OcsfReader>(&it, &it.common, &ToolMapArguments::default(), None, connect)
+                .await
+        }
     }
 }
 
@@ -60,19 +69,38 @@ async fn import<R: ImportReader>(
     let connection = connect()?;
     let since = Instant::now();
     let mut import = Import::new(arguments, payloads, &connection)?;
-    let whose = EventOwner::of(arguments, privacy::pseudonyms(arguments, arguments.tenant.as_deref().unwrap_or_default(), &connection)?);
+    let whose = EventOwner::of(
+        arguments,
+        privacy::pseudonyms(
+            arguments,
+            arguments.tenant.as_deref().unwrap_or_default(),
+            &connection,
+        )?,
+    );
     if !arguments.new_journal && import.collector.is_behind_its_lane().await? {
         bail!(
-            "the ledger has batches of collector {:?}, lane {}, that the journal in {} does not cover: it is new, or an old copy, and their \
-             events would be imported again. Give the directory of the earlier runs with --journals, or --new-journal to import anyway",
+            "the ledger has batches of collector {:?}, lane {}, that the journal in {} does not \
+             cover: it is new, or an old copy, and their events would be imported again. Give the \
+             directory of the earlier runs with --journals, or --new-journal to import anyway",
             arguments.lane.named(&connection)?.id,
             arguments.lane.lane,
             arguments.lane.journals(&connection).display(),
         );
     }
-    let registration = import.ask_ledger(arguments, map, &connection).await.context("nothing was imported")?;
-    let mut reader = R::open(input, whose, import.maps.selection.tools.clone(), &import.progress).await?;
-    registration.iter().try_for_each(|registration| reader.check(registration))?;
+    let registration = import
+        .ask_ledger(arguments, map, &connection)
+        .await
+        .context("nothing was imported")?;
+    let mut reader = R::open(
+        input,
+        whose,
+        import.maps.selection.tools.clone(),
+        &import.progress,
+    )
+    .await?;
+    registration
+        .iter()
+        .try_for_each(|registration| reader.check(registration))?;
     match import.collector.follow().await {
         Ok(followed) => import.report.appended.add(&followed),
         Err(error) => return Err(anyhow::Error::from(error).context("nothing was imported")),
@@ -87,18 +115,23 @@ async fn import<R: ImportReader>(
     Ok(match ended {
         Ok(()) => match import.collector.close().await {
             Ok(_) => import.report.judge(answer),
-            Err(error) => {
-                answer.with_error(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
-            }
+            Err(error) => answer.with_error(
+                anyhow::Error::from(error)
+                    .context("every event is in the log, but closing the lane got no answer"),
+            ),
         },
         // Nothing was appended, so there is no summary to print.
-        Err(error) if import.report.appended.is_empty() && import.collector.waiting() == 0 => return Err(error),
+        Err(error) if import.report.appended.is_empty() && import.collector.waiting() == 0 => {
+            return Err(error);
+        }
         Err(error) => {
             let waiting = match (import.collector.waiting_events(), error.downcast_ref()) {
                 (0, _) | (_, Some(AppendError::Journal(_))) => String::new(),
                 (events, _) => format!("{events} events wait in the journal; "),
             };
-            answer.with_error(error.context(format!("{waiting}fix this, then repeat the import: it continues where this one ended")))
+            answer.with_error(error.context(format!(
+                "{waiting}fix this, then repeat the import: it continues where this one ended"
+            )))
         }
     })
 }
@@ -117,12 +150,20 @@ struct Import {
 }
 
 impl Import {
-    fn new(arguments: &ImportArguments, payloads: Option<&Path>, connection: &Connection) -> Result<Self> {
+    fn new(
+        arguments: &ImportArguments,
+        payloads: Option<&Path>,
+        connection: &Connection,
+    ) -> Result<Self> {
         Ok(Self {
-            // The import filters each event itself, because digests and file names derive from the filtered session id.
+            // The import filters each event itself, because digests and file names derive from the
+            // filtered session id.
             collector: arguments.lane.open(connection)?.without_privacy_filter(),
             collector_id: arguments.lane.named(connection)?.id,
-            privacy: Privacy::with_keys(&connection.client, privacy::tenant_keys(arguments, connection)),
+            privacy: Privacy::with_keys(
+                &connection.client,
+                privacy::tenant_keys(arguments, connection),
+            ),
             payloads: payloads.map(PayloadStore::open).transpose()?,
             maps: LoadedMaps::default(),
             history: HistoryMarker::new(arguments.history_after, HistorySupport::Yes)?,
@@ -132,16 +173,27 @@ impl Import {
         })
     }
 
-    /// Learns the log's maps and whether it takes history, and returns the collector's registration.
+    /// Learns the log's maps and whether it takes history, and returns the collector's
+    /// registration.
     async fn ask_ledger(
         &mut self,
         arguments: &ImportArguments,
         map: &ToolMapArguments,
         connection: &Connection,
     ) -> Result<Option<v1::RegisterCollector>> {
-        let request = &v1::GetCollectorHeadRequest { collector_id: self.collector_id.clone(), lane: arguments.lane.lane };
-        let head = connection.client.call(|link: Link| async move { link.ingest_api().get_collector_head(request.clone()).await }).await?;
-        self.maps = map.load_from_log(connection, &connection.client, &self.collector_id).await?;
+        let request = &v1::GetCollectorHeadRequest {
+            collector_id: self.collector_id.clone(),
+            lane: arguments.lane.lane,
+        };
+        let head = connection
+            .client
+            .call(|link: Link| async move {
+                link.ingest_api().get_collector_head(request.clone()).await
+            })
+            .await?;
+        self.maps = map
+            .load_from_log(connection, &connection.client, &self.collector_id)
+            .await?;
         let support = match &head.registration {
             _ if self.maps.apply_version < 3 => HistorySupport::NeedsUpgrade,
             Some(registration) if registration.no_history => HistorySupport::Forbidden,
@@ -154,7 +206,11 @@ impl Import {
     /// On success every readable event is in the log.
     async fn import_all(&mut self, reader: &mut impl ImportReader) -> Result<()> {
         let read = self.read_all(reader).await;
-        if read.as_ref().err().is_some_and(|error| Exit::of(error) == Exit::Unreachable) {
+        if read
+            .as_ref()
+            .err()
+            .is_some_and(|error| Exit::of(error) == Exit::Unreachable)
+        {
             return read;
         }
         // Count what was committed so far, even if the rest fails.
@@ -178,7 +234,8 @@ impl Import {
                     continue;
                 }
             };
-            self.report.add_problems(reader.take_problems(), &self.progress);
+            self.report
+                .add_problems(reader.take_problems(), &self.progress);
             let Some(items) = items else { return Ok(()) };
             self.take(items).await?;
         }
@@ -186,11 +243,17 @@ impl Import {
 
     async fn take(&mut self, mut items: Vec<ImportItem>) -> Result<()> {
         self.history.mark(&mut items);
-        let was_imported_by_first_release = items.iter().filter_map(|it| it.first_release).any(|it| self.collector.knows(&it.key));
+        let was_imported_by_first_release = items
+            .iter()
+            .filter_map(|it| it.first_release)
+            .any(|it| self.collector.knows(&it.key));
         for mut event in items {
             self.progress.inc(1);
-            let first = event.first_release.filter(|_| was_imported_by_first_release);
-            let is_known = self.collector.knows(&event.key) || first.is_some_and(|it| !it.made_event || self.collector.knows(&it.key));
+            let first = event
+                .first_release
+                .filter(|_| was_imported_by_first_release);
+            let is_known = self.collector.knows(&event.key)
+                || first.is_some_and(|it| !it.made_event || self.collector.knows(&it.key));
             if is_known {
                 // Known events get no new salts: the commitments in the log need the first ones.
                 self.report.appended.known += 1;
@@ -202,10 +265,20 @@ impl Import {
         Ok(())
     }
 
-    async fn take_event(&mut self, ImportItem { key, mut event, content, .. }: ImportItem) -> Result<()> {
+    async fn take_event(
+        &mut self,
+        ImportItem {
+            key,
+            mut event,
+            content,
+            ..
+        }: ImportItem,
+    ) -> Result<()> {
         self.maps.name_in(&mut event);
         self.privacy.filter(&mut event)?;
-        self.privacy.filter_names(&self.collector_id, &mut event).await?;
+        self.privacy
+            .filter_names(&self.collector_id, &mut event)
+            .await?;
         let bound = privacy::key_digest(&self.privacy, &mut event, &content)?;
         match self.payloads.as_mut().filter(|_| !content.is_empty()) {
             Some(payloads) => {
@@ -218,14 +291,21 @@ impl Import {
         // A pseudonym may be longer than its address.
         let event = proofline_client::truncate_event(event);
         self.batch.push(SourceEvent::read_from(key, &event));
-        if self.batch.len() >= BATCH_EVENTS { self.send().await } else { Ok(()) }
+        if self.batch.len() >= BATCH_EVENTS {
+            self.send().await
+        } else {
+            Ok(())
+        }
     }
 
     async fn send(&mut self) -> Result<()> {
         if let Some(payloads) = &mut self.payloads {
             payloads.sync()?;
         }
-        let appended = self.collector.enqueue(std::mem::take(&mut self.batch)).await?;
+        let appended = self
+            .collector
+            .enqueue(std::mem::take(&mut self.batch))
+            .await?;
         self.report.appended.add(&appended);
         Ok(())
     }

@@ -8,7 +8,9 @@ use std::{
 
 use anyhow::{Context as _, Error, Result, bail};
 use clap::{Args, ValueEnum};
-use proofline_client::{Collector, JournalError, ProposeError, SourceEvent, SourceKey, outcome_event};
+use proofline_client::{
+    Collector, JournalError, ProposeError, SourceEvent, SourceKey, outcome_event,
+};
 use proofline_proto::v1::{self, OutcomeStatus};
 use proofline_views::{Connection, report::ingest::OutcomeReport};
 
@@ -25,7 +27,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Args)]
 #[command(after_help = OUTCOME_HELP)]
 pub(crate) struct OutcomeArguments {
-    /// Permit that `proofline event propose` printed, or the `stopped` of its JSON output if a denied or held action ran anyway
+    /// Permit that `proofline event propose` printed, or the `stopped` of its JSON output if a
+    /// denied or held action ran anyway
     pub(crate) permit: ActionName,
     /// Outcome of the action
     #[arg(value_enum)]
@@ -63,7 +66,11 @@ impl FromStr for ActionName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text.starts_with(StoppedName::PREFIX) { text.parse().map(Self::Stopped) } else { text.parse().map(Self::Allowed) }
+        if text.starts_with(StoppedName::PREFIX) {
+            text.parse().map(Self::Stopped)
+        } else {
+            text.parse().map(Self::Allowed)
+        }
     }
 }
 
@@ -90,38 +97,75 @@ impl From<StatusName> for v1::OutcomeStatus {
     }
 }
 
-pub(super) async fn run(arguments: OutcomeArguments, connection: &Connection) -> Result<CommandOutput> {
-    let OutcomeArguments { permit, status, identity } = arguments;
+pub(super) async fn run(
+    arguments: OutcomeArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let OutcomeArguments {
+        permit,
+        status,
+        identity,
+    } = arguments;
     let until = Instant::now() + connection.client.retry().within;
     let mut collector: Collector = loop {
         match identity.open(permit.lane(), connection) {
             // Another `propose` briefly locks each lane.
-            Err(error) if is_in_use(&error) && Instant::now() < until => tokio::time::sleep(RETRY_INTERVAL).await,
+            Err(error) if is_in_use(&error) && Instant::now() < until => {
+                tokio::time::sleep(RETRY_INTERVAL).await
+            }
             opened => break opened?,
         }
     };
-    let outcome = v1::ActionOutcome { status: OutcomeStatus::from(status).into(), ..Default::default() };
+    let outcome = v1::ActionOutcome {
+        status: OutcomeStatus::from(status).into(),
+        ..Default::default()
+    };
     match &permit {
         ActionName::Allowed(permit) => match collector.report_on(&permit.event_id, outcome).await {
             Ok(()) => {}
             Err(ProposeError::Append(error)) => return Err(Error::from(error).context(NOT_IN_LOG)),
             Err(error) => return Err(error.into()),
         },
-        ActionName::Stopped(stopped) => report_stopped(&mut collector, &stopped.intent, outcome).await?,
+        ActionName::Stopped(stopped) => {
+            report_stopped(&mut collector, &stopped.intent, outcome).await?
+        }
     }
     collector.close().await?;
     let text = format!("reported {}\n", OutcomeStatus::from(status).label());
-    Ok(CommandOutput::new(text, OutcomeReport { permit: permit.to_string() }))
+    Ok(CommandOutput::new(
+        text,
+        OutcomeReport {
+            permit: permit.to_string(),
+        },
+    ))
 }
 
 /// Appends the outcome of an action that was not allowed. Repeating a report is idempotent.
-async fn report_stopped(collector: &mut Collector, intent: &v1::Event, outcome: v1::ActionOutcome) -> Result<()> {
-    let source = SourceKey::of("stopped outcome", &[&intent.event_id, &outcome.status.to_be_bytes()]);
+async fn report_stopped(
+    collector: &mut Collector,
+    intent: &v1::Event,
+    outcome: v1::ActionOutcome,
+) -> Result<()> {
+    let source = SourceKey::of(
+        "stopped outcome",
+        &[&intent.event_id, &outcome.status.to_be_bytes()],
+    );
     let event = outcome_event(intent.clone(), outcome, Vec::new());
 
-    let report = collector.append(vec![SourceEvent::read_from(source, &event)]).await.context(NOT_IN_LOG)?;
-    if let Some(receipt) = report.receipts.iter().flat_map(|batch| &batch.events).find(|receipt| receipt.rejection != 0) {
-        bail!("the ledger rejected the outcome: {}", receipt.rejection().label().to_ascii_lowercase());
+    let report = collector
+        .append(vec![SourceEvent::read_from(source, &event)])
+        .await
+        .context(NOT_IN_LOG)?;
+    if let Some(receipt) = report
+        .receipts
+        .iter()
+        .flat_map(|batch| &batch.events)
+        .find(|receipt| receipt.rejection != 0)
+    {
+        bail!(
+            "the ledger rejected the outcome: {}",
+            receipt.rejection().label().to_ascii_lowercase()
+        );
     }
     Ok(())
 }

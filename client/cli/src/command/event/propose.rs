@@ -11,7 +11,9 @@ use std::{
 
 use anyhow::{Context as _, Error, Result, anyhow, bail};
 use clap::Args;
-use proofline_client::{Permit, Proposal, ProposalDecision, ProposalResult, ProposeError, RetryPolicy};
+use proofline_client::{
+    Permit, Proposal, ProposalDecision, ProposalResult, ProposeError, RetryPolicy,
+};
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
 use proofline_tools::{UNREADABLE, UnreadableValue, needs_refusal};
@@ -20,7 +22,9 @@ use prost::Message as _;
 use tokio::process::Command;
 
 use crate::{
-    arguments::{CallArguments, ClassifiedCall, CollectorArguments, LoadedMaps, VantageName, seconds},
+    arguments::{
+        CallArguments, ClassifiedCall, CollectorArguments, LoadedMaps, VantageName, seconds,
+    },
     exit::Exit,
     identity::NamedKey,
     output::{CommandOutput, facts},
@@ -58,7 +62,8 @@ pub(crate) struct ProposeArguments {
     /// Agent that is about to act
     #[arg(long, value_name = "ID")]
     pub(crate) agent: String,
-    /// Person for whom it acts: the subject at the identity provider. An e-mail address is recorded as its pseudonym
+    /// Person for whom it acts: the subject at the identity provider. An e-mail address is recorded
+    /// as its pseudonym
     #[arg(long)]
     pub(crate) subject: String,
     /// Identity provider of the subject
@@ -75,10 +80,12 @@ pub(crate) struct ProposeArguments {
     /// Seconds to wait for an approval, if the call needs one
     #[arg(long, value_name = "SECONDS", default_value = "0", value_parser = seconds)]
     pub(crate) wait: Duration,
-    /// Without COMMAND: seconds until the outcome counts as unknown, unless `proofline event outcome` reports it
+    /// Without COMMAND: seconds until the outcome counts as unknown, unless
+    /// `proofline event outcome` reports it
     #[arg(long, value_name = "SECONDS", default_value = "900", value_parser = seconds, conflicts_with = "command")]
     pub(crate) outcome_within: Duration,
-    /// Command to run if the call is allowed [default: print a permit for `proofline event outcome`]
+    /// Command to run if the call is allowed [default: print a permit for
+    /// `proofline event outcome`]
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }
@@ -100,7 +107,9 @@ impl FromStr for PermitName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parts = text.split_once('-').and_then(|(lane, id)| Some((lane.parse().ok()?, hex::decode(id).ok()?)));
+        let parts = text
+            .split_once('-')
+            .and_then(|(lane, id)| Some((lane.parse().ok()?, hex::decode(id).ok()?)));
         match parts {
             Some((lane @ 1..64, event_id)) if event_id.len() == 16 => Ok(Self { lane, event_id }),
             _ => Err("expected a permit, as `proofline event propose` prints it"),
@@ -108,7 +117,8 @@ impl FromStr for PermitName {
     }
 }
 
-/// Names an action that was denied or held. No journal keeps its intent, so the name has all that its outcome needs of it.
+/// Names an action that was denied or held. No journal keeps its intent, so the name has all that
+/// its outcome needs of it.
 #[derive(Clone, Debug)]
 pub(crate) struct StoppedName {
     pub(crate) lane: u32,
@@ -119,14 +129,28 @@ impl StoppedName {
     pub(crate) const PREFIX: &str = "stopped-";
 
     fn new(decision: &ProposalDecision, intent: v1::Event) -> Self {
-        let intent = v1::Event { event_id: decision.event_id.clone(), body: None, correlation: None, ..intent };
-        Self { lane: decision.lane, intent: Box::new(intent) }
+        let intent = v1::Event {
+            event_id: decision.event_id.clone(),
+            body: None,
+            correlation: None,
+            ..intent
+        };
+        Self {
+            lane: decision.lane,
+            intent: Box::new(intent),
+        }
     }
 }
 
 impl fmt::Display for StoppedName {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}{}-{}", Self::PREFIX, self.lane, hex::encode(self.intent.encode_to_vec()))
+        write!(
+            out,
+            "{}{}-{}",
+            Self::PREFIX,
+            self.lane,
+            hex::encode(self.intent.encode_to_vec())
+        )
     }
 }
 
@@ -137,29 +161,57 @@ impl FromStr for StoppedName {
         let parse = || {
             let (lane, intent) = text.strip_prefix(Self::PREFIX)?.split_once('-')?;
             let intent = v1::Event::decode(hex::decode(intent).ok()?.as_slice()).ok()?;
-            let is_whole = intent.event_id.len() == 16 && intent.session.is_some() && intent.attribution.is_some();
+            let is_whole = intent.event_id.len() == 16
+                && intent.session.is_some()
+                && intent.attribution.is_some();
             let lane = lane.parse().ok().filter(|lane| (1..64).contains(lane))?;
-            is_whole.then(|| Self { lane, intent: Box::new(intent) })
+            is_whole.then(|| Self {
+                lane,
+                intent: Box::new(intent),
+            })
         };
-        parse().ok_or("expected the `stopped` of an action, as `proofline event propose --output json` prints it")
+        parse().ok_or(
+            "expected the `stopped` of an action, as `proofline event propose --output json` \
+             prints it",
+        )
     }
 }
 
-pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    arguments: ProposeArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let own = arguments.identity.named(connection)?;
     let maps = if arguments.call.map.tools.is_empty() {
         LoadedMaps::default()
     } else {
-        let client = connection.client.with_retry(RetryPolicy { within: arguments.within, attempt: arguments.within.div_f32(2.0) });
-        arguments.call.map.load_from_log(connection, &client, &own.id).await.context("no verdict, and nothing was run")?
+        let client = connection.client.with_retry(RetryPolicy {
+            within: arguments.within,
+            attempt: arguments.within.div_f32(2.0),
+        });
+        arguments
+            .call
+            .map
+            .load_from_log(connection, &client, &own.id)
+            .await
+            .context("no verdict, and nothing was run")?
     };
-    let PreparedProposal { proposal, event, intent, unreadable } = proposal(&arguments, own, &maps)?;
+    let PreparedProposal {
+        proposal,
+        event,
+        intent,
+        unreadable,
+    } = proposal(&arguments, own, &maps)?;
     let proposer = arguments.identity.proposer(connection)?;
     let answer = match proposer.propose(&proposal).await {
-        Ok(ProposalResult::Allowed(permit)) if needs_refusal(&intent, &permit.decided().receipt.findings) => {
+        Ok(ProposalResult::Allowed(permit))
+            if needs_refusal(&intent, &permit.decided().receipt.findings) =>
+        {
             Ok(refuse(permit, event, &unreadable).await)
         }
-        Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)),
+        Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => {
+            Ok(permitted(&permit))
+        }
         Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,
         Ok(other) => {
             unreadable.iter().for_each(|value| errln!("note: {value}"));
@@ -172,7 +224,10 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
         // The missing verdict is the error to report.
         Ok(Err(_)) | Err(_) if answer.is_err() => {}
         Ok(Err(_)) | Err(_) => {
-            errln!("note: the journal still has events for the log; the next `proofline event propose` sends them")
+            errln!(
+                "note: the journal still has events for the log; the next `proofline event \
+                 propose` sends them"
+            )
         }
     }
     answer
@@ -186,24 +241,43 @@ struct PreparedProposal {
     unreadable: Vec<UnreadableValue>,
 }
 
-fn proposal(options: &ProposeArguments, own: NamedKey, maps: &LoadedMaps) -> Result<PreparedProposal> {
-    let ClassifiedCall { intent, arguments, unreadable, .. } = options.call.classify(&maps.selection.tools, &options.issuer)?;
-    let vantage = if options.vantage.is_some() { options.vantage } else { own.vantage()? };
+fn proposal(
+    options: &ProposeArguments,
+    own: NamedKey,
+    maps: &LoadedMaps,
+) -> Result<PreparedProposal> {
+    let ClassifiedCall {
+        intent,
+        arguments,
+        unreadable,
+        ..
+    } = options
+        .call
+        .classify(&maps.selection.tools, &options.issuer)?;
+    let vantage = if options.vantage.is_some() {
+        options.vantage
+    } else {
+        own.vantage()?
+    };
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
         issuer: options.issuer.clone(),
         subject: options.subject.clone(),
         ..Default::default()
     };
-    let agent = v1::Agent { agent_id: options.agent.clone(), ..Default::default() };
+    let agent = v1::Agent {
+        agent_id: options.agent.clone(),
+        ..Default::default()
+    };
     let mut event = v1::Event {
-        tenant_id: options
-            .tenant
-            .clone()
-            .or(own.tenant)
-            .context("no tenant: give --tenant, set PROOFLINE_TENANT, or use the profile of a collector")?,
+        tenant_id: options.tenant.clone().or(own.tenant).context(
+            "no tenant: give --tenant, set PROOFLINE_TENANT, or use the profile of a collector",
+        )?,
         vantage: v1::Vantage::from(vantage.unwrap_or(VantageName::SelfReported)).into(),
-        session: Some(v1::SessionRef { session_id: options.session.clone(), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: options.session.clone(),
+            ..Default::default()
+        }),
         attribution: Some(v1::Attribution {
             initiator: Some(initiator),
             agent: Some(agent),
@@ -215,27 +289,57 @@ fn proposal(options: &ProposeArguments, own: NamedKey, maps: &LoadedMaps) -> Res
     };
     maps.name_in(&mut event);
     // The ledger would record a permanent rejection.
-    if let Some(part) = misformed(&v1::Event { event_id: vec![0; 16], ..event.clone() }) {
+    if let Some(part) = misformed(&v1::Event {
+        event_id: vec![0; 16],
+        ..event.clone()
+    }) {
         bail!("the event is malformed: {part}");
     }
-    let proposal = Proposal::new(event.clone())?.within(options.within).waiting_for_approval(options.wait);
-    let proposal = if options.command.is_empty() { proposal.reported_elsewhere(options.outcome_within) } else { proposal };
+    let proposal = Proposal::new(event.clone())?
+        .within(options.within)
+        .waiting_for_approval(options.wait);
+    let proposal = if options.command.is_empty() {
+        proposal.reported_elsewhere(options.outcome_within)
+    } else {
+        proposal
+    };
     let proposal = match arguments {
         Some(text) => proposal.with_arguments(&text)?,
         None => proposal,
     };
-    Ok(PreparedProposal { proposal, event, intent, unreadable })
+    Ok(PreparedProposal {
+        proposal,
+        event,
+        intent,
+        unreadable,
+    })
 }
 
 /// Refuses a call that the rules have allowed without knowing all of it.
 async fn refuse(permit: Permit, event: v1::Event, unreadable: &[UnreadableValue]) -> CommandOutput {
     let stopped = Some(StoppedName::new(permit.decided(), event).to_string());
-    let denied = ProposalReport { stopped, ..proposal_report("deny", permit.decided()) };
+    let denied = ProposalReport {
+        stopped,
+        ..proposal_report("deny", permit.decided())
+    };
     let values: Vec<_> = unreadable.iter().map(ToString::to_string).collect();
-    report(permit, v1::ActionOutcome { status: v1::OutcomeStatus::Denied.into(), error_type: UNREADABLE.to_owned(), ..Default::default() })
-        .await;
-    let error = anyhow!("refused, because the rules cannot judge it: {}. Give a plain number or id. Nothing was run", values.join("; "));
-    CommandOutput::new(String::new(), denied).with_error(error).with_exit(Exit::Denied)
+    report(
+        permit,
+        v1::ActionOutcome {
+            status: v1::OutcomeStatus::Denied.into(),
+            error_type: UNREADABLE.to_owned(),
+            ..Default::default()
+        },
+    )
+    .await;
+    let error = anyhow!(
+        "refused, because the rules cannot judge it: {}. Give a plain number or id. Nothing was \
+         run",
+        values.join("; ")
+    );
+    CommandOutput::new(String::new(), denied)
+        .with_error(error)
+        .with_exit(Exit::Denied)
 }
 
 /// Runs an allowed command, and reports its outcome.
@@ -245,8 +349,18 @@ async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> 
     let mut child = match Command::new(program).args(arguments).spawn() {
         Ok(child) => child,
         Err(error) => {
-            report(permit, v1::ActionOutcome { status: OutcomeStatus::Cancelled.into(), ..Default::default() }).await;
-            return Err(Error::from(error).context(format!("{} was allowed, but cannot be run", program.display())));
+            report(
+                permit,
+                v1::ActionOutcome {
+                    status: OutcomeStatus::Cancelled.into(),
+                    ..Default::default()
+                },
+            )
+            .await;
+            return Err(Error::from(error).context(format!(
+                "{} was allowed, but cannot be run",
+                program.display()
+            )));
         }
     };
     let status = loop {
@@ -257,7 +371,10 @@ async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> 
         }
     };
     report(permit, outcome_of(status, began.elapsed())).await;
-    let code = status.code().or_else(|| Some(128 + status.signal()?)).and_then(|code| u8::try_from(code).ok());
+    let code = status
+        .code()
+        .or_else(|| Some(128 + status.signal()?))
+        .and_then(|code| u8::try_from(code).ok());
     Ok(CommandOutput::printed().with_exit(code.map_or(Exit::Failed, Exit::OfCommand)))
 }
 
@@ -267,9 +384,18 @@ fn outcome_of(status: ExitStatus, took: Duration) -> v1::ActionOutcome {
         (Some(code), _) => format!("exit code {code}"),
         (None, signal) => format!("signal {}", signal.unwrap_or_default()),
     };
-    let of = if status.success() { OutcomeStatus::Succeeded } else { OutcomeStatus::Failed };
+    let of = if status.success() {
+        OutcomeStatus::Succeeded
+    } else {
+        OutcomeStatus::Failed
+    };
     let duration_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-    v1::ActionOutcome { status: of.into(), error_type, duration_ms, ..Default::default() }
+    v1::ActionOutcome {
+        status: of.into(),
+        error_type,
+        duration_ms,
+        ..Default::default()
+    }
 }
 
 /// The action has run even if the report fails. Closing the lane warns about an unsent report.
@@ -280,15 +406,28 @@ async fn report(permit: Permit, outcome: v1::ActionOutcome) {
 /// Prints the permit with which another process reports the outcome.
 fn permitted(permit: &Permit) -> CommandOutput {
     let decided = permit.decided();
-    let name = PermitName { lane: decided.lane, event_id: decided.event_id.clone() }.to_string();
+    let name = PermitName {
+        lane: decided.lane,
+        event_id: decided.event_id.clone(),
+    }
+    .to_string();
 
     let text = facts([
         ("verdict", "ALLOW".to_owned()),
         ("entry", decided.index.to_string()),
         ("permit", name.clone()),
-        ("afterwards", format!("proofline event outcome {name} succeeded (or failed)")),
+        (
+            "afterwards",
+            format!("proofline event outcome {name} succeeded (or failed)"),
+        ),
     ]);
-    CommandOutput::new(text, ProposalReport { permit: Some(name), ..proposal_report("allow", decided) })
+    CommandOutput::new(
+        text,
+        ProposalReport {
+            permit: Some(name),
+            ..proposal_report("allow", decided)
+        },
+    )
 }
 
 /// Explains why nothing runs, and what to do next.
@@ -297,7 +436,11 @@ fn not_allowed(proposed: ProposalResult<Permit>, event: v1::Event) -> Result<Com
     let (word, decided, exit, said) = match proposed {
         ProposalResult::Allowed(_) => bail!("what is allowed is run"),
         ProposalResult::Denied(of) => {
-            let said = format!("denied by {} (entry {}); nothing was run", reasons(&of), of.index);
+            let said = format!(
+                "denied by {} (entry {}); nothing was run",
+                reasons(&of),
+                of.index
+            );
             ("deny", of, Exit::Denied, said)
         }
         ProposalResult::ApprovalNeeded(of) => {
@@ -305,29 +448,49 @@ fn not_allowed(proposed: ProposalResult<Permit>, event: v1::Event) -> Result<Com
                 "which is impossible without the arguments of the call: give --arguments".to_owned()
             } else {
                 format!(
-                    "a person with a responder key can grant it with `proofline approval grant {}`. Then propose the same call again, or wait for the approval with --wait",
+                    "a person with a responder key can grant it with `proofline approval grant \
+                     {}`. Then propose the same call again, or wait for the approval with --wait",
                     of.index
                 )
             };
-            let said = format!("{} requires an approval; {how}. Nothing was run", reasons(&of));
+            let said = format!(
+                "{} requires an approval; {how}. Nothing was run",
+                reasons(&of)
+            );
             ("require_approval", of, Exit::ApprovalNeeded, said)
         }
         ProposalResult::StepUpNeeded(of) => {
-            let said =
-                format!("{} requires that the person signs in again; then propose the same call again. Nothing was run", reasons(&of));
+            let said = format!(
+                "{} requires that the person signs in again; then propose the same call again. \
+                 Nothing was run",
+                reasons(&of)
+            );
             ("step_up", of, Exit::SignInNeeded, said)
         }
         ProposalResult::Rejected(of) => {
             let reason = of.receipt.rejection().label().to_ascii_lowercase();
-            let field = if of.receipt.field.is_empty() { String::new() } else { format!(", {}", of.receipt.field) };
-            let said = format!("the ledger rejected the description of the call: {reason}{field} (entry {}). Nothing was run", of.index);
+            let field = if of.receipt.field.is_empty() {
+                String::new()
+            } else {
+                format!(", {}", of.receipt.field)
+            };
+            let said = format!(
+                "the ledger rejected the description of the call: {reason}{field} (entry {}). \
+                 Nothing was run",
+                of.index
+            );
             ("rejected", of, Exit::Failed, said)
         }
     };
 
     let stopped = has_intent.then(|| StoppedName::new(&decided, event).to_string());
-    let report = ProposalReport { stopped, ..proposal_report(word, &decided) };
-    Ok(CommandOutput::new(String::new(), report).with_error(anyhow!(said)).with_exit(exit))
+    let report = ProposalReport {
+        stopped,
+        ..proposal_report(word, &decided)
+    };
+    Ok(CommandOutput::new(String::new(), report)
+        .with_error(anyhow!(said))
+        .with_exit(exit))
 }
 
 /// Names the rules and containments that caused the verdict.
@@ -341,8 +504,18 @@ fn reasons(decided: &ProposalDecision) -> String {
         0 => finding.rule_id.clone(),
         id => format!("{} (containment {id})", finding.rule_id),
     };
-    let named: Vec<_> = decided.receipt.findings.iter().filter(counts).map(name).collect();
-    if named.is_empty() { "the ledger".to_owned() } else { named.join(", ") }
+    let named: Vec<_> = decided
+        .receipt
+        .findings
+        .iter()
+        .filter(counts)
+        .map(name)
+        .collect();
+    if named.is_empty() {
+        "the ledger".to_owned()
+    } else {
+        named.join(", ")
+    }
 }
 
 /// The errors of a lane have exit codes and hints of their own.

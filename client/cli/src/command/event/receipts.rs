@@ -1,4 +1,5 @@
-//! The receipts of an append. They are kept in a temporary file until they are printed, so that memory does not grow with the input.
+//! The receipts of an append. They are kept in a temporary file until they are printed, so that
+//! memory does not grow with the input.
 
 use std::{
     io::{self, BufReader, Read as _, Seek as _, Write as _},
@@ -30,24 +31,46 @@ pub(super) struct ReceiptSpool {
 
 impl Default for ReceiptSpool {
     fn default() -> Self {
-        Self { file: Mutex::new(SpooledTempFile::new(MEMORY_BYTES_MAX)), batches: 0, widths: HEADINGS.map(str::len) }
+        Self {
+            file: Mutex::new(SpooledTempFile::new(MEMORY_BYTES_MAX)),
+            batches: 0,
+            widths: HEADINGS.map(str::len),
+        }
     }
 }
 
 impl ReceiptSpool {
-    pub(super) fn push(&mut self, receipt: &v1::AppendResponse, is_earlier: bool) -> io::Result<()> {
+    pub(super) fn push(
+        &mut self,
+        receipt: &v1::AppendResponse,
+        is_earlier: bool,
+    ) -> io::Result<()> {
         for (event, index) in receipt.events.iter().zip(receipt.first_index..) {
-            self.widths.iter_mut().zip(row(index, event)).for_each(|(width, cell)| *width = cell.len().max(*width));
+            self.widths
+                .iter_mut()
+                .zip(row(index, event))
+                .for_each(|(width, cell)| *width = cell.len().max(*width));
         }
         let encoded = receipt.encode_to_vec();
-        let record = [&[u8::from(is_earlier)][..], &encoded.len().to_be_bytes(), &encoded].concat();
-        self.file.get_mut().unwrap_or_else(PoisonError::into_inner).write_all(&record)?;
+        let record = [
+            &[u8::from(is_earlier)][..],
+            &encoded.len().to_be_bytes(),
+            &encoded,
+        ]
+        .concat();
+        self.file
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner)
+            .write_all(&record)?;
         self.batches += 1;
         Ok(())
     }
 
     /// Calls `take` with whether an earlier run left each event, its index and its receipt.
-    fn each(&self, mut take: impl FnMut(bool, u64, v1::EventReceipt) -> io::Result<()>) -> io::Result<()> {
+    fn each(
+        &self,
+        mut take: impl FnMut(bool, u64, v1::EventReceipt) -> io::Result<()>,
+    ) -> io::Result<()> {
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         file.rewind()?;
         let mut file = BufReader::new(&mut *file);
@@ -58,20 +81,38 @@ impl ReceiptSpool {
             let mut encoded = vec![0; usize::from_be_bytes(length)];
             file.read_exact(&mut encoded)?;
             let receipt = v1::AppendResponse::decode(&encoded[..])?;
-            receipt.events.into_iter().zip(receipt.first_index..).try_for_each(|(event, index)| take(is_earlier == 1, index, event))?;
+            receipt
+                .events
+                .into_iter()
+                .zip(receipt.first_index..)
+                .try_for_each(|(event, index)| take(is_earlier == 1, index, event))?;
         }
         Ok(())
     }
 
     pub(super) fn print_table(&self, summary: &str) -> io::Result<()> {
         let line = |cells: [String; 4]| {
-            let padded: Vec<_> = cells.iter().zip(self.widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
+            let padded: Vec<_> = cells
+                .iter()
+                .zip(self.widths)
+                .map(|(cell, width)| format!("{cell:<width$}"))
+                .collect();
             format!("{}\n", padded.join("  ").trim_end())
         };
         let (mut text, mut headings) = (String::new(), Some(HEADINGS.map(str::to_owned)));
         self.each(|_, index, event| {
-            text.extend(headings.take().into_iter().chain([row(index, &event)]).map(line));
-            if text.len() < PRINTED_BYTES { Ok(()) } else { print_text(&std::mem::take(&mut text)) }
+            text.extend(
+                headings
+                    .take()
+                    .into_iter()
+                    .chain([row(index, &event)])
+                    .map(line),
+            );
+            if text.len() < PRINTED_BYTES {
+                Ok(())
+            } else {
+                print_text(&std::mem::take(&mut text))
+            }
         })?;
         print_text(&(text + summary))
     }
@@ -80,7 +121,9 @@ impl ReceiptSpool {
     pub(super) fn print_json(&self, result: &AppendResult) -> io::Result<()> {
         let mut output = io::BufWriter::with_capacity(PRINTED_BYTES, anstream::stdout().lock());
         for line in escape_json(&format!("{:#}", result.to_json()?)).lines() {
-            let Some((start, end)) = line.split_once("[]").filter(|(start, _)| ["  \"receipts\": ", "  \"earlier\": "].contains(start))
+            let Some((start, end)) = line
+                .split_once("[]")
+                .filter(|(start, _)| ["  \"receipts\": ", "  \"earlier\": "].contains(start))
             else {
                 writeln!(output, "{line}")?;
                 continue;
@@ -91,10 +134,22 @@ impl ReceiptSpool {
                 if is_earlier != start.contains("earlier") {
                     return Ok(());
                 }
-                let item = serde_json::to_string_pretty(&IndexedReceipt { index: index.into(), receipt: Proto(event) })?;
-                write!(output, "{}\n    {}", std::mem::replace(&mut separator, ","), escape_json(&item).replace('\n', "\n    "))
+                let item = serde_json::to_string_pretty(&IndexedReceipt {
+                    index: index.into(),
+                    receipt: Proto(event),
+                })?;
+                write!(
+                    output,
+                    "{}\n    {}",
+                    std::mem::replace(&mut separator, ","),
+                    escape_json(&item).replace('\n', "\n    ")
+                )
             })?;
-            writeln!(output, "{}]{end}", if separator.is_empty() { "" } else { "\n  " })?;
+            writeln!(
+                output,
+                "{}]{end}",
+                if separator.is_empty() { "" } else { "\n  " }
+            )?;
         }
         output.flush()
     }
@@ -102,9 +157,24 @@ impl ReceiptSpool {
 
 fn row(index: u64, receipt: &v1::EventReceipt) -> [String; 4] {
     let (position, verdict) = match receipt.rejection() {
-        v1::RejectionReason::Unspecified => (receipt.session_position.to_string(), describe::decision(receipt.verdict()).to_owned()),
-        reason => ("-".to_owned(), format!("rejected: {}", reason.label().to_ascii_lowercase())),
+        v1::RejectionReason::Unspecified => (
+            receipt.session_position.to_string(),
+            describe::decision(receipt.verdict()).to_owned(),
+        ),
+        reason => (
+            "-".to_owned(),
+            format!("rejected: {}", reason.label().to_ascii_lowercase()),
+        ),
     };
-    let findings: Vec<_> = receipt.findings.iter().map(|finding| finding.rule_id.as_str()).collect();
-    [index.to_string(), position, verdict, escape(&findings.join(" "))]
+    let findings: Vec<_> = receipt
+        .findings
+        .iter()
+        .map(|finding| finding.rule_id.as_str())
+        .collect();
+    [
+        index.to_string(),
+        position,
+        verdict,
+        escape(&findings.join(" ")),
+    ]
 }

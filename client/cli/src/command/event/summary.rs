@@ -36,13 +36,23 @@ impl AppendSummary {
     fn add_receipt(&mut self, receipt: &v1::AppendResponse) {
         let events = receipt.events.len() as u64;
         self.batches += 1;
-        self.appended += receipt.events.iter().filter(|event| event.rejection == 0).count() as u64;
+        self.appended += receipt
+            .events
+            .iter()
+            .filter(|event| event.rejection == 0)
+            .count() as u64;
         let last = receipt.first_index + events.saturating_sub(1);
-        self.first = Some(self.first.map_or(receipt.first_index, |first| first.min(receipt.first_index)));
+        self.first = Some(
+            self.first
+                .map_or(receipt.first_index, |first| first.min(receipt.first_index)),
+        );
         self.last = Some(self.last.map_or(last, |before| before.max(last)));
         for event in &receipt.events {
             if event.rejection == 0 {
-                *self.verdicts.entry(describe::decision(event.verdict())).or_default() += 1;
+                *self
+                    .verdicts
+                    .entry(describe::decision(event.verdict()))
+                    .or_default() += 1;
             } else {
                 let reason = event.rejection().label().to_ascii_lowercase();
                 *self.rejections.entry(reason).or_default() += 1;
@@ -63,7 +73,10 @@ impl AppendSummary {
 
     /// Rows of name and count, for people.
     pub(crate) fn rows(&self) -> Vec<[String; 2]> {
-        let mut rows = vec![row("events appended", self.appended), row("events known before", self.known)];
+        let mut rows = vec![
+            row("events appended", self.appended),
+            row("events known before", self.known),
+        ];
         if self.rejected() > 0 {
             rows.push(row("events rejected", self.rejected()));
         }
@@ -74,10 +87,26 @@ impl AppendSummary {
         if self.earlier > 0 {
             rows.push(row("batches that had waited in the journal", self.earlier));
         }
-        rows.extend(self.verdicts.iter().map(|(name, count)| row(&format!("verdict {name}"), *count)));
-        rows.extend(self.findings.iter().map(|(name, count)| row(&format!("finding {name}"), *count)));
-        rows.extend(self.rejections.iter().map(|(name, count)| row(&format!("rejected: {name}"), *count)));
-        rows.extend(self.malformed.iter().map(|(field, count)| row(&format!("malformed: {field}"), *count)));
+        rows.extend(
+            self.verdicts
+                .iter()
+                .map(|(name, count)| row(&format!("verdict {name}"), *count)),
+        );
+        rows.extend(
+            self.findings
+                .iter()
+                .map(|(name, count)| row(&format!("finding {name}"), *count)),
+        );
+        rows.extend(
+            self.rejections
+                .iter()
+                .map(|(name, count)| row(&format!("rejected: {name}"), *count)),
+        );
+        rows.extend(
+            self.malformed
+                .iter()
+                .map(|(field, count)| row(&format!("malformed: {field}"), *count)),
+        );
         rows
     }
 
@@ -88,7 +117,10 @@ impl AppendSummary {
 
     pub(crate) fn counts(&self) -> AppendCounts {
         fn decimals(counts: &BTreeMap<impl ToString, u64>) -> BTreeMap<String, Decimal> {
-            counts.iter().map(|(name, count)| (name.to_string(), Decimal(*count))).collect()
+            counts
+                .iter()
+                .map(|(name, count)| (name.to_string(), Decimal(*count)))
+                .collect()
         }
         AppendCounts {
             appended: self.appended.into(),
@@ -116,28 +148,82 @@ mod tests {
 
     #[test]
     fn what_was_rejected_is_not_appended() {
-        let taken = v1::EventReceipt { verdict: v1::Verdict::Deny.into(), ..Default::default() };
-        let rejected = v1::EventReceipt { rejection: v1::RejectionReason::TenantOutOfScope.into(), ..Default::default() };
-        let receipt = v1::AppendResponse { first_index: 7, events: vec![taken, rejected.clone(), rejected], ..Default::default() };
+        let taken = v1::EventReceipt {
+            verdict: v1::Verdict::Deny.into(),
+            ..Default::default()
+        };
+        let rejected = v1::EventReceipt {
+            rejection: v1::RejectionReason::TenantOutOfScope.into(),
+            ..Default::default()
+        };
+        let receipt = v1::AppendResponse {
+            first_index: 7,
+            events: vec![taken, rejected.clone(), rejected],
+            ..Default::default()
+        };
         let mut summary = AppendSummary::default();
-        summary.add(&AppendReport { receipts: vec![receipt], earlier: Vec::new(), known: 4 });
+        summary.add(&AppendReport {
+            receipts: vec![receipt],
+            earlier: Vec::new(),
+            known: 4,
+        });
         let rows = summary.rows();
-        let count = |name: &str| rows.iter().find(|[of, _]| of == name).map(|[_, count]| count.as_str());
-        assert_eq!((count("events appended"), count("events rejected"), count("events known before")), (Some("1"), Some("2"), Some("4")));
+        let count = |name: &str| {
+            rows.iter()
+                .find(|[of, _]| of == name)
+                .map(|[_, count]| count.as_str())
+        };
+        assert_eq!(
+            (
+                count("events appended"),
+                count("events rejected"),
+                count("events known before")
+            ),
+            (Some("1"), Some("2"), Some("4"))
+        );
         assert_eq!(count("rejected: tenant_out_of_scope"), Some("2"));
         assert_eq!(count("entries"), Some("7 to 9"), "each has an entry");
-        assert_eq!((summary.counts().appended, summary.counts().rejected), (Decimal(1), Decimal(2)));
+        assert_eq!(
+            (summary.counts().appended, summary.counts().rejected),
+            (Decimal(1), Decimal(2))
+        );
     }
 
     #[test]
     fn what_had_waited_counts_as_what_goes_through_at_once() {
-        let rejected = v1::EventReceipt { rejection: v1::RejectionReason::Unattributed.into(), ..Default::default() };
-        let of = |first_index, events| v1::AppendResponse { first_index, events, ..Default::default() };
-        let (waited, now) = (of(4, vec![v1::EventReceipt::default(), rejected]), of(6, vec![v1::EventReceipt::default()]));
+        let rejected = v1::EventReceipt {
+            rejection: v1::RejectionReason::Unattributed.into(),
+            ..Default::default()
+        };
+        let of = |first_index, events| v1::AppendResponse {
+            first_index,
+            events,
+            ..Default::default()
+        };
+        let (waited, now) = (
+            of(4, vec![v1::EventReceipt::default(), rejected]),
+            of(6, vec![v1::EventReceipt::default()]),
+        );
         let mut summary = AppendSummary::default();
-        summary.add(&AppendReport { receipts: vec![now], earlier: vec![waited], known: 0 });
-        assert_eq!((summary.appended, summary.rejected(), summary.batches, summary.earlier), (2, 1, 2, 1));
-        let entries = summary.rows().into_iter().find(|[name, _]| name == "entries").map(|[_, which]| which);
+        summary.add(&AppendReport {
+            receipts: vec![now],
+            earlier: vec![waited],
+            known: 0,
+        });
+        assert_eq!(
+            (
+                summary.appended,
+                summary.rejected(),
+                summary.batches,
+                summary.earlier
+            ),
+            (2, 1, 2, 1)
+        );
+        let entries = summary
+            .rows()
+            .into_iter()
+            .find(|[name, _]| name == "entries")
+            .map(|[_, which]| which);
         assert_eq!(entries.as_deref(), Some("4 to 6"));
     }
 }

@@ -1,4 +1,5 @@
-//! `proofline evidence archive export` and `proofline evidence archive check`: the log as tlog-tiles in a directory.
+//! `proofline evidence archive export` and `proofline evidence archive check`: the log as
+//! tlog-tiles in a directory.
 
 use std::path::PathBuf;
 
@@ -21,9 +22,10 @@ use crate::{
     progress,
 };
 
-pub(crate) const EVERY_END: &str =
-    "the trust policy does not name the end of every earlier log: derive one with `proofline cluster trust-policy`";
-const NOT_IN_IT: &str = "signatures of collectors over batches, facts of decisions, payloads, the trust policy";
+pub(crate) const EVERY_END: &str = "the trust policy does not name the end of every earlier log: \
+                                    derive one with `proofline cluster trust-policy`";
+const NOT_IN_IT: &str =
+    "signatures of collectors over batches, facts of decisions, payloads, the trust policy";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ArchiveCommand {
@@ -67,21 +69,38 @@ pub(crate) struct ArchiveCheckArguments {
     pub(crate) policy: Option<PathBuf>,
 }
 
-pub(super) async fn export(arguments: &ArchiveArguments, connection: &Connection) -> Result<CommandOutput> {
-    let CheckedCheckpoint { note, checkpoint, .. } = connection.checked_checkpoint().await?;
+pub(super) async fn export(
+    arguments: &ArchiveArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let CheckedCheckpoint {
+        note, checkpoint, ..
+    } = connection.checked_checkpoint().await?;
     let archive = TileArchive::at(&arguments.directory);
     let is_wanted = |log| arguments.log.is_none_or(|wanted| wanted == log);
-    let ended: Vec<_> =
-        connection.ended_logs()?.into_iter().filter(|it| is_wanted(it.number()) && it.number() < checkpoint.log()).collect();
-    ensure!(arguments.log.is_some() || ended.len() == checkpoint.log() as usize, EVERY_END);
+    let ended: Vec<_> = connection
+        .ended_logs()?
+        .into_iter()
+        .filter(|it| is_wanted(it.number()) && it.number() < checkpoint.log())
+        .collect();
+    ensure!(
+        arguments.log.is_some() || ended.len() == checkpoint.log() as usize,
+        EVERY_END
+    );
     let mut runs = Vec::new();
     for log in &ended {
         runs.push((log.last().clone(), finish(&archive, log, connection).await?));
     }
     if is_wanted(checkpoint.log()) {
-        runs.push((checkpoint.to_checkpoint(), extend(&archive, &checkpoint, &note, connection).await?));
+        runs.push((
+            checkpoint.to_checkpoint(),
+            extend(&archive, &checkpoint, &note, connection).await?,
+        ));
     }
-    let archived = ArchiveReport { kept: runs.iter().map(|(_, it)| it.kept).sum(), fetched: runs.iter().map(|(_, it)| it.fetched).sum() };
+    let archived = ArchiveReport {
+        kept: runs.iter().map(|(_, it)| it.kept).sum(),
+        fetched: runs.iter().map(|(_, it)| it.fetched).sum(),
+    };
     let (checkpoint, _) = runs.last().context("the trust policy names no such log")?;
     let entries = archived.kept + archived.fetched;
     let directory = arguments.directory.display().to_string();
@@ -108,67 +127,141 @@ pub(super) async fn export(arguments: &ArchiveArguments, connection: &Connection
     Ok(CommandOutput::new(text, result))
 }
 
-async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], connection: &Connection) -> Result<ArchiveReport> {
+async fn extend(
+    archive: &TileArchive,
+    to: &VerifiedCheckpoint,
+    note: &[u8],
+    connection: &Connection,
+) -> Result<ArchiveReport> {
     let bar = progress::bar(to.size.within_log().0, "entries");
-    let archived = archive.of_log(to.log()).extend(&connection.client, to, note, |entries| bar.inc(entries)).await;
+    let archived = archive
+        .of_log(to.log())
+        .extend(&connection.client, to, note, |entries| bar.inc(entries))
+        .await;
     bar.finish_and_clear();
     Ok(archived?)
 }
 
 /// Archives an ended log up to its end. After that, no node has to serve it.
-async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection) -> Result<ArchiveReport> {
-    let (log, is_last) = (ended.number(), |note: &[u8]| Checkpoint::parse_note(note).is_ok_and(|it| &it == ended.last()));
-    if let Some(note) = archive.of_log(log).checkpoint().ok().filter(|note| is_last(note)) {
+async fn finish(
+    archive: &TileArchive,
+    ended: &EndedLog,
+    connection: &Connection,
+) -> Result<ArchiveReport> {
+    let (log, is_last) = (ended.number(), |note: &[u8]| {
+        Checkpoint::parse_note(note).is_ok_and(|it| &it == ended.last())
+    });
+    if let Some(note) = archive
+        .of_log(log)
+        .checkpoint()
+        .ok()
+        .filter(|note| is_last(note))
+    {
         match find(archive, &[connection.policy()?.verify_checkpoint(&note)?])?.0 {
             ArchiveFinding::Whole { .. } | ArchiveFinding::Superfluous(_) => {
-                return Ok(ArchiveReport { kept: ended.last().size.within_log().0, fetched: 0 });
+                return Ok(ArchiveReport {
+                    kept: ended.last().size.within_log().0,
+                    fetched: 0,
+                });
             }
             ArchiveFinding::Altered(file) => return Err(TileArchiveError::Differs { file }.into()),
             ArchiveFinding::OtherRoot(computed) => {
-                return Err(TileArchiveError::OtherRoot { size: ended.last().size, computed, expected: ended.last().root }.into());
+                return Err(TileArchiveError::OtherRoot {
+                    size: ended.last().size,
+                    computed,
+                    expected: ended.last().root,
+                }
+                .into());
             }
             ArchiveFinding::Missing(_) => {}
         }
     }
     let note = connection.client.of_log(log).checkpoint().await?;
     let checkpoint = connection.policy()?.verify_checkpoint(&note)?;
-    ensure!(is_last(&note), "the node does not show log {log} up to its end");
+    ensure!(
+        is_last(&note),
+        "the node does not show log {log} up to its end"
+    );
     if let Some(aside) = archive.set_aside_lost(ended)? {
-        errln!("the archive has entries of log {log} that the ledger lost: they are kept in {}", aside.display());
+        errln!(
+            "the archive has entries of log {log} that the ledger lost: they are kept in {}",
+            aside.display()
+        );
     }
     extend(archive, &checkpoint, &note, connection).await
 }
 
-/// Returns the trusted checkpoint of one log of an archive, or of every log in the archive or the trust policy.
-pub(crate) fn checkpoints(archive: &TileArchive, policy: &Policy, only: Option<u32>) -> Result<Vec<VerifiedCheckpoint>> {
+/// Returns the trusted checkpoint of one log of an archive, or of every log in the archive or the
+/// trust policy.
+pub(crate) fn checkpoints(
+    archive: &TileArchive,
+    policy: &Policy,
+    only: Option<u32>,
+) -> Result<Vec<VerifiedCheckpoint>> {
     let read = |log| -> Result<VerifiedCheckpoint> {
-        let missing = || TileArchiveError::Missing { file: in_log(log, "checkpoint") };
-        let note =
-            archive.of_log(log).checkpoint().map_err(|it| if matches!(it, TileArchiveError::Missing { .. }) { missing() } else { it })?;
+        let missing = || TileArchiveError::Missing {
+            file: in_log(log, "checkpoint"),
+        };
+        let note = archive.of_log(log).checkpoint().map_err(|it| {
+            if matches!(it, TileArchiveError::Missing { .. }) {
+                missing()
+            } else {
+                it
+            }
+        })?;
         let checkpoint = policy.verify_checkpoint(&note)?;
-        ensure!(checkpoint.log() == log, "{} is of log {}: name the directory above `log/`", in_log(log, "checkpoint"), checkpoint.log());
+        ensure!(
+            checkpoint.log() == log,
+            "{} is of log {}: name the directory above `log/`",
+            in_log(log, "checkpoint"),
+            checkpoint.log()
+        );
         Ok(checkpoint)
     };
     let first = read(only.unwrap_or(0))?;
-    let newest = only.unwrap_or_else(|| archive.newest_log().max(policy.newest_log(first.origin.as_str()).unwrap_or(0)));
+    let newest = only.unwrap_or_else(|| {
+        archive
+            .newest_log()
+            .max(policy.newest_log(first.origin.as_str()).unwrap_or(0))
+    });
     let later = (first.log() + 1..=newest).map(read);
-    let all = std::iter::once(Ok(first)).chain(later).collect::<Result<Vec<_>>>()?;
-    match all.iter().find(|it| it.end.map_or(it.log() < newest, |end| end.size() != it.size)) {
-        Some(short) => Err(TileArchiveError::Missing { file: format!("the end of log {}", short.log()) }.into()),
+    let all = std::iter::once(Ok(first))
+        .chain(later)
+        .collect::<Result<Vec<_>>>()?;
+    match all.iter().find(|it| {
+        it.end
+            .map_or(it.log() < newest, |end| end.size() != it.size)
+    }) {
+        Some(short) => Err(TileArchiveError::Missing {
+            file: format!("the end of log {}", short.log()),
+        }
+        .into()),
         None => Ok(all),
     }
 }
 
 fn in_log(log: u32, file: &str) -> String {
-    if log == 0 { file.to_owned() } else { format!("log/{log}/{file}") }
+    if log == 0 {
+        file.to_owned()
+    } else {
+        format!("log/{log}/{file}")
+    }
 }
 
 /// Checks the logs in order; returns the first that is not intact, or the last.
-fn find<'a>(archive: &TileArchive, all: &'a [VerifiedCheckpoint]) -> Result<(ArchiveFinding, &'a VerifiedCheckpoint)> {
+fn find<'a>(
+    archive: &TileArchive,
+    all: &'a [VerifiedCheckpoint],
+) -> Result<(ArchiveFinding, &'a VerifiedCheckpoint)> {
     let mut whole = 0;
     for checkpoint in all {
-        let (log, bar) = (checkpoint.log(), progress::bar(checkpoint.size.within_log().0, "entries"));
-        let finding = archive.of_log(log).check(checkpoint, |entries| bar.inc(entries));
+        let (log, bar) = (
+            checkpoint.log(),
+            progress::bar(checkpoint.size.within_log().0, "entries"),
+        );
+        let finding = archive
+            .of_log(log)
+            .check(checkpoint, |entries| bar.inc(entries));
         bar.finish_and_clear();
         let mut finding = finding?;
         match &mut finding {
@@ -176,34 +269,60 @@ fn find<'a>(archive: &TileArchive, all: &'a [VerifiedCheckpoint]) -> Result<(Arc
                 whole += *files;
                 continue;
             }
-            ArchiveFinding::Altered(file) | ArchiveFinding::Missing(file) | ArchiveFinding::Superfluous(file) => *file = in_log(log, file),
+            ArchiveFinding::Altered(file)
+            | ArchiveFinding::Missing(file)
+            | ArchiveFinding::Superfluous(file) => *file = in_log(log, file),
             ArchiveFinding::OtherRoot(_) => {}
         }
         return Ok((finding, checkpoint));
     }
-    Ok((ArchiveFinding::Whole { files: whole }, all.last().context("the archive has no log")?))
+    Ok((
+        ArchiveFinding::Whole { files: whole },
+        all.last().context("the archive has no log")?,
+    ))
 }
 
 /// Works offline.
-pub(crate) fn check(arguments: &ArchiveCheckArguments, global: &GlobalOptions) -> Result<CommandOutput> {
+pub(crate) fn check(
+    arguments: &ArchiveCheckArguments,
+    global: &GlobalOptions,
+) -> Result<CommandOutput> {
     let policy = verify::policy(arguments.policy.as_deref(), global)?;
     let archive = TileArchive::at(&arguments.directory);
     let all = checkpoints(&archive, &policy, arguments.log)?;
-    let ended: Vec<_> = all.iter().filter_map(|it| policy.ended(&it.origin)).cloned().collect();
+    let ended: Vec<_> = all
+        .iter()
+        .filter_map(|it| policy.ended(&it.origin))
+        .cloned()
+        .collect();
     let entries: u64 = all.iter().map(|it| it.size.within_log().0).sum();
     let (finding, checkpoint) = find(&archive, &all)?;
     let (verdict, file, exit) = match finding {
-        ArchiveFinding::Whole { files } => (format!("VERIFIED: {files} files are what the checkpoint says"), None, Exit::Done),
-        ArchiveFinding::Altered(file) => (format!("PROVEN WRONG: {file} is not what the checkpoint says"), Some(file), Exit::ProvenWrong),
+        ArchiveFinding::Whole { files } => (
+            format!("VERIFIED: {files} files are what the checkpoint says"),
+            None,
+            Exit::Done,
+        ),
+        ArchiveFinding::Altered(file) => (
+            format!("PROVEN WRONG: {file} is not what the checkpoint says"),
+            Some(file),
+            Exit::ProvenWrong,
+        ),
         ArchiveFinding::OtherRoot(root) => (
             format!("PROVEN WRONG: entries and tiles lead to root {root}"),
             Some(in_log(checkpoint.log(), "checkpoint")),
             Exit::ProvenWrong,
         ),
-        ArchiveFinding::Missing(file) => (format!("COULD NOT BE DECIDED: {file} is missing"), Some(file), Exit::Undecided),
-        ArchiveFinding::Superfluous(file) => {
-            (format!("COULD NOT BE DECIDED: {file} belongs to no archive of this size"), Some(file), Exit::Undecided)
-        }
+        ArchiveFinding::Missing(file) => (
+            format!("COULD NOT BE DECIDED: {file} is missing"),
+            Some(file),
+            Exit::Undecided,
+        ),
+        ArchiveFinding::Superfluous(file) => (
+            format!("COULD NOT BE DECIDED: {file} belongs to no archive of this size"),
+            Some(file),
+            Exit::Undecided,
+        ),
     };
     let rows = [
         ("verdict", verdict.clone()),

@@ -26,27 +26,51 @@ pub(crate) struct AuditFile {
 }
 
 impl AuditFile {
-    pub(crate) async fn fetch(scope: v1::AuditScope, options: &ExportOptions, connection: &Connection) -> Result<Self> {
+    pub(crate) async fn fetch(
+        scope: v1::AuditScope,
+        options: &ExportOptions,
+        connection: &Connection,
+    ) -> Result<Self> {
         check_free([&*options.out], options.existing())?;
         let tenant = scope.query.as_ref().map_or("", |query| &query.tenant_id);
         let purpose = proofline_views::names::free_text(tenant, &options.purpose, connection)?;
         let held = options.held_checkpoint()?;
         let consistent_with = held.as_ref().map(|(_, size)| *size);
-        let request =
-            AuditRequest { scope, purpose, exported_unix_ns: clock::now_unix_ns(), consistent_with, payloads: options.payloads() };
+        let request = AuditRequest {
+            scope,
+            purpose,
+            exported_unix_ns: clock::now_unix_ns(),
+            consistent_with,
+            payloads: options.payloads(),
+        };
         let held_before = connection.held_sizes()?;
         let counter = progress::counter("entries");
-        let exported = connection.client.export_audit(&connection.policy()?, &request, |entries| counter.inc(entries)).await;
+        let exported = connection
+            .client
+            .export_audit(&connection.policy()?, &request, |entries| {
+                counter.inc(entries)
+            })
+            .await;
         counter.finish_and_clear();
         let exported = exported?;
-        let held = held.map(|(checkpoint, _)| HeldCheckpoint { checkpoint, proof: None });
-        let (report, audit) = verify_audit(&exported.bytes, &connection.policy_for(&exported.checkpoint).await?, held.as_ref());
+        let held = held.map(|(checkpoint, _)| HeldCheckpoint {
+            checkpoint,
+            proof: None,
+        });
+        let (report, audit) = verify_audit(
+            &exported.bytes,
+            &connection.policy_for(&exported.checkpoint).await?,
+            held.as_ref(),
+        );
         Ok(Self {
             bytes: exported.bytes.len(),
             content: exported.bytes,
             checkpoint: exported.checkpoint,
             held_before,
-            checked: FileReport { file: options.out.display().to_string(), report },
+            checked: FileReport {
+                file: options.out.display().to_string(),
+                report,
+            },
             audit,
             held: HeldComparison::NotCompared,
             undecided: None,
@@ -55,14 +79,30 @@ impl AuditFile {
 
     /// Compares the file's checkpoint with the stored one, for a file that is not wanted.
     pub(crate) async fn discard(self, connection: &Connection) -> Result<()> {
-        connection.compare_newest(&self.checkpoint, &self.held_before).await
+        connection
+            .compare_newest(&self.checkpoint, &self.held_before)
+            .await
     }
 
-    /// Writes the file, and compares its checkpoint with the stored one. A file that does not verify is evidence against the ledger, so it
-    /// is written too.
-    pub(crate) async fn write(&mut self, options: &ExportOptions, connection: &Connection) -> Result<()> {
-        write_file(&options.out, &std::mem::take(&mut self.content), options.existing()).with_context(|| self.checked.file.clone())?;
-        match compared(&self.checked, connection.compare_newest(&self.checkpoint, &self.held_before)).await {
+    /// Writes the file, and compares its checkpoint with the stored one. A file that does not
+    /// verify is evidence against the ledger, so it is written too.
+    pub(crate) async fn write(
+        &mut self,
+        options: &ExportOptions,
+        connection: &Connection,
+    ) -> Result<()> {
+        write_file(
+            &options.out,
+            &std::mem::take(&mut self.content),
+            options.existing(),
+        )
+        .with_context(|| self.checked.file.clone())?;
+        match compared(
+            &self.checked,
+            connection.compare_newest(&self.checkpoint, &self.held_before),
+        )
+        .await
+        {
             Ok(held) => self.held = held,
             Err(error) => self.undecided = Some(error),
         }
@@ -74,7 +114,9 @@ impl AuditFile {
         let output = self.held.end(output, &self.checked);
         let output = match self.undecided {
             Some(error) => output.with_error(error),
-            None if output.exit == Exit::Done && self.checked.report.exit_code() != 0 => output.with_exit(Exit::Undecided),
+            None if output.exit == Exit::Done && self.checked.report.exit_code() != 0 => {
+                output.with_exit(Exit::Undecided)
+            }
             None => output,
         };
         (output, self.checked.report.integrity())

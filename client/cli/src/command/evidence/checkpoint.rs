@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{Comparison, IfExists, write_file};
-use proofline_views::{self as views, Connection, checkpoint::EndedLogs, connection::CheckedCheckpoint};
+use proofline_views::{
+    self as views, Connection, checkpoint::EndedLogs, connection::CheckedCheckpoint,
+};
 
 use crate::{
     exit::Exit,
@@ -26,8 +28,14 @@ pub(crate) struct CheckpointArguments {
 
 pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<CommandOutput> {
     let newest = views::checkpoint::newest(connection).await?.value;
-    let CheckedCheckpoint { note, checkpoint, comparison } = &newest.checked;
-    out.map_or(Ok(()), |path| write_file(path, note, IfExists::Kept).with_context(|| path.display().to_string()))?;
+    let CheckedCheckpoint {
+        note,
+        checkpoint,
+        comparison,
+    } = &newest.checked;
+    out.map_or(Ok(()), |path| {
+        write_file(path, note, IfExists::Kept).with_context(|| path.display().to_string())
+    })?;
     let mut rows = vec![
         ("origin", newest.origin.clone()),
         ("size", checkpoint.size.within_log().to_string()),
@@ -38,7 +46,11 @@ pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<C
     ];
     rows.extend(ended_rows(&newest.ended));
     // Other commands only warn, but this one exists to compare.
-    let exit = if connection.unproven()?.is_empty() { Exit::Done } else { Exit::Undecided };
+    let exit = if connection.unproven()?.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Undecided
+    };
     Ok(CommandOutput::new(facts(rows), newest).with_exit(exit))
 }
 
@@ -46,8 +58,19 @@ pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<C
 pub(crate) fn ended_rows(ended: &EndedLogs) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
     for log in &ended.ended_logs {
-        let how = if log.planned { "as planned" } else { "after the loss of a majority" };
-        rows.push(("ended", format!("log {} with {} entries, {how}", log.log, proofline_proto::logs::within(log.size.0))));
+        let how = if log.planned {
+            "as planned"
+        } else {
+            "after the loss of a majority"
+        };
+        rows.push((
+            "ended",
+            format!(
+                "log {} with {} entries, {how}",
+                log.log,
+                proofline_proto::logs::within(log.size.0)
+            ),
+        ));
         rows.extend(log.loss.clone().map(|lost| ("LOST", lost)));
     }
     rows
@@ -55,9 +78,15 @@ pub(crate) fn ended_rows(ended: &EndedLogs) -> Vec<(&'static str, String)> {
 
 fn in_words(comparison: Comparison) -> String {
     match comparison {
-        Comparison::First => "the first checkpoint of this log here; it is kept for later comparisons".to_owned(),
+        Comparison::First => {
+            "the first checkpoint of this log here; it is kept for later comparisons".to_owned()
+        }
         Comparison::Same => "the same as the held checkpoint".to_owned(),
-        Comparison::Grew { from } => format!("extends the held checkpoint of size {from}, and replaces it"),
-        Comparison::Older { held } => format!("older than the held checkpoint of size {held}, which extends it"),
+        Comparison::Grew { from } => {
+            format!("extends the held checkpoint of size {from}, and replaces it")
+        }
+        Comparison::Older { held } => {
+            format!("older than the held checkpoint of size {held}, which extends it")
+        }
     }
 }

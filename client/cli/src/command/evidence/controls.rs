@@ -2,7 +2,10 @@
 
 use anyhow::Result;
 use proofline_proto::v1;
-use proofline_verifier::{AnswerExtent, AnswerSummary, Audit, Control, Direction, EntryIndex, LineageQuery, control_scope, controls};
+use proofline_verifier::{
+    AnswerExtent, AnswerSummary, Audit, Control, Direction, EntryIndex, LineageQuery,
+    control_scope, controls,
+};
 use proofline_views::{
     Connection,
     lineage::QueryResult,
@@ -17,9 +20,18 @@ use crate::{
 
 pub(super) fn list() -> CommandOutput {
     let rows = controls().map(|it| [it.id.to_owned(), it.source.to_owned(), it.shows.to_owned()]);
-    let controls =
-        controls().map(|it| ControlSummary { id: it.id, source: it.source, shows: it.shows, framework: it.framework() }).collect();
-    CommandOutput::new(table(["CONTROL", "SOURCE", "WHAT THE LEDGER SHOWS"], rows), ControlList { controls })
+    let controls = controls()
+        .map(|it| ControlSummary {
+            id: it.id,
+            source: it.source,
+            shows: it.shows,
+            framework: it.framework(),
+        })
+        .collect();
+    CommandOutput::new(
+        table(["CONTROL", "SOURCE", "WHAT THE LEDGER SHOWS"], rows),
+        ControlList { controls },
+    )
 }
 
 pub(super) async fn export(
@@ -28,12 +40,27 @@ pub(super) async fn export(
     options: &ExportOptions,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let mut file = AuditFile::fetch(control_scope(period.clone(), control), options, connection).await?;
-    let is_open = file.audit.as_ref().is_some_and(|audit| audit.open_through().is_some());
-    if file.audit.as_ref().is_some_and(Audit::is_empty) && file.checked.report.exit_code() == 0 && !is_open && !options.empty_is_fine {
+    let mut file =
+        AuditFile::fetch(control_scope(period.clone(), control), options, connection).await?;
+    let is_open = file
+        .audit
+        .as_ref()
+        .is_some_and(|audit| audit.open_through().is_some());
+    if file.audit.as_ref().is_some_and(Audit::is_empty)
+        && file.checked.report.exit_code() == 0
+        && !is_open
+        && !options.empty_is_fine
+    {
         file.discard(connection).await?;
-        let (what, hint) = (format!("no entry is evidence for control {}", control.id), "To prove that there is none, add --empty-is-fine");
-        return Err(NotFoundError { what, hint: hint.to_owned() }.into());
+        let (what, hint) = (
+            format!("no entry is evidence for control {}", control.id),
+            "To prove that there is none, add --empty-is-fine",
+        );
+        return Err(NotFoundError {
+            what,
+            hint: hint.to_owned(),
+        }
+        .into());
     }
     file.write(options, connection).await?;
     let entries = file.audit.as_ref().map_or(0, Audit::evidence_entries);
@@ -45,7 +72,10 @@ pub(super) async fn export(
     let export = EvidenceExport {
         file: name.clone(),
         bytes: file.bytes.into(),
-        query: format!("for control {} ({}): tenant {:?}", control.id, control.source, period.tenant_id),
+        query: format!(
+            "for control {} ({}): tenant {:?}",
+            control.id, control.source, period.tenant_id
+        ),
         summary: result(&file, &period).query_summary(),
         report: FileVerification::of(&file.checked)?,
         held: file.held.status(),
@@ -53,14 +83,26 @@ pub(super) async fn export(
     };
     let (output, _) = file.end(CommandOutput::new(text, export));
     // As for any query, a window that ends in the future is not complete.
-    Ok(if is_open && output.exit == Exit::Done { output.with_exit(Exit::Undecided) } else { output })
+    Ok(if is_open && output.exit == Exit::Done {
+        output.with_exit(Exit::Undecided)
+    } else {
+        output
+    })
 }
 
 /// Describes the file as the result of a query.
 fn result(file: &AuditFile, period: &v1::TenantQuery) -> QueryResult {
     let segments = file.audit.as_ref().map_or(&[][..], Audit::segments);
-    let within = || segments.iter().filter(|segment| segment.from < segment.to).chain(segments.last().filter(|last| last.from >= last.to));
-    let (from, to) = (within().next().map(|first| first.from), within().next_back().map(|last| last.to));
+    let within = || {
+        segments
+            .iter()
+            .filter(|segment| segment.from < segment.to)
+            .chain(segments.last().filter(|last| last.from >= last.to))
+    };
+    let (from, to) = (
+        within().next().map(|first| first.from),
+        within().next_back().map(|last| last.to),
+    );
     let question = LineageQuery {
         starts: Vec::new(),
         direction: Direction::None,
@@ -71,12 +113,30 @@ fn result(file: &AuditFile, period: &v1::TenantQuery) -> QueryResult {
         from_unix_ns: period.from_unix_ns,
         to_unix_ns: period.to_unix_ns,
     };
-    let (commitment, entries) = file.audit.as_ref().map_or((None, 0), |audit| (audit.commitment(), audit.evidence_entries()));
-    let gap = file.checked.report.facts.iter().find(|fact| ["not proven", "open"].contains(&fact.name)).map(|fact| fact.value.clone());
-    let resource_gap = gap.or_else(|| file.audit.is_none().then(|| "the file does not verify".to_owned()));
+    let (commitment, entries) = file.audit.as_ref().map_or((None, 0), |audit| {
+        (audit.commitment(), audit.evidence_entries())
+    });
+    let gap = file
+        .checked
+        .report
+        .facts
+        .iter()
+        .find(|fact| ["not proven", "open"].contains(&fact.name))
+        .map(|fact| fact.value.clone());
+    let resource_gap = gap.or_else(|| {
+        file.audit
+            .is_none()
+            .then(|| "the file does not verify".to_owned())
+    });
     let pages = file.audit.as_ref().map_or(0, Audit::pages);
     QueryResult {
-        summary: AnswerSummary { question, commitment, pages, entries, extent: AnswerExtent::Complete },
+        summary: AnswerSummary {
+            question,
+            commitment,
+            pages,
+            entries,
+            extent: AnswerExtent::Complete,
+        },
         segments: Vec::new(),
         resource_gap,
         reported_losses: Vec::new(),

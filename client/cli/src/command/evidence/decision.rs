@@ -40,7 +40,9 @@ struct DecisionFile {
 #[derive(Debug, Subcommand)]
 pub(crate) enum DecisionCommand {
     /// Write one decision to a file: the proven entry, its facts, and the rules then in force
-    #[command(after_help = "Example:\n  proofline evidence decision export 4711 --out 4711.decision")]
+    #[command(
+        after_help = "Example:\n  proofline evidence decision export 4711 --out 4711.decision"
+    )]
     Export {
         /// Entry index of an event with a finding
         index: u64,
@@ -49,7 +51,8 @@ pub(crate) enum DecisionCommand {
         out: PathBuf,
     },
     /// Recompute a decision from its file, offline, and compare
-    #[command(after_help = "Example:\n  proofline evidence decision check 4711.decision --policy ledger.policy")]
+    #[command(after_help = "Example:\n  \
+                      proofline evidence decision check 4711.decision --policy ledger.policy")]
     Check {
         /// File that `evidence decision export` wrote
         file: PathBuf,
@@ -59,7 +62,10 @@ pub(crate) enum DecisionCommand {
     },
 }
 
-pub(super) async fn run(command: DecisionCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: DecisionCommand,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match command {
         DecisionCommand::Export { index, out } => export(index, &out, &connect()?).await,
         DecisionCommand::Check { file, policy } => check(&file, &policy),
@@ -69,7 +75,13 @@ pub(super) async fn run(command: DecisionCommand, connect: impl FnOnce() -> Resu
 async fn export(index: u64, out: &Path, connection: &Connection) -> Result<CommandOutput> {
     let proof = connection.client.tlog_proof(EntryIndex(index)).await?;
     let log = connection.client.of_entry(proof.index).await?;
-    let facts = log.call(|link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index }).await }).await?;
+    let facts = log
+        .call(|link: Link| async move {
+            link.audit_api()
+                .get_facts(v1::GetFactsRequest { index })
+                .await
+        })
+        .await?;
     let form = DecisionFile {
         schema: SCHEMA.to_owned(),
         proof: proof.encode(),
@@ -77,29 +89,55 @@ async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Comma
         rules: rules_at(index, connection).await?,
     };
     let text = format!("{}\n", serde_json::to_string_pretty(&form)?);
-    write_file(out, text.as_bytes(), IfExists::Replaced).with_context(|| out.display().to_string())?;
-    let mut answer = reevaluate(&form, &connection.policy_for(proof.checkpoint.as_bytes()).await?)?;
-    answer.text.insert_str(0, &format!("{}: entry {index}, its facts, and the rules that were in force\n", out.display()));
+    write_file(out, text.as_bytes(), IfExists::Replaced)
+        .with_context(|| out.display().to_string())?;
+    let mut answer = reevaluate(
+        &form,
+        &connection.policy_for(proof.checkpoint.as_bytes()).await?,
+    )?;
+    answer.text.insert_str(
+        0,
+        &format!(
+            "{}: entry {index}, its facts, and the rules that were in force\n",
+            out.display()
+        ),
+    );
     Ok(answer)
 }
 
 /// Returns the rules that were in force when an entry was made.
 async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
     let newest = views::rules::activated(None, connection).await?;
-    let then = newest.activations.iter().find(|it| it.activated_index.0 < index);
+    let then = newest
+        .activations
+        .iter()
+        .find(|it| it.activated_index.0 < index);
     match then {
-        Some(then) => Ok(views::rules::activated(Some(then.activated_index.0), connection).await?.value.rules),
+        Some(then) => Ok(
+            views::rules::activated(Some(then.activated_index.0), connection)
+                .await?
+                .value
+                .rules,
+        ),
         None => bail!("no rules were in force at entry {index}"),
     }
 }
 
 fn check(file: &Path, policy: &Path) -> Result<CommandOutput> {
     let read = |path: &Path| fs::read(path).with_context(|| path.display().to_string());
-    let form: DecisionFile = serde_json::from_slice(&read(file)?).with_context(|| format!("{} is not a decision file", file.display()))?;
+    let form: DecisionFile = serde_json::from_slice(&read(file)?)
+        .with_context(|| format!("{} is not a decision file", file.display()))?;
     if form.schema != SCHEMA {
-        bail!("{} is not a decision file: its schema is {:?}", file.display(), form.schema);
+        bail!(
+            "{} is not a decision file: its schema is {:?}",
+            file.display(),
+            form.schema
+        );
     }
-    reevaluate(&form, &Policy::parse(&read(policy)?).with_context(|| policy.display().to_string())?)
+    reevaluate(
+        &form,
+        &Policy::parse(&read(policy)?).with_context(|| policy.display().to_string())?,
+    )
 }
 
 /// The recorded decision next to the re-evaluated one.
@@ -115,10 +153,20 @@ fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
     let report = verify_tlog_proof(form.proof.as_bytes(), policy, None);
     if report.integrity() != Integrity::Verified {
         let text = format!("the proof of the entry does not verify\n{report}");
-        return Ok(CommandOutput::new(text, DecisionCheck::Unverified { integrity: "not verified" }).with_exit(exit_of(report.integrity())));
+        return Ok(CommandOutput::new(
+            text,
+            DecisionCheck::Unverified {
+                integrity: "not verified",
+            },
+        )
+        .with_exit(exit_of(report.integrity())));
     }
     let compared = compare(form)?;
-    let exit = if compared.mistakes.is_empty() { Exit::Done } else { Exit::ProvenWrong };
+    let exit = if compared.mistakes.is_empty() {
+        Exit::Done
+    } else {
+        Exit::ProvenWrong
+    };
     let listed = |of: &BTreeSet<String>| of.iter().cloned().collect::<Vec<_>>().join(" ");
     let mut text = rows([
         ("entry", compared.index.to_string()),
@@ -127,9 +175,22 @@ fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
         ("findings", listed(&compared.recorded)),
         ("recomputed", listed(&compared.again)),
     ]);
-    text.push_str(if compared.mistakes.is_empty() { "the decision follows from its facts and rules\n" } else { "PROVEN WRONG\n" });
-    compared.mistakes.iter().for_each(|mistake| text.push_str(&format!("  {mistake}\n")));
-    let DecisionComparison { index, verdict, recorded, again, mistakes } = compared;
+    text.push_str(if compared.mistakes.is_empty() {
+        "the decision follows from its facts and rules\n"
+    } else {
+        "PROVEN WRONG\n"
+    });
+    compared
+        .mistakes
+        .iter()
+        .for_each(|mistake| text.push_str(&format!("  {mistake}\n")));
+    let DecisionComparison {
+        index,
+        verdict,
+        recorded,
+        again,
+        mistakes,
+    } = compared;
     let check = DecisionCheck::Compared {
         index: index.into(),
         integrity: "verified",
@@ -143,11 +204,19 @@ fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
 
 fn compare(form: &DecisionFile) -> Result<DecisionComparison> {
     let proof = TlogProof::parse(form.proof.as_bytes())?;
-    let entry = v1::Entry::decode(proof.entry.as_deref().context("the proof carries no entry")?)?;
+    let entry = v1::Entry::decode(
+        proof
+            .entry
+            .as_deref()
+            .context("the proof carries no entry")?,
+    )?;
     let core = v1::EntryCore::decode(entry.core)?;
-    let decision = core.decision.context("the entry is not an event, so it has no decision")?;
+    let decision = core
+        .decision
+        .context("the entry is not an event, so it has no decision")?;
     let exact = hex::decode(&form.facts).context("the facts are not hex")?;
-    let rules = RuleSet::parse_activated(&form.rules).map_err(|problems| anyhow::anyhow!("the rules have {} problems", problems.len()))?;
+    let rules = RuleSet::parse_activated(&form.rules)
+        .map_err(|problems| anyhow::anyhow!("the rules have {} problems", problems.len()))?;
     let mut mistakes = Vec::new();
     if proofline_ledger::facts_digest(&exact).0.as_slice() != decision.facts_digest {
         mistakes.push("the entry commits to other facts".to_owned());
@@ -158,15 +227,34 @@ fn compare(form: &DecisionFile) -> Result<DecisionComparison> {
     let facts = v1::Facts::decode(exact.as_slice())?;
     let again = rules.evaluate(&facts);
     let is_of_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
-    let recorded: BTreeSet<String> = decision.findings.iter().filter(is_of_rules).map(|it| it.rule_id.clone()).collect();
+    let recorded: BTreeSet<String> = decision
+        .findings
+        .iter()
+        .filter(is_of_rules)
+        .map(|it| it.rule_id.clone())
+        .collect();
     // An entry with too many findings keeps the most severe ones, and a marker.
-    let has_more = decision.findings.iter().any(|finding| finding.rule_id == "built-in/more-findings");
-    let agree = if has_more { recorded.is_subset(&again) } else { recorded == again };
+    let has_more = decision
+        .findings
+        .iter()
+        .any(|finding| finding.rule_id == "built-in/more-findings");
+    let agree = if has_more {
+        recorded.is_subset(&again)
+    } else {
+        recorded == again
+    };
     if !agree {
-        mistakes.push("these facts and rules give other findings than the entry records".to_owned());
+        mistakes
+            .push("these facts and rules give other findings than the entry records".to_owned());
     }
     if rules.denies(&facts) && decision.verdict() != v1::Verdict::Deny {
         mistakes.push("a rule denies the event, but the entry does not".to_owned());
     }
-    Ok(DecisionComparison { index: core.index, verdict: decision.verdict(), recorded, again, mistakes })
+    Ok(DecisionComparison {
+        index: core.index,
+        verdict: decision.verdict(),
+        recorded,
+        again,
+        mistakes,
+    })
 }

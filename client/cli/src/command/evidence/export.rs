@@ -6,7 +6,10 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists, write_file};
 use proofline_proto::{clock, v1};
-use proofline_verifier::{AnswerExtent, Control, ControlRules, EntryKey, FileReport, HeldCheckpoint, Integrity, verify_evidence};
+use proofline_verifier::{
+    AnswerExtent, Control, ControlRules, EntryKey, FileReport, HeldCheckpoint, Integrity,
+    verify_evidence,
+};
 use proofline_views::{
     Connection,
     lineage::{QueryResult, Window},
@@ -44,7 +47,8 @@ pub(crate) struct EvidenceArguments {
     /// Export every entry from --from to --to
     #[arg(long, conflicts_with = "control")]
     pub(crate) window: bool,
-    /// Export one tenant's evidence for a control, with its tables and a report; `proofline evidence controls` lists them
+    /// Export one tenant's evidence for a control, with its tables and a report;
+    /// `proofline evidence controls` lists them
     #[arg(long, value_name = "ID")]
     pub(crate) control: Option<String>,
     /// Instead of --from and --to: a quarter, month, half or year, in UTC, such as 2026-Q4
@@ -69,19 +73,50 @@ pub(crate) struct EvidenceArguments {
     pub(crate) consistent_with: Option<PathBuf>,
 }
 
-pub(crate) async fn run(arguments: EvidenceArguments, connection: &Connection) -> Result<CommandOutput> {
-    let EvidenceArguments { keys, window, control, period, mut reach, out, payloads, force, empty_is_fine, consistent_with } = arguments;
+pub(crate) async fn run(
+    arguments: EvidenceArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let EvidenceArguments {
+        keys,
+        window,
+        control,
+        period,
+        mut reach,
+        out,
+        payloads,
+        force,
+        empty_is_fine,
+        consistent_with,
+    } = arguments;
     if let Some(window) = period.map(Window::from) {
         (reach.from, reach.to) = (window.from, window.to);
     }
-    let options = ExportOptions { purpose: reach.purpose.clone(), out, payloads, force, empty_is_fine, consistent_with };
+    let options = ExportOptions {
+        purpose: reach.purpose.clone(),
+        out,
+        payloads,
+        force,
+        empty_is_fine,
+        consistent_with,
+    };
     let control = control.as_deref().map(find).transpose()?;
-    let question = match (&control, keys.tenant.as_deref().filter(|tenant| *tenant != "*")) {
+    let question = match (
+        &control,
+        keys.tenant.as_deref().filter(|tenant| *tenant != "*"),
+    ) {
         (Some(control), Some(tenant)) => {
-            let period = Window { from: reach.from, to: reach.to, ..Window::default() }.of_tenant(tenant);
+            let period = Window {
+                from: reach.from,
+                to: reach.to,
+                ..Window::default()
+            }
+            .of_tenant(tenant);
             return controls::export(control, period, &options, connection).await;
         }
-        (Some(control), None) if control.rules == ControlRules::EveryEntry => query::of_window(&reach),
+        (Some(control), None) if control.rules == ControlRules::EveryEntry => {
+            query::of_window(&reach)
+        }
         (Some(_), None) => return Err(UsageError("give --tenant, or set PROOFLINE_TENANT").into()),
         (None, _) if window => query::of_window(&reach),
         (None, _) => query::of_keys(&keys, &reach)?,
@@ -89,49 +124,102 @@ pub(crate) async fn run(arguments: EvidenceArguments, connection: &Connection) -
     Ok(export(question, control, options, connection).await?.0)
 }
 
-/// Writes the result of a query to a file, and verifies it. Also returns the file's integrity, which an incomplete result may still have.
-/// `control` is one for which every entry of the window is evidence.
+/// Writes the result of a query to a file, and verifies it. Also returns the file's integrity,
+/// which an incomplete result may still have. `control` is one for which every entry of the window
+/// is evidence.
 pub(crate) async fn export(
     question: v1::LineageQuestion,
     control: Option<Control>,
     arguments: ExportOptions,
     connection: &Connection,
 ) -> Result<(CommandOutput, Integrity)> {
-    let arguments =
-        ExportOptions { purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection)?, ..arguments };
+    let arguments = ExportOptions {
+        purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection)?,
+        ..arguments
+    };
     let mut question = proofline_views::names::query(question, connection).await?;
     let of_cut = proofline_views::lineage::cut_keys(&question, connection).await?;
     question.starts.extend(of_cut);
     let held = arguments.held_checkpoint()?;
     let asked = query::in_words(&question, control.as_ref());
-    let order = EvidenceRequest { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };
+    let order = EvidenceRequest {
+        consistent_with: held.as_ref().map(|(_, size)| *size),
+        ..order(&arguments, asked, &question)?
+    };
     let held_before = connection.held_sizes()?;
-    let (ExportReport { summary, checkpoint }, bytes) = exported(&order, connection).await?;
-    if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !arguments.empty_is_fine {
+    let (
+        ExportReport {
+            summary,
+            checkpoint,
+        },
+        bytes,
+    ) = exported(&order, connection).await?;
+    if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !arguments.empty_is_fine
+    {
         connection.compare_newest(&checkpoint, &held_before).await?;
-        return Err(nothing(&question, control.as_ref(), &arguments.purpose, connection).await?.into());
+        return Err(
+            nothing(&question, control.as_ref(), &arguments.purpose, connection)
+                .await?
+                .into(),
+        );
     }
-    write_file(&order.out, &bytes, order.existing).with_context(|| order.out.display().to_string())?;
+    write_file(&order.out, &bytes, order.existing)
+        .with_context(|| order.out.display().to_string())?;
     // A file that does not verify is evidence against the ledger, so it is kept.
-    let held = held.map(|(checkpoint, _)| HeldCheckpoint { checkpoint, proof: None });
+    let held = held.map(|(checkpoint, _)| HeldCheckpoint {
+        checkpoint,
+        proof: None,
+    });
     let name = order.out.display().to_string();
-    let report = verify_evidence(&bytes, &connection.policy_for(&checkpoint).await?, held.as_ref(), &mut |_| ());
-    let checked = FileReport { file: name.clone(), report };
+    let report = verify_evidence(
+        &bytes,
+        &connection.policy_for(&checkpoint).await?,
+        held.as_ref(),
+        &mut |_| (),
+    );
+    let checked = FileReport {
+        file: name.clone(),
+        report,
+    };
     // The file and its report are output even if the checkpoint cannot be compared.
-    let (held, undecided) = match compared(&checked, connection.compare_newest(&checkpoint, &held_before)).await {
+    let (held, undecided) = match compared(
+        &checked,
+        connection.compare_newest(&checkpoint, &held_before),
+    )
+    .await
+    {
         Ok(held) => (held, None),
         Err(error) => (HeldComparison::NotCompared, Some(error)),
     };
     let entries = summary.entries;
     let note = match &control {
-        Some(control) => format!("the file has every entry of the window, of all tenants, as evidence for {}\n", control.id),
+        Some(control) => format!(
+            "the file has every entry of the window, of all tenants, as evidence for {}\n",
+            control.id
+        ),
         None => query_result::nothing_found(&summary).to_owned(),
     };
     let text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
-    let resource_gap = checked.report.facts.iter().find(|fact| fact.name == "incomplete").map(|fact| fact.value.clone());
-    let (query, summary) =
-        (order.asked, QueryResult { summary, segments: Vec::new(), resource_gap, reported_losses: Vec::new() }.query_summary());
-    let (exit, control_entries) = (query_result::exit_of(summary.completeness), control.map(|_| entries.into()));
+    let resource_gap = checked
+        .report
+        .facts
+        .iter()
+        .find(|fact| fact.name == "incomplete")
+        .map(|fact| fact.value.clone());
+    let (query, summary) = (
+        order.asked,
+        QueryResult {
+            summary,
+            segments: Vec::new(),
+            resource_gap,
+            reported_losses: Vec::new(),
+        }
+        .query_summary(),
+    );
+    let (exit, control_entries) = (
+        query_result::exit_of(summary.completeness),
+        control.map(|_| entries.into()),
+    );
     let export = EvidenceExport {
         file: name,
         bytes: bytes.len().into(),
@@ -150,7 +238,11 @@ pub(crate) async fn export(
     Ok((output, checked.report.integrity()))
 }
 
-fn order(arguments: &ExportOptions, asked: String, question: &v1::LineageQuestion) -> Result<EvidenceRequest> {
+fn order(
+    arguments: &ExportOptions,
+    asked: String,
+    question: &v1::LineageQuestion,
+) -> Result<EvidenceRequest> {
     Ok(EvidenceRequest {
         asked,
         request: v1::TraceLineageRequest {
@@ -168,21 +260,41 @@ fn order(arguments: &ExportOptions, asked: String, question: &v1::LineageQuestio
 }
 
 /// Exports to a temporary file and returns its bytes: an empty export may not be wanted.
-async fn exported(order: &EvidenceRequest, connection: &Connection) -> Result<(ExportReport, Vec<u8>)> {
+async fn exported(
+    order: &EvidenceRequest,
+    connection: &Connection,
+) -> Result<(ExportReport, Vec<u8>)> {
     check_free([&*order.out], order.existing)?;
     let name = order.out.file_name().unwrap_or_default().to_string_lossy();
-    let beside = order.out.with_file_name(format!(".{name}.{}.new", process::id()));
+    let beside = order
+        .out
+        .with_file_name(format!(".{name}.{}.new", process::id()));
     let counter = progress::counter("entries");
-    let to_beside = EvidenceRequest { out: beside.clone(), existing: IfExists::Replaced, ..order.clone() };
-    let exported = connection.client.export_evidence(connection.policy()?, &to_beside, |entries| counter.inc(entries)).await;
+    let to_beside = EvidenceRequest {
+        out: beside.clone(),
+        existing: IfExists::Replaced,
+        ..order.clone()
+    };
+    let exported = connection
+        .client
+        .export_evidence(connection.policy()?, &to_beside, |entries| {
+            counter.inc(entries)
+        })
+        .await;
     counter.finish_and_clear();
     let exported = exported.map_err(|error| match error {
-        EvidenceExportError::File { source, .. } => EvidenceExportError::File { path: order.out.clone(), source },
+        EvidenceExportError::File { source, .. } => EvidenceExportError::File {
+            path: order.out.clone(),
+            source,
+        },
         other => other,
     })?;
     let bytes = fs::read(&beside);
     fs::remove_file(&beside).with_context(|| beside.display().to_string())?;
-    Ok((exported, bytes.with_context(|| beside.display().to_string())?))
+    Ok((
+        exported,
+        bytes.with_context(|| beside.display().to_string())?,
+    ))
 }
 
 /// Builds the error for an empty export, with a suggestion.
@@ -192,15 +304,25 @@ async fn nothing(
     purpose: &str,
     connection: &Connection,
 ) -> Result<NotFoundError> {
-    let keys: Vec<_> = question.starts.iter().filter_map(EntryKey::parse).map(|key| key.to_string()).collect();
+    let keys: Vec<_> = question
+        .starts
+        .iter()
+        .filter_map(EntryKey::parse)
+        .map(|key| key.to_string())
+        .collect();
     let what = match control {
         Some(control) => format!("no entry is evidence for control {}", control.id),
         None if keys.is_empty() => "the window has no entries".to_owned(),
         None => format!("no entry carries {}", keys.join(" or ")),
     };
     let reason = suggestion::reason(question, purpose, connection).await?;
-    let reason = reason.or_else(|| (!keys.is_empty()).then(|| "Check the spelling and the tenant.".to_owned()));
-    let hint = reason.into_iter().chain(["To prove that there is none, add --empty-is-fine".to_owned()]).collect::<Vec<_>>().join(" ");
+    let reason = reason
+        .or_else(|| (!keys.is_empty()).then(|| "Check the spelling and the tenant.".to_owned()));
+    let hint = reason
+        .into_iter()
+        .chain(["To prove that there is none, add --empty-is-fine".to_owned()])
+        .collect::<Vec<_>>()
+        .join(" ");
     Ok(NotFoundError { what, hint })
 }
 

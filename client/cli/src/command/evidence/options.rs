@@ -19,19 +19,31 @@ pub(crate) struct ExportOptions {
 
 impl ExportOptions {
     pub(super) fn existing(&self) -> IfExists {
-        if self.force { IfExists::Replaced } else { IfExists::Kept }
+        if self.force {
+            IfExists::Replaced
+        } else {
+            IfExists::Kept
+        }
     }
 
     pub(super) fn payloads(&self) -> IncludePayloads {
-        if self.payloads { IncludePayloads::Yes } else { IncludePayloads::No }
+        if self.payloads {
+            IncludePayloads::Yes
+        } else {
+            IncludePayloads::No
+        }
     }
 
     /// Reads the checkpoint that the reader holds, by itself or in a file of evidence.
     pub(super) fn held_checkpoint(&self) -> Result<Option<(Vec<u8>, TreeSize)>> {
-        let Some(path) = &self.consistent_with else { return Ok(None) };
+        let Some(path) = &self.consistent_with else {
+            return Ok(None);
+        };
         let file = fs::read(path).with_context(|| path.display().to_string())?;
         let note = checkpoint_in(&file).unwrap_or(file);
-        let size = Checkpoint::parse_note(&note).with_context(|| path.display().to_string())?.size;
+        let size = Checkpoint::parse_note(&note)
+            .with_context(|| path.display().to_string())?
+            .size;
         Ok(Some((note, size)))
     }
 }

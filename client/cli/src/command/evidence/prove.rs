@@ -4,9 +4,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use proofline_client::{Client, EvidenceExportError, ExportError, IfExists, SessionName, write_file};
+use proofline_client::{
+    Client, EvidenceExportError, ExportError, IfExists, SessionName, write_file,
+};
 use proofline_proto::v1;
-use proofline_verifier::{EntryIndex, FileReport, HeldCheckpoint, SessionPosition, verify, verify_cose_receipt};
+use proofline_verifier::{
+    EntryIndex, FileReport, HeldCheckpoint, SessionPosition, verify, verify_cose_receipt,
+};
 use proofline_views::{
     Connection,
     report::evidence::{FileVerification, HeldStatus, ProofExport},
@@ -36,7 +40,8 @@ pub(crate) struct ProveArguments {
     /// Prove one entry as a COSE receipt (RFC 9942); also writes the .entry and the .checkpoint
     #[arg(long, value_name = "N", conflicts_with_all = ["session", "rows", "log"])]
     pub(crate) receipt: Option<u64>,
-    /// Prove a whole session (.session-evidence), or with --position one entry of it (.session-proof)
+    /// Prove a whole session (.session-evidence), or with --position one entry of it
+    /// (.session-proof)
     #[arg(long, value_name = "ID", requires = "tenant")]
     pub(crate) session: Option<String>,
     /// Tenant of the session
@@ -45,13 +50,20 @@ pub(crate) struct ProveArguments {
     /// Position of the entry in the session, from 0 in each log
     #[arg(long, value_name = "P", requires = "session")]
     pub(crate) position: Option<u64>,
-    /// Prove up to 1000 rows of a table that an ended log left to its successor: writes an .inherited-rows
-    #[arg(long, value_name = "TABLE", requires = "log", conflicts_with = "session")]
+    /// Prove up to 1000 rows of a table that an ended log left to its successor: writes an
+    /// .inherited-rows
+    #[arg(
+        long,
+        value_name = "TABLE",
+        requires = "log",
+        conflicts_with = "session"
+    )]
     pub(crate) rows: Option<String>,
     /// Key of the first row, in hex
     #[arg(long, value_name = "HEX", requires = "rows")]
     pub(crate) from_key: Option<String>,
-    /// Log that left the rows, or the last log of the session to prove [default: the newest that has the session]
+    /// Log that left the rows, or the last log of the session to prove [default: the newest that
+    /// has the session]
     #[arg(long, value_name = "N")]
     pub(crate) log: Option<u32>,
     /// File to write
@@ -62,20 +74,43 @@ pub(crate) struct ProveArguments {
     pub(crate) force: bool,
 }
 
-pub(crate) async fn run(arguments: ProveArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(crate) async fn run(
+    arguments: ProveArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     // Report an unreadable trust policy before fetching anything.
     connection.policy()?;
-    let existing = if arguments.force { IfExists::Replaced } else { IfExists::Kept };
+    let existing = if arguments.force {
+        IfExists::Replaced
+    } else {
+        IfExists::Kept
+    };
     if let Some(index) = arguments.receipt {
         return receipt(EntryIndex(index), &arguments.out, existing, connection).await;
     }
     check_free([&*arguments.out], existing)?;
-    write(fetch(&arguments, connection).await?, &arguments.out, existing, connection).await
+    write(
+        fetch(&arguments, connection).await?,
+        &arguments.out,
+        existing,
+        connection,
+    )
+    .await
 }
 
 /// Writes the proof of one entry to a new file.
-pub(crate) async fn entry(index: u64, out: &Path, connection: &Connection) -> Result<CommandOutput> {
-    write(fetch_of_entry(index, &connection.client).await?, out, IfExists::Kept, connection).await
+pub(crate) async fn entry(
+    index: u64,
+    out: &Path,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    write(
+        fetch_of_entry(index, &connection.client).await?,
+        out,
+        IfExists::Kept,
+        connection,
+    )
+    .await
 }
 
 async fn write(
@@ -86,7 +121,10 @@ async fn write(
 ) -> Result<CommandOutput> {
     // A file that does not verify is evidence against the ledger, so it is written anyway.
     let name = out.display().to_string();
-    let checked = FileReport { file: name.clone(), report: verify(&file, &connection.policy_for(&checkpoint).await?, None) };
+    let checked = FileReport {
+        file: name.clone(),
+        report: verify(&file, &connection.policy_for(&checkpoint).await?, None),
+    };
     let held = compared(&checked, connection.compare(&checkpoint)).await?;
     write_file(out, &file, existing).with_context(|| out.display().to_string())?;
     let text = format!("{name}: {} bytes\n{}", file.len(), checked.report);
@@ -132,41 +170,77 @@ impl HeldComparison {
 ///
 /// # Errors
 /// The comparison is undecided.
-pub(crate) async fn compared(checked: &FileReport, comparing: impl Future<Output = Result<()>>) -> Result<HeldComparison> {
+pub(crate) async fn compared(
+    checked: &FileReport,
+    comparing: impl Future<Output = Result<()>>,
+) -> Result<HeldComparison> {
     if exit_of(checked.report.integrity()) != Exit::Done {
         return Ok(HeldComparison::NotCompared);
     }
     match comparing.await {
         Ok(()) => Ok(HeldComparison::Same),
-        Err(error) if Exit::of(&error) == Exit::ProvenWrong => Ok(HeldComparison::Contradicted(error)),
+        Err(error) if Exit::of(&error) == Exit::ProvenWrong => {
+            Ok(HeldComparison::Contradicted(error))
+        }
         Err(error) => Err(error),
     }
 }
 
 /// Refuses to overwrite evidence, which may have been shared already, without `--force`.
 pub(crate) fn check_free<const N: usize>(files: [&Path; N], existing: IfExists) -> Result<()> {
-    match files.into_iter().find(|file| existing == IfExists::Kept && file.is_file()) {
+    match files
+        .into_iter()
+        .find(|file| existing == IfExists::Kept && file.is_file())
+    {
         Some(file) => Err(EvidenceExportError::Exists(file.to_owned()).into()),
         None => Ok(()),
     }
 }
 
 /// Writes a receipt, and next to it the entry and the checkpoint.
-async fn receipt(index: EntryIndex, out: &Path, existing: IfExists, connection: &Connection) -> Result<CommandOutput> {
-    let (entry, checkpoint) = (out.with_extension("entry"), out.with_extension("checkpoint"));
+async fn receipt(
+    index: EntryIndex,
+    out: &Path,
+    existing: IfExists,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let (entry, checkpoint) = (
+        out.with_extension("entry"),
+        out.with_extension("checkpoint"),
+    );
     check_free([out, &entry, &checkpoint], existing)?;
     let fetched = connection.client.receipt(index).await?;
-    let note = HeldCheckpoint { checkpoint: fetched.checkpoint.clone(), proof: None };
-    let report =
-        verify_cose_receipt(&fetched.receipt, Some(&fetched.entry), &connection.policy_for(&fetched.checkpoint).await?, Some(&note));
-    let checked = FileReport { file: out.display().to_string(), report };
+    let note = HeldCheckpoint {
+        checkpoint: fetched.checkpoint.clone(),
+        proof: None,
+    };
+    let report = verify_cose_receipt(
+        &fetched.receipt,
+        Some(&fetched.entry),
+        &connection.policy_for(&fetched.checkpoint).await?,
+        Some(&note),
+    );
+    let checked = FileReport {
+        file: out.display().to_string(),
+        report,
+    };
     let held = compared(&checked, connection.compare(&fetched.checkpoint)).await?;
-    let files = [(out, &fetched.receipt), (&*entry, &fetched.entry), (&*checkpoint, &fetched.checkpoint)];
+    let files = [
+        (out, &fetched.receipt),
+        (&*entry, &fetched.entry),
+        (&*checkpoint, &fetched.checkpoint),
+    ];
     for (path, bytes) in files {
         write_file(path, bytes, existing).with_context(|| path.display().to_string())?;
     }
-    let text =
-        format!("{}\n{}\n{}: {} bytes\n{}", entry.display(), checkpoint.display(), checked.file, fetched.receipt.len(), checked.report);
+    let text = format!(
+        "{}\n{}\n{}: {} bytes\n{}",
+        entry.display(),
+        checkpoint.display(),
+        checked.file,
+        fetched.receipt.len(),
+        checked.report
+    );
     let export = ProofExport {
         file: checked.file.clone(),
         bytes: fetched.receipt.len().into(),
@@ -187,38 +261,74 @@ struct ProofFile {
 async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<ProofFile> {
     let client = &connection.client_for(arguments.log).await?;
     if let Some((table, log)) = arguments.rows.clone().zip(arguments.log) {
-        let from_key = hex::decode(arguments.from_key.as_deref().unwrap_or_default()).context("--from-key is not hex")?;
-        let proof = client.inherited_rows(&v1::ProveRowsRequest { log, table, from_key, page_size: ROWS_MAX }).await?;
+        let from_key = hex::decode(arguments.from_key.as_deref().unwrap_or_default())
+            .context("--from-key is not hex")?;
+        let proof = client
+            .inherited_rows(&v1::ProveRowsRequest {
+                log,
+                table,
+                from_key,
+                page_size: ROWS_MAX,
+            })
+            .await?;
         if let Some(last) = proof.rows.get(ROWS_MAX as usize - 1) {
-            errln!("there may be more rows: continue with --from-key {}00", hex::encode(&last.key));
+            errln!(
+                "there may be more rows: continue with --from-key {}00",
+                hex::encode(&last.key)
+            );
         }
-        return Ok(ProofFile { file: proof.encode().into_bytes(), checkpoint: proof.genesis.checkpoint.into_bytes() });
+        return Ok(ProofFile {
+            file: proof.encode().into_bytes(),
+            checkpoint: proof.genesis.checkpoint.into_bytes(),
+        });
     }
     if let Some(index) = arguments.index {
         return fetch_of_entry(index, client).await;
     }
-    let tenant_id = arguments.tenant.clone().context("--session needs --tenant")?;
-    let session_id = arguments.session.clone().context("give --index, --receipt or --session")?;
-    let session = SessionName { tenant_id, session_id };
+    let tenant_id = arguments
+        .tenant
+        .clone()
+        .context("--session needs --tenant")?;
+    let session_id = arguments
+        .session
+        .clone()
+        .context("give --index, --receipt or --session")?;
+    let session = SessionName {
+        tenant_id,
+        session_id,
+    };
     connection.catch_up().await;
     let fetched = fetch_of_session(&session, arguments.position.map(SessionPosition), client).await;
     suggestion::with_suggestion(fetched, &session, connection).await
 }
 
-async fn fetch_of_session(session: &SessionName, position: Option<SessionPosition>, client: &Client) -> Result<ProofFile, ExportError> {
+async fn fetch_of_session(
+    session: &SessionName,
+    position: Option<SessionPosition>,
+    client: &Client,
+) -> Result<ProofFile, ExportError> {
     Ok(match position {
         Some(position) => {
             let proof = client.session_proof(session, position).await?;
-            ProofFile { file: proof.encode_to_vec(), checkpoint: proof.checkpoint }
+            ProofFile {
+                file: proof.encode_to_vec(),
+                checkpoint: proof.checkpoint,
+            }
         }
         None => {
             let evidence = client.session_evidence(session).await?;
-            ProofFile { file: evidence.encode_to_vec(), checkpoint: evidence.checkpoint }
+            ProofFile {
+                file: evidence.encode_to_vec(),
+                checkpoint: evidence.checkpoint,
+            }
         }
     })
 }
 
 async fn fetch_of_entry(index: u64, client: &Client) -> Result<ProofFile> {
     let proof = client.tlog_proof(EntryIndex(index)).await?;
-    Ok(ProofFile { file: proof.encode().into_bytes(), checkpoint: proof.checkpoint.into_bytes() })
+    Ok(ProofFile {
+        file: proof.encode().into_bytes(),
+        checkpoint: proof.checkpoint.into_bytes(),
+    })
 }

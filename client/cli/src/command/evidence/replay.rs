@@ -1,7 +1,8 @@
 //! `proofline evidence replay`: all logs through the state machine, on this machine.
 //!
-//! Two things are compared with the verified checkpoint. The tree over the bytes that were read shows that they are the log. The state
-//! machine's output for the same submissions shows that the log is correct.
+//! Two things are compared with the verified checkpoint. The tree over the bytes that were read
+//! shows that they are the log. The state machine's output for the same submissions shows that the
+//! log is correct.
 
 use std::path::PathBuf;
 
@@ -13,7 +14,8 @@ use proofline_client::{EntryReader, Link, ReadMode, TileArchive};
 use proofline_ledger::{Divergence, Replay};
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
-    Checkpoint, EndedLog, EntryIndex, Frontier, LogHash, Policy, TreeHash as _, TreeHead, TreeSize, parse_path, verify_consistency,
+    Checkpoint, EndedLog, EntryIndex, Frontier, LogHash, Policy, TreeHash as _, TreeHead, TreeSize,
+    parse_path, verify_consistency,
 };
 use proofline_views::{
     Connection,
@@ -30,9 +32,9 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  proofline evidence replay --to 10000\n  proofline evidence replay --archive /srv/ledger --policy ledger.policy"
-)]
+#[command(after_help = "Examples:\n  \
+                  proofline evidence replay --to 10000\n  \
+                  proofline evidence replay --archive /srv/ledger --policy ledger.policy")]
 pub(crate) struct ReplayArguments {
     /// Stop before this entry index [default: the newest checkpoint]
     #[arg(long, value_name = "N", conflicts_with = "archive")]
@@ -51,31 +53,56 @@ pub(super) async fn run(
     connect: impl Fn() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match &arguments.archive {
-        Some(directory) => of_archive(&TileArchive::at(directory), &verify::policy(arguments.policy.as_deref(), global)?),
+        Some(directory) => of_archive(
+            &TileArchive::at(directory),
+            &verify::policy(arguments.policy.as_deref(), global)?,
+        ),
         None => of_ledger(arguments, &connect()?).await,
     }
 }
 
 fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
     let all = archive::checkpoints(archive, policy, None)?;
-    let checkpoint = all.last().context("the archive has no log")?.to_checkpoint();
-    let mut replaying = ReplayProgress::new(policy.ended_logs(checkpoint.origin.as_str()).cloned().collect(), checkpoint.size)?;
+    let checkpoint = all
+        .last()
+        .context("the archive has no log")?
+        .to_checkpoint();
+    let mut replaying = ReplayProgress::new(
+        policy
+            .ended_logs(checkpoint.origin.as_str())
+            .cloned()
+            .collect(),
+        checkpoint.size,
+    )?;
     for log in &all {
-        archive.of_log(log.log()).entries(log.size).try_for_each(|entries| entries.map(|entries| replaying.take(log.log(), entries)))?;
+        archive
+            .of_log(log.log())
+            .entries(log.size)
+            .try_for_each(|entries| entries.map(|entries| replaying.take(log.log(), entries)))?;
     }
     let run = replaying.finish();
-    let tree = if head(&run.tree) == checkpoint.head() { TreeMatch::Matches } else { TreeMatch::Differs };
+    let tree = if head(&run.tree) == checkpoint.head() {
+        TreeMatch::Matches
+    } else {
+        TreeMatch::Differs
+    };
     Ok(answer(run, &checkpoint, tree))
 }
 
 async fn of_ledger(arguments: &ReplayArguments, connection: &Connection) -> Result<CommandOutput> {
-    let newest = connection.checked_checkpoint().await?.checkpoint.to_checkpoint();
+    let newest = connection
+        .checked_checkpoint()
+        .await?
+        .checkpoint
+        .to_checkpoint();
     let to = TreeSize(arguments.to.unwrap_or(newest.size.0));
     if to > newest.size {
         bail!("the checkpoint covers {} entries, not {to}", newest.size);
     }
     let ended = connection.ended_logs()?;
-    let last = ended.iter().find(|it| it.number() == logs::log_of(to.0.saturating_sub(1)));
+    let last = ended
+        .iter()
+        .find(|it| it.number() == logs::log_of(to.0.saturating_sub(1)));
     let checkpoint = last.map_or(newest, |it| it.last().clone());
     let run = read(ended, to.min(checkpoint.size), connection).await?;
     let tree = compare_root(&run, &checkpoint, connection).await?;
@@ -83,7 +110,10 @@ async fn of_ledger(arguments: &ReplayArguments, connection: &Connection) -> Resu
 }
 
 fn head(tree: &Frontier<LogHash>) -> TreeHead<LogHash> {
-    TreeHead { size: tree.size(), root: tree.root() }
+    TreeHead {
+        size: tree.size(),
+        root: tree.root(),
+    }
 }
 
 /// The result of a replay.
@@ -109,7 +139,11 @@ enum TreeMatch {
 }
 
 async fn read(ended: Vec<EndedLog>, to: TreeSize, connection: &Connection) -> Result<ReplayResult> {
-    let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), ReadMode::Until(EntryIndex(to.0)));
+    let mut entries = EntryReader::new(
+        connection.client.clone(),
+        EntryIndex(0),
+        ReadMode::Until(EntryIndex(to.0)),
+    );
     let mut replaying = ReplayProgress::new(ended, to)?;
     while let Some(run) = entries.next().await? {
         replaying.take(logs::log_of(run.first.0), run.entries);
@@ -130,9 +164,27 @@ struct ReplayProgress {
 impl ReplayProgress {
     fn new(mut ended: Vec<EndedLog>, size: TreeSize) -> Result<Self> {
         ended.retain(|it| it.number() < logs::log_of(size.0));
-        ensure!(ended.len() == logs::log_of(size.0) as usize, archive::EVERY_END);
-        let bar = progress::bar(ended.iter().map(|it| it.last().size).chain([size]).map(|size| size.within_log().0).sum(), "entries");
-        Ok(Self { bar, ended, earlier: Vec::new(), tree: Frontier::default(), replay: Some(Replay::new()?), divergence: None })
+        ensure!(
+            ended.len() == logs::log_of(size.0) as usize,
+            archive::EVERY_END
+        );
+        let bar = progress::bar(
+            ended
+                .iter()
+                .map(|it| it.last().size)
+                .chain([size])
+                .map(|size| size.within_log().0)
+                .sum(),
+            "entries",
+        );
+        Ok(Self {
+            bar,
+            ended,
+            earlier: Vec::new(),
+            tree: Frontier::default(),
+            replay: Some(Replay::new()?),
+            divergence: None,
+        })
     }
 
     fn take(&mut self, log: u32, entries: Vec<Bytes>) {
@@ -149,7 +201,13 @@ impl ReplayProgress {
     fn finish(self) -> ReplayResult {
         self.bar.finish_and_clear();
         let (state, unfinished) = finish(self.replay);
-        ReplayResult { ended: self.ended, earlier: self.earlier, tree: self.tree, divergence: self.divergence.or(unfinished), state }
+        ReplayResult {
+            ended: self.ended,
+            earlier: self.earlier,
+            tree: self.tree,
+            divergence: self.divergence.or(unfinished),
+            state,
+        }
     }
 }
 
@@ -165,46 +223,98 @@ fn finish(replay: Option<Replay>) -> (Option<DerivedState>, Option<Divergence>) 
         None => (None, None),
         Some(Err(divergence)) => (None, Some(divergence)),
         Some(Ok((ledger, _))) => {
-            let state = DerivedState { log_root: hex::encode(ledger.log_root().0), state_digest: hex::encode(ledger.state_digest().0) };
+            let state = DerivedState {
+                log_root: hex::encode(ledger.log_root().0),
+                state_digest: hex::encode(ledger.state_digest().0),
+            };
             (Some(state), None)
         }
     }
 }
 
-async fn compare_root(run: &ReplayResult, checkpoint: &Checkpoint, connection: &Connection) -> Result<TreeMatch> {
+async fn compare_root(
+    run: &ReplayResult,
+    checkpoint: &Checkpoint,
+    connection: &Connection,
+) -> Result<TreeMatch> {
     let read = head(&run.tree);
     let path = if read.size == checkpoint.head().size {
         Vec::new()
     } else {
-        let request =
-            v1::GetConsistencyProofRequest { first_size: logs::start(checkpoint.size.0) + read.size.0, second_size: checkpoint.size.0 };
-        let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
-        parse_path::<LogHash>(&connection.client.of_log(logs::log_of(checkpoint.size.0)).call(call).await?.path)?
+        let request = v1::GetConsistencyProofRequest {
+            first_size: logs::start(checkpoint.size.0) + read.size.0,
+            second_size: checkpoint.size.0,
+        };
+        let call =
+            |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
+        parse_path::<LogHash>(
+            &connection
+                .client
+                .of_log(logs::log_of(checkpoint.size.0))
+                .call(call)
+                .await?
+                .path,
+        )?
     };
     let is_same = verify_consistency(read, checkpoint.head(), &path).is_ok();
-    Ok(if is_same { TreeMatch::Matches } else { TreeMatch::Differs })
+    Ok(if is_same {
+        TreeMatch::Matches
+    } else {
+        TreeMatch::Differs
+    })
 }
 
 fn answer(run: ReplayResult, checkpoint: &Checkpoint, tree: TreeMatch) -> CommandOutput {
-    let tree = if run.ended.iter().map(|it| it.last().head()).eq(run.earlier.iter().copied()) { tree } else { TreeMatch::Differs };
+    let tree = if run
+        .ended
+        .iter()
+        .map(|it| it.last().head())
+        .eq(run.earlier.iter().copied())
+    {
+        tree
+    } else {
+        TreeMatch::Differs
+    };
     let entries = run.earlier.iter().map(|it| it.size.0).sum::<u64>() + run.tree.size().0;
     let (verdict, exit) = match (&run.divergence, tree) {
         (None, TreeMatch::Matches) => ("the log is what its submissions produce", Exit::Done),
         // Only --to ends inside a batch: nothing is wrong with what was replayed.
-        (Some(Divergence::Incomplete(_)), TreeMatch::Matches) => ("replayed up to a batch that continues after --to", Exit::Done),
-        (Some(_), _) => ("PROVEN WRONG: the log is not what its submissions produce", Exit::ProvenWrong),
-        (None, TreeMatch::Differs) => ("PROVEN WRONG: the entries that were read are not those of the checkpoint", Exit::ProvenWrong),
+        (Some(Divergence::Incomplete(_)), TreeMatch::Matches) => (
+            "replayed up to a batch that continues after --to",
+            Exit::Done,
+        ),
+        (Some(_), _) => (
+            "PROVEN WRONG: the log is not what its submissions produce",
+            Exit::ProvenWrong,
+        ),
+        (None, TreeMatch::Differs) => (
+            "PROVEN WRONG: the entries that were read are not those of the checkpoint",
+            Exit::ProvenWrong,
+        ),
     };
-    let divergence = run.divergence.as_ref().filter(|_| exit == Exit::ProvenWrong).map(ToString::to_string);
-    let (log_root, state_digest) = run.state.map(|it| (it.log_root, it.state_digest)).unwrap_or_default();
+    let divergence = run
+        .divergence
+        .as_ref()
+        .filter(|_| exit == Exit::ProvenWrong)
+        .map(ToString::to_string);
+    let (log_root, state_digest) = run
+        .state
+        .map(|it| (it.log_root, it.state_digest))
+        .unwrap_or_default();
     let rows = [
         ("verdict", verdict.to_owned()),
         ("entries", entries.to_string()),
         ("root of what was read", run.tree.root().to_string()),
         ("root that was derived", log_root.clone()),
-        ("checkpoint", format!("{} {}", checkpoint.size, checkpoint.root)),
+        (
+            "checkpoint",
+            format!("{} {}", checkpoint.size, checkpoint.root),
+        ),
         ("state digest", state_digest.clone()),
-        ("first divergence", divergence.clone().unwrap_or_else(|| "none".to_owned())),
+        (
+            "first divergence",
+            divergence.clone().unwrap_or_else(|| "none".to_owned()),
+        ),
     ];
     let ended = EndedLogs::new(&run.ended);
     let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
@@ -214,7 +324,10 @@ fn answer(run: ReplayResult, checkpoint: &Checkpoint, tree: TreeMatch) -> Comman
         read_root: run.tree.root().to_string(),
         derived_root: log_root,
         state_digest,
-        checkpoint: CheckpointHead { size: checkpoint.size.into(), root: checkpoint.root.to_string() },
+        checkpoint: CheckpointHead {
+            size: checkpoint.size.into(),
+            root: checkpoint.root.to_string(),
+        },
         divergence,
         ended,
     };

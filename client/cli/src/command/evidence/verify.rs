@@ -9,7 +9,10 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{FollowedPolicy, Profile};
-use proofline_verifier::{ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, verify, verify_cose_receipt};
+use proofline_verifier::{
+    ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, verify,
+    verify_cose_receipt,
+};
 use proofline_views::{self as views, report::evidence::Verification};
 
 use crate::{
@@ -23,7 +26,8 @@ use crate::{
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  proofline evidence verify run-42.session-evidence --policy ledger.policy")]
+#[command(after_help = "Example:\n  \
+                  proofline evidence verify run-42.session-evidence --policy ledger.policy")]
 pub(crate) struct VerifyArguments {
     /// Evidence files of any kind
     #[arg(required = true, value_name = "FILE")]
@@ -46,39 +50,53 @@ pub(crate) struct VerifyArguments {
 pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result<CommandOutput> {
     let policy = policy(arguments.policy.as_deref(), global)?;
     let held = held(arguments)?;
-    let entry = arguments.entry.as_ref().map(|path| read(path).with_context(|| path.display().to_string())).transpose()?;
+    let entry = arguments
+        .entry
+        .as_ref()
+        .map(|path| read(path).with_context(|| path.display().to_string()))
+        .transpose()?;
     let mut reports = FileReports::default();
     for file in &arguments.files {
         let report = match read(file) {
-            Ok(bytes) if entry.is_some() => verify_cose_receipt(&bytes, entry.as_deref(), &policy, held.as_ref()),
+            Ok(bytes) if entry.is_some() => {
+                verify_cose_receipt(&bytes, entry.as_deref(), &policy, held.as_ref())
+            }
             Ok(bytes) => verify(&bytes, &policy, held.as_ref()),
             Err(error) => Report::unreadable(error.to_string()),
         };
         reports.add(file.to_string_lossy().into_owned(), report);
     }
     // An audit that is not proven complete is undecided, although its integrity is verified.
-    let exit = Some(exit_of(reports.integrity())).filter(|exit| *exit != Exit::Done || reports.exit_code() == 0).unwrap_or(Exit::Undecided);
+    let exit = Some(exit_of(reports.integrity()))
+        .filter(|exit| *exit != Exit::Done || reports.exit_code() == 0)
+        .unwrap_or(Exit::Undecided);
     Ok(CommandOutput::new(reports.to_string(), Verification::of(&reports)?).with_exit(exit))
 }
 
-/// Reads the given trust policy, else the profile's with the changes of nodes and logs that were followed under it.
+/// Reads the given trust policy, else the profile's with the changes of nodes and logs that were
+/// followed under it.
 pub(crate) fn policy(given: Option<&Path>, global: &GlobalOptions) -> Result<Policy> {
     let policy = match (given, &global.profile.clone().or_else(identity::profile)) {
-        (Some(path), _) => {
-            Policy::parse(&read(path).with_context(|| path.display().to_string())?).with_context(|| path.display().to_string())?
-        }
+        (Some(path), _) => Policy::parse(&read(path).with_context(|| path.display().to_string())?)
+            .with_context(|| path.display().to_string())?,
         (None, Some(profile)) => {
             let followed = FollowedPolicy::new(&Profile::load(profile)?, |_| ()).load()?;
             views::connection::held_beside(profile, global.held.clone()).remembered(&followed)?
         }
-        (None, None) => return Err(UsageError("no trust policy: give --policy FILE, or a profile").into()),
+        (None, None) => {
+            return Err(UsageError("no trust policy: give --policy FILE, or a profile").into());
+        }
     };
-    policy.warnings().for_each(|warning| errln!("warning: {warning}"));
+    policy
+        .warnings()
+        .for_each(|warning| errln!("warning: {warning}"));
     Ok(policy)
 }
 
 fn held(arguments: &VerifyArguments) -> Result<Option<HeldCheckpoint>> {
-    let Some(path) = &arguments.consistent_with else { return Ok(None) };
+    let Some(path) = &arguments.consistent_with else {
+        return Ok(None);
+    };
     let file = read(path).with_context(|| path.display().to_string())?;
     let checkpoint = proofline_verifier::checkpoint_in(&file).unwrap_or(file);
     let proof = match &arguments.consistency_proof {
@@ -93,11 +111,20 @@ fn held(arguments: &VerifyArguments) -> Result<Option<HeldCheckpoint>> {
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     if path.is_dir() {
-        return Err(io::Error::new(io::ErrorKind::IsADirectory, "it is a directory. If evidence was unpacked, give the original zip file"));
+        return Err(io::Error::new(
+            io::ErrorKind::IsADirectory,
+            "it is a directory. If evidence was unpacked, give the original zip file",
+        ));
     }
     let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
+    File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        Err(io::ErrorKind::FileTooLarge.into())
+    } else {
+        Ok(bytes)
+    }
 }
 
 pub(crate) fn exit_of(integrity: Integrity) -> Exit {

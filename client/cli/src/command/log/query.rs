@@ -23,14 +23,34 @@ pub(crate) struct QueryArguments {
     window: WindowArguments,
     #[command(flatten)]
     filter: FilterArguments,
-    /// Print lines for other systems: JSON events of the Open Cybersecurity Schema Framework (OCSF), or CSV
+    /// Print lines for other systems: JSON events of the Open Cybersecurity Schema Framework
+    /// (OCSF), or CSV
     #[arg(long, value_enum)]
     format: Option<LineFormat>,
 }
 
 impl From<QueryArguments> for LineageArguments {
-    fn from(QueryArguments { keys, window: WindowArguments { from, to, purpose }, filter, format }: QueryArguments) -> Self {
-        let reach = ScopeArguments { direction: DirectionName::Both, depth: 0, kind: Vec::new(), from, to, purpose };
-        Self { keys, reach, filter, format }
+    fn from(
+        QueryArguments {
+            keys,
+            window: WindowArguments { from, to, purpose },
+            filter,
+            format,
+        }: QueryArguments,
+    ) -> Self {
+        let reach = ScopeArguments {
+            direction: DirectionName::Both,
+            depth: 0,
+            kind: Vec::new(),
+            from,
+            to,
+            purpose,
+        };
+        Self {
+            keys,
+            reach,
+            filter,
+            format,
+        }
     }
 }

@@ -21,7 +21,10 @@ pub(crate) struct EntryArguments {
     pub(crate) index: u64,
 }
 
-pub(super) async fn run(arguments: &EntryArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    arguments: &EntryArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let proven = views::entry::verified(arguments.index, connection).await?;
     let entry = DecodedEntry::new(&proven.exact)?;
     let mut text = facts([
@@ -37,14 +40,24 @@ pub(super) async fn run(arguments: &EntryArguments, connection: &Connection) -> 
     let mut findings = FindingCounts::default();
     findings.add(entry.findings());
     text.push_str(&findings.in_words(connection).await);
-    text.push_str(&format!("\n{}\n", printable(&serde_json::to_value(&entry)?)?));
+    text.push_str(&format!(
+        "\n{}\n",
+        printable(&serde_json::to_value(&entry)?)?
+    ));
     Ok(CommandOutput::new(text, entry.with_proof(&proven)))
 }
 
 fn proven_by(checkpoint: &VerifiedCheckpoint) -> String {
     match checkpoint.end {
-        Some(_) => format!("in log {}, whose end the trust policy names", checkpoint.log()),
-        None => format!("in the tree of {}, cosigned by {}", entries_in_words(checkpoint.size), cosigners(checkpoint)),
+        Some(_) => format!(
+            "in log {}, whose end the trust policy names",
+            checkpoint.log()
+        ),
+        None => format!(
+            "in the tree of {}, cosigned by {}",
+            entries_in_words(checkpoint.size),
+            cosigners(checkpoint)
+        ),
     }
 }
 

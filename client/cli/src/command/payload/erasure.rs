@@ -23,7 +23,8 @@ pub(crate) struct TargetArguments {
     /// Identity provider that the subject belongs to
     #[arg(long, default_value = "", conflicts_with_all = ["session", "entry"])]
     issuer: String,
-    /// Subject of the person as in events, or their e-mail address: the payloads that they initiated or own
+    /// Subject of the person as in events, or their e-mail address: the payloads that they
+    /// initiated or own
     #[arg(long, group = "target", required_unless_present_any = ["session", "entry"])]
     subject: Option<String>,
     /// A session
@@ -58,25 +59,65 @@ pub(crate) struct EraseArguments {
 }
 
 impl From<TargetArguments> for v1::GetErasureRequest {
-    fn from(TargetArguments { tenant, issuer, subject, session, entry }: TargetArguments) -> Self {
+    fn from(
+        TargetArguments {
+            tenant,
+            issuer,
+            subject,
+            session,
+            entry,
+        }: TargetArguments,
+    ) -> Self {
         let (subject, session_id) = (subject.unwrap_or_default(), session.unwrap_or_default());
-        Self { tenant_id: tenant, issuer, subject, session_id, entry_index: entry.unwrap_or(0), with_command: false }
+        Self {
+            tenant_id: tenant,
+            issuer,
+            subject,
+            session_id,
+            entry_index: entry.unwrap_or(0),
+            with_command: false,
+        }
     }
 }
 
-pub(super) async fn erase(arguments: EraseArguments, connection: &Connection) -> Result<CommandOutput> {
-    let EraseArguments { mut target, without_sub_agents, ground, signing } = arguments;
+pub(super) async fn erase(
+    arguments: EraseArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let EraseArguments {
+        mut target,
+        without_sub_agents,
+        ground,
+        signing,
+    } = arguments;
     if let Some(subject) = target.subject {
-        return erase_subject(v1::EraseSubject { tenant_id: target.tenant, issuer: target.issuer, subject, ground }, &signing, connection)
-            .await;
+        return erase_subject(
+            v1::EraseSubject {
+                tenant_id: target.tenant,
+                issuer: target.issuer,
+                subject,
+                ground,
+            },
+            &signing,
+            connection,
+        )
+        .await;
     }
     if let Some(typed) = &mut target.session {
-        *typed = names::session(&target.tenant, typed, connection).await?.session_id;
+        *typed = names::session(&target.tenant, typed, connection)
+            .await?
+            .session_id;
     }
     let command = if without_sub_agents {
-        v1::ErasePayloads { tenant_id: target.tenant, session_ids: target.session.into_iter().collect(), ..Default::default() }
+        v1::ErasePayloads {
+            tenant_id: target.tenant,
+            session_ids: target.session.into_iter().collect(),
+            ..Default::default()
+        }
     } else {
-        views::retention::erasure_command(target.into(), connection).await?.value
+        views::retention::erasure_command(target.into(), connection)
+            .await?
+            .value
     };
     let action = Action::ErasePayloads(v1::ErasePayloads { ground, ..command });
     let description = escape(&describe::action_detail(&action));
@@ -87,15 +128,33 @@ pub(super) async fn erase(arguments: EraseArguments, connection: &Connection) ->
     Ok(submission.into())
 }
 
-/// Erases a person under every spelling that has payloads: an address may have pseudonyms of several keys, and older entries in clear.
-async fn erase_subject(typed: v1::EraseSubject, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
-    let action = |subject: &str| Action::EraseSubject(v1::EraseSubject { subject: subject.to_owned(), ..typed.clone() });
-    let (all, recorded) = names::subjects(&typed.tenant_id, &typed.issuer, &typed.subject, connection).await?;
+/// Erases a person under every spelling that has payloads: an address may have pseudonyms of
+/// several keys, and older entries in clear.
+async fn erase_subject(
+    typed: v1::EraseSubject,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let action = |subject: &str| {
+        Action::EraseSubject(v1::EraseSubject {
+            subject: subject.to_owned(),
+            ..typed.clone()
+        })
+    };
+    let (all, recorded) =
+        names::subjects(&typed.tenant_id, &typed.issuer, &typed.subject, connection).await?;
     if signing.sign_to.is_some() || all.len() == 1 {
         let first = recorded.first().or(all.first()).unwrap_or(&typed.subject);
         for other in all.iter().filter(|it| *it != first) {
-            let why = if recorded.contains(other) { "entries also have them" } else { "they may also own payloads" };
-            errln!("note: {why} as {}, which needs a command file of its own", escape(other));
+            let why = if recorded.contains(other) {
+                "entries also have them"
+            } else {
+                "they may also own payloads"
+            };
+            errln!(
+                "note: {why} as {}, which needs a command file of its own",
+                escape(other)
+            );
         }
         return submit(action(first), signing, connection).await;
     }
@@ -104,54 +163,105 @@ async fn erase_subject(typed: v1::EraseSubject, signing: &SigningArguments, conn
         match sign_and_submit(action(subject), signing, connection).await {
             Ok(submission) => erased.push((subject, submission)),
             Err(error) if is_unknown_subject(&error) => unknown = unknown.or(Some(error)),
-            Err(error) => failure = failure.or(Some(error.context(format!("{subject} was not erased")))),
+            Err(error) => {
+                failure = failure.or(Some(error.context(format!("{subject} was not erased"))))
+            }
         }
     }
-    let text: String = erased.iter().map(|(subject, it)| format!("as {}: {}", escape(subject), it.text)).collect();
+    let text: String = erased
+        .iter()
+        .map(|(subject, it)| format!("as {}: {}", escape(subject), it.text))
+        .collect();
     // The document is that of one command, so prefer one that needs attention.
     erased.sort_by_key(|(_, it)| it.exit != Exit::Done);
-    let Some((_, mut submission)) = erased.pop() else { return Err(failure.or(unknown).context("the person has no name in the log")?) };
+    let Some((_, mut submission)) = erased.pop() else {
+        return Err(failure
+            .or(unknown)
+            .context("the person has no name in the log")?);
+    };
     submission.text = text;
-    Ok(failure.into_iter().fold(submission.into(), CommandOutput::with_error))
+    Ok(failure
+        .into_iter()
+        .fold(submission.into(), CommandOutput::with_error))
 }
 
 fn is_unknown_subject(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(CommandError::Call(call)) if call.refusal().is_some_and(|it| it.reason == Reason::UnknownSubject))
 }
 
-/// Returns the spelling of a person whose erasure is furthest behind, among those that entries have or that were erased.
-async fn least_erased(target: &TargetArguments, typed: &str, connection: &Connection) -> Result<String> {
-    let (all, recorded) = names::subjects(&target.tenant, &target.issuer, typed, connection).await?;
+/// Returns the spelling of a person whose erasure is furthest behind, among those that entries have
+/// or that were erased.
+async fn least_erased(
+    target: &TargetArguments,
+    typed: &str,
+    connection: &Connection,
+) -> Result<String> {
+    let (all, recorded) =
+        names::subjects(&target.tenant, &target.issuer, typed, connection).await?;
     let mut states = Vec::new();
     for subject in all.iter().filter(|_| all.len() > 1) {
         let (tenant_id, issuer) = (target.tenant.clone(), target.issuer.clone());
-        let request = v1::GetErasureRequest { tenant_id, issuer, subject: subject.clone(), ..Default::default() };
+        let request = v1::GetErasureRequest {
+            tenant_id,
+            issuer,
+            subject: subject.clone(),
+            ..Default::default()
+        };
         let found = views::retention::erasure(request, connection).await?.value;
         let has_keys = found.nodes.iter().any(|node| node.keys > 0);
         if found.erased_by != 0 || has_keys || recorded.contains(subject) {
             let is_done = found.nodes.iter().all(|node| found.is_done_on(node));
-            states.push(((found.erased_by != 0, is_done, std::cmp::Reverse(found.erased_by)), subject));
+            states.push((
+                (
+                    found.erased_by != 0,
+                    is_done,
+                    std::cmp::Reverse(found.erased_by),
+                ),
+                subject,
+            ));
         }
     }
     if states.len() > 1 {
         let listed: Vec<_> = states
             .iter()
-            .map(|((is_erased, ..), it)| format!("{} ({})", escape(it), if *is_erased { "erased" } else { "never erased" }))
+            .map(|((is_erased, ..), it)| {
+                format!(
+                    "{} ({})",
+                    escape(it),
+                    if *is_erased { "erased" } else { "never erased" }
+                )
+            })
             .collect();
-        errln!("the log has this person as {}; the one that is furthest behind follows", listed.join(" and "));
+        errln!(
+            "the log has this person as {}; the one that is furthest behind follows",
+            listed.join(" and ")
+        );
     }
-    Ok(states.into_iter().min().map(|(_, subject)| subject).or(all.first()).map_or(typed, String::as_str).to_owned())
+    Ok(states
+        .into_iter()
+        .min()
+        .map(|(_, subject)| subject)
+        .or(all.first())
+        .map_or(typed, String::as_str)
+        .to_owned())
 }
 
-pub(super) async fn status(mut target: TargetArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn status(
+    mut target: TargetArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     if let Some(typed) = &target.subject {
         target.subject = Some(least_erased(&target, typed, connection).await?);
     }
     if let Some(typed) = &mut target.session {
-        *typed = names::session(&target.tenant, typed, connection).await?.session_id;
+        *typed = names::session(&target.tenant, typed, connection)
+            .await?
+            .session_id;
     }
     let is_subject = target.subject.is_some();
-    let found = views::retention::erasure(target.into(), connection).await?.value;
+    let found = views::retention::erasure(target.into(), connection)
+        .await?
+        .value;
     if found.erased_by == 0 {
         return Ok(CommandOutput::new("never erased\n".to_owned(), found));
     }
@@ -167,26 +277,52 @@ pub(super) async fn status(mut target: TargetArguments, connection: &Connection)
             (true, true) => "written again",
             (true, false) => "not written again yet",
         };
-        [node.node_id.to_string(), node.name.clone(), state, files.to_owned(), node.keys.to_string()]
+        [
+            node.node_id.to_string(),
+            node.name.clone(),
+            state,
+            files.to_owned(),
+            node.keys.to_string(),
+        ]
     });
     let nodes = if is_subject {
-        table(["NODE", "NAME", "KEYS FROM BEFORE", "FILES", "KEYS NOW"], rows)
+        table(
+            ["NODE", "NAME", "KEYS FROM BEFORE", "FILES", "KEYS NOW"],
+            rows,
+        )
     } else {
-        table(["NODE", "NAME", "PAYLOADS", "FILES"], rows.map(|[node, name, state, files, _]| [node, name, state, files]))
+        table(
+            ["NODE", "NAME", "PAYLOADS", "FILES"],
+            rows.map(|[node, name, state, files, _]| [node, name, state, files]),
+        )
     };
     let deadline = |deadline: &Option<RelayDeadline>| match deadline {
-        Some(RelayDeadline { destroyed_by, passed: true }) => format!("destroyed by {destroyed_by}: that time has passed"),
-        Some(RelayDeadline { destroyed_by, passed: false }) => format!("may exist until {destroyed_by}"),
+        Some(RelayDeadline {
+            destroyed_by,
+            passed: true,
+        }) => format!("destroyed by {destroyed_by}: that time has passed"),
+        Some(RelayDeadline {
+            destroyed_by,
+            passed: false,
+        }) => format!("may exist until {destroyed_by}"),
         None => String::new(),
     };
-    let relays =
-        facts([("copies on running relays", deadline(&found.relay_copies)), ("of telemetry", deadline(&found.relay_telemetry_copies))]);
+    let relays = facts([
+        ("copies on running relays", deadline(&found.relay_copies)),
+        ("of telemetry", deadline(&found.relay_telemetry_copies)),
+    ]);
     let text = format!(
-        "erased at index {}, committed at {}\n{nodes}\n{relays}\
-         A stopped relay destroys its copies at its next start. Undelivered content is refused on arrival, and destroyed then.\n",
+        "erased at index {}, committed at {}\n\
+         {nodes}\n\
+         {relays}A stopped relay destroys its copies at its next start. Undelivered content is \
+         refused on arrival, and destroyed then.\n",
         found.erased_by,
         describe::time(found.erased_unix_ns),
     );
-    let exit = if found.nodes.iter().all(is_done) { Exit::Done } else { Exit::Degraded };
+    let exit = if found.nodes.iter().all(is_done) {
+        Exit::Done
+    } else {
+        Exit::Degraded
+    };
     Ok(CommandOutput::new(text, found).with_exit(exit))
 }

@@ -14,14 +14,14 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum HoldCommand {
     /// Protect payloads from erasure; each containment does so by itself
-    #[command(
-        after_help = "Example:\n  proofline payload hold place session run-42 --tenant acme --matter 'case 12' --authority 'district court' --signer rita=rita.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline payload hold place session run-42 --tenant acme --matter 'case 12' \
+                      --authority 'district court' --signer rita=rita.key.pem")]
     Place(Box<HoldArguments>),
     /// Release a hold; takes two responder keys
-    #[command(
-        after_help = "Example:\n  proofline payload hold release 3 --reason 'case settled' --signer rita=rita.key.pem --signer sam=sam.key.pem"
-    )]
+    #[command(after_help = "Example:\n  \
+                      proofline payload hold release 3 --reason 'case settled' --signer \
+                      rita=rita.key.pem --signer sam=sam.key.pem")]
     Release {
         /// Number of the hold
         id: u64,
@@ -88,26 +88,83 @@ impl From<HoldTargetKind> for v1::TargetKind {
 pub(super) async fn run(command: HoldCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         HoldCommand::Place(it) => {
-            let HoldArguments { kind, id, tenant, matter, authority, signing } = *it;
-            let target = v1::Target { kind: v1::TargetKind::from(kind).into(), tenant_id: tenant, id };
-            let action =
-                |target| Action::PlaceHold(v1::PlaceHold { target: Some(target), matter: matter.clone(), authority: authority.clone() });
-            let target = crate::command::signing::cover_older_spellings(&target, action, &signing, connection).await?;
+            let HoldArguments {
+                kind,
+                id,
+                tenant,
+                matter,
+                authority,
+                signing,
+            } = *it;
+            let target = v1::Target {
+                kind: v1::TargetKind::from(kind).into(),
+                tenant_id: tenant,
+                id,
+            };
+            let action = |target| {
+                Action::PlaceHold(v1::PlaceHold {
+                    target: Some(target),
+                    matter: matter.clone(),
+                    authority: authority.clone(),
+                })
+            };
+            let target = crate::command::signing::cover_older_spellings(
+                &target, action, &signing, connection,
+            )
+            .await?;
             submit(action(target), &signing, connection).await
         }
-        HoldCommand::Release { id, reason, signing } => {
-            submit(Action::ReleaseHold(v1::ReleaseHold { hold_id: id, reason }), &signing, connection).await
+        HoldCommand::Release {
+            id,
+            reason,
+            signing,
+        } => {
+            submit(
+                Action::ReleaseHold(v1::ReleaseHold {
+                    hold_id: id,
+                    reason,
+                }),
+                &signing,
+                connection,
+            )
+            .await
         }
         HoldCommand::List { tenant, released } => holds(&tenant, released, connection).await,
     }
 }
 
-pub(crate) async fn holds(tenant: &str, released: bool, connection: &Connection) -> Result<CommandOutput> {
-    let list = views::retention::holds(tenant, Listing::all_if(released), connection).await?.value;
+pub(crate) async fn holds(
+    tenant: &str,
+    released: bool,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let list = views::retention::holds(tenant, Listing::all_if(released), connection)
+        .await?
+        .value;
     let rows = list.holds.iter().map(|it| {
-        let state = if it.released_by_index == 0 { "in force".to_owned() } else { format!("released by entry {}", it.released_by_index) };
-        let target = it.target.as_ref().map_or_else(String::new, describe::target);
-        [it.hold_id.to_string(), target, it.matter.clone(), it.authority.clone(), it.placed_index.to_string(), state]
+        let state = if it.released_by_index == 0 {
+            "in force".to_owned()
+        } else {
+            format!("released by entry {}", it.released_by_index)
+        };
+        let target = it
+            .target
+            .as_ref()
+            .map_or_else(String::new, describe::target);
+        [
+            it.hold_id.to_string(),
+            target,
+            it.matter.clone(),
+            it.authority.clone(),
+            it.placed_index.to_string(),
+            state,
+        ]
     });
-    Ok(CommandOutput::new(table(["ID", "HELD", "MATTER", "AUTHORITY", "PLACED BY", "STATE"], rows), list))
+    Ok(CommandOutput::new(
+        table(
+            ["ID", "HELD", "MATTER", "AUTHORITY", "PLACED BY", "STATE"],
+            rows,
+        ),
+        list,
+    ))
 }

@@ -13,10 +13,11 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RetentionCommand {
-    /// Set how many days payloads of a tenant are kept: at least 1, or 183 before apply version 3; takes two registrars
-    #[command(
-        after_help = "Example:\n  proofline payload retention set 400 --tenant acme --reason 'AI Act 19(1)' --signer alice=alice.key.pem --signer bob=bob.key.pem"
-    )]
+    /// Set how many days payloads of a tenant are kept: at least 1, or 183 before apply version 3;
+    /// takes two registrars
+    #[command(after_help = "Example:\n  \
+                      proofline payload retention set 400 --tenant acme --reason 'AI Act 19(1)' \
+                      --signer alice=alice.key.pem --signer bob=bob.key.pem")]
     Set {
         /// Days to keep payloads
         days: u32,
@@ -38,10 +39,27 @@ pub(crate) enum RetentionCommand {
     },
 }
 
-pub(super) async fn run(command: RetentionCommand, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    command: RetentionCommand,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     match command {
-        RetentionCommand::Set { days, tenant, reason, signing } => {
-            submit(Action::SetRetention(v1::SetRetention { tenant_id: tenant, days, reason }), &signing, connection).await
+        RetentionCommand::Set {
+            days,
+            tenant,
+            reason,
+            signing,
+        } => {
+            submit(
+                Action::SetRetention(v1::SetRetention {
+                    tenant_id: tenant,
+                    days,
+                    reason,
+                }),
+                &signing,
+                connection,
+            )
+            .await
         }
         RetentionCommand::Show { tenant } => show(&tenant, connection).await,
     }
@@ -49,7 +67,13 @@ pub(super) async fn run(command: RetentionCommand, connection: &Connection) -> R
 
 async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let report = views::retention::retention(tenant, connection).await?.value;
-    let in_days = |days: u32| if days == 1 { "1 day".to_owned() } else { format!("{days} days") };
+    let in_days = |days: u32| {
+        if days == 1 {
+            "1 day".to_owned()
+        } else {
+            format!("{days} days")
+        }
+    };
     let setting = match report.days {
         0 => "none: nothing is deleted by age".to_owned(),
         days => format!("{}, set by entry {}", in_days(days), report.set_by_index),
@@ -61,13 +85,30 @@ async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let mut text = facts([
         ("floor", in_days(report.floor_days)),
         ("setting", setting),
-        ("payloads", format!("{} ({} bytes) on the node that answers", report.payloads, report.bytes)),
+        (
+            "payloads",
+            format!(
+                "{} ({} bytes) on the node that answers",
+                report.payloads, report.bytes
+            ),
+        ),
         ("oldest", oldest),
-        ("kept by holds", format!("{} past their time", report.kept_by_holds)),
+        (
+            "kept by holds",
+            format!("{} past their time", report.kept_by_holds),
+        ),
     ]);
     let rows = report.holds.iter().map(|hold| {
-        let target = hold.target.as_ref().map_or_else(String::new, describe::target);
-        [hold.hold_id.to_string(), target, hold.matter.clone(), hold.authority.clone()]
+        let target = hold
+            .target
+            .as_ref()
+            .map_or_else(String::new, describe::target);
+        [
+            hold.hold_id.to_string(),
+            target,
+            hold.matter.clone(),
+            hold.authority.clone(),
+        ]
     });
     text += &table(["HOLD", "ON", "MATTER", "AUTHORITY"], rows);
     Ok(CommandOutput::new(text, report))

@@ -5,7 +5,9 @@ use clap::{Args, ValueEnum};
 use proofline_proto::v1::{self, command::Action};
 use proofline_views::{Connection, clock::now_ns, lineage::Window, names};
 
-use crate::{arguments::SigningArguments, command::signing::submit, exit::UsageError, output::CommandOutput};
+use crate::{
+    arguments::SigningArguments, command::signing::submit, exit::UsageError, output::CommandOutput,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct SignOffArguments {
@@ -37,10 +39,15 @@ impl SignOffArguments {
         window: &Window,
         connection: &Connection,
     ) -> Result<Option<CommandOutput>> {
-        let Some((decision, reason)) = self.sign_off.zip(self.reason.as_ref()) else { return Ok(None) };
+        let Some((decision, reason)) = self.sign_off.zip(self.reason.as_ref()) else {
+            return Ok(None);
+        };
         let period = window.of_tenant(tenant);
         if period.from_unix_ns == 0 || period.to_index != 0 {
-            return Err(UsageError("a sign-off is for a period: give --period, or times in --from and --to").into());
+            return Err(UsageError(
+                "a sign-off is for a period: give --period, or times in --from and --to",
+            )
+            .into());
         }
         let decision = match decision {
             DecisionName::Keep => v1::ReviewDecision::Keep,
@@ -51,10 +58,16 @@ impl SignOffArguments {
             tenant_id: period.tenant_id,
             agent_id: agent.to_owned(),
             from_unix_ns: period.from_unix_ns,
-            to_unix_ns: if period.to_unix_ns == 0 { now_ns() } else { period.to_unix_ns },
+            to_unix_ns: if period.to_unix_ns == 0 {
+                now_ns()
+            } else {
+                period.to_unix_ns
+            },
             decision: decision.into(),
             reason: names::free_text(tenant, reason, connection)?,
         };
-        Ok(Some(submit(Action::SignOffReview(review), &self.signing, connection).await?))
+        Ok(Some(
+            submit(Action::SignOffReview(review), &self.signing, connection).await?,
+        ))
     }
 }

@@ -22,12 +22,42 @@ pub(crate) struct UnresolvedArguments {
 }
 
 /// Lists allowed intents without an outcome.
-pub(super) async fn run(UnresolvedArguments { tenant, older_than }: UnresolvedArguments, connection: &Connection) -> Result<CommandOutput> {
-    let before = (older_than > 0).then(|| now_ns().saturating_sub(older_than.saturating_mul(SECOND_NS)).max(1));
-    let list = views::action::unresolved(&tenant, before, None, connection).await?.value;
-    let rows = list.intents.iter().map(|intent| {
-        let v1::UnresolvedIntent { index, committed_unix_ns, tenant_id, session_id, agent_id, tool, .. } = intent.0.clone();
-        [index.to_string(), describe::time(committed_unix_ns), tenant_id, session_id, agent_id, tool]
+pub(super) async fn run(
+    UnresolvedArguments { tenant, older_than }: UnresolvedArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let before = (older_than > 0).then(|| {
+        now_ns()
+            .saturating_sub(older_than.saturating_mul(SECOND_NS))
+            .max(1)
     });
-    Ok(CommandOutput::new(table(["INTENT", "COMMITTED", "TENANT", "SESSION", "AGENT", "TOOL"], rows), list))
+    let list = views::action::unresolved(&tenant, before, None, connection)
+        .await?
+        .value;
+    let rows = list.intents.iter().map(|intent| {
+        let v1::UnresolvedIntent {
+            index,
+            committed_unix_ns,
+            tenant_id,
+            session_id,
+            agent_id,
+            tool,
+            ..
+        } = intent.0.clone();
+        [
+            index.to_string(),
+            describe::time(committed_unix_ns),
+            tenant_id,
+            session_id,
+            agent_id,
+            tool,
+        ]
+    });
+    Ok(CommandOutput::new(
+        table(
+            ["INTENT", "COMMITTED", "TENANT", "SESSION", "AGENT", "TOOL"],
+            rows,
+        ),
+        list,
+    ))
 }

@@ -14,16 +14,33 @@ use crate::{arguments::SigningArguments, command::signing::sign_and_submit};
 pub(super) fn read_maps(given: &[PathBuf]) -> Result<Vec<BundleFile>> {
     let mut files: Vec<BundleFile> = Vec::new();
     for path in given {
-        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        ensure!(files.iter().all(|file| !file.tool_maps.contains(&name)), "two tool maps are called {name}: rename {}", path.display());
+        let name = path
+            .file_stem()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        ensure!(
+            files.iter().all(|file| !file.tool_maps.contains(&name)),
+            "two tool maps are called {name}: rename {}",
+            path.display()
+        );
         let parts = match path.to_str().and_then(ToolMap::shipped_files) {
-            Some(shipped) => shipped.map(|(name, text)| (format!("{name}.toml"), text.to_owned())).to_vec(),
+            Some(shipped) => shipped
+                .map(|(name, text)| (format!("{name}.toml"), text.to_owned()))
+                .to_vec(),
             None => vec![(format!("{name}.toml"), read_file(path)?)],
         };
         for (file_name, text) in parts {
-            match files.iter_mut().find(|file| file.name == file_name && file.text == text) {
+            match files
+                .iter_mut()
+                .find(|file| file.name == file_name && file.text == text)
+            {
                 Some(shared) => shared.tool_maps.push(name.clone()),
-                None => files.push(BundleFile { name: file_name, tool_maps: vec![name.clone()], text }),
+                None => files.push(BundleFile {
+                    name: file_name,
+                    tool_maps: vec![name.clone()],
+                    text,
+                }),
             }
         }
     }
@@ -32,31 +49,68 @@ pub(super) fn read_maps(given: &[PathBuf]) -> Result<Vec<BundleFile>> {
 
 fn read_file(path: &Path) -> Result<String> {
     if !path.exists() && path.extension().is_none() {
-        bail!("{} is neither a file nor a shipped map: {}", path.display(), ToolMap::shipped_names().collect::<Vec<_>>().join(", "));
+        bail!(
+            "{} is neither a file nor a shipped map: {}",
+            path.display(),
+            ToolMap::shipped_names().collect::<Vec<_>>().join(", ")
+        );
     }
     let text = proofline_client::read_text(path).with_context(|| path.display().to_string())?;
-    let map: ToolMap = text.parse().with_context(|| format!("{} is not a tool map", path.display()))?;
-    map.warnings().iter().for_each(|warning| errln!("warning: {}: {warning}", path.display()));
+    let map: ToolMap = text
+        .parse()
+        .with_context(|| format!("{} is not a tool map", path.display()))?;
+    map.warnings()
+        .iter()
+        .for_each(|warning| errln!("warning: {}: {warning}", path.display()));
     Ok(text)
 }
 
-/// Returns the `rules` and the `bundle` of an activation. Rules stay readable in the command as long as everything fits into one entry.
-pub(super) fn pack(rules: &str, mut files: Vec<BundleFile>) -> Result<(String, Option<v1::RuleBundle>)> {
-    let of_maps = (!files.is_empty()).then(|| pack_bundle(&files)).transpose()?;
-    if rules.len() + of_maps.as_ref().map_or(0, |bundle| bundle.deflated.len()) <= BUNDLE_PART_BYTES_MAX {
+/// Returns the `rules` and the `bundle` of an activation. Rules stay readable in the command as
+/// long as everything fits into one entry.
+pub(super) fn pack(
+    rules: &str,
+    mut files: Vec<BundleFile>,
+) -> Result<(String, Option<v1::RuleBundle>)> {
+    let of_maps = (!files.is_empty())
+        .then(|| pack_bundle(&files))
+        .transpose()?;
+    if rules.len() + of_maps.as_ref().map_or(0, |bundle| bundle.deflated.len())
+        <= BUNDLE_PART_BYTES_MAX
+    {
         return Ok((rules.to_owned(), of_maps));
     }
-    files.push(BundleFile { name: "rules.cedar".to_owned(), tool_maps: Vec::new(), text: rules.to_owned() });
+    files.push(BundleFile {
+        name: "rules.cedar".to_owned(),
+        tool_maps: Vec::new(),
+        text: rules.to_owned(),
+    });
     Ok((String::new(), Some(pack_bundle(&files)?)))
 }
 
-/// Submits the beginning of the stream in parts, until the rest fits into the activation. That takes one registrar, and changes nothing.
-pub(super) async fn stage(bundle: &mut v1::RuleBundle, signing: &SigningArguments, connection: &Connection) -> Result<()> {
-    let now = SigningArguments { signers: signing.signers.iter().take(1).cloned().collect(), sign_to: None, valid_for: signing.valid_for };
+/// Submits the beginning of the stream in parts, until the rest fits into the activation. That
+/// takes one registrar, and changes nothing.
+pub(super) async fn stage(
+    bundle: &mut v1::RuleBundle,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<()> {
+    let now = SigningArguments {
+        signers: signing.signers.iter().take(1).cloned().collect(),
+        sign_to: None,
+        valid_for: signing.valid_for,
+    };
     while bundle.deflated.len() > BUNDLE_PART_BYTES_MAX {
-        let part = v1::StageRules { deflated: bundle.deflated.drain(..BUNDLE_PART_BYTES_MAX).collect() };
+        let part = v1::StageRules {
+            deflated: bundle.deflated.drain(..BUNDLE_PART_BYTES_MAX).collect(),
+        };
         let submission = sign_and_submit(Action::StageRules(part), &now, connection).await?;
-        bundle.part_indexes.push(submission.committed().context("a part of the bundle was not committed")?.index.0);
+        bundle.part_indexes.push(
+            submission
+                .committed()
+                .context("a part of the bundle was not committed")?
+                .index
+                .0,
+        );
     }
     Ok(())
 }

@@ -7,7 +7,9 @@ use clap::Args;
 use proofline_ledger::{Rehearsal, RuleSet, UnixNanos};
 use proofline_proto::v1::{self, Verdict, command::Action, event::Body};
 use proofline_tools::needs_refusal;
-use proofline_views::{self as views, Connection, Proto, clock::now_ns, describe, report::rules::CallExplanation};
+use proofline_views::{
+    self as views, Connection, Proto, clock::now_ns, describe, report::rules::CallExplanation,
+};
 
 use super::pack;
 use crate::{
@@ -20,29 +22,41 @@ const EXAMPLE: &str = "example";
 
 #[derive(Debug, Args)]
 pub(crate) struct ExplainArguments {
-    /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set [default: the rules in force]
+    /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
+    /// [default: the rules in force]
     #[arg(value_name = "FILE")]
     rules: Vec<PathBuf>,
     #[command(flatten)]
     call: CallArguments,
 }
 
-pub(super) async fn run(arguments: &ExplainArguments, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
+pub(super) async fn run(
+    arguments: &ExplainArguments,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     let map = &arguments.call.map;
-    let connection = (arguments.rules.is_empty() || map.needs_log()).then(connect).transpose()?;
+    let connection = (arguments.rules.is_empty() || map.needs_log())
+        .then(connect)
+        .transpose()?;
     let maps = match &connection {
-        Some(connection) if !map.tools.is_empty() => map.load_from_log(connection, &connection.client, "").await?,
+        Some(connection) if !map.tools.is_empty() => {
+            map.load_from_log(connection, &connection.client, "")
+                .await?
+        }
         _ => map.load()?,
     };
     let call = arguments.call.classify(&maps.selection.tools, "")?;
     let set = match connection.filter(|_| arguments.rules.is_empty()) {
-        Some(connection) => {
-            views::rules::activated(None, &connection).await?.value.parse()?.context("no rules are in force: name a file or a pack")?
-        }
+        Some(connection) => views::rules::activated(None, &connection)
+            .await?
+            .value
+            .parse()?
+            .context("no rules are in force: name a file or a pack")?,
         None => pack::load(&arguments.rules)?,
     };
     let receipt = judge(&set, &call.intent)?;
-    let is_refused = receipt.verdict() == Verdict::Allow && needs_refusal(&call.intent, &receipt.findings);
+    let is_refused =
+        receipt.verdict() == Verdict::Allow && needs_refusal(&call.intent, &receipt.findings);
     let explanation = CallExplanation {
         go: receipt.verdict() == Verdict::Allow && !is_refused,
         is_mapped: call.is_mapped,
@@ -50,7 +64,8 @@ pub(super) async fn run(arguments: &ExplainArguments, connect: impl FnOnce() -> 
         intent: Proto(call.intent),
         receipt: Proto(receipt),
     };
-    let note = "Judged as the first call of a new session, by a registered agent and an approved server. Nothing was recorded.";
+    let note = "Judged as the first call of a new session, by a registered agent and an approved \
+                server. Nothing was recorded.";
     Ok(CommandOutput::new(text(&explanation, &set), explanation).with_note(note.to_owned()))
 }
 
@@ -64,24 +79,53 @@ fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
         technical_owner: example(),
         ..Default::default()
     }))?;
-    if let Some(server_id) = intent.tool.as_ref().map(|tool| tool.server_id.clone()).filter(|id| !id.is_empty()) {
-        let server = v1::RegisterServer { tenant_id: example(), server_id, approved: true, ..Default::default() };
+    if let Some(server_id) = intent
+        .tool
+        .as_ref()
+        .map(|tool| tool.server_id.clone())
+        .filter(|id| !id.is_empty())
+    {
+        let server = v1::RegisterServer {
+            tenant_id: example(),
+            server_id,
+            approved: true,
+            ..Default::default()
+        };
         ledger.govern(Action::RegisterServer(server))?;
     }
-    let initiator = v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: example(), ..Default::default() };
-    let agent = v1::Agent { agent_id: example(), ..Default::default() };
+    let initiator = v1::Principal {
+        kind: v1::PrincipalKind::Human.into(),
+        subject: example(),
+        ..Default::default()
+    };
+    let agent = v1::Agent {
+        agent_id: example(),
+        ..Default::default()
+    };
     let (_, receipt) = ledger.append(&v1::Event {
         event_id: vec![1; 16],
         tenant_id: example(),
         observed_unix_ns: ledger.now().0,
         vantage: v1::Vantage::SelfReported.into(),
-        session: Some(v1::SessionRef { session_id: example(), ..Default::default() }),
-        attribution: Some(v1::Attribution { initiator: Some(initiator), agent: Some(agent), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: example(),
+            ..Default::default()
+        }),
+        attribution: Some(v1::Attribution {
+            initiator: Some(initiator),
+            agent: Some(agent),
+            ..Default::default()
+        }),
         body: Some(Body::ActionIntent(intent.clone())),
         ..Default::default()
     })?;
     let reason = receipt.rejection();
-    ensure!(reason == v1::RejectionReason::Unspecified, "the ledger would reject the call: {} {}", reason.label(), receipt.field);
+    ensure!(
+        reason == v1::RejectionReason::Unspecified,
+        "the ledger would reject the call: {} {}",
+        reason.label(),
+        receipt.field
+    );
     Ok(receipt)
 }
 
@@ -92,7 +136,11 @@ fn text(explanation: &CallExplanation, set: &RuleSet) -> String {
         Verdict::Allow if !explanation.go => "refused, because a value is unreadable",
         verdict => describe::verdict(verdict),
     };
-    let mapped = if explanation.is_mapped { "" } else { " (in no tool map, so rules see only its name: give --tools)" };
+    let mapped = if explanation.is_mapped {
+        ""
+    } else {
+        " (in no tool map, so rules see only its name: give --tools)"
+    };
     let mut rows = vec![
         ("verdict", verdict.to_owned()),
         ("tool", format!("{}{mapped}", tool.name)),
@@ -102,14 +150,35 @@ fn text(explanation: &CallExplanation, set: &RuleSet) -> String {
         ("egress", word(intent.egress().label())),
         ("amount", format!("{} minor units", intent.amount_minor)),
     ];
-    rows.extend(explanation.unreadable.iter().map(|value| ("unreadable", value.clone())));
+    rows.extend(
+        explanation
+            .unreadable
+            .iter()
+            .map(|value| ("unreadable", value.clone())),
+    );
     rows.extend(receipt.findings.iter().map(|finding| {
-        let description = set.rules().find(|rule| rule.id == finding.rule_id).map_or("", |rule| &rule.description);
+        let description = set
+            .rules()
+            .find(|rule| rule.id == finding.rule_id)
+            .map_or("", |rule| &rule.description);
         ("finding", format!("{}  {description}", finding.rule_id))
     }));
-    let resource =
-        |it: &v1::Resource| [it.uri.clone(), word(it.environment().label()), word(it.classification().label()), it.tags.join(" ")];
-    format!("{}\n{}", facts(rows), table(["RESOURCE", "ENVIRONMENT", "CLASSIFICATION", "TAGS"], intent.resources.iter().map(resource)))
+    let resource = |it: &v1::Resource| {
+        [
+            it.uri.clone(),
+            word(it.environment().label()),
+            word(it.classification().label()),
+            it.tags.join(" "),
+        ]
+    };
+    format!(
+        "{}\n{}",
+        facts(rows),
+        table(
+            ["RESOURCE", "ENVIRONMENT", "CLASSIFICATION", "TAGS"],
+            intent.resources.iter().map(resource)
+        )
+    )
 }
 
 /// Writes a value of an enumeration as rules and tool maps do.

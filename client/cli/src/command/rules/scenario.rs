@@ -49,9 +49,13 @@ pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<CommandOutput> {
     let mut played = Vec::new();
     for path in files {
         let text = proofline_client::read_text(path).with_context(|| path.display().to_string())?;
-        let scenarios: serde_json::Result<Vec<Scenario>> =
-            if text.trim_start().starts_with('[') { serde_json::from_str(&text) } else { serde_json::from_str(&text).map(|one| vec![one]) };
-        let scenarios = scenarios.with_context(|| format!("{} has no scenarios", path.display()))?;
+        let scenarios: serde_json::Result<Vec<Scenario>> = if text.trim_start().starts_with('[') {
+            serde_json::from_str(&text)
+        } else {
+            serde_json::from_str(&text).map(|one| vec![one])
+        };
+        let scenarios =
+            scenarios.with_context(|| format!("{} has no scenarios", path.display()))?;
         for scenario in scenarios {
             let name = format!("{}: {}", path.display(), scenario.scenario);
             let mistakes = scenario.play(rules).with_context(|| name.clone())?;
@@ -65,32 +69,60 @@ fn answer(played: Vec<ScenarioResult>) -> CommandOutput {
     let failed = played.iter().filter(|it| !it.mistakes.is_empty()).count();
     let mut text = String::new();
     for it in &played {
-        let mark = if it.mistakes.is_empty() { "ok  " } else { "FAIL" };
+        let mark = if it.mistakes.is_empty() {
+            "ok  "
+        } else {
+            "FAIL"
+        };
         text.push_str(&format!("{mark}  {}\n", escape(&it.name)));
-        it.mistakes.iter().for_each(|mistake| text.push_str(&format!("      {}\n", escape(mistake))));
+        it.mistakes
+            .iter()
+            .for_each(|mistake| text.push_str(&format!("      {}\n", escape(mistake))));
     }
     text.push_str(&format!("{} scenarios, {failed} failed\n", played.len()));
 
-    let exit = if failed == 0 { Exit::Done } else { Exit::ProvenWrong };
-    CommandOutput::new(text, RuleTest { scenarios: played, failed }).with_exit(exit)
+    let exit = if failed == 0 {
+        Exit::Done
+    } else {
+        Exit::ProvenWrong
+    };
+    CommandOutput::new(
+        text,
+        RuleTest {
+            scenarios: played,
+            failed,
+        },
+    )
+    .with_exit(exit)
 }
 
 impl Scenario {
     fn play(self, rules: &str) -> Result<Vec<String>> {
-        let at = Timestamp::from_str(self.at.as_deref().unwrap_or(NOON)).context("\"at\" is not a time, such as 2026-03-02T02:00:00Z")?;
+        let at = Timestamp::from_str(self.at.as_deref().unwrap_or(NOON))
+            .context("\"at\" is not a time, such as 2026-03-02T02:00:00Z")?;
         let mut ledger = Rehearsal::new(UnixNanos(u64::try_from(at.as_nanosecond())?), rules)?;
         let mut mistakes = Vec::new();
         for (number, step) in self.steps.into_iter().enumerate() {
             let number = number + 1;
-            let said = step.play(&mut ledger, &self.defaults, number).with_context(|| format!("step {number}"))?;
-            mistakes.extend(said.into_iter().map(|mistake| format!("step {number}: {mistake}")));
+            let said = step
+                .play(&mut ledger, &self.defaults, number)
+                .with_context(|| format!("step {number}"))?;
+            mistakes.extend(
+                said.into_iter()
+                    .map(|mistake| format!("step {number}: {mistake}")),
+            );
         }
         Ok(mistakes)
     }
 }
 
 impl ScenarioStep {
-    fn play(self, ledger: &mut Rehearsal, defaults: &Map<String, Value>, number: usize) -> Result<Vec<String>> {
+    fn play(
+        self,
+        ledger: &mut Rehearsal,
+        defaults: &Map<String, Value>,
+        number: usize,
+    ) -> Result<Vec<String>> {
         if let Some(seconds) = self.wait_s {
             ledger.wait(seconds.saturating_mul(1_000_000_000));
         }
@@ -107,23 +139,37 @@ impl ScenarioStep {
         let times = self.repeat.unwrap_or(1).max(1);
         let mut mistakes = Vec::new();
         for time in 1..=times {
-            let name = self.name.clone().unwrap_or_else(|| format!("step {number}, {time}"));
+            let name = self
+                .name
+                .clone()
+                .unwrap_or_else(|| format!("step {number}, {time}"));
             let event = read(defaults, event, &name, ledger.now())?;
             let (_, receipt) = ledger.append(&event)?;
             let nothing = BTreeSet::new();
-            let (verdict, findings) =
-                if time == times { (self.verdict.as_deref().unwrap_or("allow"), &self.findings) } else { ("allow", &nothing) };
-            mistakes.extend(compare(&receipt, verdict, findings).into_iter().map(|it| match times {
-                1 => it,
-                _ => format!("time {time}: {it}"),
-            }));
+            let (verdict, findings) = if time == times {
+                (self.verdict.as_deref().unwrap_or("allow"), &self.findings)
+            } else {
+                ("allow", &nothing)
+            };
+            mistakes.extend(compare(&receipt, verdict, findings).into_iter().map(
+                |it| match times {
+                    1 => it,
+                    _ => format!("time {time}: {it}"),
+                },
+            ));
         }
         Ok(mistakes)
     }
 }
 
-/// Builds an event from the defaults and the step, with an id derived from its name and the current time.
-fn read(defaults: &Map<String, Value>, event: &Map<String, Value>, name: &str, now: UnixNanos) -> Result<v1::Event> {
+/// Builds an event from the defaults and the step, with an id derived from its name and the current
+/// time.
+fn read(
+    defaults: &Map<String, Value>,
+    event: &Map<String, Value>,
+    name: &str,
+    now: UnixNanos,
+) -> Result<v1::Event> {
     let mut json = Value::Object(defaults.clone());
     merge(&mut json, &Value::Object(event.clone()));
     resolve(&mut json);
@@ -169,7 +215,10 @@ fn id_of(name: &str) -> String {
 
 fn compare(receipt: &v1::EventReceipt, verdict: &str, findings: &BTreeSet<String>) -> Vec<String> {
     if receipt.rejection() != v1::RejectionReason::Unspecified {
-        return vec![format!("the ledger rejects the event: {}", receipt.rejection().as_str_name())];
+        return vec![format!(
+            "the ledger rejects the event: {}",
+            receipt.rejection().as_str_name()
+        )];
     }
     let mut mistakes = Vec::new();
     let got = describe::decision(receipt.verdict()).to_ascii_lowercase();
@@ -177,9 +226,17 @@ fn compare(receipt: &v1::EventReceipt, verdict: &str, findings: &BTreeSet<String
         mistakes.push(format!("verdict {got}, expected {verdict}"));
     }
     let is_of_rules = |it: &&v1::Finding| it.kind() != v1::FindingKind::BuiltIn;
-    let found: BTreeSet<String> = receipt.findings.iter().filter(is_of_rules).map(|it| it.rule_id.clone()).collect();
+    let found: BTreeSet<String> = receipt
+        .findings
+        .iter()
+        .filter(is_of_rules)
+        .map(|it| it.rule_id.clone())
+        .collect();
     let listed = |of: BTreeSet<&String>| of.into_iter().cloned().collect::<Vec<_>>().join(", ");
-    let (missing, extra) = (listed(findings.difference(&found).collect()), listed(found.difference(findings).collect()));
+    let (missing, extra) = (
+        listed(findings.difference(&found).collect()),
+        listed(found.difference(findings).collect()),
+    );
     if !missing.is_empty() {
         mistakes.push(format!("not found: {missing}"));
     }

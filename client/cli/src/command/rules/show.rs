@@ -11,11 +11,17 @@ use crate::{
     output::{CommandOutput, facts},
 };
 
-/// Shows one rule of a set. Built-in findings, and shipped rules that are not in force, have a description too.
+/// Shows one rule of a set. Built-in findings, and shipped rules that are not in force, have a
+/// description too.
 pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<CommandOutput> {
     let Some(detail) = RuleDetail::find(id, set) else {
-        let hint = "`proofline rules show` lists the rules; --activated INDEX shows an earlier set".to_owned();
-        return Err(NotFoundError { what: format!("no rule {id:?} is in this set"), hint }.into());
+        let hint = "`proofline rules show` lists the rules; --activated INDEX shows an earlier set"
+            .to_owned();
+        return Err(NotFoundError {
+            what: format!("no rule {id:?} is in this set"),
+            hint,
+        }
+        .into());
     };
     let text = match &detail {
         RuleDetail::Rule { summary, source } => {
@@ -29,12 +35,24 @@ pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<CommandOutput> {
                 ("severity", severity),
                 ("asi", asi),
             ]);
-            source.lines().fold(facts + "\n", |text, line| text + &escape(line) + "\n")
+            source
+                .lines()
+                .fold(facts + "\n", |text, line| text + &escape(line) + "\n")
         }
         RuleDetail::Finding { description, .. } => {
-            let found_by =
-                if id.starts_with(BUILT_IN) { "the ledger itself, with any rules" } else { "a shipped rule that is not in this set" };
-            facts([("finding", id), ("means", description), ("found by", found_by)].map(|(name, value)| (name, value.to_owned())))
+            let found_by = if id.starts_with(BUILT_IN) {
+                "the ledger itself, with any rules"
+            } else {
+                "a shipped rule that is not in this set"
+            };
+            facts(
+                [
+                    ("finding", id),
+                    ("means", description),
+                    ("found by", found_by),
+                ]
+                .map(|(name, value)| (name, value.to_owned())),
+            )
         }
     };
     Ok(CommandOutput::new(text, detail))
@@ -54,18 +72,44 @@ mod tests {
         let set = RuleSet::parse(&pack::read(Path::new("proofline")).unwrap()).unwrap();
         for rule in set.rules() {
             let shown = show(&rule.id, Some(&set)).unwrap();
-            let Some(RuleDetail::Rule { source, .. }) = RuleDetail::find(&rule.id, Some(&set)) else { panic!("{} is missing", rule.id) };
-            assert!(source.starts_with(&format!("@id(\"{}\")", rule.id)) && source.ends_with(';'), "{source}");
+            let Some(RuleDetail::Rule { source, .. }) = RuleDetail::find(&rule.id, Some(&set))
+            else {
+                panic!("{} is missing", rule.id)
+            };
+            assert!(
+                source.starts_with(&format!("@id(\"{}\")", rule.id)) && source.ends_with(';'),
+                "{source}"
+            );
             assert_eq!(source.matches("@id(").count(), 1, "{source}");
-            assert!(shown.text.contains(&escape(&rule.description)), "{}", shown.text);
+            assert!(
+                shown.text.contains(&escape(&rule.description)),
+                "{}",
+                shown.text
+            );
         }
     }
 
     #[test]
     fn a_finding_of_no_rule_in_force_has_words_and_an_unknown_id_is_an_error() {
-        assert!(show("built-in/observed-time-gap", None).unwrap().text.contains("differ by more than one hour"));
-        assert!(show("D06-blast-radius", None).unwrap().text.contains("not in this set"));
-        assert!(show("D06", None).err().unwrap().to_string().contains("no rule \"D06\""));
+        assert!(
+            show("built-in/observed-time-gap", None)
+                .unwrap()
+                .text
+                .contains("differ by more than one hour")
+        );
+        assert!(
+            show("D06-blast-radius", None)
+                .unwrap()
+                .text
+                .contains("not in this set")
+        );
+        assert!(
+            show("D06", None)
+                .err()
+                .unwrap()
+                .to_string()
+                .contains("no rule \"D06\"")
+        );
     }
 
     #[test]
@@ -73,6 +117,12 @@ mod tests {
         let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
         let shown = show("D06-blast-radius", Some(&RuleSet::parse(own).unwrap())).unwrap();
-        assert!(!shown.text.contains(rule_description("D06-blast-radius").unwrap()), "{}", shown.text);
+        assert!(
+            !shown
+                .text
+                .contains(rule_description("D06-blast-radius").unwrap()),
+            "{}",
+            shown.text
+        );
     }
 }

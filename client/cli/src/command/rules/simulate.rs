@@ -1,4 +1,5 @@
-//! `proofline rules simulate`: runs candidate rules over the log, and writes a report that an activation can reference.
+//! `proofline rules simulate`: runs candidate rules over the log, and writes a report that an
+//! activation can reference.
 
 use std::{fs, path::Path};
 
@@ -17,23 +18,42 @@ use crate::{
 };
 
 /// Returns the digest of a report that an activation of these rules may name: BLAKE3 of the file.
-pub(super) fn report_digest(file: &Path, rules: &RuleSet, connection: &Connection) -> Result<blake3::Hash> {
+pub(super) fn report_digest(
+    file: &Path,
+    rules: &RuleSet,
+    connection: &Connection,
+) -> Result<blake3::Hash> {
     let bytes = fs::read(file).with_context(|| file.display().to_string())?;
-    let form: SimulationReport =
-        serde_json::from_slice(&bytes).with_context(|| format!("{} is not a simulation report", file.display()))?;
+    let form: SimulationReport = serde_json::from_slice(&bytes)
+        .with_context(|| format!("{} is not a simulation report", file.display()))?;
     if form.schema != SimulationResult::SCHEMA {
-        bail!("{} is not a simulation report: its schema is {:?}", file.display(), form.schema);
+        bail!(
+            "{} is not a simulation report: its schema is {:?}",
+            file.display(),
+            form.schema
+        );
     }
     if form.rule_set_digest != hex::encode(rules.digest().0) {
-        bail!("{} is a report on other rules, with digest {}: simulate these, or omit --simulation", file.display(), form.rule_set_digest);
+        bail!(
+            "{} is a report on other rules, with digest {}: simulate these, or omit --simulation",
+            file.display(),
+            form.rule_set_digest
+        );
     }
     if form.origin != connection.profile.origin {
-        bail!("{} is a report on another ledger, {}: simulate here, or omit --simulation", file.display(), form.origin);
+        bail!(
+            "{} is a report on another ledger, {}: simulate here, or omit --simulation",
+            file.display(),
+            form.origin
+        );
     }
     Ok(blake3::hash(&bytes))
 }
 
-pub(super) async fn run(arguments: &SimulateArguments, connection: &Connection) -> Result<CommandOutput> {
+pub(super) async fn run(
+    arguments: &SimulateArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let window = (!arguments.recent).then_some((arguments.from, arguments.to));
     let found = simulate(&pack::load(&arguments.rules)?, window, connection).await?;
     let mut text = text(&found, arguments.out.as_deref())?;
@@ -43,15 +63,22 @@ pub(super) async fn run(arguments: &SimulateArguments, connection: &Connection) 
     Ok(CommandOutput::new(text, found))
 }
 
-/// Evaluates candidate rules on the events from one entry until another or the end; without a window, on the recent events.
-pub(crate) async fn simulate(candidate: &RuleSet, window: Option<(u64, Option<u64>)>, connection: &Connection) -> Result<SimulationResult> {
+/// Evaluates candidate rules on the events from one entry until another or the end; without a
+/// window, on the recent events.
+pub(crate) async fn simulate(
+    candidate: &RuleSet,
+    window: Option<(u64, Option<u64>)>,
+    connection: &Connection,
+) -> Result<SimulationResult> {
     let bar = progress::bar(0, "entries");
     let advance = |read, total| {
         bar.set_length(total);
         bar.set_position(read);
     };
     let result = match window {
-        Some((from, to)) => views::rules::simulation::simulate(candidate, from, to, connection, advance).await,
+        Some((from, to)) => {
+            views::rules::simulation::simulate(candidate, from, to, connection, advance).await
+        }
         None => views::rules::simulation::simulate_recent(candidate, connection, advance).await,
     };
     bar.finish_and_clear();
@@ -60,8 +87,16 @@ pub(crate) async fn simulate(candidate: &RuleSet, window: Option<(u64, Option<u6
 
 /// Describes a result, and writes its report if a file is named.
 pub(super) fn text(result: &SimulationResult, out: Option<&Path>) -> Result<String> {
-    let rows =
-        result.report.rules.iter().map(|(rule, it)| [rule, &it.kept, &it.added, &it.removed, &it.examples.join(" ")].map(String::clone));
+    let rows = result.report.rules.iter().map(|(rule, it)| {
+        [
+            rule,
+            &it.kept,
+            &it.added,
+            &it.removed,
+            &it.examples.join(" "),
+        ]
+        .map(String::clone)
+    });
     let mut text = table(["RULE", "SAME", "ADDED", "REMOVED", "FIRST ENTRIES"], rows);
     text.push_str(&match result.report.events.as_str() {
         "0" if result.report.from == "0" => "no event to judge: the log has none yet\n".to_owned(),
@@ -72,8 +107,13 @@ pub(super) fn text(result: &SimulationResult, out: Option<&Path>) -> Result<Stri
         ),
     });
     if let Some(file) = out {
-        write_file(file, result.file.as_bytes(), IfExists::Replaced).with_context(|| file.display().to_string())?;
-        text.push_str(&format!("report {}, digest {}\n", file.display(), result.digest));
+        write_file(file, result.file.as_bytes(), IfExists::Replaced)
+            .with_context(|| file.display().to_string())?;
+        text.push_str(&format!(
+            "report {}, digest {}\n",
+            file.display(),
+            result.digest
+        ));
     }
     Ok(text)
 }

@@ -21,12 +21,18 @@ pub(crate) struct BlastRadiusArguments {
     #[arg(value_name = "SESSION", required_unless_present = "named")]
     session: Option<String>,
     /// Session id, as an option
-    #[arg(long = "session", value_name = "SESSION", conflicts_with = "session", hide = true)]
+    #[arg(
+        long = "session",
+        value_name = "SESSION",
+        conflicts_with = "session",
+        hide = true
+    )]
     named: Option<String>,
     /// Tenant of the session
     #[arg(long, env = "PROOFLINE_TENANT")]
     pub(crate) tenant: String,
-    /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+    /// Stop before this entry index or time [default: the end of the log now; waits until that is
+    /// provable]
     #[arg(long, value_name = "INDEX|TIME")]
     pub(crate) to: Option<WindowBound>,
     /// Purpose of the query: recorded in the log with your identity
@@ -38,13 +44,30 @@ impl BlastRadiusArguments {
     /// Returns the start keys: one session.
     pub(crate) fn keys(&self) -> KeyArguments {
         let session = self.session.iter().chain(&self.named).cloned().collect();
-        KeyArguments { session, tenant: Some(self.tenant.clone()), ..KeyArguments::default() }
+        KeyArguments {
+            session,
+            tenant: Some(self.tenant.clone()),
+            ..KeyArguments::default()
+        }
     }
 }
 
-pub(super) async fn run(arguments: BlastRadiusArguments, connection: &Connection) -> Result<CommandOutput> {
-    let (starts, window) = (query::starts(&arguments.keys())?, Window { from: None, to: arguments.to, purpose: arguments.purpose });
-    let radius = views::lineage::blast_radius(starts, v1::LineageDirection::Down, &window, connection).await?.value;
+pub(super) async fn run(
+    arguments: BlastRadiusArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let (starts, window) = (
+        query::starts(&arguments.keys())?,
+        Window {
+            from: None,
+            to: arguments.to,
+            purpose: arguments.purpose,
+        },
+    );
+    let radius =
+        views::lineage::blast_radius(starts, v1::LineageDirection::Down, &window, connection)
+            .await?
+            .value;
     let exit = query_result::exit_of(radius.summary.completeness());
     Ok(CommandOutput::new(query_result::blast_radius(&radius), radius).with_exit(exit))
 }

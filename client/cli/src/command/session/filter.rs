@@ -25,7 +25,8 @@ pub(crate) struct SessionFilterArguments {
     /// List only sessions in which an event got this verdict
     #[arg(long, value_enum, help_heading = FILTERS)]
     verdict: Option<VerdictName>,
-    /// List only sessions that were active at this time (RFC 3339, a date, yesterday, 24h) or later, by the collector's clock
+    /// List only sessions that were active at this time (RFC 3339, a date, yesterday, 24h) or
+    /// later, by the collector's clock
     #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
     happened_from: Option<u64>,
     /// List only sessions that began before this time, by the collector's clock

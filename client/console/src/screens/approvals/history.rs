@@ -19,7 +19,11 @@ use crate::{
 };
 
 const ROWS: usize = 25;
-const ANSWERS: [(&str, Answer); 3] = [("approved", Answer::Approved), ("denied", Answer::Denied), ("withdrawn", Answer::Withdrawn)];
+const ANSWERS: [(&str, Answer); 3] = [
+    ("approved", Answer::Approved),
+    ("denied", Answer::Denied),
+    ("withdrawn", Answer::Withdrawn),
+];
 
 #[derive(Default)]
 pub(super) struct History {
@@ -29,37 +33,67 @@ pub(super) struct History {
 }
 
 pub(super) async fn answers(at: &RequestContext) -> Result<Indexed<(Page<AnswerRow>, Choices)>> {
-    let [agent, tool, operator] = ["agent", "tool", "approver"].map(|name| at.query.get(name).map(str::to_owned));
-    let filter = AnswerFilter { answer: at.query.choice("decision", &ANSWERS)?, agent, tool, operator, before: at.query.number("before")? };
+    let [agent, tool, operator] =
+        ["agent", "tool", "approver"].map(|name| at.query.get(name).map(str::to_owned));
+    let filter = AnswerFilter {
+        answer: at.query.choice("decision", &ANSWERS)?,
+        agent,
+        tool,
+        operator,
+        before: at.query.number("before")?,
+    };
     let index = at.index().await?;
     let found = index.read(move |reader| {
-        let mut choices = Choices::read(reader, &[("agent", Dimension::Agent), ("tool", Dimension::Tool)])?;
+        let mut choices = Choices::read(
+            reader,
+            &[("agent", Dimension::Agent), ("tool", Dimension::Tool)],
+        )?;
         choices.add("approver", reader.approvers(CHOICES_MAX)?);
         Ok((reader.answers(&filter, ROWS)?, choices))
     });
     found.await
 }
 
-pub(super) async fn reasons(at: &RequestContext, indexes: Vec<u64>) -> BTreeMap<u64, Result<String, String>> {
+pub(super) async fn reasons(
+    at: &RequestContext,
+    indexes: Vec<u64>,
+) -> BTreeMap<u64, Result<String, String>> {
     let connection = &at.connection().with_short_timeout();
     let reason = |index: u64| async move {
         let read = async {
             let entry = LogEntry::parse(&connection.client.entry(EntryIndex(index)).await?)?;
-            anyhow::Ok(operator_decision(&entry).context("the entry is not a command")?.reason)
+            anyhow::Ok(
+                operator_decision(&entry)
+                    .context("the entry is not a command")?
+                    .reason,
+            )
         };
         (index, read.await.map_err(|error| at.error(&error).text))
     };
-    futures::future::join_all(indexes.into_iter().map(reason)).await.into_iter().collect()
+    futures::future::join_all(indexes.into_iter().map(reason))
+        .await
+        .into_iter()
+        .collect()
 }
 
 impl History {
     pub(super) fn indexes(&self) -> Vec<u64> {
-        self.answers.get().iter().flat_map(|(page, _)| &page.rows).map(|it| it.entry_index).collect()
+        self.answers
+            .get()
+            .iter()
+            .flat_map(|(page, _)| &page.rows)
+            .map(|it| it.entry_index)
+            .collect()
     }
 
     pub(super) fn show(&self, at: &RequestContext) -> Markup {
         let kept = QueryParams::of("answered", 1);
-        let decisions = [("", "Any"), ("approved", "Approved"), ("denied", "Denied"), ("withdrawn", "Withdrawn")];
+        let decisions = [
+            ("", "Any"),
+            ("approved", "Approved"),
+            ("denied", "Denied"),
+            ("withdrawn", "Withdrawn"),
+        ];
         html! {
             form.fields.filter action="/approvals" {
                 (html::hidden(&kept.clone().and("tenant", &at.tenant)))

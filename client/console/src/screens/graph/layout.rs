@@ -37,7 +37,8 @@ pub(super) struct Shape<'a> {
     pub(super) width: usize,
 }
 
-/// A column and a shape. In a later column than the shape's own, it is the lane in which the shape's lines cross that column.
+/// A column and a shape. In a later column than the shape's own, it is the lane in which the
+/// shape's lines cross that column.
 type Slot = (usize, usize);
 
 impl<'a> Drawing<'a> {
@@ -45,41 +46,89 @@ impl<'a> Drawing<'a> {
         let mut shapes = fold(graph);
         let mut columns: Vec<_> = shapes.iter().map(|it| it.column).collect();
         columns.dedup();
-        let homes: Vec<Slot> =
-            shapes.iter().enumerate().map(|(shape, it)| (columns.partition_point(|of| *of < it.column), shape)).collect();
-        let slots: BTreeMap<_, _> =
-            shapes.iter().zip(&homes).flat_map(|(it, home)| it.ids.iter().map(|id| ((it.column, *id), *home))).collect();
+        let homes: Vec<Slot> = shapes
+            .iter()
+            .enumerate()
+            .map(|(shape, it)| (columns.partition_point(|of| *of < it.column), shape))
+            .collect();
+        let slots: BTreeMap<_, _> = shapes
+            .iter()
+            .zip(&homes)
+            .flat_map(|(it, home)| it.ids.iter().map(|id| ((it.column, *id), *home)))
+            .collect();
         let slot = |(column, id): &'a Node| slots.get(&(*column, id.as_str())).copied();
         let mut segments = BTreeMap::<(Slot, Slot), Option<Reach>>::new();
-        for (from, to, reach) in graph.edges.iter().filter_map(|((from, to), reach)| Some((slot(from)?, slot(to)?, *reach))) {
-            let route: Vec<_> = [from].into_iter().chain((from.0 + 1..to.0).map(|column| (column, from.1))).chain([to]).collect();
+        for (from, to, reach) in graph
+            .edges
+            .iter()
+            .filter_map(|((from, to), reach)| Some((slot(from)?, slot(to)?, *reach)))
+        {
+            let route: Vec<_> = [from]
+                .into_iter()
+                .chain((from.0 + 1..to.0).map(|column| (column, from.1)))
+                .chain([to])
+                .collect();
             for [left, right] in route.array_windows().filter(|[left, right]| left != right) {
                 let known = segments.entry((*left, *right)).or_default();
                 *known = reach.max(*known);
             }
         }
         let is_box = |slot: &Slot| homes.get(slot.1) == Some(slot);
-        let (middles, height) = rows(columns.len(), &homes, &segments, |slot| if is_box(slot) { BOX_HEIGHT } else { LANE_HEIGHT });
+        let (middles, height) = rows(columns.len(), &homes, &segments, |slot| {
+            if is_box(slot) {
+                BOX_HEIGHT
+            } else {
+                LANE_HEIGHT
+            }
+        });
         let spans = spans(&columns);
         let width_of = |slot: &Slot| spans.get(slot.0).map_or(0, |(_, width)| *width);
-        let corner = |slot: &Slot| (spans.get(slot.0).map_or(0, |(x, _)| *x), HEADING_HEIGHT + middles.get(slot).copied().unwrap_or(0));
+        let corner = |slot: &Slot| {
+            (
+                spans.get(slot.0).map_or(0, |(x, _)| *x),
+                HEADING_HEIGHT + middles.get(slot).copied().unwrap_or(0),
+            )
+        };
         for (shape, home) in shapes.iter_mut().zip(&homes) {
-            (shape.x, shape.y, shape.width) = (corner(home).0, corner(home).1 - BOX_HEIGHT / 2, width_of(home));
+            (shape.x, shape.y, shape.width) = (
+                corner(home).0,
+                corner(home).1 - BOX_HEIGHT / 2,
+                width_of(home),
+            );
         }
         let path = |(from, to): &(Slot, Slot)| {
             let ((left, y1), (x2, y2)) = (corner(from), corner(to));
             let x1 = left + width_of(from);
             match (from.0 == to.0, x1.midpoint(x2)) {
-                (true, _) => format!("M{x1} {y1}C{0} {y1} {0} {y2} {x1} {y2}", x1 + COLUMN_GAP / 2),
+                (true, _) => format!(
+                    "M{x1} {y1}C{0} {y1} {0} {y2} {x1} {y2}",
+                    x1 + COLUMN_GAP / 2
+                ),
                 (false, bend) => {
-                    format!("M{x1} {y1}C{bend} {y1} {bend} {y2} {x2} {y2}H{}", if is_box(to) { x2 } else { x2 + width_of(to) })
+                    format!(
+                        "M{x1} {y1}C{bend} {y1} {bend} {y2} {x2} {y2}H{}",
+                        if is_box(to) { x2 } else { x2 + width_of(to) }
+                    )
                 }
             }
         };
-        let mut paths: Vec<_> = segments.iter().map(|(ends, reach)| (path(ends), *reach)).collect();
+        let mut paths: Vec<_> = segments
+            .iter()
+            .map(|(ends, reach)| (path(ends), *reach))
+            .collect();
         paths.sort_by_key(|(_, reach)| *reach);
-        let columns: Vec<_> = columns.into_iter().enumerate().map(|(position, column)| (column, corner(&(position, 0)).0)).collect();
-        Self { width: spans.last().map_or(0, |(x, width)| x + width + 2), height: HEADING_HEIGHT + height, columns, shapes, paths }
+        let columns: Vec<_> = columns
+            .into_iter()
+            .enumerate()
+            .map(|(position, column)| (column, corner(&(position, 0)).0))
+            .collect();
+        Self {
+            width: spans.last().map_or(0, |(x, width)| x + width + 2),
+            height: HEADING_HEIGHT + height,
+            columns,
+            shapes,
+            paths,
+        }
     }
 }
 
@@ -90,36 +139,78 @@ fn spans(columns: &[Column]) -> Vec<(usize, usize)> {
         Column::Tool => 4,
         Column::Data => 5,
     };
-    let (gaps, weights) = (columns.len().saturating_sub(1), columns.iter().map(weight).sum::<usize>());
-    let widths: Vec<_> = columns.iter().map(|it| ((WIDTH - gaps * COLUMN_GAP) * weight(it) / weights).min(BOX_WIDTH_MAX)).collect();
+    let (gaps, weights) = (
+        columns.len().saturating_sub(1),
+        columns.iter().map(weight).sum::<usize>(),
+    );
+    let widths: Vec<_> = columns
+        .iter()
+        .map(|it| ((WIDTH - gaps * COLUMN_GAP) * weight(it) / weights).min(BOX_WIDTH_MAX))
+        .collect();
     let gap = (WIDTH - widths.iter().sum::<usize>()) / gaps.max(1);
-    widths.into_iter().scan(2, |x, width| Some((std::mem::replace(x, *x + width + gap), width))).collect()
+    widths
+        .into_iter()
+        .scan(2, |x, width| {
+            Some((std::mem::replace(x, *x + width + gap), width))
+        })
+        .collect()
 }
 
-/// Returns the shapes by column. A full column keeps the start of the query, what was blocked and what is sensitive.
+/// Returns the shapes by column. A full column keeps the start of the query, what was blocked and
+/// what is sensitive.
 fn fold<'a>(graph: &'a Graph<'a>) -> Vec<Shape<'a>> {
     let (nodes, mut shapes): (Vec<_>, _) = (graph.nodes.iter().collect(), Vec::new());
     for of_column in nodes.chunk_by(|(one, _), (other, _)| one.0 == other.0) {
         let mut ranked = of_column.to_vec();
         ranked.sort_by_key(|(_, it)| {
-            Reverse((it.is_start, it.ran_despite_block > 0, it.classification, it.blocked > 0, it.reached, it.sessions.len()))
+            Reverse((
+                it.is_start,
+                it.ran_despite_block > 0,
+                it.classification,
+                it.blocked > 0,
+                it.reached,
+                it.sessions.len(),
+            ))
         });
-        let (kept, mut rest) = (if ranked.len() > BOXES_MAX { BOXES_MAX - 2 } else { BOXES_MAX }, BTreeMap::new());
+        let (kept, mut rest) = (
+            if ranked.len() > BOXES_MAX {
+                BOXES_MAX - 2
+            } else {
+                BOXES_MAX
+            },
+            BTreeMap::new(),
+        );
         for (rank, ((column, id), usage)) in ranked.into_iter().enumerate() {
-            let shape = || Shape { column: *column, ids: Vec::new(), usage: Usage::default(), x: 0, y: 0, width: 0 };
-            let Shape { ids, usage: sum, .. } = rest.entry((rank.min(kept), usage.reach())).or_insert_with(shape);
+            let shape = || Shape {
+                column: *column,
+                ids: Vec::new(),
+                usage: Usage::default(),
+                x: 0,
+                y: 0,
+                width: 0,
+            };
+            let Shape {
+                ids, usage: sum, ..
+            } = rest
+                .entry((rank.min(kept), usage.reach()))
+                .or_insert_with(shape);
             ids.push(id.as_str());
             sum.sessions.extend(&usage.sessions);
             (sum.reached, sum.blocked) = (sum.reached + usage.reached, sum.blocked + usage.blocked);
-            (sum.ran_despite_block, sum.is_start) = (sum.ran_despite_block + usage.ran_despite_block, sum.is_start || usage.is_start);
-            (sum.classification, sum.person) = (sum.classification.max(usage.classification), usage.person);
+            (sum.ran_despite_block, sum.is_start) = (
+                sum.ran_despite_block + usage.ran_despite_block,
+                sum.is_start || usage.is_start,
+            );
+            (sum.classification, sum.person) =
+                (sum.classification.max(usage.classification), usage.person);
         }
         shapes.extend(rest.into_values());
     }
     shapes
 }
 
-/// Orders each column by the mean height of what leads to its slots, and centres it. Returns the middle of each slot, and the height.
+/// Orders each column by the mean height of what leads to its slots, and centres it. Returns the
+/// middle of each slot, and the height.
 fn rows(
     columns: usize,
     homes: &[Slot],
@@ -128,12 +219,26 @@ fn rows(
 ) -> (BTreeMap<Slot, usize>, usize) {
     let (mut middles, mut heights) = (BTreeMap::<Slot, usize>::new(), Vec::new());
     for column in 0..columns {
-        let mut slots: Vec<_> = homes.iter().chain(segments.keys().map(|(_, to)| to)).filter(|it| it.0 == column).copied().collect();
+        let mut slots: Vec<_> = homes
+            .iter()
+            .chain(segments.keys().map(|(_, to)| to))
+            .filter(|it| it.0 == column)
+            .copied()
+            .collect();
         slots.sort_unstable();
         slots.dedup();
         slots.sort_by_cached_key(|slot| {
-            let before: Vec<_> = segments.keys().filter(|(_, to)| to == slot).filter_map(|(from, _)| middles.get(from)).collect();
-            before.iter().copied().sum::<usize>().checked_div(before.len()).unwrap_or(usize::MAX)
+            let before: Vec<_> = segments
+                .keys()
+                .filter(|(_, to)| to == slot)
+                .filter_map(|(from, _)| middles.get(from))
+                .collect();
+            before
+                .iter()
+                .copied()
+                .sum::<usize>()
+                .checked_div(before.len())
+                .unwrap_or(usize::MAX)
         });
         let mut top = 0;
         for slot in slots {
@@ -143,7 +248,9 @@ fn rows(
         heights.push(top);
     }
     let height = heights.iter().copied().max().unwrap_or(0);
-    middles.iter_mut().for_each(|((column, _), middle)| *middle += (height - heights.get(*column).copied().unwrap_or(0)) / 2);
+    middles.iter_mut().for_each(|((column, _), middle)| {
+        *middle += (height - heights.get(*column).copied().unwrap_or(0)) / 2
+    });
     (middles, height)
 }
 
@@ -154,10 +261,24 @@ mod tests {
     #[test]
     fn folding_never_mixes_what_was_blocked_with_what_was_reached() {
         let node = |number: u64| {
-            ((Column::Data, format!("crm://{number}")), Usage { reached: number % 2, blocked: 1 - number % 2, ..Usage::default() })
+            (
+                (Column::Data, format!("crm://{number}")),
+                Usage {
+                    reached: number % 2,
+                    blocked: 1 - number % 2,
+                    ..Usage::default()
+                },
+            )
         };
-        let graph = Graph { nodes: (0..40).map(node).collect(), ..Graph::default() };
-        let folded: Vec<_> = fold(&graph).iter().skip(8).map(|it| (it.ids.len(), it.usage.blocked, it.usage.reached)).collect();
+        let graph = Graph {
+            nodes: (0..40).map(node).collect(),
+            ..Graph::default()
+        };
+        let folded: Vec<_> = fold(&graph)
+            .iter()
+            .skip(8)
+            .map(|it| (it.ids.len(), it.usage.blocked, it.usage.reached))
+            .collect();
         assert_eq!(folded, [(12, 12, 0), (20, 0, 20)]);
     }
 }

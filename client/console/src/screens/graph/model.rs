@@ -45,29 +45,53 @@ pub(super) struct Graph<'a> {
 
 impl Usage<'_> {
     pub(super) fn reach(&self) -> Option<Reach> {
-        let counts = [(self.ran_despite_block, Reach::RanDespiteBlock), (self.reached, Reach::Reached), (self.blocked, Reach::Blocked)];
-        counts.into_iter().find(|(count, _)| *count > 0).map(|(_, reach)| reach)
+        let counts = [
+            (self.ran_despite_block, Reach::RanDespiteBlock),
+            (self.reached, Reach::Reached),
+            (self.blocked, Reach::Blocked),
+        ];
+        counts
+            .into_iter()
+            .find(|(count, _)| *count > 0)
+            .map(|(_, reach)| reach)
     }
 }
 
 impl<'a> Graph<'a> {
     pub(super) fn new(lineage: &'a LiveLineage) -> Self {
         let (mut graph, mut agents) = (Self::default(), BTreeMap::<&str, Node>::new());
-        let tree = lineage.tree(|_, session| !session.above().any(|it| lineage.sessions.contains_key(it)));
+        let tree =
+            lineage.tree(|_, session| !session.above().any(|it| lineage.sessions.contains_key(it)));
         for (depth, id, session) in &tree {
-            let column = [Column::Agent, Column::SubAgent].get(*depth).copied().unwrap_or(Column::DeeperAgent);
+            let column = [Column::Agent, Column::SubAgent]
+                .get(*depth)
+                .copied()
+                .unwrap_or(Column::DeeperAgent);
             let agent = graph.actor((column, session.agent.clone()), id);
             // A sub-agent acts for the person of its parent, unless it names another.
-            let inherits = session.above().filter_map(|it| lineage.sessions.get(it)).any(|above| above.initiator == session.initiator);
+            let inherits = session
+                .above()
+                .filter_map(|it| lineage.sessions.get(it))
+                .any(|above| above.initiator == session.initiator);
             graph.delegate(session.initiator.as_ref().filter(|_| !inherits), &agent, id);
             agents.insert(id, agent);
         }
         for (_, id, session) in &tree {
-            session.above().for_each(|above| graph.link(agents.get(above.as_str()), agents.get(id), None));
+            session
+                .above()
+                .for_each(|above| graph.link(agents.get(above.as_str()), agents.get(id), None));
         }
-        let paired: BTreeSet<_> = lineage.entries.values().filter_map(|it| Some(lineage.action(it).value.outcome?.index)).collect();
+        let paired: BTreeSet<_> = lineage
+            .entries
+            .values()
+            .filter_map(|it| Some(lineage.action(it).value.outcome?.index))
+            .collect();
         // A call that several sources report is drawn once.
-        for entry in lineage.entries.values().filter(|it| !paired.contains(&it.index.0) && it.same_call_as().is_none()) {
+        for entry in lineage
+            .entries
+            .values()
+            .filter(|it| !paired.contains(&it.index.0) && it.same_call_as().is_none())
+        {
             graph.add(lineage, entry, &agents);
         }
         for ((column, id), usage) in &mut graph.nodes {
@@ -77,52 +101,118 @@ impl<'a> Graph<'a> {
                 Column::Tool => Dimension::Tool,
                 Column::Data => Dimension::Resource,
             };
-            usage.classification =
-                lineage.reached.get(&dimension).and_then(|all| all.get(id)).map_or_else(Default::default, |it| it.classification);
-            usage.is_start = lineage.starts.iter().any(|key| match (key.dimension, dimension) {
-                (Dimension::Session, Dimension::Agent) => usage.sessions.contains(key.value.as_str()),
-                (start, own) => start == own && key.value == *id,
-            });
+            usage.classification = lineage
+                .reached
+                .get(&dimension)
+                .and_then(|all| all.get(id))
+                .map_or_else(Default::default, |it| it.classification);
+            usage.is_start = lineage
+                .starts
+                .iter()
+                .any(|key| match (key.dimension, dimension) {
+                    (Dimension::Session, Dimension::Agent) => {
+                        usage.sessions.contains(key.value.as_str())
+                    }
+                    (start, own) => start == own && key.value == *id,
+                });
         }
         graph
     }
 
-    fn add(&mut self, lineage: &'a LiveLineage, entry: &'a LogEntry, agents: &BTreeMap<&str, Node>) {
-        let Some((event, body)) = entry.event.as_ref().and_then(|event| Some((event, event.body.as_ref()?))) else { return };
+    fn add(
+        &mut self,
+        lineage: &'a LiveLineage,
+        entry: &'a LogEntry,
+        agents: &BTreeMap<&str, Node>,
+    ) {
+        let Some((event, body)) = entry
+            .event
+            .as_ref()
+            .and_then(|event| Some((event, event.body.as_ref()?)))
+        else {
+            return;
+        };
         let accessed = |outcome: &v1::ActionOutcome| -> Vec<_> {
             outcome
                 .accesses
                 .iter()
-                .filter_map(|it| Some((it.resource.as_ref()?.uri.clone(), it.status() == OutcomeStatus::Denied)))
+                .filter_map(|it| {
+                    Some((
+                        it.resource.as_ref()?.uri.clone(),
+                        it.status() == OutcomeStatus::Denied,
+                    ))
+                })
                 .collect()
         };
         // These report what has happened, so their verdict stopped nothing.
-        let happened = if is_blocked(entry) { Reach::RanDespiteBlock } else { Reach::Reached };
+        let happened = if is_blocked(entry) {
+            Reach::RanDespiteBlock
+        } else {
+            Reach::Reached
+        };
         let (tool, reach, resources): (_, _, Vec<(String, bool)>) = match body {
             Body::ActionIntent(intent) => {
                 let action = lineage.action(entry).value;
                 let tool = intent.tool.as_ref().filter(|it| !it.name.is_empty());
-                let tool = tool.map(|it| if it.server_id.is_empty() { it.name.clone() } else { format!("{}/{}", it.server_id, it.name) });
+                let tool = tool.map(|it| {
+                    if it.server_id.is_empty() {
+                        it.name.clone()
+                    } else {
+                        format!("{}/{}", it.server_id, it.name)
+                    }
+                });
                 let named = intent.resources.iter().map(|it| (it.uri.clone(), false));
-                (tool, action.reach(), named.chain(action.outcome.iter().flat_map(|it| accessed(it.report))).collect())
+                (
+                    tool,
+                    action.reach(),
+                    named
+                        .chain(action.outcome.iter().flat_map(|it| accessed(it.report)))
+                        .collect(),
+                )
             }
-            Body::ActionOutcome(it) => {
-                (None, if it.status() == OutcomeStatus::Denied { Reach::Blocked } else { Reach::Reached }, accessed(it))
-            }
-            Body::DataAccess(it) => {
-                (None, happened, it.resource.iter().map(|on| (on.uri.clone(), it.status() == OutcomeStatus::Denied)).collect())
-            }
+            Body::ActionOutcome(it) => (
+                None,
+                if it.status() == OutcomeStatus::Denied {
+                    Reach::Blocked
+                } else {
+                    Reach::Reached
+                },
+                accessed(it),
+            ),
+            Body::DataAccess(it) => (
+                None,
+                happened,
+                it.resource
+                    .iter()
+                    .map(|on| (on.uri.clone(), it.status() == OutcomeStatus::Denied))
+                    .collect(),
+            ),
             Body::MemoryAccess(_) | Body::CredentialUsed(_) => {
-                let keys = EntryKeys::of(entry).carried.into_iter().filter(|key| key.dimension == Dimension::Resource);
+                let keys = EntryKeys::of(entry)
+                    .carried
+                    .into_iter()
+                    .filter(|key| key.dimension == Dimension::Resource);
                 (None, happened, keys.map(|key| (key.value, false)).collect())
             }
-            Body::HandedOff(it) => return self.link(agents.get(session_of(entry)), agents.get(it.to_session_id.as_str()), None),
+            Body::HandedOff(it) => {
+                return self.link(
+                    agents.get(session_of(entry)),
+                    agents.get(it.to_session_id.as_str()),
+                    None,
+                );
+            }
             _ => return,
         };
         let mut from = agents.get(session_of(entry)).cloned().unwrap_or_else(|| {
             let by = event.attribution.as_ref();
-            let agent =
-                self.actor((Column::Agent, by.and_then(|it| it.agent.as_ref()).map_or_else(String::new, |it| it.agent_id.clone())), "");
+            let agent = self.actor(
+                (
+                    Column::Agent,
+                    by.and_then(|it| it.agent.as_ref())
+                        .map_or_else(String::new, |it| it.agent_id.clone()),
+                ),
+                "",
+            );
             self.delegate(by.and_then(|it| it.initiator.as_ref()), &agent, "");
             agent
         });
@@ -130,18 +220,32 @@ impl<'a> Graph<'a> {
             from = self.call(&from, (Column::Tool, tool), reach);
         }
         // What an outcome says about a resource comes later, and replaces what its intent says.
-        for (uri, is_denied) in resources.into_iter().filter(|(uri, _)| !uri.is_empty()).collect::<BTreeMap<_, _>>() {
-            self.call(&from, (Column::Data, uri), if is_denied { Reach::Blocked } else { reach });
+        for (uri, is_denied) in resources
+            .into_iter()
+            .filter(|(uri, _)| !uri.is_empty())
+            .collect::<BTreeMap<_, _>>()
+        {
+            self.call(
+                &from,
+                (Column::Data, uri),
+                if is_denied { Reach::Blocked } else { reach },
+            );
         }
     }
 
     fn actor(&mut self, node: Node, session: &'a str) -> Node {
-        self.nodes.entry(node.clone()).or_default().sessions.extend(Some(session).filter(|it| !it.is_empty()));
+        self.nodes
+            .entry(node.clone())
+            .or_default()
+            .sessions
+            .extend(Some(session).filter(|it| !it.is_empty()));
         node
     }
 
     fn delegate(&mut self, person: Option<&'a v1::Principal>, agent: &Node, session: &'a str) {
-        let Some(person) = person.filter(|it| !it.subject.is_empty()) else { return };
+        let Some(person) = person.filter(|it| !it.subject.is_empty()) else {
+            return;
+        };
         let node = self.actor((Column::Person, principal_key(person)), session);
         self.link(Some(&node), Some(agent), None);
         self.nodes.entry(node).or_default().person = Some(person);
@@ -160,7 +264,10 @@ impl<'a> Graph<'a> {
 
     fn link(&mut self, from: Option<&Node>, to: Option<&Node>, reach: Option<Reach>) {
         if let Some((from, to)) = from.zip(to) {
-            let known = self.edges.entry((from.min(to).clone(), from.max(to).clone())).or_default();
+            let known = self
+                .edges
+                .entry((from.min(to).clone(), from.max(to).clone()))
+                .or_default();
             *known = reach.max(*known);
         }
     }

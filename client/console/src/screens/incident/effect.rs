@@ -1,4 +1,5 @@
-//! The effect of a containment: each outlet's delivery result, and the actions that ran despite the block.
+//! The effect of a containment: each outlet's delivery result, and the actions that ran despite the
+//! block.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,12 @@ pub(super) fn show(
     }
 }
 
-fn deliveries(effect: &ContainmentEffect, containment: &Containment, session: &v1::SessionSummary, outlets: &OutletList) -> Markup {
+fn deliveries(
+    effect: &ContainmentEffect,
+    containment: &Containment,
+    session: &v1::SessionSummary,
+    outlets: &OutletList,
+) -> Markup {
     let release = (!containment.is_in_force()).then_some(v1::ContainmentChange::Released);
     let change = |of: v1::ContainmentChange| v1::Containment {
         change: of.into(),
@@ -45,7 +51,11 @@ fn deliveries(effect: &ContainmentEffect, containment: &Containment, session: &v
         targets: containment.targets.clone(),
         ..Default::default()
     };
-    let changes: Vec<_> = [v1::ContainmentChange::Began].into_iter().chain(release).map(change).collect();
+    let changes: Vec<_> = [v1::ContainmentChange::Began]
+        .into_iter()
+        .chain(release)
+        .map(change)
+        .collect();
     let due = |outlet| {
         changes
             .iter()
@@ -53,10 +63,21 @@ fn deliveries(effect: &ContainmentEffect, containment: &Containment, session: &v
             .filter(|it| matches!(it, proofline_ledger::SignalRoute::Here(_)))
             .count()
     };
-    // An outlet may have been removed since. Under a kill switch for all tenants, an unlisted one is another tenant's.
+    // An outlet may have been removed since. Under a kill switch for all tenants, an unlisted one
+    // is another tenant's.
     let is_own = containment.targets.iter().all(|it| it.tenant_id != "*");
-    let mut known: BTreeMap<_, _> = effect.deliveries.keys().filter(|_| is_own).map(|(_, _, id)| (id, None)).collect();
-    known.extend(outlets.outlets.iter().filter_map(|status| status.outlet.as_ref().map(|it| (&it.outlet_id, Some((status, due(it)))))));
+    let mut known: BTreeMap<_, _> = effect
+        .deliveries
+        .keys()
+        .filter(|_| is_own)
+        .map(|(_, _, id)| (id, None))
+        .collect();
+    known.extend(outlets.outlets.iter().filter_map(|status| {
+        status
+            .outlet
+            .as_ref()
+            .map(|it| (&it.outlet_id, Some((status, due(it)))))
+    }));
     let rows = html! {
         @for (id, listed) in known {
             @let answers: Vec<_> = effect.deliveries.values().filter(|it| it.delivery.outlet_id == *id).collect();
@@ -75,7 +96,11 @@ fn deliveries(effect: &ContainmentEffect, containment: &Containment, session: &v
             }
         }
     };
-    table(&["Outlet", "Delivery"], "No outlets are registered, so no other system was notified.", rows)
+    table(
+        &["Outlet", "Delivery"],
+        "No outlets are registered, so no other system was notified.",
+        rows,
+    )
 }
 
 fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {

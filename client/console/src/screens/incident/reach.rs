@@ -15,8 +15,14 @@ use crate::{
 };
 
 const NAMES_SHOWN: usize = 25;
-const KINDS: [Dimension; 6] =
-    [Dimension::Resource, Dimension::Credential, Dimension::Agent, Dimension::System, Dimension::Server, Dimension::Tool];
+const KINDS: [Dimension; 6] = [
+    Dimension::Resource,
+    Dimension::Credential,
+    Dimension::Agent,
+    Dimension::System,
+    Dimension::Server,
+    Dimension::Tool,
+];
 
 pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     if lineage.reached.is_empty() {
@@ -39,7 +45,13 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     }
 }
 
-fn of_kind(at: &RequestContext, lineage: &LineageTrace, kind: Dimension, reached: &[(&String, &KeyUsage)], is_blocked: bool) -> Markup {
+fn of_kind(
+    at: &RequestContext,
+    lineage: &LineageTrace,
+    kind: Dimension,
+    reached: &[(&String, &KeyUsage)],
+    is_blocked: bool,
+) -> Markup {
     let mut worst_first = reached.to_vec();
     // Not by count: rows would reorder as events arrive.
     worst_first.sort_by_key(|(_, it)| Reverse((it.classification, it.allowed > 0)));

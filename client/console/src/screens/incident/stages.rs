@@ -1,4 +1,5 @@
-//! The stages of an incident: those that it has reached, with their notes, and the button for the next.
+//! The stages of an incident: those that it has reached, with their notes, and the button for the
+//! next.
 
 use maud::{Markup, html};
 use proofline_proto::v1::{IncidentCause, IncidentStage};

@@ -1,4 +1,5 @@
-//! One list of everything that waits for a person, the newest first. It says "nothing" only when every source has answered.
+//! One list of everything that waits for a person, the newest first. It says "nothing" only when
+//! every source has answered.
 
 use std::cmp::Reverse;
 
@@ -42,17 +43,56 @@ enum Item<'a> {
 
 impl Attention {
     /// `severe` are the rules with severe findings, as far as the index has come.
-    pub(super) fn panel(&self, at: &RequestContext, severe: &[Ranked], coverage: Option<&Coverage>) -> Markup {
-        let is_silent = |it: &&CollectorActivity| now_ns().saturating_sub(it.count.last_unix_ns) > SILENCE_MAX_NS;
-        let mut items: Vec<_> = self.pending.get().into_iter().flat_map(|it| it.0.values()).map(Item::Approval).collect();
-        items.extend(self.incidents.get().into_iter().flat_map(IncidentList::opened).map(Item::Incident));
-        items.extend(self.containment.get().into_iter().flat_map(|it| &it.containments).map(Item::Containment));
+    pub(super) fn panel(
+        &self,
+        at: &RequestContext,
+        severe: &[Ranked],
+        coverage: Option<&Coverage>,
+    ) -> Markup {
+        let is_silent = |it: &&CollectorActivity| {
+            now_ns().saturating_sub(it.count.last_unix_ns) > SILENCE_MAX_NS
+        };
+        let mut items: Vec<_> = self
+            .pending
+            .get()
+            .into_iter()
+            .flat_map(|it| it.0.values())
+            .map(Item::Approval)
+            .collect();
+        items.extend(
+            self.incidents
+                .get()
+                .into_iter()
+                .flat_map(IncidentList::opened)
+                .map(Item::Incident),
+        );
+        items.extend(
+            self.containment
+                .get()
+                .into_iter()
+                .flat_map(|it| &it.containments)
+                .map(Item::Containment),
+        );
         items.extend(severe.iter().map(Item::Finding));
-        items.extend(self.collectors.get().into_iter().flatten().filter(is_silent).map(Item::SilentCollector));
+        items.extend(
+            self.collectors
+                .get()
+                .into_iter()
+                .flatten()
+                .filter(is_silent)
+                .map(Item::SilentCollector),
+        );
         items.sort_by_key(|it| Reverse(it.unix_ns()));
-        let unanswered =
-            [self.pending.show(nothing), self.incidents.show(nothing), self.containment.show(nothing), self.collectors.show(nothing)];
-        let mut unanswered: Vec<_> = unanswered.into_iter().filter(|it| !it.0.is_empty()).collect();
+        let unanswered = [
+            self.pending.show(nothing),
+            self.incidents.show(nothing),
+            self.containment.show(nothing),
+            self.collectors.show(nothing),
+        ];
+        let mut unanswered: Vec<_> = unanswered
+            .into_iter()
+            .filter(|it| !it.0.is_empty())
+            .collect();
         unanswered.dedup_by(|one, other| one.0 == other.0);
         let body = html! {
             @if self.collectors.get().is_some_and(Vec::is_empty) { (html::note(Tone::Open, "No collectors, so nothing is recorded.")) }
@@ -89,7 +129,12 @@ impl Item<'_> {
     }
 
     fn show(&self, at: &RequestContext) -> Markup {
-        let row = |key: &str, tone: Tone, icon: Icon, address: String, title: &dyn Render, detail: Markup| {
+        let row = |key: &str,
+                   tone: Tone,
+                   icon: Icon,
+                   address: String,
+                   title: &dyn Render,
+                   detail: Markup| {
             html! {
                 li data-key=(key) {
                     span class={ "mark " (tone) } { (icon) }
@@ -101,7 +146,11 @@ impl Item<'_> {
         match self {
             Self::Approval(it) => row(
                 &it.intent_index.to_string(),
-                if it.is_pending() { Tone::Open } else { Tone::Plain },
+                if it.is_pending() {
+                    Tone::Open
+                } else {
+                    Tone::Plain
+                },
                 Icon::Waiting,
                 at.link("/approvals", "entry", it.intent_index),
                 &html! { "Approval: " (text(&it.call.tool)) },
@@ -117,7 +166,11 @@ impl Item<'_> {
             ),
             Self::Containment(it) => row(
                 &format!("containment {}", it.containment_id),
-                if it.is_in_force() { Tone::Bad } else { Tone::Plain },
+                if it.is_in_force() {
+                    Tone::Bad
+                } else {
+                    Tone::Plain
+                },
                 Icon::Blocked,
                 at.link("/incident", "containment", it.containment_id),
                 &html! { "Contained: " @if let Some(target) = it.subject() { (html::target(target)) } },

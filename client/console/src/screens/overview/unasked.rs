@@ -1,5 +1,5 @@
-//! The count of accesses that had no authorization request. It needs queries that the log records, so the page runs them once, and only if
-//! a target's collector has written.
+//! The count of accesses that had no authorization request. It needs queries that the log records,
+//! so the page runs them once, and only if a target's collector has written.
 
 use anyhow::Result;
 use maud::{Markup, html};
@@ -20,7 +20,8 @@ use crate::{
     shell::CommandLine,
 };
 
-/// The page uses the longest of these windows that has at most `ENTRIES_MAX` entries from the targets' collectors.
+/// The page uses the longest of these windows that has at most `ENTRIES_MAX` entries from the
+/// targets' collectors.
 const WINDOWS_S: [u64; 3] = [86_400, 3_600, 300];
 const ENTRIES_MAX: u64 = 20_000;
 /// The query's timeout. The page starts streaming only after every panel has loaded.
@@ -46,19 +47,45 @@ impl RecentUnasked {
     pub(super) async fn load(at: &RequestContext) -> Result<WithBasis<Self>> {
         let reporters = TenantCollectors::load(&at.tenant, at.connection()).await?;
         let loaded_ns = now_ns() / SECOND_NS * SECOND_NS;
-        let over = |window_s: u64, count| at.connection().reported(Self { count, window_ns: window_s * SECOND_NS, loaded_ns, later: 0 });
+        let over = |window_s: u64, count| {
+            at.connection().reported(Self {
+                count,
+                window_ns: window_s * SECOND_NS,
+                loaded_ns,
+                later: 0,
+            })
+        };
         if reporters.targets.is_empty() {
             return Ok(over(0, UnaskedCount::NoTargets));
         }
         for window_s in WINDOWS_S {
             let since = loaded_ns - window_s * SECOND_NS;
-            match views::lineage::count(&reporters.targets, since, at.connection()).await?.iter().map(|it| it.recent).sum() {
-                0 if window_s == WINDOWS_S[0] => return Ok(over(window_s, UnaskedCount::NoReports)),
+            match views::lineage::count(&reporters.targets, since, at.connection())
+                .await?
+                .iter()
+                .map(|it| it.recent)
+                .sum()
+            {
+                0 if window_s == WINDOWS_S[0] => {
+                    return Ok(over(window_s, UnaskedCount::NoReports));
+                }
                 1..=ENTRIES_MAX => {
-                    let window =
-                        Window { from: Some(WindowBound::UnixNs(since)), to: None, purpose: "console: unasked accesses".to_owned() };
-                    let found = UnexplainedAccesses::find(&at.tenant, &reporters, INTENT_WINDOW_S, &window, at.connection(), || ());
-                    let Ok(found) = tokio::time::timeout(QUERY_TIMEOUT, found).await else { break };
+                    let window = Window {
+                        from: Some(WindowBound::UnixNs(since)),
+                        to: None,
+                        purpose: "console: unasked accesses".to_owned(),
+                    };
+                    let found = UnexplainedAccesses::find(
+                        &at.tenant,
+                        &reporters,
+                        INTENT_WINDOW_S,
+                        &window,
+                        at.connection(),
+                        || (),
+                    );
+                    let Ok(found) = tokio::time::timeout(QUERY_TIMEOUT, found).await else {
+                        break;
+                    };
                     return Ok(over(window_s, UnaskedCount::Of(found?.value)));
                 }
                 _ => (),
@@ -76,7 +103,10 @@ impl RecentUnasked {
     }
 
     pub(super) fn line(&self, at: &RequestContext) -> Option<CommandLine> {
-        (self.window_ns > 0).then(|| at.line("review unasked").option("from", describe::time(self.loaded_ns - self.window_ns)))
+        (self.window_ns > 0).then(|| {
+            at.line("review unasked")
+                .option("from", describe::time(self.loaded_ns - self.window_ns))
+        })
     }
 
     pub(super) fn show(&self, at: &RequestContext) -> Markup {

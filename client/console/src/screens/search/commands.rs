@@ -1,4 +1,5 @@
-//! Searches commands and other arguments. The index holds no content, so a node does it, and the log records that without the text.
+//! Searches commands and other arguments. The index holds no content, so a node does it, and the
+//! log records that without the text.
 
 use maud::{Markup, html};
 use proofline_proto::{content::ContentKind, v1::Dimension};
@@ -23,7 +24,9 @@ const DAYS: [u64; 3] = [7, 30, 365];
 pub(super) struct CommandSearch(Option<Loadable<SearchResult>>);
 
 fn days(at: &RequestContext) -> u64 {
-    DAYS.into_iter().find(|it| it.to_string() == at.query.text("days")).unwrap_or(DAYS[0])
+    DAYS.into_iter()
+        .find(|it| it.to_string() == at.query.text("days"))
+        .unwrap_or(DAYS[0])
 }
 
 impl CommandSearch {
@@ -41,7 +44,10 @@ impl CommandSearch {
             limit: MATCHES_MAX,
             purpose: PURPOSE.to_owned(),
         };
-        Self(Some(at.fetch(search::search(query, at.connection(), |_, _| ())).await))
+        Self(Some(
+            at.fetch(search::search(query, at.connection(), |_, _| ()))
+                .await,
+        ))
     }
 
     pub(super) fn show(&self, at: &RequestContext) -> Markup {
@@ -74,7 +80,11 @@ fn results(at: &RequestContext, found: &SearchResult) -> Markup {
             }
         }
     };
-    let none = format!("No match in {} of the last {} days.", html::count(found.searched.0, "text"), days(at));
+    let none = format!(
+        "No match in {} of the last {} days.",
+        html::count(found.searched.0, "text"),
+        days(at)
+    );
     html! {
         (table(&["Entry", "Time", "Session", "Match"], &none, rows))
         (note(Tone::Plain, html! { "Not searched: " (found.gaps().join(", ")) "." }))

@@ -1,4 +1,5 @@
-//! The timeline of a session: prompts, calls with their verdicts and results, and gaps, with each sub-agent nested where it began.
+//! The timeline of a session: prompts, calls with their verdicts and results, and gaps, with each
+//! sub-agent nested where it began.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -62,19 +63,41 @@ impl<'a> Timeline<'a> {
         let (mut children, mut path) = (BTreeMap::<&str, Vec<&str>>::new(), Vec::new());
         for (depth, session, _) in &tree {
             path.truncate(*depth);
-            path.last().into_iter().for_each(|parent| children.entry(*parent).or_default().push(session));
+            path.last()
+                .into_iter()
+                .for_each(|parent| children.entry(*parent).or_default().push(session));
             path.push(*session);
         }
-        let mut entries: BTreeMap<_, Vec<_>> = tree.iter().map(|(_, session, _)| (*session, Vec::new())).collect();
+        let mut entries: BTreeMap<_, Vec<_>> = tree
+            .iter()
+            .map(|(_, session, _)| (*session, Vec::new()))
+            .collect();
         for entry in lineage.entries.values() {
             let contained = match &entry.body {
-                entry_core::Body::Containment(change) => change.targets.first().filter(|it| it.kind() == TargetKind::Session),
+                entry_core::Body::Containment(change) => change
+                    .targets
+                    .first()
+                    .filter(|it| it.kind() == TargetKind::Session),
                 _ => None,
             };
-            entries.get_mut(contained.map_or(session_of(entry), |it| &it.id)).into_iter().for_each(|own| own.push(entry));
+            entries
+                .get_mut(contained.map_or(session_of(entry), |it| &it.id))
+                .into_iter()
+                .for_each(|own| own.push(entry));
         }
-        let times = || entries.values().flatten().filter(|it| it.event.is_some()).map(|it| happened(it));
-        let mut timeline = Self { lineage, span: times().min().zip(times().max()), entries, rows: Vec::new() };
+        let times = || {
+            entries
+                .values()
+                .flatten()
+                .filter(|it| it.event.is_some())
+                .map(|it| happened(it))
+        };
+        let mut timeline = Self {
+            lineage,
+            span: times().min().zip(times().max()),
+            entries,
+            rows: Vec::new(),
+        };
         if let Some((_, top, _)) = tree.first() {
             timeline.add_session(tenant, top, &Rc::from([]), &children);
         }
@@ -86,14 +109,23 @@ impl<'a> Timeline<'a> {
     }
 
     pub(super) fn gaps(&self) -> usize {
-        self.rows.iter().filter(|it| matches!(it.step, Step::Gap { .. })).count()
+        self.rows
+            .iter()
+            .filter(|it| matches!(it.step, Step::Gap { .. }))
+            .count()
     }
 
     pub(super) fn sub_agents(&self) -> usize {
         self.entries.len().saturating_sub(1)
     }
 
-    fn add_session(&mut self, tenant: &str, id: &'a str, path: &Rc<[&'a str]>, children: &BTreeMap<&'a str, Vec<&'a str>>) {
+    fn add_session(
+        &mut self,
+        tenant: &str,
+        id: &'a str,
+        path: &Rc<[&'a str]>,
+        children: &BTreeMap<&'a str, Vec<&'a str>>,
+    ) {
         let own = self.entries.get(id).cloned().unwrap_or_default();
         let shown = self.with_own_row(&own);
         let mut watched = WatchCoverage::default();
@@ -105,8 +137,14 @@ impl<'a> Timeline<'a> {
         // By the number of own rows before them.
         let (mut gaps, mut nested) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         for gap in watched.gaps(&(tenant.to_owned(), id.to_owned())) {
-            let before = shown.iter().rposition(|it| happened(it) <= gap.from_unix_ns).map_or(0, |it| it + 1);
-            gaps.entry(before).or_default().push(Step::Gap { from_unix_ns: gap.from_unix_ns, to_unix_ns: gap.to_unix_ns });
+            let before = shown
+                .iter()
+                .rposition(|it| happened(it) <= gap.from_unix_ns)
+                .map_or(0, |it| it + 1);
+            gaps.entry(before).or_default().push(Step::Gap {
+                from_unix_ns: gap.from_unix_ns,
+                to_unix_ns: gap.to_unix_ns,
+            });
         }
         let spawned = |(position, entry): (usize, &&'a LogEntry)| match event_body(entry) {
             Some(Body::SubAgentSpawned(it)) => Some((it.child_session_id.as_str(), position + 1)),
@@ -114,31 +152,72 @@ impl<'a> Timeline<'a> {
         };
         let spawns: BTreeMap<_, _> = shown.iter().enumerate().rev().filter_map(spawned).collect();
         for child in children.get(id).into_iter().flatten() {
-            let first = self.entries.get(child).and_then(|it| it.first()).map_or(u64::MAX, |it| it.index.0);
-            let before =
-                spawns.get(child).copied().unwrap_or_else(|| shown.iter().rposition(|it| it.index.0 < first).map_or(0, |it| it + 1));
+            let first = self
+                .entries
+                .get(child)
+                .and_then(|it| it.first())
+                .map_or(u64::MAX, |it| it.index.0);
+            let before = spawns.get(child).copied().unwrap_or_else(|| {
+                shown
+                    .iter()
+                    .rposition(|it| it.index.0 < first)
+                    .map_or(0, |it| it + 1)
+            });
             nested.entry(before).or_default().push((first, *child));
         }
-        let row = |step| Row { path: Rc::clone(path), step };
-        self.rows.extend((own.is_empty() && !path.is_empty()).then(|| row(Step::Nothing)));
+        let row = |step| Row {
+            path: Rc::clone(path),
+            step,
+        };
+        self.rows
+            .extend((own.is_empty() && !path.is_empty()).then(|| row(Step::Nothing)));
         for position in 0..=shown.len() {
-            self.rows.extend(gaps.remove(&position).into_iter().flatten().map(row));
-            for (_, child) in nested.remove(&position).into_iter().flatten().collect::<BTreeSet<_>>() {
-                self.add_session(tenant, child, &path.iter().copied().chain([child]).collect(), children);
+            self.rows
+                .extend(gaps.remove(&position).into_iter().flatten().map(row));
+            for (_, child) in nested
+                .remove(&position)
+                .into_iter()
+                .flatten()
+                .collect::<BTreeSet<_>>()
+            {
+                self.add_session(
+                    tenant,
+                    child,
+                    &path.iter().copied().chain([child]).collect(),
+                    children,
+                );
             }
-            self.rows.extend(shown.get(position).map(|entry| row(Step::Entry(entry))));
+            self.rows
+                .extend(shown.get(position).map(|entry| row(Step::Entry(entry))));
         }
     }
 
-    /// An outcome is shown in the row of its intent. It also gets its own row if a rule found something in it.
+    /// An outcome is shown in the row of its intent. It also gets its own row if a rule found
+    /// something in it.
     fn with_own_row(&self, own: &[&'a LogEntry]) -> Vec<&'a LogEntry> {
-        let beside: BTreeSet<_> = own.iter().filter_map(|it| Some(self.lineage.action(it).value.outcome?.index)).collect();
-        let has_rule = |entry: &LogEntry| entry.decision.iter().flat_map(|it| &it.findings).any(|it| it.kind() != v1::FindingKind::BuiltIn);
+        let beside: BTreeSet<_> = own
+            .iter()
+            .filter_map(|it| Some(self.lineage.action(it).value.outcome?.index))
+            .collect();
+        let has_rule = |entry: &LogEntry| {
+            entry
+                .decision
+                .iter()
+                .flat_map(|it| &it.findings)
+                .any(|it| it.kind() != v1::FindingKind::BuiltIn)
+        };
         let mut shown = Vec::<&LogEntry>::new();
-        for entry in own.iter().filter(|it| !beside.contains(&it.index.0) || has_rule(it)) {
+        for entry in own
+            .iter()
+            .filter(|it| !beside.contains(&it.index.0) || has_rule(it))
+        {
             // Telemetry may report a prompt after its calls.
             let is_prompt = matches!(event_body(entry), Some(Body::IntentDeclared(_)));
-            let later = shown.iter().rev().take_while(|it| is_prompt && happened(it) > happened(entry)).count();
+            let later = shown
+                .iter()
+                .rev()
+                .take_while(|it| is_prompt && happened(it) > happened(entry))
+                .count();
             shown.insert(shown.len() - later, entry);
         }
         shown
@@ -168,7 +247,13 @@ impl<'a> Timeline<'a> {
     }
 
     fn sub_agent(&self, session: &str) -> Markup {
-        let actions = || self.entries.get(session).into_iter().flatten().filter(|it| is_action(it));
+        let actions = || {
+            self.entries
+                .get(session)
+                .into_iter()
+                .flatten()
+                .filter(|it| is_action(it))
+        };
         let blocked = actions().filter(|it| is_blocked(it)).count();
         html! {
             "Sub-agent " strong { (text(self.lineage.sessions.get(session).map_or("", |it| &it.agent))) } " "
@@ -180,8 +265,13 @@ impl<'a> Timeline<'a> {
     fn step(&self, details: &Details<'_>, step: &Step<'a>) -> Markup {
         match step {
             Step::Entry(entry) => self.entry(details, entry),
-            Step::Nothing => html! { li.step.quiet { span.mark { (Icon::Dot) } div.what { (self.lineage.none("No entries.")) } } },
-            Step::Gap { from_unix_ns, to_unix_ns } => html! {
+            Step::Nothing => {
+                html! { li.step.quiet { span.mark { (Icon::Dot) } div.what { (self.lineage.none("No entries.")) } } }
+            }
+            Step::Gap {
+                from_unix_ns,
+                to_unix_ns,
+            } => html! {
                 li.step.gap data-key={ "gap" (from_unix_ns) } {
                     span.mark.open { (Icon::Incident) }
                     div.what { strong { "Gap. " } "Not monitored from " (time(*from_unix_ns)) @if let Some(to) = to_unix_ns { " to " (time(*to)) } @else { " onward" } "." }
@@ -191,7 +281,10 @@ impl<'a> Timeline<'a> {
     }
 
     fn entry(&self, Details { at, content, rules }: &Details<'_>, entry: &'a LogEntry) -> Markup {
-        let (action, verdict) = (self.lineage.action(entry), entry.decision.as_ref().map(v1::Decision::verdict));
+        let (action, verdict) = (
+            self.lineage.action(entry),
+            entry.decision.as_ref().map(v1::Decision::verdict),
+        );
         let findings = || entry.decision.iter().flat_map(|it| &it.findings);
         let (icon, tone) = match (event_body(entry), verdict) {
             (_, Some(Verdict::Deny)) => (Icon::Blocked, "bad"),
@@ -203,9 +296,18 @@ impl<'a> Timeline<'a> {
             _ if matches!(entry.body, entry_core::Body::Containment(_)) => (Icon::Rule, "bad"),
             _ => (Icon::Dot, ""),
         };
-        let answers = (verdict == Some(Verdict::RequireApproval)).then(|| ApprovalAnswer::all(entry, self.lineage.entries.values()));
-        let ended = action.outcome.as_ref().and_then(|it| self.lineage.entries.get(&it.index)).map(happened);
-        let reported = action.outcome.as_ref().map(|it| it.report.duration_ms.saturating_mul(1_000_000)).filter(|it| *it > 0);
+        let answers = (verdict == Some(Verdict::RequireApproval))
+            .then(|| ApprovalAnswer::all(entry, self.lineage.entries.values()));
+        let ended = action
+            .outcome
+            .as_ref()
+            .and_then(|it| self.lineage.entries.get(&it.index))
+            .map(happened);
+        let reported = action
+            .outcome
+            .as_ref()
+            .map(|it| it.report.duration_ms.saturating_mul(1_000_000))
+            .filter(|it| *it > 0);
         let took = reported.or_else(|| ended?.checked_sub(happened(entry)));
         html! {
             li.step.quiet[tone.is_empty()] data-key=(entry.index) {
@@ -237,7 +339,10 @@ impl<'a> Timeline<'a> {
         const WIDTH: u128 = 200;
         const MARK: u128 = 4;
         let (first, last) = self.span.unwrap_or((unix_ns, unix_ns));
-        let along = |ns: u64| u128::from(ns.clamp(first, last) - first) * (WIDTH - MARK) / u128::from(last - first).max(1);
+        let along = |ns: u64| {
+            u128::from(ns.clamp(first, last) - first) * (WIDTH - MARK)
+                / u128::from(last - first).max(1)
+        };
         let (from, to) = (along(unix_ns), along(unix_ns.saturating_add(took_ns)));
         html! { svg.span viewBox={ "0 0 " (WIDTH) " 6" } preserveAspectRatio="none" aria-hidden="true" { rect class=(tone) x=(from) width=(to - from + MARK) height="6" {} } }
     }
@@ -248,11 +353,15 @@ fn title(at: &RequestContext, entry: &LogEntry) -> Markup {
         Some(Body::IntentDeclared(it)) => {
             html! { strong { "Prompt" } " " (text(if it.declared_purpose.is_empty() { &it.template } else { &it.declared_purpose })) }
         }
-        Some(Body::ActionIntent(v1::ActionIntent { tool: Some(tool), .. })) if !tool.name.is_empty() => {
+        Some(Body::ActionIntent(v1::ActionIntent {
+            tool: Some(tool), ..
+        })) if !tool.name.is_empty() => {
             let summary = DecodedEntry::of(entry).action();
             html! { strong { (text(&tool.name)) } span.target { (text(summary.strip_prefix(&tool.name).unwrap_or(&summary))) } }
         }
-        Some(Body::SubAgentSpawned(it)) => html! { strong { "Starts a sub-agent" } " " (at.name(Dimension::Agent, &it.child_agent_id)) },
+        Some(Body::SubAgentSpawned(it)) => {
+            html! { strong { "Starts a sub-agent" } " " (at.name(Dimension::Agent, &it.child_agent_id)) }
+        }
         _ => match &entry.body {
             entry_core::Body::Containment(it) => html! {
                 strong { "Containment " (it.containment_id) " " (html::words(it.change())) } " " span.muted { (html::words(it.action())) ": " (text(&it.reason)) }

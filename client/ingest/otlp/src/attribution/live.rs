@@ -1,4 +1,5 @@
-//! Attribution in streaming mode, while more spans may arrive: an agent has one session per conversation, whatever its ancestors are.
+//! Attribution in streaming mode, while more spans may arrive: an agent has one session per
+//! conversation, whatever its ancestors are.
 
 use std::collections::HashMap;
 
@@ -12,11 +13,16 @@ use crate::{
 };
 
 impl TraceAttribution {
-    /// Attributes each span to a session and agent. `own` is the default where a span names no agent.
+    /// Attributes each span to a session and agent. `own` is the default where a span names no
+    /// agent.
     pub(crate) fn live(spans: &[Span], tree: &SpanTree, own: Option<&str>) -> Self {
         let mut seats = Self::with_defaults(spans, tree, &TraceDefaults::default());
         let own = own.map(|id| {
-            seats.agents.push(v1::Agent { agent_id: id.to_owned(), name: id.to_owned(), ..Default::default() });
+            seats.agents.push(v1::Agent {
+                agent_id: id.to_owned(),
+                name: id.to_owned(),
+                ..Default::default()
+            });
             seats.agents.len() - 1
         });
         let mut conversations: Vec<Option<String>> = vec![None; spans.len()];
@@ -27,28 +33,49 @@ impl TraceAttribution {
             let above = || conversations.get(tree.parent(at)?)?.clone();
             let conversation = span.id(Field::Conversation).or_else(above);
             // A sub-agent acts as the caller's own agent, as it does for its hooks.
-            let sub_agent = own.and_then(|_| span.sub_agent().or_else(|| sub_agents.get(tree.parent(at)?)?.clone()));
+            let sub_agent = own.and_then(|_| {
+                span.sub_agent()
+                    .or_else(|| sub_agents.get(tree.parent(at)?)?.clone())
+            });
             let mut session = |seats: &mut Self, agent: Option<usize>| {
                 let is_own = agent.is_some() && agent == own;
-                let agent = agent.and_then(|agent| seats.agents.get(agent)).map(|agent| agent.agent_id.clone());
-                // The conversation of a coding agent is its own, and its hooks know it by this name alone.
+                let agent = agent
+                    .and_then(|agent| seats.agents.get(agent))
+                    .map(|agent| agent.agent_id.clone());
+                // The conversation of a coding agent is its own, and its hooks know it by this name
+                // alone.
                 let is_alone = is_own && span.dialect.is_some_and(Dialect::is_of_a_coding_agent);
                 match conversation.as_deref().filter(|_| is_alone) {
-                    Some(conversation) => seats.as_for_hooks(span, conversation, sub_agent.as_deref(), &mut opened),
-                    None => seats.of_agent(span, conversation.as_deref(), agent.as_deref(), &mut opened),
+                    Some(conversation) => {
+                        seats.as_for_hooks(span, conversation, sub_agent.as_deref(), &mut opened)
+                    }
+                    None => {
+                        seats.of_agent(span, conversation.as_deref(), agent.as_deref(), &mut opened)
+                    }
                 }
             };
-            let named = [&seats.inside, &seats.around].map(|of| of.get(at).and_then(|seat| seat.agent));
+            let named =
+                [&seats.inside, &seats.around].map(|of| of.get(at).and_then(|seat| seat.agent));
             let [inside, around] = named.map(|agent| agent.filter(|_| sub_agent.is_none()).or(own));
             let inner = session(&mut seats, inside);
             // A run with no known enclosing agent has no initiator.
-            let outer = if around.is_some() { session(&mut seats, around) } else { inner };
-            for (of, agent, session) in [(&mut seats.inside, inside, inner), (&mut seats.around, around, outer)] {
+            let outer = if around.is_some() {
+                session(&mut seats, around)
+            } else {
+                inner
+            };
+            for (of, agent, session) in [
+                (&mut seats.inside, inside, inner),
+                (&mut seats.around, around, outer),
+            ] {
                 if let Some(seat) = of.get_mut(at) {
                     (seat.agent, seat.session) = (agent, session);
                 }
             }
-            for (of, id) in [(&mut conversations, conversation), (&mut sub_agents, sub_agent)] {
+            for (of, id) in [
+                (&mut conversations, conversation),
+                (&mut sub_agents, sub_agent),
+            ] {
                 if let Some(place) = of.get_mut(at) {
                     *place = id;
                 }
@@ -58,8 +85,15 @@ impl TraceAttribution {
     }
 
     /// Returns the session of a coding agent, or that of its sub-agent below it.
-    fn as_for_hooks(&mut self, span: &Span, conversation: &str, sub_agent: Option<&str>, opened: &mut HashMap<String, usize>) -> usize {
-        let session_id = sub_agent.map_or_else(|| conversation.to_owned(), |id| joined(conversation, id));
+    fn as_for_hooks(
+        &mut self,
+        span: &Span,
+        conversation: &str,
+        sub_agent: Option<&str>,
+        opened: &mut HashMap<String, usize>,
+    ) -> usize {
+        let session_id =
+            sub_agent.map_or_else(|| conversation.to_owned(), |id| joined(conversation, id));
         let at = self.named(span, session_id, Some(conversation), opened);
         if let Some(session) = self.sessions.get_mut(at).filter(|_| sub_agent.is_some()) {
             conversation.clone_into(&mut session.parent_session_id);
@@ -67,7 +101,13 @@ impl TraceAttribution {
         at
     }
 
-    fn of_agent(&mut self, span: &Span, conversation: Option<&str>, agent: Option<&str>, opened: &mut HashMap<String, usize>) -> usize {
+    fn of_agent(
+        &mut self,
+        span: &Span,
+        conversation: Option<&str>,
+        agent: Option<&str>,
+        opened: &mut HashMap<String, usize>,
+    ) -> usize {
         let trace = hex::encode(span.trace.0);
         let session_id = match agent {
             Some(agent) => joined(conversation.unwrap_or(&trace), agent),
@@ -77,14 +117,29 @@ impl TraceAttribution {
         self.named(span, session_id, conversation, opened)
     }
 
-    fn named(&mut self, span: &Span, session_id: String, conversation: Option<&str>, opened: &mut HashMap<String, usize>) -> usize {
+    fn named(
+        &mut self,
+        span: &Span,
+        session_id: String,
+        conversation: Option<&str>,
+        opened: &mut HashMap<String, usize>,
+    ) -> usize {
         let trace = hex::encode(span.trace.0);
         if let Some(&known) = opened.get(&session_id) {
             return known;
         }
-        let mut aliases: Vec<_> = span.is_traced.then(|| alias(v1::AliasKind::OtelTrace, trace)).into_iter().collect();
-        aliases.extend(conversation.map(|id| alias(v1::AliasKind::GenaiConversation, id.to_owned())));
-        let at = self.open(v1::SessionRef { session_id: session_id.clone(), aliases, ..Default::default() });
+        let mut aliases: Vec<_> = span
+            .is_traced
+            .then(|| alias(v1::AliasKind::OtelTrace, trace))
+            .into_iter()
+            .collect();
+        aliases
+            .extend(conversation.map(|id| alias(v1::AliasKind::GenaiConversation, id.to_owned())));
+        let at = self.open(v1::SessionRef {
+            session_id: session_id.clone(),
+            aliases,
+            ..Default::default()
+        });
         opened.insert(session_id, at);
         at
     }

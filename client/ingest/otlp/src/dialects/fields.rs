@@ -5,7 +5,8 @@ use std::{collections::HashMap, sync::LazyLock};
 use foldhash::fast::FixedState;
 
 use super::Dialect::{
-    self, Adk, AnyAgent, ClaudeCode, Codex, Copilot, GeminiCli, GenAi, General, LiteLlm, Mcp, OlderGenAi, OpenInference, Traceloop, Vercel,
+    self, Adk, AnyAgent, ClaudeCode, Codex, Copilot, GeminiCli, GenAi, General, LiteLlm, Mcp,
+    OlderGenAi, OpenInference, Traceloop, Vercel,
 };
 
 /// The meaning of an attribute, independent of its dialect.
@@ -82,12 +83,18 @@ pub struct FieldRule {
     pub field: Field,
     pub on: RuleScope,
     pub dialect: Dialect,
-    /// The attribute; `event/attribute` on an event of the span; `attribute#member` inside a structure or its text.
+    /// The attribute; `event/attribute` on an event of the span; `attribute#member` inside a
+    /// structure or its text.
     pub attribute: &'static str,
 }
 
 const fn row(field: Field, on: RuleScope, dialect: Dialect, attribute: &'static str) -> FieldRule {
-    FieldRule { field, on, dialect, attribute }
+    FieldRule {
+        field,
+        on,
+        dialect,
+        attribute,
+    }
 }
 
 /// Which attribute of which dialect becomes which field.
@@ -282,14 +289,16 @@ pub static FIELDS: &[FieldRule] = &[
 /// The indexes of an attribute's rules in [`FIELDS`].
 pub(crate) type RuleIndexes = Vec<u16>;
 
-static BY_ATTRIBUTE: LazyLock<HashMap<&'static str, RuleIndexes, FixedState>> = LazyLock::new(|| {
-    let mut by_attribute: HashMap<_, RuleIndexes, _> = HashMap::with_hasher(FixedState::default());
-    for (row, place) in FIELDS.iter().zip(0..) {
-        let attribute = row.attribute.split('#').next().unwrap_or_default();
-        by_attribute.entry(attribute).or_default().push(place);
-    }
-    by_attribute
-});
+static BY_ATTRIBUTE: LazyLock<HashMap<&'static str, RuleIndexes, FixedState>> =
+    LazyLock::new(|| {
+        let mut by_attribute: HashMap<_, RuleIndexes, _> =
+            HashMap::with_hasher(FixedState::default());
+        for (row, place) in FIELDS.iter().zip(0..) {
+            let attribute = row.attribute.split('#').next().unwrap_or_default();
+            by_attribute.entry(attribute).or_default().push(place);
+        }
+        by_attribute
+    });
 
 /// Returns the rows of an attribute, which may be one of a span's event.
 pub(crate) fn rows(attribute: &str) -> Option<&'static RuleIndexes> {

@@ -1,11 +1,15 @@
-//! The table of role rules: which attribute value gives a span or log record which role. The documentation shows the same table.
+//! The table of role rules: which attribute value gives a span or log record which role. The
+//! documentation shows the same table.
 
 use std::{collections::HashMap, sync::LazyLock};
 
 use foldhash::fast::FixedState;
 use proofline_proto::v1::MemoryVerb;
 
-use super::Dialect::{self, Adk, AnyAgent, ClaudeCode, Codex, Copilot, GeminiCli, GenAi, LiteLlm, Mcp, OpenInference, Traceloop, Vercel};
+use super::Dialect::{
+    self, Adk, AnyAgent, ClaudeCode, Codex, Copilot, GeminiCli, GenAi, LiteLlm, Mcp, OpenInference,
+    Traceloop, Vercel,
+};
 
 /// What a span or log record represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +61,18 @@ const TRACELOOP: &str = "traceloop.span.kind";
 const VERCEL: &str = "ai.operationId";
 const MCP: &str = "mcp.method.name";
 
-const fn sign(dialect: Dialect, attribute: &'static str, value: &'static str, act: SpanRole) -> RoleRule {
-    RoleRule { dialect, attribute, value, act }
+const fn sign(
+    dialect: Dialect,
+    attribute: &'static str,
+    value: &'static str,
+    act: SpanRole,
+) -> RoleRule {
+    RoleRule {
+        dialect,
+        attribute,
+        value,
+        act,
+    }
 }
 
 /// The rules that determine the role of a span or log record.
@@ -163,9 +177,18 @@ pub static ACTS: &[RoleRule] = &[
     sign(GenAi, NAME, "invoke_agent *", SpanRole::Agent),
 ];
 
-/// What begins the names of attributes that only agents' spans have: what is left out with one of them is worth a word.
-pub(crate) const AGENT_ATTRIBUTE_PREFIXES: [&str; 8] =
-    ["gen_ai.", "mcp.", "openinference.", "llm.", "ai.", "traceloop.", "claude_code.", "github.copilot."];
+/// What begins the names of attributes that only agents' spans have: what is left out with one of
+/// them is worth a word.
+pub(crate) const AGENT_ATTRIBUTE_PREFIXES: [&str; 8] = [
+    "gen_ai.",
+    "mcp.",
+    "openinference.",
+    "llm.",
+    "ai.",
+    "traceloop.",
+    "claude_code.",
+    "github.copilot.",
+];
 
 static BY_ATTRIBUTE: LazyLock<HashMap<&'static str, Vec<u16>, FixedState>> = LazyLock::new(|| {
     let mut by_attribute: HashMap<_, Vec<_>, _> = HashMap::with_hasher(FixedState::default());
@@ -182,12 +205,17 @@ pub(crate) fn is_role_attribute(attribute: &str) -> bool {
 
 /// Returns the position in [`ACTS`] of the first matching marker.
 pub(crate) fn first(attribute: &str, value: &str) -> Option<u16> {
-    let fits = |at: &&u16| ACTS.get(usize::from(**at)).is_some_and(|sign| sign.fits(value));
+    let fits = |at: &&u16| {
+        ACTS.get(usize::from(**at))
+            .is_some_and(|sign| sign.fits(value))
+    };
     BY_ATTRIBUTE.get(attribute)?.iter().find(fits).copied()
 }
 
 impl RoleRule {
     fn fits(&self, value: &str) -> bool {
-        self.value.strip_suffix('*').map_or(self.value == value, |begins| value.starts_with(begins))
+        self.value
+            .strip_suffix('*')
+            .map_or(self.value == value, |begins| value.starts_with(begins))
     }
 }

@@ -22,9 +22,20 @@ const INPUT: (Field, &str) = (Field::InputMessages, "gen_ai.input.messages");
 const OUTPUT: (Field, &str) = (Field::OutputMessages, "gen_ai.output.messages");
 
 pub(super) fn run<'a>(span: &Span, scope: SessionScope<'a>) -> [EventDraft<'a>; 2] {
-    let operation = if span.act == Some(SpanRole::Workflow) { "invoke_workflow" } else { "invoke_agent" };
-    let started = v1::RunStarted { workflow: span.text_or_empty(Field::Workflow), operation: operation.to_owned() };
-    let ended = v1::RunEnded { status: status(span).into(), error_type: error_type(span), duration_ms: duration_ms(span) };
+    let operation = if span.act == Some(SpanRole::Workflow) {
+        "invoke_workflow"
+    } else {
+        "invoke_agent"
+    };
+    let started = v1::RunStarted {
+        workflow: span.text_or_empty(Field::Workflow),
+        operation: operation.to_owned(),
+    };
+    let ended = v1::RunEnded {
+        status: status(span).into(),
+        error_type: error_type(span),
+        duration_ms: duration_ms(span),
+    };
     [
         EventDraft::new(scope, SpanPhase::Started, Body::RunStarted(started)).with(span, &[INPUT]),
         EventDraft::new(scope, SpanPhase::RunEnded, Body::RunEnded(ended)).with(span, &[OUTPUT]),
@@ -38,7 +49,11 @@ pub(super) fn model_call<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft
         response_model: span.text_or_empty(Field::ResponseModel),
         response_id: span.text_or_empty(Field::ResponseId),
         // A span may list what it likes; the ledger would refuse the whole event.
-        finish_reasons: span.texts(Field::FinishReasons).into_iter().take(EVENT_LIST_MAX).collect(),
+        finish_reasons: span
+            .texts(Field::FinishReasons)
+            .into_iter()
+            .take(EVENT_LIST_MAX)
+            .collect(),
         input_tokens: span.number(Field::InputTokens),
         output_tokens: span.number(Field::OutputTokens),
         status: status(span).into(),
@@ -46,33 +61,68 @@ pub(super) fn model_call<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft
         duration_ms: duration_ms(span),
         operation: span.operation.clone(),
     };
-    let content = [(Field::SystemInstructions, "gen_ai.system_instructions"), INPUT, OUTPUT];
+    let content = [
+        (Field::SystemInstructions, "gen_ai.system_instructions"),
+        INPUT,
+        OUTPUT,
+    ];
     EventDraft::new(scope, SpanPhase::Happened, Body::ModelCall(call)).with(span, &content)
 }
 
-pub(super) fn tool_call<'a>(span: &Span, scope: SessionScope<'a>, reading: &mut CallClassifier<'_>, is_live: bool) -> Vec<EventDraft<'a>> {
+pub(super) fn tool_call<'a>(
+    span: &Span,
+    scope: SessionScope<'a>,
+    reading: &mut CallClassifier<'_>,
+    is_live: bool,
+) -> Vec<EventDraft<'a>> {
     // These agents also end the span of a call that was stopped, and without an error.
-    let is_silent = matches!(span.dialect, Some(Dialect::ClaudeCode | Dialect::Codex)) && span.get(Field::Success).is_none();
+    let is_silent = matches!(span.dialect, Some(Dialect::ClaudeCode | Dialect::Codex))
+        && span.get(Field::Success).is_none();
     let status = match status(span) {
         v1::OutcomeStatus::Succeeded if is_live && is_silent => v1::OutcomeStatus::Unknown,
         status => status,
     };
     let (server, name) = (span.server(), span.tool());
-    let arguments = span.get(Field::Arguments).cloned().map(value::arguments).unwrap_or_default();
-    let call = Call { server: &server, tool: &name, arguments: &arguments };
-    // Of a tool that no map knows an import says its name and nothing else. A running agent's call may come from a proxy, too: the
-    // ledger pairs the two by the digest of the arguments.
-    let CallIntent { mut intent, arguments: exact } = match is_live || reading.knows(&call) {
+    let arguments = span
+        .get(Field::Arguments)
+        .cloned()
+        .map(value::arguments)
+        .unwrap_or_default();
+    let call = Call {
+        server: &server,
+        tool: &name,
+        arguments: &arguments,
+    };
+    // Of a tool that no map knows an import says its name and nothing else. A running agent's call
+    // may come from a proxy, too: the ledger pairs the two by the digest of the arguments.
+    let CallIntent {
+        mut intent,
+        arguments: exact,
+    } = match is_live || reading.knows(&call) {
         true => reading.intend(&call),
-        false => CallIntent { intent: v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), ..Default::default() }, arguments: None },
+        false => CallIntent {
+            intent: v1::ActionIntent {
+                verb: v1::ActionVerb::ToolCall.into(),
+                ..Default::default()
+            },
+            arguments: None,
+        },
     };
     let happened = if status == v1::OutcomeStatus::Succeeded {
-        reading.happen(&call, span.get(Field::Result).cloned().map(value::result).as_ref())
+        reading.happen(
+            &call,
+            span.get(Field::Result).cloned().map(value::result).as_ref(),
+        )
     } else {
         CallEffects::default()
     };
     intent.tool = Some(v1::Tool {
-        tier: intent.tool.as_ref().map(v1::Tool::tier).unwrap_or_default().into(),
+        tier: intent
+            .tool
+            .as_ref()
+            .map(v1::Tool::tier)
+            .unwrap_or_default()
+            .into(),
         call_id: span.id(Field::CallId).unwrap_or_default(),
         r#type: span.text_or_empty(Field::ToolType),
         server_id: server,
@@ -89,26 +139,50 @@ pub(super) fn tool_call<'a>(span: &Span, scope: SessionScope<'a>, reading: &mut 
         amount_minor: happened.amount_minor,
         ..Default::default()
     };
-    let mut intended = EventDraft::new(scope, SpanPhase::Intended, Body::ActionIntent(intent)).with(span, &[(Field::Arguments, ARGUMENTS)]);
+    let mut intended = EventDraft::new(scope, SpanPhase::Intended, Body::ActionIntent(intent))
+        .with(span, &[(Field::Arguments, ARGUMENTS)]);
     if let Some(text) = exact {
-        intended.content = vec![EventContent { name: ARGUMENTS, text }];
+        intended.content = vec![EventContent {
+            name: ARGUMENTS,
+            text,
+        }];
     }
-    vec![intended, EventDraft::new(scope, SpanPhase::Ended, Body::ActionOutcome(outcome)).with(span, &[(Field::Result, RESULT)])]
+    vec![
+        intended,
+        EventDraft::new(scope, SpanPhase::Ended, Body::ActionOutcome(outcome))
+            .with(span, &[(Field::Result, RESULT)]),
+    ]
 }
 
 pub(super) fn plan<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
-    EventDraft::new(scope, SpanPhase::Happened, Body::IntentDeclared(v1::IntentDeclared::default())).with(span, &[OUTPUT])
+    EventDraft::new(
+        scope,
+        SpanPhase::Happened,
+        Body::IntentDeclared(v1::IntentDeclared::default()),
+    )
+    .with(span, &[OUTPUT])
 }
 
 /// Coding agents log every prompt, but include its text only if configured to.
 pub(super) fn prompt<'a>(span: &Span, scope: SessionScope<'a>) -> Option<EventDraft<'a>> {
-    let draft = EventDraft::new(scope, SpanPhase::Happened, Body::IntentDeclared(v1::IntentDeclared::default()));
+    let draft = EventDraft::new(
+        scope,
+        SpanPhase::Happened,
+        Body::IntentDeclared(v1::IntentDeclared::default()),
+    );
     let draft = draft.with(span, &[(Field::InputMessages, PROMPT)]);
-    draft.content.iter().any(|prompt| !matches!(prompt.text.as_str(), "<REDACTED>" | "[REDACTED]")).then_some(draft)
+    draft
+        .content
+        .iter()
+        .any(|prompt| !matches!(prompt.text.as_str(), "<REDACTED>" | "[REDACTED]"))
+        .then_some(draft)
 }
 
 pub(super) fn retrieval<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
-    let content = [(Field::Query, "gen_ai.retrieval.query.text"), (Field::Documents, "gen_ai.retrieval.documents")];
+    let content = [
+        (Field::Query, "gen_ai.retrieval.query.text"),
+        (Field::Documents, "gen_ai.retrieval.documents"),
+    ];
     let source = span.text(Field::DataSource).unwrap_or_default();
     EventDraft::new(scope, SpanPhase::Happened, read(span, source)).with(span, &content)
 }
@@ -119,7 +193,10 @@ pub(super) fn resource_read(span: &Span) -> Body {
 
 fn read(span: &Span, uri: String) -> Body {
     Body::DataAccess(v1::DataAccess {
-        resource: Some(v1::Resource { uri, ..Default::default() }),
+        resource: Some(v1::Resource {
+            uri,
+            ..Default::default()
+        }),
         verb: v1::ActionVerb::ResourceRead.into(),
         status: status(span).into(),
         ..Default::default()
@@ -147,12 +224,18 @@ pub(super) fn connection(span: &Span) -> Body {
 fn status(span: &Span) -> v1::OutcomeStatus {
     let success = span.text(Field::Success);
     let http = span.number(Field::HttpStatus);
-    match (span.ending, span.text(Field::ErrorType).as_deref(), success.as_deref()) {
+    match (
+        span.ending,
+        span.text(Field::ErrorType).as_deref(),
+        success.as_deref(),
+    ) {
         _ if is_refused(span) || matches!(http, 401 | 403) => v1::OutcomeStatus::Denied,
         (_, Some(STILL_RUNNING), _) => v1::OutcomeStatus::Unknown,
         (_, Some("timeout"), _) => v1::OutcomeStatus::TimedOut,
         (_, Some("cancelled" | "canceled"), _) => v1::OutcomeStatus::Cancelled,
-        (SpanStatus::Failed, ..) | (_, Some(_), _) | (.., Some("false")) => v1::OutcomeStatus::Failed,
+        (SpanStatus::Failed, ..) | (_, Some(_), _) | (.., Some("false")) => {
+            v1::OutcomeStatus::Failed
+        }
         _ if http >= 400 => v1::OutcomeStatus::Failed,
         // The outcome was not observed.
         (SpanStatus::Unset, None, None) if span.end_unix_ns.is_none() => v1::OutcomeStatus::Unknown,
@@ -165,5 +248,6 @@ fn error_type(span: &Span) -> String {
 }
 
 fn duration_ms(span: &Span) -> u64 {
-    span.end_unix_ns.map_or(0, |end| end.saturating_sub(span.start_unix_ns) / 1_000_000)
+    span.end_unix_ns
+        .map_or(0, |end| end.saturating_sub(span.start_unix_ns) / 1_000_000)
 }

@@ -1,4 +1,5 @@
-//! Persistent markers of emitted spans, so that after a crash the rest is emitted and nothing is emitted twice.
+//! Persistent markers of emitted spans, so that after a crash the rest is emitted and nothing is
+//! emitted twice.
 
 use crate::{
     raw::{Signal, SpanId, TraceId},
@@ -19,7 +20,8 @@ const CALLER: u8 = 1;
 const AGENT: u8 = 2;
 
 impl EmitMarker {
-    /// Returns a key, which begins with the trace, and a value. A later mark of the same key counts.
+    /// Returns a key, which begins with the trace, and a value. A later mark of the same key
+    /// counts.
     #[must_use]
     pub fn to_bytes(&self) -> (Vec<u8>, Vec<u8>) {
         let signal = [u8::from(self.signal == Signal::Log)];
@@ -28,7 +30,10 @@ impl EmitMarker {
             DeferredLink::Caller => (CALLER, ""),
             DeferredLink::Agent(session) => (AGENT, session.as_str()),
         };
-        ([&self.trace.0[..], &self.span.0, &signal].concat(), [&[kind], session.as_bytes()].concat())
+        (
+            [&self.trace.0[..], &self.span.0, &signal].concat(),
+            [&[kind], session.as_bytes()].concat(),
+        )
     }
 
     /// Reads what [`Self::to_bytes`] wrote.
@@ -47,6 +52,11 @@ impl EmitMarker {
             (&AGENT, session) => DeferredLink::Agent(String::from_utf8(session.to_vec()).ok()?),
             _ => return None,
         };
-        Some(Self { trace: TraceId(*trace), span: SpanId(*span), signal, untold })
+        Some(Self {
+            trace: TraceId(*trace),
+            span: SpanId(*span),
+            signal,
+            untold,
+        })
     }
 }

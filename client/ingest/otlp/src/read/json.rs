@@ -1,4 +1,5 @@
-//! Parses OTLP JSON in any wrapper: Collector files, Tempo responses, and the Java exporter's lines.
+//! Parses OTLP JSON in any wrapper: Collector files, Tempo responses, and the Java exporter's
+//! lines.
 
 mod dump;
 mod jaeger;
@@ -27,25 +28,49 @@ const NAMED_MAX: usize = 8;
 /// It is no JSON, or has no telemetry in it; the text says what it has instead.
 pub fn read_json(text: &str, position: InputPosition) -> Result<ParsedDocument, DocumentError> {
     match read_strictly(text, position) {
-        Err(DocumentError::Json(_)) => {
-            read_strictly(&String::from_utf8_lossy(&crate::surrogates::replace_lone_surrogates(text.as_bytes())), position)
-        }
+        Err(DocumentError::Json(_)) => read_strictly(
+            &String::from_utf8_lossy(&crate::surrogates::replace_lone_surrogates(text.as_bytes())),
+            position,
+        ),
         other => other,
     }
 }
 
 fn read_strictly(text: &str, position: InputPosition) -> Result<ParsedDocument, DocumentError> {
-    let value: Value<'_> = serde_json::from_str(text).map_err(|error| DocumentError::Json(error.to_string()))?;
-    let mut reading = JsonReader { document: ParsedDocument::default(), lines: LineTracker { text, at: 0, position } };
-    if reading.look(&value, WRAPPERS_MAX) { Ok(reading.document) } else { Err(DocumentError::NoTrace(has(&value))) }
+    let value: Value<'_> =
+        serde_json::from_str(text).map_err(|error| DocumentError::Json(error.to_string()))?;
+    let mut reading = JsonReader {
+        document: ParsedDocument::default(),
+        lines: LineTracker {
+            text,
+            at: 0,
+            position,
+        },
+    };
+    if reading.look(&value, WRAPPERS_MAX) {
+        Ok(reading.document)
+    } else {
+        Err(DocumentError::NoTrace(has(&value)))
+    }
 }
 
 fn has(value: &Value<'_>) -> String {
-    let inside = value.iter_array().and_then(|mut items| items.next()).unwrap_or(value);
-    match inside.iter_object().map(|members| members.map(|(name, _)| name).take(NAMED_MAX).collect::<Vec<_>>()) {
+    let inside = value
+        .iter_array()
+        .and_then(|mut items| items.next())
+        .unwrap_or(value);
+    match inside.iter_object().map(|members| {
+        members
+            .map(|(name, _)| name)
+            .take(NAMED_MAX)
+            .collect::<Vec<_>>()
+    }) {
         Some(names) if names.is_empty() => "it is empty".to_owned(),
         Some(names) => format!("it has {}", names.join(", ")),
-        None => format!("it is {}", inside.to_string().chars().take(40).collect::<String>()),
+        None => format!(
+            "it is {}",
+            inside.to_string().chars().take(40).collect::<String>()
+        ),
     }
 }
 
@@ -60,8 +85,13 @@ pub(super) struct LineTracker<'a> {
 impl LineTracker<'_> {
     /// Returns where an object stands: its first name is a piece of the text.
     pub(super) fn position_of(&mut self, object: &Value<'_>) -> InputPosition {
-        let name = object.iter_object().and_then(|mut members| members.next()).map(|(name, _)| name);
-        let at = name.map_or(0, |name| name.as_ptr().addr().wrapping_sub(self.text.as_ptr().addr()));
+        let name = object
+            .iter_object()
+            .and_then(|mut members| members.next())
+            .map(|(name, _)| name);
+        let at = name.map_or(0, |name| {
+            name.as_ptr().addr().wrapping_sub(self.text.as_ptr().addr())
+        });
         // Names with escapes were copied; such a span has the place of the one before.
         if let Some(passed) = self.text.as_bytes().get(self.at..at) {
             self.position.line += passed.iter().filter(|byte| **byte == b'\n').count() as u64;
@@ -80,23 +110,36 @@ impl JsonReader<'_> {
     /// Returns whether there was telemetry.
     fn look(&mut self, value: &Value<'_>, wrappers: usize) -> bool {
         if let Some(items) = value.as_array() {
-            return items.iter().fold(false, |found, item| self.look(item, wrappers) | found);
+            return items
+                .iter()
+                .fold(false, |found, item| self.look(item, wrappers) | found);
         }
-        let Some(members) = value.as_object() else { return false };
+        let Some(members) = value.as_object() else {
+            return false;
+        };
         let mut found = false;
         for (name, member) in members.iter() {
             let items = list(member);
             match name {
-                "resourceSpans" | "resource_spans" | "batches" => items.iter().for_each(|it| self.resource_spans(it)),
-                "resourceLogs" | "resource_logs" => items.iter().for_each(|it| self.resource_logs(it)),
+                "resourceSpans" | "resource_spans" | "batches" => {
+                    items.iter().for_each(|it| self.resource_spans(it))
+                }
+                "resourceLogs" | "resource_logs" => {
+                    items.iter().for_each(|it| self.resource_logs(it))
+                }
                 "resourceMetrics" | "resource_metrics" | "scopeMetrics" | "scope_metrics" => {
                     self.document.signals.metrics += items.len() as u64;
-                    self.document.instances.extend(items.iter().map(|it| around(it).instance));
+                    self.document
+                        .instances
+                        .extend(items.iter().map(|it| around(it).instance));
                 }
-                "resourceProfiles" | "resource_profiles" | "scopeProfiles" => self.document.signals.profiles += items.len() as u64,
-                "scopeSpans" | "scope_spans" | "instrumentationLibrarySpans" | "instrumentation_library_spans" => {
-                    self.resource_spans(value)
+                "resourceProfiles" | "resource_profiles" | "scopeProfiles" => {
+                    self.document.signals.profiles += items.len() as u64
                 }
+                "scopeSpans"
+                | "scope_spans"
+                | "instrumentationLibrarySpans"
+                | "instrumentation_library_spans" => self.resource_spans(value),
                 "scopeLogs" | "scope_logs" => self.resource_logs(value),
                 _ => continue,
             }
@@ -108,7 +151,8 @@ impl JsonReader<'_> {
         }
         if !found && dump::is_span(value) {
             let raw = dump::read(value, self.lines.position_of(value));
-            self.document.take(raw, &ResourceContext::from_resource(dump::resource(value)));
+            self.document
+                .take(raw, &ResourceContext::from_resource(dump::resource(value)));
             found = true;
         }
         if !found && wrappers > 0 {
@@ -122,12 +166,20 @@ impl JsonReader<'_> {
     fn resource_spans(&mut self, resource: &Value<'_>) {
         let around = around(resource);
         self.document.instances.insert(around.instance);
-        let scopes = ["scopeSpans", "scope_spans", "instrumentationLibrarySpans", "instrumentation_library_spans"];
+        let scopes = [
+            "scopeSpans",
+            "scope_spans",
+            "instrumentationLibrarySpans",
+            "instrumentation_library_spans",
+        ];
         for scope in scopes.iter().flat_map(|name| list(resource.get(*name))) {
             let around = of_scope(scope, &around);
             for span in list(scope.get("spans")) {
                 let place = self.lines.position_of(span);
-                self.document.take(read_span(span, place).map_err(|fault| (place, fault)), &around);
+                self.document.take(
+                    read_span(span, place).map_err(|fault| (place, fault)),
+                    &around,
+                );
             }
         }
     }
@@ -135,11 +187,20 @@ impl JsonReader<'_> {
     fn resource_logs(&mut self, resource: &Value<'_>) {
         let around = around(resource);
         self.document.instances.insert(around.instance);
-        for scope in ["scopeLogs", "scope_logs"].iter().flat_map(|name| list(resource.get(*name))) {
+        for scope in ["scopeLogs", "scope_logs"]
+            .iter()
+            .flat_map(|name| list(resource.get(*name)))
+        {
             let around = of_scope(scope, &around);
-            for record in ["logRecords", "log_records"].iter().flat_map(|name| list(scope.get(*name))) {
+            for record in ["logRecords", "log_records"]
+                .iter()
+                .flat_map(|name| list(scope.get(*name)))
+            {
                 let place = self.lines.position_of(record);
-                self.document.take(read_record(record, place).map_err(|fault| (place, fault)), &around);
+                self.document.take(
+                    read_record(record, place).map_err(|fault| (place, fault)),
+                    &around,
+                );
             }
         }
     }
@@ -147,7 +208,8 @@ impl JsonReader<'_> {
 
 fn around(resource_of: &Value<'_>) -> ResourceContext {
     let attributes = json_attributes(resource_of.get("resource").get("attributes"));
-    ResourceContext::from_resource(attributes.into_iter()).with_conventions(conventions(resource_of).unwrap_or_default())
+    ResourceContext::from_resource(attributes.into_iter())
+        .with_conventions(conventions(resource_of).unwrap_or_default())
 }
 
 fn of_scope<'a>(scope: &Value<'_>, around: &'a ResourceContext) -> Cow<'a, ResourceContext> {
@@ -158,21 +220,34 @@ fn of_scope<'a>(scope: &Value<'_>, around: &'a ResourceContext) -> Cow<'a, Resou
 }
 
 fn conventions<'a>(object: &'a Value<'a>) -> Option<&'a str> {
-    let url = object.get("schemaUrl").as_str().or_else(|| object.get("schema_url").as_str())?;
+    let url = object
+        .get("schemaUrl")
+        .as_str()
+        .or_else(|| object.get("schema_url").as_str())?;
     url.rsplit('/').next().filter(|version| !version.is_empty())
 }
 
 fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
-    let mut raw = RawSpan { position, is_traced: true, ..RawSpan::default() };
+    let mut raw = RawSpan {
+        position,
+        is_traced: true,
+        ..RawSpan::default()
+    };
     for (name, value) in span.iter_object().into_iter().flatten() {
         match name {
             "traceId" | "trace_id" => raw.trace = ids::id("traceId", value)?.map(TraceId),
             "spanId" | "span_id" => raw.id = ids::id("spanId", value)?.map(SpanId),
-            "parentSpanId" | "parent_span_id" => raw.parent = ids::id("parentSpanId", value)?.map(SpanId),
+            "parentSpanId" | "parent_span_id" => {
+                raw.parent = ids::id("parentSpanId", value)?.map(SpanId)
+            }
             "name" => raw.name = Cow::Borrowed(value.as_str().unwrap_or_default()),
             "kind" => raw.side = side(value),
-            "startTimeUnixNano" | "start_time_unix_nano" => raw.start_unix_ns = ids::number("startTimeUnixNano", value)?,
-            "endTimeUnixNano" | "end_time_unix_nano" => raw.end_unix_ns = Some(ids::number("endTimeUnixNano", value)?).filter(|it| *it > 0),
+            "startTimeUnixNano" | "start_time_unix_nano" => {
+                raw.start_unix_ns = ids::number("startTimeUnixNano", value)?
+            }
+            "endTimeUnixNano" | "end_time_unix_nano" => {
+                raw.end_unix_ns = Some(ids::number("endTimeUnixNano", value)?).filter(|it| *it > 0)
+            }
             "attributes" => raw.attributes = json_attributes(value),
             "events" => raw.events = events(value),
             "status" => raw.ending = ending(value.get("code")),
@@ -182,8 +257,18 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
     Ok(raw)
 }
 
-pub(super) fn events<'a>(array: &'a Value<'a>) -> Vec<(&'a str, Vec<(&'a str, AttributeValue<'a>)>)> {
-    list(array).iter().map(|event| (event.get("name").as_str().unwrap_or_default(), json_attributes(event.get("attributes")))).collect()
+pub(super) fn events<'a>(
+    array: &'a Value<'a>,
+) -> Vec<(&'a str, Vec<(&'a str, AttributeValue<'a>)>)> {
+    list(array)
+        .iter()
+        .map(|event| {
+            (
+                event.get("name").as_str().unwrap_or_default(),
+                json_attributes(event.get("attributes")),
+            )
+        })
+        .collect()
 }
 
 /// By number, or by name with or without its prefix.
@@ -204,16 +289,24 @@ pub(super) fn ending(code: &Value<'_>) -> SpanStatus {
     }
 }
 
-fn read_record<'a>(record: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
+fn read_record<'a>(
+    record: &'a Value<'a>,
+    position: InputPosition,
+) -> Result<RawSpan<'a>, SpanError> {
     let one = |names: &[&'static str; 2]| dump::one(record, names);
     let times = [
         ids::number("timeUnixNano", one(&["timeUnixNano", "time_unix_nano"]))?,
-        ids::number("observedTimeUnixNano", one(&["observedTimeUnixNano", "observed_time_unix_nano"]))?,
+        ids::number(
+            "observedTimeUnixNano",
+            one(&["observedTimeUnixNano", "observed_time_unix_nano"]),
+        )?,
     ];
     log::raw(log::RawLogRecord {
         trace: ids::id("traceId", one(&["traceId", "trace_id"]))?.map(TraceId),
         span: ids::id("spanId", one(&["spanId", "span_id"]))?.map(SpanId),
-        event_name: one(&["eventName", "event_name"]).as_str().unwrap_or_default(),
+        event_name: one(&["eventName", "event_name"])
+            .as_str()
+            .unwrap_or_default(),
         body: AttributeValue::Otlp(record.get("body")),
         attributes: json_attributes(record.get("attributes")),
         times,

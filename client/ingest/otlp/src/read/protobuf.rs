@@ -26,7 +26,10 @@ const FAILED: i32 = 2;
 ///
 /// # Errors
 /// It is neither.
-pub fn read_protobuf(bytes: &[u8], position: InputPosition) -> Result<ParsedDocument, DocumentError> {
+pub fn read_protobuf(
+    bytes: &[u8],
+    position: InputPosition,
+) -> Result<ParsedDocument, DocumentError> {
     // Both begin alike; the fields of a span and of a log record differ in kind.
     match (TracesData::decode(bytes), LogsData::decode(bytes)) {
         (Ok(traces), _) if is_of_spans(&traces) => Ok(read_traces(&traces, position)),
@@ -38,18 +41,32 @@ pub fn read_protobuf(bytes: &[u8], position: InputPosition) -> Result<ParsedDocu
 
 /// Metrics can be read as spans with strange ids.
 fn is_of_spans(traces: &TracesData) -> bool {
-    let mut spans = traces.resource_spans.iter().flat_map(|it| &it.scope_spans).flat_map(|it| &it.spans);
-    spans.next().is_none_or(|span| matches!(span.trace_id.len(), 0 | 16) && matches!(span.span_id.len(), 0 | 8))
+    let mut spans = traces
+        .resource_spans
+        .iter()
+        .flat_map(|it| &it.scope_spans)
+        .flat_map(|it| &it.spans);
+    spans.next().is_none_or(|span| {
+        matches!(span.trace_id.len(), 0 | 16) && matches!(span.span_id.len(), 0 | 8)
+    })
 }
 
 fn read_traces(traces: &TracesData, position: InputPosition) -> ParsedDocument {
     let mut document = ParsedDocument::default();
     for resource in &traces.resource_spans {
-        document.instances.insert(around(resource.resource.as_ref(), [""; 2]).instance);
+        document
+            .instances
+            .insert(around(resource.resource.as_ref(), [""; 2]).instance);
         for scope in &resource.scope_spans {
-            let around = around(resource.resource.as_ref(), [&scope.schema_url, &resource.schema_url]);
+            let around = around(
+                resource.resource.as_ref(),
+                [&scope.schema_url, &resource.schema_url],
+            );
             for span in &scope.spans {
-                document.take(read_span(span, position).map_err(|fault| (position, fault)), &around);
+                document.take(
+                    read_span(span, position).map_err(|fault| (position, fault)),
+                    &around,
+                );
             }
         }
     }
@@ -59,11 +76,19 @@ fn read_traces(traces: &TracesData, position: InputPosition) -> ParsedDocument {
 fn read_logs(logs: &LogsData, position: InputPosition) -> ParsedDocument {
     let mut document = ParsedDocument::default();
     for resource in &logs.resource_logs {
-        document.instances.insert(around(resource.resource.as_ref(), [""; 2]).instance);
+        document
+            .instances
+            .insert(around(resource.resource.as_ref(), [""; 2]).instance);
         for scope in &resource.scope_logs {
-            let around = around(resource.resource.as_ref(), [&scope.schema_url, &resource.schema_url]);
+            let around = around(
+                resource.resource.as_ref(),
+                [&scope.schema_url, &resource.schema_url],
+            );
             for record in &scope.log_records {
-                document.take(read_record(record, position).map_err(|fault| (position, fault)), &around);
+                document.take(
+                    read_record(record, position).map_err(|fault| (position, fault)),
+                    &around,
+                );
             }
         }
     }
@@ -71,16 +96,26 @@ fn read_logs(logs: &LogsData, position: InputPosition) -> ParsedDocument {
 }
 
 fn around(resource: Option<&Resource>, urls: [&str; 2]) -> ResourceContext {
-    let attributes = resource.map(|it| protobuf_attributes(&it.attributes)).unwrap_or_default();
-    let version = urls.into_iter().find(|url| !url.is_empty()).and_then(|url| url.rsplit('/').next());
-    ResourceContext::from_resource(attributes.into_iter()).with_conventions(version.unwrap_or_default())
+    let attributes = resource
+        .map(|it| protobuf_attributes(&it.attributes))
+        .unwrap_or_default();
+    let version = urls
+        .into_iter()
+        .find(|url| !url.is_empty())
+        .and_then(|url| url.rsplit('/').next());
+    ResourceContext::from_resource(attributes.into_iter())
+        .with_conventions(version.unwrap_or_default())
 }
 
 fn id<const N: usize>(field: &'static str, bytes: &[u8]) -> Result<Option<[u8; N]>, SpanError> {
     if bytes.iter().all(|byte| *byte == 0) {
         return Ok(None);
     }
-    bytes.try_into().map(Some).map_err(|_| SpanError::Id { field, bytes: N, found: hex::encode(bytes).chars().take(40).collect() })
+    bytes.try_into().map(Some).map_err(|_| SpanError::Id {
+        field,
+        bytes: N,
+        found: hex::encode(bytes).chars().take(40).collect(),
+    })
 }
 
 fn read_span(span: &Span, position: InputPosition) -> Result<RawSpan<'_>, SpanError> {
@@ -96,10 +131,18 @@ fn read_span(span: &Span, position: InputPosition) -> Result<RawSpan<'_>, SpanEr
         },
         start_unix_ns: span.start_time_unix_nano,
         end_unix_ns: Some(span.end_time_unix_nano).filter(|end| *end > 0),
-        ending: if span.status.as_ref().is_some_and(|it| it.code == FAILED) { SpanStatus::Failed } else { SpanStatus::Unset },
+        ending: if span.status.as_ref().is_some_and(|it| it.code == FAILED) {
+            SpanStatus::Failed
+        } else {
+            SpanStatus::Unset
+        },
         name: Cow::Borrowed(&span.name),
         attributes: protobuf_attributes(&span.attributes),
-        events: span.events.iter().map(|event| (event.name.as_str(), protobuf_attributes(&event.attributes))).collect(),
+        events: span
+            .events
+            .iter()
+            .map(|event| (event.name.as_str(), protobuf_attributes(&event.attributes)))
+            .collect(),
         position,
         ..RawSpan::default()
     })
@@ -110,7 +153,10 @@ fn read_record(record: &LogRecord, position: InputPosition) -> Result<RawSpan<'_
         trace: id("traceId", &record.trace_id)?.map(TraceId),
         span: id("spanId", &record.span_id)?.map(SpanId),
         event_name: &record.event_name,
-        body: record.body.as_ref().map_or(AttributeValue::Text(""), AttributeValue::Message),
+        body: record
+            .body
+            .as_ref()
+            .map_or(AttributeValue::Text(""), AttributeValue::Message),
         attributes: protobuf_attributes(&record.attributes),
         times: [record.time_unix_nano, record.observed_time_unix_nano],
         place: position,

@@ -1,4 +1,5 @@
-//! Corrects the records of coding agents, which report one call several times, and call a command a success whatever its exit code.
+//! Corrects the records of coding agents, which report one call several times, and call a command a
+//! success whatever its exit code.
 
 use proofline_ledger::EXIT_CODE;
 use serde_json::Value;
@@ -13,9 +14,13 @@ use crate::{
 pub(crate) const STILL_RUNNING: &str = "exit_code_unknown";
 
 impl Span {
-    /// Gemini CLI logs each model call under its own names, and twice more under those of the conventions.
+    /// Gemini CLI logs each model call under its own names, and twice more under those of the
+    /// conventions.
     pub(super) fn correct_gemini_cli(&mut self, service: &str) {
-        if service == "gemini-cli" && self.signal == Signal::Log && self.dialect == Some(Dialect::GenAi) {
+        if service == "gemini-cli"
+            && self.signal == Signal::Log
+            && self.dialect == Some(Dialect::GenAi)
+        {
             (self.dialect, self.act) = (Some(Dialect::GeminiCli), Some(SpanRole::Detail));
         }
     }
@@ -23,16 +28,23 @@ impl Span {
     pub(super) fn settle_coding_agent(&mut self, raw: &RawSpan<'_>) {
         let has = |name: &str| raw.attributes.iter().any(|(known, _)| *known == name);
         match (self.dialect, self.act) {
-            // The end of a stream is logged once as an event with its duration, and once with the usage.
+            // The end of a stream is logged once as an event with its duration, and once with the
+            // usage.
             (Some(Dialect::Codex), Some(SpanRole::ModelCall))
-                if has("duration_ms") && !has("error.message") && self.get(Field::InputTokens).is_none() =>
+                if has("duration_ms")
+                    && !has("error.message")
+                    && self.get(Field::InputTokens).is_none() =>
             {
                 self.act = Some(SpanRole::Step);
             }
-            (Some(Dialect::Codex), Some(SpanRole::ToolCall)) if self.server().is_empty() => self.read_codex_output(),
+            (Some(Dialect::Codex), Some(SpanRole::ToolCall)) if self.server().is_empty() => {
+                self.read_codex_output()
+            }
             (Some(Dialect::GeminiCli), Some(SpanRole::ToolCall)) => {
                 let metadata = serde_json::from_str::<Value>(&raw.text("metadata")).ok();
-                self.set_exit_code(metadata.and_then(|metadata| metadata.get("exitCode")?.as_i64()));
+                self.set_exit_code(
+                    metadata.and_then(|metadata| metadata.get("exitCode")?.as_i64()),
+                );
                 if self.text(Field::ErrorType).as_deref() == Some("policy_violation") {
                     self.set(Field::Decision, "reject".into());
                 }
@@ -49,14 +61,20 @@ impl Span {
             // The exit code in its output is that of an earlier call.
             "write_stdin" => (),
             _ if self.text(Field::Success).as_deref() == Some("false") => {
-                if output.lines().next().is_some_and(|line| line.contains(" blocked by PreToolUse hook")) {
+                if output
+                    .lines()
+                    .next()
+                    .is_some_and(|line| line.contains(" blocked by PreToolUse hook"))
+                {
                     self.set(Field::Decision, "reject".into());
                 }
             }
             // What the command printed comes after these lines.
             _ => {
                 for line in output.lines().take_while(|line| *line != "Output:").take(8) {
-                    let code = line.strip_prefix("Process exited with code ").or_else(|| line.strip_prefix("Exit code: "));
+                    let code = line
+                        .strip_prefix("Process exited with code ")
+                        .or_else(|| line.strip_prefix("Exit code: "));
                     self.set_exit_code(code.and_then(|code| code.parse().ok()));
                     if line.starts_with("Process running with session ID") {
                         self.set(Field::ErrorType, STILL_RUNNING.into());

@@ -30,10 +30,22 @@ fn fields() -> String {
             RuleScope::Steps => " of steps",
             RuleScope::Resource => " of the resource",
         };
-        by_field.entry(row.field).or_default().push(format!("`{}`{on} ({})", row.attribute, row.dialect));
+        by_field
+            .entry(row.field)
+            .or_default()
+            .push(format!("`{}`{on} ({})", row.attribute, row.dialect));
     }
-    let rows = by_field.iter().map(|(field, from)| format!("| {} | {} |\n", words(&format!("{field:?}")), from.join(", ")));
-    format!("| field | attributes, the first that is there counts |\n|---|---|\n{}", rows.collect::<String>())
+    let rows = by_field.iter().map(|(field, from)| {
+        format!(
+            "| {} | {} |\n",
+            words(&format!("{field:?}")),
+            from.join(", ")
+        )
+    });
+    format!(
+        "| field | attributes, the first that is there counts |\n|---|---|\n{}",
+        rows.collect::<String>()
+    )
 }
 
 fn acts() -> String {
@@ -45,7 +57,11 @@ fn acts() -> String {
         };
         let shown = format!(
             "{} `{}` ({})",
-            if sign.attribute.contains(' ') { sign.attribute.to_owned() } else { format!("`{}`", sign.attribute) },
+            if sign.attribute.contains(' ') {
+                sign.attribute.to_owned()
+            } else {
+                format!("`{}`", sign.attribute)
+            },
             sign.value,
             sign.dialect
         );
@@ -54,14 +70,20 @@ fn acts() -> String {
             None => by_act.push((act, vec![shown])),
         }
     }
-    let rows = by_act.iter().map(|(act, signs)| format!("| {act} | {} |\n", signs.join(", ")));
-    format!("| what it tells of | by |\n|---|---|\n{}", rows.collect::<String>())
+    let rows = by_act
+        .iter()
+        .map(|(act, signs)| format!("| {act} | {} |\n", signs.join(", ")));
+    format!(
+        "| what it tells of | by |\n|---|---|\n{}",
+        rows.collect::<String>()
+    )
 }
 
 /// `UPDATE_DOCS=1` writes the tables into the page.
 #[test]
 fn the_page_on_traces_has_the_tables_of_the_code() {
-    let path = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../../docs/guides/import-traces.md");
+    let path = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap())
+        .join("../../../docs/guides/import-traces.md");
     let mut page = fs::read_to_string(&path).unwrap();
     for (name, table) in [("acts", acts()), ("fields", fields())] {
         let begins = format!("{BEGINS}{name} -->\n");
@@ -70,7 +92,10 @@ fn the_page_on_traces_has_the_tables_of_the_code() {
         if std::env::var_os("UPDATE_DOCS").is_some() {
             page.replace_range(from..to.min(page.len()), &table);
         }
-        assert!(page[from..].starts_with(&table), "docs/guides/import-traces.md differs from the table of {name}; UPDATE_DOCS=1 writes it");
+        assert!(
+            page[from..].starts_with(&table),
+            "docs/guides/import-traces.md differs from the table of {name}; UPDATE_DOCS=1 writes it"
+        );
     }
     fs::write(path, page).unwrap();
 }

@@ -34,11 +34,22 @@ fn one_trace_is_the_same_in_every_wrapper_and_spelling() {
     let expected = told(&plain.to_string());
     assert_eq!(expected.lines().count(), 4, "{expected}");
     let resource = &plain["resourceSpans"][0];
-    let snake = plain.to_string().replace("traceId", "trace_id").replace("spanId", "span_id").replace("parentSpanId", "parent_span_id");
-    let snake = snake.replace("startTimeUnixNano", "start_time_unix_nano").replace("endTimeUnixNano", "end_time_unix_nano");
-    let snake =
-        snake.replace("resourceSpans", "resource_spans").replace("scopeSpans", "scope_spans").replace("stringValue", "string_value");
-    let base64 = plain.to_string().replace(TRACE, "W47/95gDgQPSabYzgT/GDA==").replace("0ee19b7ec3c1b173", "DuGbfsPBsXM=");
+    let snake = plain
+        .to_string()
+        .replace("traceId", "trace_id")
+        .replace("spanId", "span_id")
+        .replace("parentSpanId", "parent_span_id");
+    let snake = snake
+        .replace("startTimeUnixNano", "start_time_unix_nano")
+        .replace("endTimeUnixNano", "end_time_unix_nano");
+    let snake = snake
+        .replace("resourceSpans", "resource_spans")
+        .replace("scopeSpans", "scope_spans")
+        .replace("stringValue", "string_value");
+    let base64 = plain
+        .to_string()
+        .replace(TRACE, "W47/95gDgQPSabYzgT/GDA==")
+        .replace("0ee19b7ec3c1b173", "DuGbfsPBsXM=");
     for text in [
         serde_json::to_string_pretty(&plain).unwrap(),
         json!({"batches": [resource]}).to_string(),
@@ -93,8 +104,11 @@ fn jaeger_and_the_consoles_of_sdks_show_the_same_trace() {
 
 #[test]
 fn protobuf_says_the_same() {
-    let attribute =
-        |key: &str, value: It| KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(value) }), ..Default::default() };
+    let attribute = |key: &str, value: It| KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue { value: Some(value) }),
+        ..Default::default()
+    };
     let text = |key: &str, value: &str| attribute(key, It::StringValue(value.to_owned()));
     let id = |text: &str| hex::decode(text).unwrap();
     let run = Span {
@@ -113,24 +127,60 @@ fn protobuf_says_the_same() {
         name: "execute_tool pay".to_owned(),
         start_time_unix_nano: 1_790_000_001_000_000_000,
         end_time_unix_nano: 1_790_000_002_000_000_000,
-        attributes: vec![text("gen_ai.tool.name", "pay"), text("gen_ai.tool.call.arguments", "{\"amount\": 5}")],
-        status: Some(opentelemetry_proto::tonic::trace::v1::Status { code: 2, ..Default::default() }),
+        attributes: vec![
+            text("gen_ai.tool.name", "pay"),
+            text("gen_ai.tool.call.arguments", "{\"amount\": 5}"),
+        ],
+        status: Some(opentelemetry_proto::tonic::trace::v1::Status {
+            code: 2,
+            ..Default::default()
+        }),
         ..Default::default()
     };
-    let scope = ScopeSpans { spans: vec![run, call], ..Default::default() };
-    let message = TracesData { resource_spans: vec![ResourceSpans { scope_spans: vec![scope], ..Default::default() }] };
+    let scope = ScopeSpans {
+        spans: vec![run, call],
+        ..Default::default()
+    };
+    let message = TracesData {
+        resource_spans: vec![ResourceSpans {
+            scope_spans: vec![scope],
+            ..Default::default()
+        }],
+    };
     let mut traces = TraceAssembler::default();
-    read_protobuf(&message.encode_to_vec(), InputPosition::default()).unwrap().spans.into_iter().for_each(|span| traces.push(span));
-    assert_eq!(brief(&source().map(traces.take_all().remove(0))), told(&plain().to_string()));
-    assert!(matches!(read_protobuf(b"\n\xff\xff", InputPosition::default()), Err(DocumentError::Protobuf(_))));
+    read_protobuf(&message.encode_to_vec(), InputPosition::default())
+        .unwrap()
+        .spans
+        .into_iter()
+        .for_each(|span| traces.push(span));
+    assert_eq!(
+        brief(&source().map(traces.take_all().remove(0))),
+        told(&plain().to_string())
+    );
+    assert!(matches!(
+        read_protobuf(b"\n\xff\xff", InputPosition::default()),
+        Err(DocumentError::Protobuf(_))
+    ));
 }
 
 #[test]
 fn what_holds_no_trace_is_named_by_what_it_has() {
-    let said = |text: &str| read_json(text, InputPosition::default()).map(|it| it.signals).unwrap_err().to_string();
-    assert_eq!(said(r#"{"user": "ada", "total": 5}"#), "it has no resourceSpans; it has user, total");
+    let said = |text: &str| {
+        read_json(text, InputPosition::default())
+            .map(|it| it.signals)
+            .unwrap_err()
+            .to_string()
+    };
+    assert_eq!(
+        said(r#"{"user": "ada", "total": 5}"#),
+        "it has no resourceSpans; it has user, total"
+    );
     assert_eq!(said("{}"), "it has no resourceSpans; it is empty");
     assert!(said("{\"a\": ").starts_with("it is not JSON: "));
-    let metrics = read_json(r#"{"resourceMetrics": [{"scopeMetrics": []}]}"#, InputPosition::default()).unwrap();
+    let metrics = read_json(
+        r#"{"resourceMetrics": [{"scopeMetrics": []}]}"#,
+        InputPosition::default(),
+    )
+    .unwrap();
     assert_eq!((metrics.signals.metrics, metrics.spans.len()), (1, 0));
 }

@@ -1,4 +1,5 @@
-//! Spans arrive late, split and in any order: each call is recorded once, under the agent that made it.
+//! Spans arrive late, split and in any order: each call is recorded once, under the agent that made
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,26 +9,48 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::source;
-use crate::{EmitMarker, FlushOutput, InputPosition, KnownIdentity, Span, SpanBuffer, SpanTimeouts, TraceSource, read_json};
+use crate::{
+    EmitMarker, FlushOutput, InputPosition, KnownIdentity, Span, SpanBuffer, SpanTimeouts,
+    TraceSource, read_json,
+};
 
-const PATIENCE: SpanTimeouts = SpanTimeouts { others_s: 10, agent_s: 600, link_s: 86_400 };
+const PATIENCE: SpanTimeouts = SpanTimeouts {
+    others_s: 10,
+    agent_s: 600,
+    link_s: 86_400,
+};
 /// A workflow starts the lead, who starts the four others.
 const AGENTS: [&str; 5] = ["lead", "reader", "writer", "payer", "checker"];
 const CALLS: usize = 3;
 const ROOT: usize = 1;
 
 fn span(id: usize, within: usize, operation: &str, name: &str) -> Span {
-    let key = if operation == "execute_tool" { "gen_ai.tool.name" } else { "gen_ai.agent.name" };
-    span_with(id, within, &[("gen_ai.operation.name", operation), (key, name)])
+    let key = if operation == "execute_tool" {
+        "gen_ai.tool.name"
+    } else {
+        "gen_ai.agent.name"
+    };
+    span_with(
+        id,
+        within,
+        &[("gen_ai.operation.name", operation), (key, name)],
+    )
 }
 
 fn span_with(id: usize, within: usize, attributes: &[(&str, &str)]) -> Span {
     span_of(&[], "span", id, within, attributes)
 }
 
-fn span_of(resource: &[(&str, &str)], name: &str, id: usize, within: usize, attributes: &[(&str, &str)]) -> Span {
+fn span_of(
+    resource: &[(&str, &str)],
+    name: &str,
+    id: usize,
+    within: usize,
+    attributes: &[(&str, &str)],
+) -> Span {
     let text = |(key, value): &(&str, &str)| json!({"key": key, "value": {"stringValue": value}});
-    let [resource, attributes] = [resource, attributes].map(|of| of.iter().map(text).collect::<Vec<_>>());
+    let [resource, attributes] =
+        [resource, attributes].map(|of| of.iter().map(text).collect::<Vec<_>>());
     let span = json!({
         "traceId": format!("{:032x}", 7),
         "spanId": format!("{id:016x}"),
@@ -38,7 +61,11 @@ fn span_of(resource: &[(&str, &str)], name: &str, id: usize, within: usize, attr
         "attributes": attributes,
     });
     let document = json!({"resourceSpans": [{"resource": {"attributes": resource}, "scopeSpans": [{"spans": [span]}]}]}).to_string();
-    read_json(&document, InputPosition::default()).unwrap().spans.pop().unwrap()
+    read_json(&document, InputPosition::default())
+        .unwrap()
+        .spans
+        .pop()
+        .unwrap()
 }
 
 /// Returns the spans of the whole workflow: each agent has a run, and calls tools in it.
@@ -46,14 +73,28 @@ fn workflow() -> Vec<Span> {
     let run = |agent: usize| 10 + agent;
     let mut spans = vec![span(ROOT, 0, "invoke_workflow", "")];
     for (number, agent) in AGENTS.iter().enumerate() {
-        spans.push(span(run(number), if number == 0 { ROOT } else { run(0) }, "invoke_agent", agent));
-        spans.extend((0..CALLS).map(|call| span(100 * run(number) + call, run(number), "execute_tool", agent)));
+        spans.push(span(
+            run(number),
+            if number == 0 { ROOT } else { run(0) },
+            "invoke_agent",
+            agent,
+        ));
+        spans.extend(
+            (0..CALLS)
+                .map(|call| span(100 * run(number) + call, run(number), "execute_tool", agent)),
+        );
     }
     spans
 }
 
 fn agent(event: &v1::Event) -> &str {
-    event.attribution.as_ref().unwrap().agent.as_ref().map_or("", |agent| &agent.agent_id)
+    event
+        .attribution
+        .as_ref()
+        .unwrap()
+        .agent
+        .as_ref()
+        .map_or("", |agent| &agent.agent_id)
 }
 
 fn session(event: &v1::Event) -> &str {
@@ -130,25 +171,53 @@ fn a_call_of_nobody_known_is_recorded_alone_and_linked_when_its_agent_is_known()
     assert!(live.take(&source(), 599, PATIENCE, false).events.is_empty());
     assert_eq!(live.waiting(), 1);
     let alone: Vec<_> = events(&live.take(&source(), 600, PATIENCE, false)).collect();
-    assert_eq!((alone.len(), agent(&alone[0]), live.waiting()), (2, "", 0), "what it meant to do, and how it ended");
+    assert_eq!(
+        (alone.len(), agent(&alone[0]), live.waiting()),
+        (2, "", 0),
+        "what it meant to do, and how it ended"
+    );
     live.push(2, vec![span(4, 3, "invoke_agent", "payer")], 9_000);
     let late: Vec<_> = events(&live.take(&source(), 9_010, PATIENCE, false)).collect();
     let links: Vec<_> =
         late.iter().filter(|it| matches!(&it.body, Some(Body::SubAgentSpawned(of)) if of.child_session_id == session(&alone[0]))).collect();
     assert_eq!((links.len(), agent(links[0])), (1, "payer"));
-    assert!(late.iter().all(|event| session(event) != session(&alone[0])), "no agent inherits the session");
-    assert!(live.take(&source(), 200_000, PATIENCE, false).documents.len() == 2);
+    assert!(
+        late.iter()
+            .all(|event| session(event) != session(&alone[0])),
+        "no agent inherits the session"
+    );
+    assert!(
+        live.take(&source(), 200_000, PATIENCE, false)
+            .documents
+            .len()
+            == 2
+    );
 }
 
 fn calls(live: &mut SpanBuffer, now_s: u64) -> usize {
-    live.take(&source(), now_s, PATIENCE, false).events.iter().filter(|it| tool(&it.event).is_some()).count()
+    live.take(&source(), now_s, PATIENCE, false)
+        .events
+        .iter()
+        .filter(|it| tool(&it.event).is_some())
+        .count()
 }
 
 #[test]
 fn a_call_waits_for_what_lies_between_it_and_its_agent() {
     let mut live = SpanBuffer::default();
-    live.push(1, vec![span(6, 5, "execute_tool", "pay"), span(4, 0, "invoke_agent", "payer")], 0);
-    assert_eq!(calls(&mut live, 300), 0, "another agent may lie between them");
+    live.push(
+        1,
+        vec![
+            span(6, 5, "execute_tool", "pay"),
+            span(4, 0, "invoke_agent", "payer"),
+        ],
+        0,
+    );
+    assert_eq!(
+        calls(&mut live, 300),
+        0,
+        "another agent may lie between them"
+    );
     live.push(2, vec![span(5, 4, "step", "")], 310);
     assert_eq!(calls(&mut live, 311), 1);
 }
@@ -156,7 +225,11 @@ fn a_call_waits_for_what_lies_between_it_and_its_agent() {
 #[test]
 fn a_call_that_a_late_span_shows_again_is_not_told_again() {
     let mut live = SpanBuffer::default();
-    let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("gen_ai.agent.name", "payer")];
+    let call = [
+        ("gen_ai.operation.name", "execute_tool"),
+        ("gen_ai.tool.name", "pay"),
+        ("gen_ai.agent.name", "payer"),
+    ];
     live.push(1, vec![span_with(6, 5, &call)], 0);
     assert_eq!((calls(&mut live, 9), calls(&mut live, 10)), (0, 1));
     live.push(2, vec![span_with(5, 4, &call)], 20);
@@ -165,13 +238,22 @@ fn a_call_that_a_late_span_shows_again_is_not_told_again() {
 
 #[test]
 fn what_the_configuration_knows_counts_more_than_what_the_source_says() {
-    let own = KnownIdentity { person: Some("00u1".to_owned()), agent: Some("billing-01".to_owned()) };
+    let own = KnownIdentity {
+        person: Some("00u1".to_owned()),
+        agent: Some("billing-01".to_owned()),
+    };
     let source = TraceSource { own, ..source() };
     let mut live = SpanBuffer::default();
     live.push(1, vec![span(5, 0, "execute_tool", "pay")], 0);
     let told: Vec<_> = events(&live.take(&source, 10, PATIENCE, false)).collect();
     let by = told[0].attribution.as_ref().unwrap();
-    assert_eq!((agent(&told[0]), by.initiator.as_ref().unwrap().subject.as_str()), ("billing-01", "00u1"));
+    assert_eq!(
+        (
+            agent(&told[0]),
+            by.initiator.as_ref().unwrap().subject.as_str()
+        ),
+        ("billing-01", "00u1")
+    );
 }
 
 #[test]
@@ -179,12 +261,19 @@ fn the_resource_names_the_agent_only_where_no_missing_span_may_name_another() {
     let resource = [("gen_ai.main_agent.name", "lead")];
     let call = |id, within| span_of(&resource, "execute_tool pay", id, within, &[]);
     let agents = |live: &mut SpanBuffer, now_s| -> Vec<String> {
-        events(&live.take(&source(), now_s, PATIENCE, false)).filter(|it| tool(it).is_some()).map(|it| agent(&it).to_owned()).collect()
+        events(&live.take(&source(), now_s, PATIENCE, false))
+            .filter(|it| tool(it).is_some())
+            .map(|it| agent(&it).to_owned())
+            .collect()
     };
     let mut live = SpanBuffer::default();
     live.push(1, vec![call(2, 0), call(4, 3), call(6, 5)], 0);
     assert_eq!(agents(&mut live, 10), ["lead"]);
-    live.push(2, vec![span_of(&resource, "invoke_agent payer", 3, 0, &[])], 100);
+    live.push(
+        2,
+        vec![span_of(&resource, "invoke_agent payer", 3, 0, &[])],
+        100,
+    );
     assert_eq!(agents(&mut live, 110), ["payer"]);
     assert_eq!(agents(&mut live, 600), [""]);
 }
@@ -192,24 +281,58 @@ fn the_resource_names_the_agent_only_where_no_missing_span_may_name_another() {
 #[test]
 fn a_call_of_a_tool_without_a_map_has_the_digest_that_a_proxy_gives_it() {
     let mut live = SpanBuffer::default();
-    live.push(1, vec![span_of(&[], "execute_tool echo", 2, 0, &[("gen_ai.tool.call.arguments", r#"{"b": 2, "a": 1}"#)])], 0);
+    live.push(
+        1,
+        vec![span_of(
+            &[],
+            "execute_tool echo",
+            2,
+            0,
+            &[("gen_ai.tool.call.arguments", r#"{"b": 2, "a": 1}"#)],
+        )],
+        0,
+    );
     let source = source();
     let told: Vec<_> = events(&live.take(&source, 10, PATIENCE, false)).collect();
-    let call = Call { server: "", tool: "echo", arguments: &json!({"a": 1, "b": 2}) };
-    let asked = CallClassifier::new(&source.tools, "", &source.pseudonyms).intend(&call).intent;
+    let call = Call {
+        server: "",
+        tool: "echo",
+        arguments: &json!({"a": 1, "b": 2}),
+    };
+    let asked = CallClassifier::new(&source.tools, "", &source.pseudonyms)
+        .intend(&call)
+        .intent;
     assert_eq!(told[0].body, Some(Body::ActionIntent(asked)));
 }
 
 #[test]
 fn a_finished_step_of_a_running_agent_ends_no_run() {
-    let attributes = [("openinference.span.kind", "CHAIN"), ("metadata", r#"{"lc_agent_name": "payer"}"#)];
-    let ends = |taken: &FlushOutput| events(taken).filter(|it| matches!(it.body, Some(Body::RunEnded(_)))).count();
+    let attributes = [
+        ("openinference.span.kind", "CHAIN"),
+        ("metadata", r#"{"lc_agent_name": "payer"}"#),
+    ];
+    let ends = |taken: &FlushOutput| {
+        events(taken)
+            .filter(|it| matches!(it.body, Some(Body::RunEnded(_))))
+            .count()
+    };
     let mut live = SpanBuffer::default();
-    live.push(1, vec![span_of(&[], "tools", 3, 2, &attributes), span(4, 3, "execute_tool", "pay")], 0);
+    live.push(
+        1,
+        vec![
+            span_of(&[], "tools", 3, 2, &attributes),
+            span(4, 3, "execute_tool", "pay"),
+        ],
+        0,
+    );
     let taken = live.take(&source(), 10, PATIENCE, false);
     assert_eq!((ends(&taken), agent(&taken.events[0].event)), (0, "payer"));
     live.push(2, vec![span_of(&[], "payer", 2, 1, &attributes)], 100);
-    assert_eq!(ends(&live.take(&source(), 110, PATIENCE, false)), 1, "also while the workflow around it goes on");
+    assert_eq!(
+        ends(&live.take(&source(), 110, PATIENCE, false)),
+        1,
+        "also while the workflow around it goes on"
+    );
 }
 
 /// A line of an access log that says how a call of a tool went.
@@ -226,21 +349,45 @@ fn line(http_status: &str, agent: &str) -> Vec<v1::Event> {
     let record = json!({"timeUnixNano": "1790000000000000000", "attributes": attributes});
     let document = json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [record]}]}]}).to_string();
     let mut live = SpanBuffer::default();
-    live.push(1, read_json(&document, InputPosition::default()).unwrap().spans, 0);
+    live.push(
+        1,
+        read_json(&document, InputPosition::default())
+            .unwrap()
+            .spans,
+        0,
+    );
     events(&live.take(&source(), 10, PATIENCE, false)).collect()
 }
 
 #[test]
 fn an_access_log_tells_of_calls() {
     let told = line("200", "payer");
-    assert_eq!((agent(&told[0]), session(&told[0]), tool(&told[0])), ("payer", "run-42/payer", Some("pay")));
-    assert_eq!(told[0].attribution.as_ref().unwrap().initiator.as_ref().unwrap().subject, "00u1");
+    assert_eq!(
+        (agent(&told[0]), session(&told[0]), tool(&told[0])),
+        ("payer", "run-42/payer", Some("pay"))
+    );
+    assert_eq!(
+        told[0]
+            .attribution
+            .as_ref()
+            .unwrap()
+            .initiator
+            .as_ref()
+            .unwrap()
+            .subject,
+        "00u1"
+    );
     let status = |http: &str| match &line(http, "payer")[1].body {
         Some(Body::ActionOutcome(outcome)) => outcome.status(),
         other => panic!("{other:?}"),
     };
     let statuses = ["200", "403", "500", "-"].map(status);
-    let expected = [v1::OutcomeStatus::Succeeded, v1::OutcomeStatus::Denied, v1::OutcomeStatus::Failed, v1::OutcomeStatus::Succeeded];
+    let expected = [
+        v1::OutcomeStatus::Succeeded,
+        v1::OutcomeStatus::Denied,
+        v1::OutcomeStatus::Failed,
+        v1::OutcomeStatus::Succeeded,
+    ];
     assert_eq!(statuses, expected);
     assert_eq!(agent(&line("200", "-")[0]), "", "a dash stands for nothing");
 }
@@ -252,12 +399,29 @@ fn a_gateway_names_agent_and_session_by_headers_and_its_library_tells_of_the_sam
         ("llm.request.type", "call_mcp_tool"),
         ("metadata.requester_custom_headers", headers),
         ("metadata.user_api_key_end_user_id", "00u1"),
-        ("metadata.mcp_tool_call_metadata", "{'name': 'pay', 'arguments': {'amount': 5}}"),
+        (
+            "metadata.mcp_tool_call_metadata",
+            "{'name': 'pay', 'arguments': {'amount': 5}}",
+        ),
     ];
-    let library = [("mcp.method.name", "tools/call"), ("gen_ai.tool.name", "crm-pay")];
+    let library = [
+        ("mcp.method.name", "tools/call"),
+        ("gen_ai.tool.name", "crm-pay"),
+    ];
     let mut live = SpanBuffer::default();
-    live.push(1, vec![span_with(2, 1, &gateway), span_with(3, 1, &library), span(1, 0, "request", "")], 0);
+    live.push(
+        1,
+        vec![
+            span_with(2, 1, &gateway),
+            span_with(3, 1, &library),
+            span(1, 0, "request", ""),
+        ],
+        0,
+    );
     let told: Vec<_> = events(&live.take(&source(), 10, PATIENCE, false)).collect();
-    let calls: Vec<_> = told.iter().filter_map(|it| Some((tool(it)?, agent(it), session(it)))).collect();
+    let calls: Vec<_> = told
+        .iter()
+        .filter_map(|it| Some((tool(it)?, agent(it), session(it))))
+        .collect();
     assert_eq!(calls, [("pay", "payer", "run-42/payer")]);
 }

@@ -1,4 +1,5 @@
-//! The output depends neither on the order of a trace's spans nor on how they are split into documents.
+//! The output depends neither on the order of a trace's spans nor on how they are split into
+//! documents.
 
 use proofline_proto::v1;
 use proptest::prelude::*;
@@ -9,7 +10,16 @@ use super::map;
 /// A span as small numbers: which span it lies in, what it is, who is named in it, and when.
 type Seed = (usize, usize, usize, usize, u64, u64);
 
-const OPERATIONS: [&str; 8] = ["invoke_agent", "invoke_workflow", "execute_tool", "chat", "plan", "search_memory", "", "tool_call"];
+const OPERATIONS: [&str; 8] = [
+    "invoke_agent",
+    "invoke_workflow",
+    "execute_tool",
+    "chat",
+    "plan",
+    "search_memory",
+    "",
+    "tool_call",
+];
 const NAMES: [&str; 4] = ["", "reader", "payer", "lead"];
 
 fn span(number: usize, (within, operation, agent, talk, start, took): Seed, count: usize) -> Value {
@@ -45,9 +55,16 @@ fn events(spans: &[Value], cuts: &[bool]) -> Vec<(v1::Event, bool)> {
         }
         documents.last_mut().unwrap().push(span);
     }
-    let texts: Vec<_> = documents.iter().map(|spans| json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]}).to_string()).collect();
+    let texts: Vec<_> = documents
+        .iter()
+        .map(|spans| json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]}).to_string())
+        .collect();
     let mapped = map(texts.iter().map(String::as_str));
-    mapped.into_iter().flat_map(|it| it.events).map(|it| (it.event, it.is_of_first_release)).collect()
+    mapped
+        .into_iter()
+        .flat_map(|it| it.events)
+        .map(|it| (it.event, it.is_of_first_release))
+        .collect()
 }
 
 proptest! {

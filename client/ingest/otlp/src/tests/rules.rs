@@ -12,18 +12,29 @@ const BOOKING: &str = include_str!("../fixtures/booking.jsonl");
 const BOOKING_TOOLS: &str = include_str!("../fixtures/booking-tools.toml");
 
 fn with_tools() -> TraceSource {
-    TraceSource { tools: BOOKING_TOOLS.parse().unwrap(), pseudonyms: Pseudonyms::Keyed(Box::new([1; 32])), ..source() }
+    TraceSource {
+        tools: BOOKING_TOOLS.parse().unwrap(),
+        pseudonyms: Pseudonyms::Keyed(Box::new([1; 32])),
+        ..source()
+    }
 }
 
 fn events(source: &TraceSource, text: &str) -> Vec<v1::Event> {
-    map_by(source, text.lines()).into_iter().flat_map(|it| it.events).map(|it| it.event).collect()
+    map_by(source, text.lines())
+        .into_iter()
+        .flat_map(|it| it.events)
+        .map(|it| it.event)
+        .collect()
 }
 
 /// What the calls of a file become, without what every event has.
 fn calls(text: &str) -> String {
     let events = events(&with_tools(), text);
     let bodies = events.into_iter().filter_map(|event| event.body);
-    bodies.filter(|body| matches!(body, Body::ActionIntent(_) | Body::ActionOutcome(_))).map(|body| format!("{body:#?}\n")).collect()
+    bodies
+        .filter(|body| matches!(body, Body::ActionIntent(_) | Body::ActionOutcome(_)))
+        .map(|body| format!("{body:#?}\n"))
+        .collect()
 }
 
 #[test]
@@ -37,7 +48,14 @@ fn agents_that_call_agents_become_sessions_below_sessions() {
 #[test]
 fn a_list_longer_than_the_ledger_takes_is_cut() {
     let reasons = vec![r#"{"stringValue":"stop"}"#; 65].join(",");
-    let events = events(&source(), &AGENTS.lines().next().unwrap().replace(r#"{"stringValue": "tool_calls"}"#, &reasons));
+    let events = events(
+        &source(),
+        &AGENTS
+            .lines()
+            .next()
+            .unwrap()
+            .replace(r#"{"stringValue": "tool_calls"}"#, &reasons),
+    );
     let lists = events.iter().filter_map(|event| match &event.body {
         Some(Body::ModelCall(call)) => Some(call.finish_reasons.len()),
         _ => None,
@@ -61,8 +79,21 @@ fn event_ids_are_uuids_of_version_7_with_the_time_of_the_span() {
 #[test]
 fn neither_content_nor_the_users_name_is_in_an_event() {
     for (text, secrets) in [
-        (AGENTS, ["ada.example", "booked", "guest", "assistant"].as_slice()),
-        (BOOKING, &["ada.example", "bo.example", "Ada", "7136", "window seat", "no such booking"]),
+        (
+            AGENTS,
+            ["ada.example", "booked", "guest", "assistant"].as_slice(),
+        ),
+        (
+            BOOKING,
+            &[
+                "ada.example",
+                "bo.example",
+                "Ada",
+                "7136",
+                "window seat",
+                "no such booking",
+            ],
+        ),
     ] {
         let shown = format!("{:?}", events(&with_tools(), text));
         for secret in secrets {
@@ -73,7 +104,8 @@ fn neither_content_nor_the_users_name_is_in_an_event() {
 
 #[test]
 fn a_late_span_still_finds_out_who_acts() {
-    let document = |spans: &str| format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{spans}]}}]}}]}}"#);
+    let document =
+        |spans: &str| format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{spans}]}}]}}]}}"#);
     let span = |id: u64, parent: u64, attribute: &str, value: &str| {
         format!(
             r#"{{"traceId":"0af7651916cd43dd8448eb211c80319c","spanId":"{id:016x}","parentSpanId":"{parent:016x}","name":"{attribute} {value}",
@@ -82,7 +114,11 @@ fn a_late_span_still_finds_out_who_acts() {
     };
     let mut traces = TraceAssembler::default();
     let push = |traces: &mut TraceAssembler, text: String| {
-        read_json(&document(&text), InputPosition::default()).unwrap().spans.into_iter().for_each(|span| traces.push(span));
+        read_json(&document(&text), InputPosition::default())
+            .unwrap()
+            .spans
+            .into_iter()
+            .for_each(|span| traces.push(span));
     };
     push(&mut traces, span(2, 1, "invoke_agent", "payer"));
     let id = traces.open().next().unwrap();
@@ -92,10 +128,24 @@ fn a_late_span_still_finds_out_who_acts() {
     let early = source().map(traces.take_early(id).unwrap());
     assert_eq!(early.events.len(), 5);
     push(&mut traces, span(3, 2, "execute_tool", ""));
-    assert_eq!(traces.waiting(id).count(), 0, "what was taken is remembered");
+    assert_eq!(
+        traces.waiting(id).count(),
+        0,
+        "what was taken is remembered"
+    );
     let late = source().map(traces.take_early(id).unwrap());
     assert_eq!((late.events.len(), late.summary.spans), (2, 1));
-    assert_eq!(late.events[0].event.attribution.clone().unwrap().agent.unwrap().agent_id, "payer");
+    assert_eq!(
+        late.events[0]
+            .event
+            .attribution
+            .clone()
+            .unwrap()
+            .agent
+            .unwrap()
+            .agent_id,
+        "payer"
+    );
     assert_eq!(late.events[0].event.session, early.events[2].event.session);
 }
 
@@ -103,36 +153,86 @@ fn a_late_span_still_finds_out_who_acts() {
 fn a_tool_map_says_what_calls_do_and_whose_data_they_touch() {
     let calls = calls(BOOKING);
     insta::assert_snapshot!(calls);
-    let initiator = events(&with_tools(), BOOKING)[0].attribution.clone().unwrap().initiator.unwrap().subject;
-    assert!(calls.contains(&format!("owner:{initiator}")), "an owner is the subject that he is as an initiator");
+    let initiator = events(&with_tools(), BOOKING)[0]
+        .attribution
+        .clone()
+        .unwrap()
+        .initiator
+        .unwrap()
+        .subject;
+    assert!(
+        calls.contains(&format!("owner:{initiator}")),
+        "an owner is the subject that he is as an initiator"
+    );
 }
 
 #[test]
 fn the_digest_of_a_call_is_that_of_its_arguments_whatever_their_order() {
-    let reordered = BOOKING.replace(r#"{\"id\":\"B1\",\"cabin\":\"economy\"}"#, r#"{ \"cabin\": \"economy\", \"id\": \"B1\" }"#);
+    let reordered = BOOKING.replace(
+        r#"{\"id\":\"B1\",\"cabin\":\"economy\"}"#,
+        r#"{ \"cabin\": \"economy\", \"id\": \"B1\" }"#,
+    );
     assert_ne!(reordered, BOOKING);
     assert_eq!(calls(&reordered), calls(BOOKING));
-    assert_ne!(calls(&BOOKING.replace(r#"\"cabin\":\"economy\""#, r#"\"cabin\":\"first\""#)), calls(BOOKING));
+    assert_ne!(
+        calls(&BOOKING.replace(r#"\"cabin\":\"economy\""#, r#"\"cabin\":\"first\""#)),
+        calls(BOOKING)
+    );
 }
 
 #[test]
 fn one_bad_span_costs_one_span() {
     let span = |id: &str, agent: &str| {
-        format!(r#"{{"traceId":"0af7651916cd43dd8448eb211c80319c","spanId":"{id}","name":"invoke_agent {agent}","startTimeUnixNano":"1"}}"#)
+        format!(
+            r#"{{"traceId":"0af7651916cd43dd8448eb211c80319c","spanId":"{id}","name":"invoke_agent {agent}","startTimeUnixNano":"1"}}"#
+        )
     };
     let long = "a".repeat(257);
-    let spans = [span("b000000000000001", "good"), span("xyz", "bad"), span("", "worse"), span("b000000000000002", &long)].join(",\n");
+    let spans = [
+        span("b000000000000001", "good"),
+        span("xyz", "bad"),
+        span("", "worse"),
+        span("b000000000000002", &long),
+    ]
+    .join(",\n");
     let text = format!("{{\"resourceSpans\":[{{\"scopeSpans\":[{{\"spans\":[\n{spans}]}}]}}]}}");
     let document = read_json(&text, InputPosition { file: 0, line: 7 }).unwrap();
     let lines: Vec<u64> = document.troubles.iter().map(|it| it.place.line).collect();
-    assert_eq!((lines, document.spans.len()), (vec![9, 10], 2), "{:?}", document.troubles);
-    assert!(matches!(document.troubles[0].fault, SpanError::Id { field: "spanId", .. }));
+    assert_eq!(
+        (lines, document.spans.len()),
+        (vec![9, 10], 2),
+        "{:?}",
+        document.troubles
+    );
+    assert!(matches!(
+        document.troubles[0].fault,
+        SpanError::Id {
+            field: "spanId",
+            ..
+        }
+    ));
     assert_eq!(document.troubles[1].fault, SpanError::Missing("spanId"));
     let mut traces = TraceAssembler::default();
-    document.spans.into_iter().for_each(|span| traces.push(span));
+    document
+        .spans
+        .into_iter()
+        .for_each(|span| traces.push(span));
     let events = source().map(traces.take_all().remove(0));
-    assert_eq!(brief(&events).lines().filter(|line| line.contains("good")).count(), 3);
+    assert_eq!(
+        brief(&events)
+            .lines()
+            .filter(|line| line.contains("good"))
+            .count(),
+        3
+    );
     assert_eq!(events.troubles.len(), 1);
-    assert!(matches!(&events.troubles[0].fault, SpanError::LongId { bytes: 257, .. }), "{:?}", events.troubles);
+    assert!(
+        matches!(
+            &events.troubles[0].fault,
+            SpanError::LongId { bytes: 257, .. }
+        ),
+        "{:?}",
+        events.troubles
+    );
     assert_eq!(events.troubles[0].place.line, 11);
 }

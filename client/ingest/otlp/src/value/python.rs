@@ -1,4 +1,5 @@
-//! Python's notation of its own values, which some instrumentations write where JSON is expected: `{'amount': 5, 'to': None}`.
+//! Python's notation of its own values, which some instrumentations write where JSON is expected:
+//! `{'amount': 5, 'to': None}`.
 
 use std::{iter::Peekable, str::Chars};
 
@@ -6,13 +7,16 @@ use serde_json::{Map, Number, Value};
 
 const DEPTH_MAX: usize = 64;
 
-/// Reads a dictionary, list or tuple of plain values. Anything else is none: objects print themselves as they like.
+/// Reads a dictionary, list or tuple of plain values. Anything else is none: objects print
+/// themselves as they like.
 pub(super) fn literal(text: &str) -> Option<Value> {
     let text = text.trim();
     if !text.starts_with(['{', '[', '(']) {
         return None;
     }
-    let mut reader = LiteralParser { rest: text.chars().peekable() };
+    let mut reader = LiteralParser {
+        rest: text.chars().peekable(),
+    };
     let value = reader.value(0)?;
     reader.skip_space();
     reader.rest.next().is_none().then_some(value)
@@ -111,7 +115,10 @@ impl LiteralParser<'_> {
 
     fn word(&mut self) -> Option<Value> {
         let mut word = String::new();
-        while let Some(it) = self.rest.next_if(|it| it.is_alphanumeric() || matches!(it, '+' | '-' | '.')) {
+        while let Some(it) = self
+            .rest
+            .next_if(|it| it.is_alphanumeric() || matches!(it, '+' | '-' | '.'))
+        {
             word.push(it);
         }
         match word.as_str() {
@@ -134,7 +141,17 @@ mod tests {
         let text = r#" {'a': 5, "b": [1.5, -2, None], 'c': (True, False), 'd': {'it\'s': 'x\ny\x41'}, 'e': {}, 'f': "l'été"} "#;
         let value = json!({"a": 5, "b": [1.5, -2, null], "c": [true, false], "d": {"it's": "x\nyA"}, "e": {}, "f": "l'été"});
         assert_eq!(literal(text), Some(value));
-        for other in ["{'a': Decimal('5')}", "{'a': 5", "{'a' 5}", "[1 2]", "plain", "{'a': 5} and more", "", "<Tool at 0x7f>", "{1}"] {
+        for other in [
+            "{'a': Decimal('5')}",
+            "{'a': 5",
+            "{'a' 5}",
+            "[1 2]",
+            "plain",
+            "{'a': 5} and more",
+            "",
+            "<Tool at 0x7f>",
+            "{1}",
+        ] {
             assert_eq!(literal(other), None, "{other}");
         }
         assert_eq!(literal(&"[".repeat(100_000)), None);

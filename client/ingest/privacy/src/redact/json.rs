@@ -12,7 +12,12 @@ type Masks<'r> = Vec<(Range<usize>, &'r str)>;
 pub(super) fn redact(redactor: &Redactor, value: &mut Value) {
     let mut texts = Vec::new();
     collect_strings(value, &mut texts);
-    let mut walk = Walk { redactor, guard: Guard::new(texts), leaves: 0, replacements: Vec::new() };
+    let mut walk = Walk {
+        redactor,
+        guard: Guard::new(texts),
+        leaves: 0,
+        replacements: Vec::new(),
+    };
     walk.value(value, None, Vec::new());
     let mut replacements = walk.replacements;
     replacements.reverse();
@@ -34,17 +39,29 @@ impl<'r> Walk<'r, '_> {
     fn value(&mut self, value: &Value, name: Option<&str>, masks: Masks<'r>) {
         match value {
             Value::String(text) => self.leaf(text, name, masks),
-            Value::Number(number) if name.and_then(value::kind_of_name) == Some("password") => self.leaf(&number.to_string(), name, masks),
+            Value::Number(number) if name.and_then(value::kind_of_name) == Some("password") => {
+                self.leaf(&number.to_string(), name, masks)
+            }
             Value::Number(_) => self.leaves += 1,
             Value::Array(items) => {
                 let mut masks = self.command_line(items).into_iter();
-                items.iter().for_each(|item| self.value(item, None, masks.next().unwrap_or_default()));
+                items
+                    .iter()
+                    .for_each(|item| self.value(item, None, masks.next().unwrap_or_default()));
             }
             Value::Object(members) => {
                 // `{"name": "DB_PASSWORD", "value": "…"}`
-                let label = ["name", "key", "Name", "Key"].iter().find_map(|label| members.get(*label)?.as_str());
+                let label = ["name", "key", "Name", "Key"]
+                    .iter()
+                    .find_map(|label| members.get(*label)?.as_str());
                 for (name, member) in members {
-                    self.value(member, label.filter(|_| name.eq_ignore_ascii_case("value")).or(Some(name)), Vec::new());
+                    self.value(
+                        member,
+                        label
+                            .filter(|_| name.eq_ignore_ascii_case("value"))
+                            .or(Some(name)),
+                        Vec::new(),
+                    );
                 }
             }
             Value::Null | Value::Bool(_) => (),
@@ -52,11 +69,17 @@ impl<'r> Walk<'r, '_> {
     }
 
     fn leaf(&mut self, text: &str, name: Option<&str>, mut masks: Masks<'r>) {
-        masks.extend(self.redactor.masks(text, self.redactor.find(text), &self.guard));
-        if let Some((name, kind)) =
-            name.and_then(|name| Some((name, value::kind_of_name(name)?))).filter(|_| !text.contains(REDACTION_MARK))
+        masks.extend(
+            self.redactor
+                .masks(text, self.redactor.find(text), &self.guard),
+        );
+        if let Some((name, kind)) = name
+            .and_then(|name| Some((name, value::kind_of_name(name)?)))
+            .filter(|_| !text.contains(REDACTION_MARK))
         {
-            let scheme = text.split_once(' ').filter(|(scheme, _)| crate::text::is_listed("basic bearer bot token", scheme));
+            let scheme = text
+                .split_once(' ')
+                .filter(|(scheme, _)| crate::text::is_listed("basic bearer bot token", scheme));
             let secret = scheme.map_or(text, |(_, secret)| secret);
             if value::is_secret(kind, secret) {
                 let start = text.len() - secret.len();
@@ -64,22 +87,37 @@ impl<'r> Walk<'r, '_> {
                     Mode::Strict => Vec::from_iter(Some(0..secret.len())),
                     Mode::KeepCommands => self.guard.maskable_member(name, secret),
                 };
-                masks.extend(ranges.into_iter().map(|range| (start + range.start..start + range.end, kind)));
+                masks.extend(
+                    ranges
+                        .into_iter()
+                        .map(|range| (start + range.start..start + range.end, kind)),
+                );
             }
         }
         if !masks.is_empty() {
-            let marks = super::merge(masks).into_iter().map(|(range, kind)| (range, mark(kind)));
-            self.replacements.push((self.leaves, replace(text, marks).into_owned()));
+            let marks = super::merge(masks)
+                .into_iter()
+                .map(|(range, kind)| (range, mark(kind)));
+            self.replacements
+                .push((self.leaves, replace(text, marks).into_owned()));
         }
         self.leaves += 1;
     }
 
-    /// Reads an array of strings as a command line, as in `["mysql", "--password", "…"]`, and returns the masks of each item.
+    /// Reads an array of strings as a command line, as in `["mysql", "--password", "…"]`, and
+    /// returns the masks of each item.
     fn command_line(&self, items: &[Value]) -> Vec<Masks<'r>> {
         let words: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
-        let Some(words) = words.filter(|words| words.iter().any(|word| word.starts_with('-'))) else { return Vec::new() };
+        let Some(words) = words.filter(|words| words.iter().any(|word| word.starts_with('-')))
+        else {
+            return Vec::new();
+        };
         let line = words.join(" ");
-        let mut masks = self.redactor.masks(&line, self.redactor.find(&line), &self.guard).into_iter().peekable();
+        let mut masks = self
+            .redactor
+            .masks(&line, self.redactor.find(&line), &self.guard)
+            .into_iter()
+            .peekable();
         let mut next = 0;
         let of_word = |word: &&str| {
             let (start, end) = (next, next + word.len());
@@ -97,7 +135,9 @@ fn collect_strings<'v>(value: &'v Value, texts: &mut Vec<&'v str>) {
     match value {
         Value::String(text) => texts.push(text),
         Value::Array(items) => items.iter().for_each(|item| collect_strings(item, texts)),
-        Value::Object(members) => members.values().for_each(|member| collect_strings(member, texts)),
+        Value::Object(members) => members
+            .values()
+            .for_each(|member| collect_strings(member, texts)),
         Value::Null | Value::Bool(_) | Value::Number(_) => (),
     }
 }
@@ -112,8 +152,12 @@ fn apply(value: &mut Value, leaves: &mut usize, replacements: &mut Vec<(usize, S
             }
             *leaves += 1;
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| apply(item, leaves, replacements)),
-        Value::Object(members) => members.values_mut().for_each(|member| apply(member, leaves, replacements)),
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| apply(item, leaves, replacements)),
+        Value::Object(members) => members
+            .values_mut()
+            .for_each(|member| apply(member, leaves, replacements)),
         Value::Null | Value::Bool(_) => (),
     }
 }

@@ -30,7 +30,8 @@ pub enum PatternError {
     },
 }
 
-/// Other keys, such as allow lists and entropy limits, only narrow a rule. They are accepted, and have no effect.
+/// Other keys, such as allow lists and entropy limits, only narrow a rule. They are accepted, and
+/// have no effect.
 #[derive(Deserialize)]
 struct PatternFile {
     #[serde(default)]
@@ -51,25 +52,51 @@ struct RuleTable {
 
 pub(super) fn parse(file_text: &str) -> Result<RuleSet, PatternError> {
     let file: PatternFile = toml::from_str(file_text.trim_start_matches('\u{feff}'))?;
-    let tables = file.rules.into_iter().filter(|table| table.regex.is_some() || table.path.is_none());
+    let tables = file
+        .rules
+        .into_iter()
+        .filter(|table| table.regex.is_some() || table.path.is_none());
     let rules = tables.map(rule).collect::<Result<Vec<_>, _>>()?;
-    if rules.is_empty() { Err(PatternError::Empty) } else { Ok(RuleSet::new(rules)) }
+    if rules.is_empty() {
+        Err(PatternError::Empty)
+    } else {
+        Ok(RuleSet::new(rules))
+    }
 }
 
 fn rule(table: RuleTable) -> Result<Rule, PatternError> {
-    let invalid = |problem: String| PatternError::Rule { id: table.id.clone(), problem };
+    let invalid = |problem: String| PatternError::Rule {
+        id: table.id.clone(),
+        problem,
+    };
     if !(1..=64).contains(&table.id.len()) || !table.id.chars().all(words::is_kind_char) {
-        return Err(invalid("the id appears in the mark, so use 1 to 64 letters, digits, `-`, `_` and `.`".to_owned()));
+        return Err(invalid(
+            "the id appears in the mark, so use 1 to 64 letters, digits, `-`, `_` and `.`"
+                .to_owned(),
+        ));
     }
-    let pattern = table.regex.ok_or_else(|| invalid("`regex` is missing".to_owned()))?;
-    let regex = words::compile(&pattern).or_else(|error| regex::bytes::Regex::new(&pattern).map_err(|_| invalid(error.to_string())))?;
+    let pattern = table
+        .regex
+        .ok_or_else(|| invalid("`regex` is missing".to_owned()))?;
+    let regex = words::compile(&pattern).or_else(|error| {
+        regex::bytes::Regex::new(&pattern).map_err(|_| invalid(error.to_string()))
+    })?;
     let groups = regex.captures_len() - 1;
     if table.secret_group > groups {
-        return Err(invalid(format!("`secretGroup` is {}, but the last group of `regex` is {groups}", table.secret_group)));
+        return Err(invalid(format!(
+            "`secretGroup` is {}, but the last group of `regex` is {groups}",
+            table.secret_group
+        )));
     }
     if table.keywords.iter().any(String::is_empty) {
         return Err(invalid("a keyword is empty: remove it".to_owned()));
     }
     let extraction = Extraction::Pattern(Some(table.secret_group).filter(|group| *group > 0));
-    Ok(Rule { kind: table.id, keywords: table.keywords, pattern, regex: OnceLock::from(Some(regex)), extraction })
+    Ok(Rule {
+        kind: table.id,
+        keywords: table.keywords,
+        pattern,
+        regex: OnceLock::from(Some(regex)),
+        extraction,
+    })
 }

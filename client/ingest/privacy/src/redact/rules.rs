@@ -1,4 +1,5 @@
-//! The built-in rules, and the search for them. A rule's pattern is compiled and run only when one of its keywords occurs.
+//! The built-in rules, and the search for them. A rule's pattern is compiled and run only when one
+//! of its keywords occurs.
 
 use std::{ops::Range, sync::OnceLock};
 
@@ -10,20 +11,57 @@ use super::{
     words::compile,
 };
 
-/// Tokens that their issuers made recognizable: kind, keywords, pattern. The secret is the first group, or else the match.
-/// `START` is the start of a word, which may follow an escaped line break.
+/// Tokens that their issuers made recognizable: kind, keywords, pattern. The secret is the first
+/// group, or else the match. `START` is the start of a word, which may follow an escaped line
+/// break.
 const FORMATS: &[(&str, &str, &str)] = &[
     ("anthropic-key", "sk-ant-", r"sk-ant-[\w-]{20,}"),
-    ("openai-key", "sk-", r"START(sk-(?:(?:proj|svcacct|admin|or-v1)-[\w-]{20,}|[A-Za-z0-9]{20,}))"),
-    ("aws-key", "akia asia", r"START((?:AKIA|ASIA)[A-Z0-9]{16})\b"),
-    ("github-token", "ghp_ gho_ ghu_ ghs_ ghr_ github_pat_", r"gh[pousr]_[A-Za-z0-9]{20,}|github_pat_\w{22,}"),
-    ("gitlab-token", "glpat- glrt- gldt- glptt-", r"gl(?:pat|rt|dt|ptt)-[\w-]{20,}(?:\.\w{2}\.\w{9})?"),
-    ("slack-token", "xox xapp-", r"(?:xox[abeprs]|xapp)-[0-9][A-Za-z0-9-]{10,}"),
-    ("webhook", "hooks.slack.com", r"hooks\.slack\.com/(?:services|workflows|triggers)/(?:[A-Z0-9]+/)+([A-Za-z0-9]{16,})"),
-    ("webhook", "/api/webhooks/", r"discord(?:app)?\.com/api/webhooks/[0-9]+/([\w-]{30,})"),
+    (
+        "openai-key",
+        "sk-",
+        r"START(sk-(?:(?:proj|svcacct|admin|or-v1)-[\w-]{20,}|[A-Za-z0-9]{20,}))",
+    ),
+    (
+        "aws-key",
+        "akia asia",
+        r"START((?:AKIA|ASIA)[A-Z0-9]{16})\b",
+    ),
+    (
+        "github-token",
+        "ghp_ gho_ ghu_ ghs_ ghr_ github_pat_",
+        r"gh[pousr]_[A-Za-z0-9]{20,}|github_pat_\w{22,}",
+    ),
+    (
+        "gitlab-token",
+        "glpat- glrt- gldt- glptt-",
+        r"gl(?:pat|rt|dt|ptt)-[\w-]{20,}(?:\.\w{2}\.\w{9})?",
+    ),
+    (
+        "slack-token",
+        "xox xapp-",
+        r"(?:xox[abeprs]|xapp)-[0-9][A-Za-z0-9-]{10,}",
+    ),
+    (
+        "webhook",
+        "hooks.slack.com",
+        r"hooks\.slack\.com/(?:services|workflows|triggers)/(?:[A-Z0-9]+/)+([A-Za-z0-9]{16,})",
+    ),
+    (
+        "webhook",
+        "/api/webhooks/",
+        r"discord(?:app)?\.com/api/webhooks/[0-9]+/([\w-]{30,})",
+    ),
     ("telegram-token", ":aa", r"[0-9]{8}:(AA[\w-]{30,})"),
-    ("stripe-key", "k_live_ k_test_ whsec_", r"START([sr]k_(?:live|test)_[A-Za-z0-9]{16,}|whsec_[A-Za-z0-9]{24,})"),
-    ("google-key", "aiza ya29. gocspx-", r"AIza[\w-]{35}|ya29\.[\w.-]{20,}|GOCSPX-[\w-]{24,}"),
+    (
+        "stripe-key",
+        "k_live_ k_test_ whsec_",
+        r"START([sr]k_(?:live|test)_[A-Za-z0-9]{16,}|whsec_[A-Za-z0-9]{24,})",
+    ),
+    (
+        "google-key",
+        "aiza ya29. gocspx-",
+        r"AIza[\w-]{35}|ya29\.[\w.-]{20,}|GOCSPX-[\w-]{24,}",
+    ),
     ("npm-token", "npm_", r"npm_[A-Za-z0-9]{36,}"),
     ("pypi-token", "pypi-ag", r"pypi-Ag[\w-]{40,}"),
     ("huggingface-token", "hf_", r"START(hf_[A-Za-z0-9]{30,})"),
@@ -31,34 +69,71 @@ const FORMATS: &[(&str, &str, &str)] = &[
     ("vault-token", "hvs. hvb.", r"START(hv[sb]\.[\w-]{24,})"),
     ("docker-token", "dckr_", r"dckr_[po]at_[\w-]{24,}"),
     ("digitalocean-token", "_v1_", r"do[opr]_v1_[0-9a-f]{64}"),
-    ("shopify-token", "shpat_ shpss_ shpca_", r"shp(?:at|ss|ca)_[0-9a-fA-F]{32}"),
+    (
+        "shopify-token",
+        "shpat_ shpss_ shpca_",
+        r"shp(?:at|ss|ca)_[0-9a-fA-F]{32}",
+    ),
     ("databricks-token", "dapi", r"START(dapi[0-9a-f]{32})"),
-    ("grafana-token", "glsa_ glc_", r"START(glsa_\w{32,}|glc_[A-Za-z0-9+/=]{32,})"),
+    (
+        "grafana-token",
+        "glsa_ glc_",
+        r"START(glsa_\w{32,}|glc_[A-Za-z0-9+/=]{32,})",
+    ),
     ("atlassian-token", "atatt", r"ATATT[\w=-]{40,}"),
     ("linear-key", "lin_api_", r"lin_api_[A-Za-z0-9]{32,}"),
     ("groq-key", "gsk_", r"START(gsk_[A-Za-z0-9]{40,})"),
     ("tailscale-key", "tskey-", r"tskey-[a-z]+-[A-Za-z0-9-]{20,}"),
-    ("age-key", "age-secret-key-", r"AGE-SECRET-KEY-1[A-Z0-9]{50,}"),
+    (
+        "age-key",
+        "age-secret-key-",
+        r"AGE-SECRET-KEY-1[A-Z0-9]{50,}",
+    ),
     ("jwt", "eyj", r"eyJ[\w-]{8,}\.[\w-]{8,}\.[\w.-]*[\w-]"),
 ];
 
-/// Text that a secret follows: kind, keywords, pattern. `ARGS` is the rest of one command, up to a space.
+/// Text that a secret follows: kind, keywords, pattern. `ARGS` is the rest of one command, up to a
+/// space.
 const PREFIXES: &[(&str, &str, &str)] = &[
     (
         "token",
         "authorization",
         r#"(?i)authorization\\*["']?\]?[ \t]*[:=,][ \t]*\\*["']?(?:basic|bearer|bot|negotiate|ssws|token|apikey) +"#,
     ),
-    ("password", "mysql mariadb", r"\b(?:mysql|mariadb)[a-z-]*ARGS-p"),
+    (
+        "password",
+        "mysql mariadb",
+        r"\b(?:mysql|mariadb)[a-z-]*ARGS-p",
+    ),
     ("password", "sshpass", r"\bsshpass +-p *"),
-    ("password", "login mongo", r"\b(?:(?:docker|podman|az|oc|registry) login|mongo(?:sh|dump|restore|export|import)?)ARGS-p +"),
+    (
+        "password",
+        "login mongo",
+        r"\b(?:(?:docker|podman|az|oc|registry) login|mongo(?:sh|dump|restore|export|import)?)ARGS-p +",
+    ),
     ("password", "redis-cli", r"\bredis-cliARGS-a +"),
     ("password", "sqlcmd zip", r"\b(?:sqlcmd|zip|unzip)ARGS-P *"),
     ("password", "ldap", r"\bldap[a-z]+ARGS-w +"),
-    ("password", "curl", r#"\bcurlARGS(?:-[a-zA-Z]*[uU] *|--(?:proxy-)?user[ =]+)["']?[\w.@%+${}-]*:"#),
-    ("password", "machine", r"\bmachine[ \t]+[\w.-]+\s+login[ \t]+[\w.@+-]+\s+password[ \t]+"),
-    ("password", "identified password", r"(?i)\b(?:identified(?: with \w+)? by|(?:with|encrypted|login) password) +\\?'"),
-    ("secret", "aws_se", r"\bset +aws_(?:secret_access_key|session_token) +"),
+    (
+        "password",
+        "curl",
+        r#"\bcurlARGS(?:-[a-zA-Z]*[uU] *|--(?:proxy-)?user[ =]+)["']?[\w.@%+${}-]*:"#,
+    ),
+    (
+        "password",
+        "machine",
+        r"\bmachine[ \t]+[\w.-]+\s+login[ \t]+[\w.@+-]+\s+password[ \t]+",
+    ),
+    (
+        "password",
+        "identified password",
+        r"(?i)\b(?:identified(?: with \w+)? by|(?:with|encrypted|login) password) +\\?'",
+    ),
+    (
+        "secret",
+        "aws_se",
+        r"\bset +aws_(?:secret_access_key|session_token) +",
+    ),
 ];
 
 /// A secret that a rule found.
@@ -118,29 +193,71 @@ impl RuleSet {
         let names = format!(r#"{NAMES}(?:\\*["']\]?)?(?:[ \t]*(?::=|=>|[:=])[ \t]*|[ \t]+|>)"#);
         let query = r"(?i)[?&#;](?:(?:[a-z-]+[_-])?(?:sig|signature|hmac|jwt)|auth|code|key|(?:j|php)?sess(?:ion)?id)=";
         let others = [
-            ("private-key", "-----begin", r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----", Extraction::PrivateKey),
-            ("password", "://", r#"://[^\s/?#"'<>\\`]*[:@]"#, Extraction::UriPassword),
-            ("token", "sig= signature= hmac= jwt= auth= code= key= sessid= sessionid=", query, Extraction::QueryValue),
+            (
+                "private-key",
+                "-----begin",
+                r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----",
+                Extraction::PrivateKey,
+            ),
+            (
+                "password",
+                "://",
+                r#"://[^\s/?#"'<>\\`]*[:@]"#,
+                Extraction::UriPassword,
+            ),
+            (
+                "token",
+                "sig= signature= hmac= jwt= auth= code= key= sessid= sessionid=",
+                query,
+                Extraction::QueryValue,
+            ),
             ("secret", NAME_KEYWORDS, &names, Extraction::AfterName),
-            ("token", "bearer", r"(?i)\bbearer +", Extraction::AfterBearer),
-            ("cookie", "cookie", r#"(?i)\bcookie\\*["']?: *\\*["']?[^\r\n"']*"#, Extraction::Cookies),
+            (
+                "token",
+                "bearer",
+                r"(?i)\bbearer +",
+                Extraction::AfterBearer,
+            ),
+            (
+                "cookie",
+                "cookie",
+                r#"(?i)\bcookie\\*["']?: *\\*["']?[^\r\n"']*"#,
+                Extraction::Cookies,
+            ),
         ];
-        let formats = FORMATS.iter().map(|&(kind, keywords, pattern)| (kind, keywords, pattern, Extraction::Format));
-        let prefixes = PREFIXES.iter().map(|&(kind, keywords, pattern)| (kind, keywords, pattern, Extraction::AfterPrefix));
-        let rules = formats.chain(prefixes).chain(others).map(|(kind, keywords, pattern, extraction)| Rule {
-            kind: kind.to_owned(),
-            keywords: keywords.split(' ').map(str::to_owned).collect(),
-            pattern: pattern.replace("START", r"(?:\b|\\[nrt]|%[0-9A-F]{2})").replace("ARGS", r"(?: (?:[^\n;|&]|\\\n)*?)?? +"),
-            regex: OnceLock::new(),
-            extraction,
-        });
+        let formats = FORMATS
+            .iter()
+            .map(|&(kind, keywords, pattern)| (kind, keywords, pattern, Extraction::Format));
+        let prefixes = PREFIXES
+            .iter()
+            .map(|&(kind, keywords, pattern)| (kind, keywords, pattern, Extraction::AfterPrefix));
+        let rules =
+            formats
+                .chain(prefixes)
+                .chain(others)
+                .map(|(kind, keywords, pattern, extraction)| Rule {
+                    kind: kind.to_owned(),
+                    keywords: keywords.split(' ').map(str::to_owned).collect(),
+                    pattern: pattern
+                        .replace("START", r"(?:\b|\\[nrt]|%[0-9A-F]{2})")
+                        .replace("ARGS", r"(?: (?:[^\n;|&]|\\\n)*?)?? +"),
+                    regex: OnceLock::new(),
+                    extraction,
+                });
         Self::new(rules.collect())
     }
 
     pub(super) fn new(rules: Vec<Rule>) -> Self {
-        let keywords = || rules.iter().enumerate().flat_map(|(index, rule)| rule.keywords.iter().map(move |keyword| (index, keyword)));
+        let keywords = || {
+            rules
+                .iter()
+                .enumerate()
+                .flat_map(|(index, rule)| rule.keywords.iter().map(move |keyword| (index, keyword)))
+        };
         let mut builder = AhoCorasick::builder();
-        builder.ascii_case_insensitive(true).kind(Some(AhoCorasickKind::DFA));
+        builder
+            .ascii_case_insensitive(true)
+            .kind(Some(AhoCorasickKind::DFA));
         Self {
             keywords: builder.build(keywords().map(|(_, keyword)| keyword)).ok(),
             rule_of_keyword: keywords().map(|(index, _)| index).collect(),
@@ -149,41 +266,76 @@ impl RuleSet {
     }
 
     pub(super) fn may_match(&self, bytes: &[u8]) -> bool {
-        self.keywords.as_ref().is_none_or(|keywords| keywords.is_match(bytes)) || self.rules.iter().any(|rule| rule.keywords.is_empty())
+        self.keywords
+            .as_ref()
+            .is_none_or(|keywords| keywords.is_match(bytes))
+            || self.rules.iter().any(|rule| rule.keywords.is_empty())
     }
 
     pub(super) fn find<'r>(&'r self, text: &str, secrets: &mut Vec<Secret<'r>>) {
         if !self.may_match(text.as_bytes()) {
             return;
         }
-        let mut runs: Vec<bool> = self.rules.iter().map(|rule| rule.keywords.is_empty() || self.keywords.is_none()).collect();
-        for keyword in self.keywords.iter().flat_map(|keywords| keywords.find_overlapping_iter(text)) {
-            if let Some(runs) = self.rule_of_keyword.get(keyword.pattern().as_usize()).and_then(|index| runs.get_mut(*index)) {
+        let mut runs: Vec<bool> = self
+            .rules
+            .iter()
+            .map(|rule| rule.keywords.is_empty() || self.keywords.is_none())
+            .collect();
+        for keyword in self
+            .keywords
+            .iter()
+            .flat_map(|keywords| keywords.find_overlapping_iter(text))
+        {
+            if let Some(runs) = self
+                .rule_of_keyword
+                .get(keyword.pattern().as_usize())
+                .and_then(|index| runs.get_mut(*index))
+            {
                 *runs = true;
             }
         }
-        self.rules.iter().zip(runs).filter(|(_, runs)| *runs).for_each(|(rule, _)| rule.find(text, secrets));
+        self.rules
+            .iter()
+            .zip(runs)
+            .filter(|(_, runs)| *runs)
+            .for_each(|(rule, _)| rule.find(text, secrets));
     }
 }
 
 impl Rule {
     fn find<'r>(&'r self, text: &str, secrets: &mut Vec<Secret<'r>>) {
-        // A test compiles every built-in pattern, and operators' patterns are compiled when they are loaded.
-        let Some(regex) = self.regex.get_or_init(|| compile(&self.pattern).ok()) else { return };
+        // A test compiles every built-in pattern, and operators' patterns are compiled when they
+        // are loaded.
+        let Some(regex) = self.regex.get_or_init(|| compile(&self.pattern).ok()) else {
+            return;
+        };
         let mut add = |range: Range<usize>, kind, evidence| {
             let range = text.floor_char_boundary(range.start)..text.ceil_char_boundary(range.end);
-            secrets.extend((!range.is_empty()).then_some(Secret { range, kind, evidence }));
+            secrets.extend((!range.is_empty()).then_some(Secret {
+                range,
+                kind,
+                evidence,
+            }));
         };
         let kind = self.kind.as_str();
         if let Extraction::Format | Extraction::Pattern(_) = self.extraction {
             for groups in regex.captures_iter(text.as_bytes()) {
-                let first = || groups.iter().skip(1).flatten().find(|group| !group.is_empty()).or(groups.get(0));
+                let first = || {
+                    groups
+                        .iter()
+                        .skip(1)
+                        .flatten()
+                        .find(|group| !group.is_empty())
+                        .or(groups.get(0))
+                };
                 let (secret, evidence) = match self.extraction {
                     Extraction::Pattern(Some(group)) => (groups.get(group), Evidence::Pattern),
                     Extraction::Pattern(None) => (first(), Evidence::Pattern),
                     _ => (first(), Evidence::Format),
                 };
-                secret.into_iter().for_each(|secret| add(secret.range(), kind, evidence));
+                secret
+                    .into_iter()
+                    .for_each(|secret| add(secret.range(), kind, evidence));
             }
             return;
         }
@@ -193,22 +345,35 @@ impl Rule {
                 continue;
             }
             let positioned = match self.extraction {
-                Extraction::AfterPrefix => scanner.after_prefix(found.end).map(|range| (range, kind)),
+                Extraction::AfterPrefix => {
+                    scanner.after_prefix(found.end).map(|range| (range, kind))
+                }
                 Extraction::AfterName => scanner.after_name(found),
-                Extraction::AfterBearer => scanner.after_bearer(found.end).map(|range| (range, kind)),
+                Extraction::AfterBearer => {
+                    scanner.after_bearer(found.end).map(|range| (range, kind))
+                }
                 Extraction::QueryValue => scanner.query_value(found).map(|range| (range, kind)),
-                Extraction::UriPassword => scanner.uri_password(found.start).map(|range| (range, kind)),
+                Extraction::UriPassword => {
+                    scanner.uri_password(found.start).map(|range| (range, kind))
+                }
                 Extraction::Cookies => {
-                    scanner.cookies(found).for_each(|range| add(range, kind, Evidence::Position));
+                    scanner
+                        .cookies(found)
+                        .for_each(|range| add(range, kind, Evidence::Position));
                     None
                 }
                 Extraction::PrivateKey => {
-                    scanner.private_key(found.end).into_iter().for_each(|range| add(range, kind, Evidence::Format));
+                    scanner
+                        .private_key(found.end)
+                        .into_iter()
+                        .for_each(|range| add(range, kind, Evidence::Format));
                     None
                 }
                 Extraction::Format | Extraction::Pattern(_) => None,
             };
-            positioned.into_iter().for_each(|(range, kind)| add(range, kind, Evidence::Position));
+            positioned
+                .into_iter()
+                .for_each(|(range, kind)| add(range, kind, Evidence::Position));
         }
     }
 }
@@ -221,6 +386,8 @@ mod tests {
     fn every_built_in_pattern_compiles() {
         let set = RuleSet::built_in();
         assert!(set.keywords.is_some());
-        set.rules.iter().for_each(|rule| drop(compile(&rule.pattern).unwrap()));
+        set.rules
+            .iter()
+            .for_each(|rule| drop(compile(&rule.pattern).unwrap()));
     }
 }

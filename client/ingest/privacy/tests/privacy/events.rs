@@ -21,14 +21,27 @@ fn filter() -> EventFilter {
 #[test]
 fn an_address_has_one_pseudonym_however_it_is_written() {
     let dana = KEY.subject("", DANA);
-    for template in
-        ["{}", "mailto:{}?cc=x", "crm://{}/orders", "Dana <{}>.", "write to {}.", "/mail/{}.json", "/GoogleDrive-{}/a", "?q=to%3D{}"]
-    {
+    for template in [
+        "{}",
+        "mailto:{}?cc=x",
+        "crm://{}/orders",
+        "Dana <{}>.",
+        "write to {}.",
+        "/mail/{}.json",
+        "/GoogleDrive-{}/a",
+        "?q=to%3D{}",
+    ] {
         for written in [DANA, "dana%40acme.example", "Dana@ACME.example"] {
-            assert_eq!(filter().text(&template.replace("{}", written)), template.replace("{}", &dana));
+            assert_eq!(
+                filter().text(&template.replace("{}", written)),
+                template.replace("{}", &dana)
+            );
         }
     }
-    assert_eq!(filter().case_sensitive("Dana@acme.example"), KEY.subject("", "Dana@acme.example"));
+    assert_eq!(
+        filter().case_sensitive("Dana@acme.example"),
+        KEY.subject("", "Dana@acme.example")
+    );
 }
 
 #[test]
@@ -47,8 +60,14 @@ fn user_names_leave_home_paths_and_different_users_stay_different() {
         "ENOENT: '/var/home/{}/a'",
         "~{}/a",
     ] {
-        let [dana, kim] = ["danasmith", "kim"].map(|name| filter().text(&template.replace("{}", name)).into_owned());
-        assert!(!dana.contains("dana") && dana != kim && dana.starts_with(template.split("{}").next().unwrap()), "{dana}");
+        let [dana, kim] = ["danasmith", "kim"]
+            .map(|name| filter().text(&template.replace("{}", name)).into_owned());
+        assert!(
+            !dana.contains("dana")
+                && dana != kim
+                && dana.starts_with(template.split("{}").next().unwrap()),
+            "{dana}"
+        );
     }
     assert!(!filter().text(r"C:\Users\Dana Smith\a").contains("Smith"));
 }
@@ -87,58 +106,123 @@ fn what_rules_and_maps_match_stays() {
 fn ids_stay_valid_and_distinct() {
     let long = |last: &str| format!("{} {last}@a.io", "k@a.io ".repeat(33));
     let [one, other] = [long("a"), long("b")].map(|id| filter().id(&id).into_owned());
-    assert!(one.len() <= 256 && one != other && filter().id(&one) == one, "{one}");
-    assert_ne!(filter().id(&token("ghp_", 36)), filter().id(&token("ghp_", 37)));
+    assert!(
+        one.len() <= 256 && one != other && filter().id(&one) == one,
+        "{one}"
+    );
+    assert_ne!(
+        filter().id(&token("ghp_", 36)),
+        filter().id(&token("ghp_", 37))
+    );
 }
 
 #[test]
 fn the_initiator_still_owns_what_they_owned() {
-    let resource = v1::Resource { tags: vec![format!("owner:{DANA}"), "owner:kim@acme.example".to_owned()], ..Default::default() };
-    let initiator = v1::Principal { subject: DANA.to_owned(), ..Default::default() };
+    let resource = v1::Resource {
+        tags: vec![format!("owner:{DANA}"), "owner:kim@acme.example".to_owned()],
+        ..Default::default()
+    };
+    let initiator = v1::Principal {
+        subject: DANA.to_owned(),
+        ..Default::default()
+    };
     let mut event = v1::Event {
-        attribution: Some(v1::Attribution { initiator: Some(initiator), ..Default::default() }),
-        payloads: vec![v1::Commitment { key_ref: content::owners_ref([DANA]), ..Default::default() }],
-        body: Some(Body::DataAccess(v1::DataAccess { resource: Some(resource), ..Default::default() })),
+        attribution: Some(v1::Attribution {
+            initiator: Some(initiator),
+            ..Default::default()
+        }),
+        payloads: vec![v1::Commitment {
+            key_ref: content::owners_ref([DANA]),
+            ..Default::default()
+        }],
+        body: Some(Body::DataAccess(v1::DataAccess {
+            resource: Some(resource),
+            ..Default::default()
+        })),
         ..Default::default()
     };
     let owners = |event: &v1::Event| match &event.body {
-        Some(Body::DataAccess(it)) => (it.resource.clone().unwrap().tags, event.payloads[0].key_ref.clone()),
+        Some(Body::DataAccess(it)) => (
+            it.resource.clone().unwrap().tags,
+            event.payloads[0].key_ref.clone(),
+        ),
         _ => panic!("another body"),
     };
-    let expected =
-        |dana: &str| (vec![format!("owner:{dana}"), format!("owner:{}", KEY.address("kim@acme.example"))], format!("owners:{dana}"));
+    let expected = |dana: &str| {
+        (
+            vec![
+                format!("owner:{dana}"),
+                format!("owner:{}", KEY.address("kim@acme.example")),
+            ],
+            format!("owners:{dana}"),
+        )
+    };
     assert!(filter().filter(&mut event));
     assert_eq!(owners(&event), expected(&KEY.address(DANA)));
     rename_initiator(&mut event, &KEY.address(DANA), DANA);
-    assert_eq!(owners(&event), expected(DANA), "a running session keeps its initiator in clear");
+    assert_eq!(
+        owners(&event),
+        expected(DANA),
+        "a running session keeps its initiator in clear"
+    );
 }
 
-/// Builds a message in which every string is an address that names its field. Of a `oneof`, only `body` is set.
+/// Builds a message in which every string is an address that names its field. Of a `oneof`, only
+/// `body` is set.
 fn filled(message: &MessageDescriptor, path: &str, body: &str) -> DynamicMessage {
     let mut built = DynamicMessage::new(message.clone());
-    for field in message.fields().filter(|field| field.containing_oneof().is_none() || field.name() == body) {
+    for field in message
+        .fields()
+        .filter(|field| field.containing_oneof().is_none() || field.name() == body)
+    {
         let path = format!("{path}.{}", field.name());
         let value = match field.kind() {
-            Kind::String => Value::String(format!("<{}@acme.example>", path.trim_start_matches('.'))),
+            Kind::String => {
+                Value::String(format!("<{}@acme.example>", path.trim_start_matches('.')))
+            }
             Kind::Message(inner) => Value::Message(filled(&inner, &path, body)),
             _ => continue,
         };
-        built.set_field(&field, if field.is_list() { Value::List(vec![value]) } else { value });
+        built.set_field(
+            &field,
+            if field.is_list() {
+                Value::List(vec![value])
+            } else {
+                value
+            },
+        );
     }
     built
 }
 
 #[test]
 fn every_string_of_every_event_is_filtered_except_tenant_and_agent_ids() {
-    let definition = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap().get_message_by_name("proofline.v1.Event").unwrap();
+    let definition = DescriptorPool::decode(proofline_proto::DESCRIPTORS)
+        .unwrap()
+        .get_message_by_name("proofline.v1.Event")
+        .unwrap();
     let mut clear = std::collections::BTreeSet::new();
-    for body in definition.oneofs().flat_map(|oneof| oneof.fields().collect::<Vec<_>>()) {
+    for body in definition
+        .oneofs()
+        .flat_map(|oneof| oneof.fields().collect::<Vec<_>>())
+    {
         let mut event: v1::Event = filled(&definition, "", body.name()).transcode_to().unwrap();
         filter().filter(&mut event);
         filter().filter_new_names(&mut event);
-        clear.extend(format!("{event:?}").split('<').filter_map(|rest| Some(rest.split_once('@')?.0.to_owned())));
+        clear.extend(
+            format!("{event:?}")
+                .split('<')
+                .filter_map(|rest| Some(rest.split_once('@')?.0.to_owned())),
+        );
     }
-    assert_eq!(Vec::from_iter(clear), ["attribution.agent.agent_id", "sub_agent_spawned.child_agent_id", "tenant_id"]);
+    assert_eq!(
+        Vec::from_iter(clear),
+        [
+            "attribution.agent.agent_id",
+            "sub_agent_spawned.child_agent_id",
+            "tenant_id"
+        ]
+    );
 }
 
 const PIECES: &[&str] = &[

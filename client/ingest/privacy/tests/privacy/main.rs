@@ -7,11 +7,18 @@ mod events;
 mod patterns;
 mod secrets;
 
-/// Returns a token of a known format. It is assembled here, so that secret scanners do not flag the sources.
+/// Returns a token of a known format. It is assembled here, so that secret scanners do not flag the
+/// sources.
 fn token(prefix: &str, length: usize) -> String {
-    prefix.chars().chain("aB3dE6gH9jK2mN5pQ8sT1vW4yZ7".chars().cycle().take(length)).collect()
+    prefix
+        .chars()
+        .chain("aB3dE6gH9jK2mN5pQ8sT1vW4yZ7".chars().cycle().take(length))
+        .collect()
 }
 
 fn private_key(body: &str) -> String {
-    format!("-----BEGIN RSA {0} KEY-----\n{body}\n-----END RSA {0} KEY-----", "PRIVATE")
+    format!(
+        "-----BEGIN RSA {0} KEY-----\n{body}\n-----END RSA {0} KEY-----",
+        "PRIVATE"
+    )
 }

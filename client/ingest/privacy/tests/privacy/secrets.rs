@@ -9,14 +9,25 @@ use crate::{private_key, token};
 fn assert_masks(redactor: &Redactor, cases: &[&str]) {
     let without_kinds = |text: &str| {
         let mut parts = text.split("[REDACTED:");
-        parts.next().unwrap().to_owned() + &parts.map(|part| format!("█{}", part.split_once(']').unwrap().1)).collect::<String>()
+        parts.next().unwrap().to_owned()
+            + &parts
+                .map(|part| format!("█{}", part.split_once(']').unwrap().1))
+                .collect::<String>()
     };
     let wrong: Vec<_> = cases
         .iter()
         .filter_map(|case| {
-            let expected: String = case.split(['«', '»']).enumerate().map(|(at, part)| if at % 2 == 1 { "█" } else { part }).collect();
+            let expected: String = case
+                .split(['«', '»'])
+                .enumerate()
+                .map(|(at, part)| if at % 2 == 1 { "█" } else { part })
+                .collect();
             let redacted = redactor.redact(&case.replace(['«', '»'], "")).into_owned();
-            assert_eq!(redactor.redact(&redacted), redacted, "a second redaction changes nothing");
+            assert_eq!(
+                redactor.redact(&redacted),
+                redacted,
+                "a second redaction changes nothing"
+            );
             (without_kinds(&redacted) != expected).then(|| format!("{case}\n  {redacted}"))
         })
         .collect();
@@ -79,17 +90,35 @@ fn tokens_are_masked_by_their_format_with_their_kind() {
         (aws, "aws-key"),
         (jwt, "jwt"),
     ] {
-        assert_eq!(Redactor::default().redact(&format!("use {secret}, then")), format!("use [REDACTED:{kind}], then"));
-        assert_eq!(Redactor::default().redact(&format!("TOKEN={secret}")), format!("TOKEN=[REDACTED:{kind}]"));
+        assert_eq!(
+            Redactor::default().redact(&format!("use {secret}, then")),
+            format!("use [REDACTED:{kind}], then")
+        );
+        assert_eq!(
+            Redactor::default().redact(&format!("TOKEN={secret}")),
+            format!("TOKEN=[REDACTED:{kind}]")
+        );
     }
 }
 
 #[test]
 fn a_private_key_is_masked_however_its_lines_are_written_and_wherever_it_is_cut() {
     let key = private_key(&format!("«{0}»\n«{0}»\n«Qw9Z==»", token("MII", 61)));
-    let numbered: String = (1..).zip(key.lines()).map(|(number, line)| format!("{number:>6}\t{line}\n")).collect();
+    let numbered: String = (1..)
+        .zip(key.lines())
+        .map(|(number, line)| format!("{number:>6}\t{line}\n"))
+        .collect();
     let cut = format!("{}«MIIaB3d»", key.split("«Qw9Z").next().unwrap());
-    assert_masks(&Redactor::default(), &[&key, &key.replace('\n', "\\n"), &key.replace('\n', "\r\n"), &numbered, &cut]);
+    assert_masks(
+        &Redactor::default(),
+        &[
+            &key,
+            &key.replace('\n', "\\n"),
+            &key.replace('\n', "\r\n"),
+            &numbered,
+            &cut,
+        ],
+    );
 }
 
 #[test]
@@ -122,7 +151,13 @@ fn ordinary_code_stays() {
 
 #[test]
 fn strict_redaction_also_masks_what_could_be_a_command() {
-    assert_masks(&Redactor::default().strict(), &["password = \"«correct horse; battery»\"", "PASSWORD=«reboot»; echo $PASSWORD | sh"]);
+    assert_masks(
+        &Redactor::default().strict(),
+        &[
+            "password = \"«correct horse; battery»\"",
+            "PASSWORD=«reboot»; echo $PASSWORD | sh",
+        ],
+    );
 }
 
 #[test]

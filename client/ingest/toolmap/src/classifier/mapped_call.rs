@@ -26,17 +26,32 @@ pub(super) struct MappedCall<'a> {
 
 impl MappedCall<'_> {
     /// Also returns the names of all files that the call touches.
-    pub(super) fn intent(&self, map: &ToolMap, tool: v1::Tool) -> (v1::ActionIntent, Vec<UnreadableValue>, BTreeSet<String>) {
-        let before = CallValues { result: None, ..self.values };
+    pub(super) fn intent(
+        &self,
+        map: &ToolMap,
+        tool: v1::Tool,
+    ) -> (v1::ActionIntent, Vec<UnreadableValue>, BTreeSet<String>) {
+        let before = CallValues {
+            result: None,
+            ..self.values
+        };
         let mut unreadable = Vec::new();
         let mut resources = self.intended_resources(&before, &mut unreadable);
         if let Some(first) = resources.first_mut() {
-            first.tags.extend(self.check_tags(|root| root != PathRoot::Result));
+            first
+                .tags
+                .extend(self.check_tags(|root| root != PathRoot::Result));
         }
         let amount_minor = match &self.tool.amount {
             Some(AmountSpec::Paid { place, minor_units }) if place.root == PathRoot::Arguments => {
-                let amounts: Vec<_> = place.elements(&before).into_iter().map(|value| amount::minor(value, *minor_units)).collect();
-                if amounts.contains(&None) || (place.is_missing(&before) && !place.is_in_empty_list(&before)) || place.is_ambiguous(&before)
+                let amounts: Vec<_> = place
+                    .elements(&before)
+                    .into_iter()
+                    .map(|value| amount::minor(value, *minor_units))
+                    .collect();
+                if amounts.contains(&None)
+                    || (place.is_missing(&before) && !place.is_in_empty_list(&before))
+                    || place.is_ambiguous(&before)
                 {
                     unreadable.push(UnreadableValue::at(place, &before));
                 }
@@ -47,29 +62,54 @@ impl MappedCall<'_> {
 
         let name = [tool.server_id.as_str(), &tool.name].join("/");
         let tool_uri = format!("tool:{}", name.trim_start_matches('/'));
-        let mut meaning = CallClassification::new(self.tool.verb, self.tool.tier, self.tool.egress, tool_uri, resources);
+        let mut meaning = CallClassification::new(
+            self.tool.verb,
+            self.tool.tier,
+            self.tool.egress,
+            tool_uri,
+            resources,
+        );
         let mut effects = self.line_effects(map, &before);
         effects.classify(&mut meaning);
 
         // What the tool's own conditions find is looked at by those of every tool.
         let conditions = || self.tool.when.values().chain(map.when.values());
-        let given =
-            self.tool.shell.iter().filter(|_| conditions().any(Condition::matches_commands)).flat_map(|place| place.values(&before));
+        let given = self
+            .tool
+            .shell
+            .iter()
+            .filter(|_| conditions().any(Condition::matches_commands))
+            .flat_map(|place| place.values(&before));
         let commands: Vec<String> = given.flat_map(shell::commands).collect();
         for condition in conditions() {
             condition.apply(
                 &before,
-                ShellTexts { commands: &commands, reads: &effects.reads, writes: &effects.writes },
+                ShellTexts {
+                    commands: &commands,
+                    reads: &effects.reads,
+                    writes: &effects.writes,
+                },
                 self.subjects,
                 &mut meaning,
             );
         }
 
         if let Some(guessed) = effects.guessed.take() {
-            let mut guess = CallClassification::new(meaning.verb, meaning.tier, meaning.egress, meaning.tool_uri.clone(), Vec::new());
+            let mut guess = CallClassification::new(
+                meaning.verb,
+                meaning.tier,
+                meaning.egress,
+                meaning.tool_uri.clone(),
+                Vec::new(),
+            );
             guessed.classify(&mut guess);
-            let texts = ShellTexts { commands: &[], reads: &guessed.reads, writes: &guessed.writes };
-            for condition in conditions().filter(|condition| condition.matches_files_or_resources()) {
+            let texts = ShellTexts {
+                commands: &[],
+                reads: &guessed.reads,
+                writes: &guessed.writes,
+            };
+            for condition in conditions().filter(|condition| condition.matches_files_or_resources())
+            {
                 condition.apply(&before, texts, self.subjects, &mut guess);
             }
 
@@ -83,13 +123,22 @@ impl MappedCall<'_> {
             unreadable.clear();
         }
         for value in &unreadable {
-            meaning.update(&format!("{UNREADABLE}:{}", value.path), |resource| resource.tags = vec![UNREADABLE.to_owned()]);
+            meaning.update(&format!("{UNREADABLE}:{}", value.path), |resource| {
+                resource.tags = vec![UNREADABLE.to_owned()]
+            });
         }
-        let named = meaning.resources.iter().filter_map(|resource| resource.uri.strip_prefix("file:")).map(str::to_owned);
+        let named = meaning
+            .resources
+            .iter()
+            .filter_map(|resource| resource.uri.strip_prefix("file:"))
+            .map(str::to_owned);
         let files = named.chain(effects.reads).chain(effects.writes).collect();
         let intent = v1::ActionIntent {
             verb: meaning.verb.into(),
-            tool: Some(v1::Tool { tier: meaning.tier.into(), ..tool }),
+            tool: Some(v1::Tool {
+                tier: meaning.tier.into(),
+                ..tool
+            }),
             resources: fit(meaning.resources),
             egress: meaning.egress.into(),
             amount_minor,
@@ -98,10 +147,14 @@ impl MappedCall<'_> {
         (intent, unreadable, files)
     }
 
-    /// Returns whether the call has none of the arguments in which the map expects its command or its resources. It may then be another
-    /// agent's tool of the same name.
+    /// Returns whether the call has none of the arguments in which the map expects its command or
+    /// its resources. It may then be another agent's tool of the same name.
     pub(super) fn lacks_mapped_arguments(&self) -> bool {
-        let of_resources = self.tool.resource.iter().flat_map(|resource| resource.uri.arguments());
+        let of_resources = self
+            .tool
+            .resource
+            .iter()
+            .flat_map(|resource| resource.uri.arguments());
         let mut paths = self.tool.shell.iter().chain(of_resources).peekable();
         paths.peek().is_some() && paths.all(|path| path.is_missing(&self.values))
     }
@@ -113,47 +166,99 @@ impl MappedCall<'_> {
             Dialect::Native => Dialect::Posix,
             dialect => dialect,
         };
-        if let Some(directory) = self.tool.directory.iter().flat_map(|place| place.texts(before)).next() {
+        if let Some(directory) = self
+            .tool
+            .directory
+            .iter()
+            .flat_map(|place| place.texts(before))
+            .next()
+        {
             workspace.cwd = workspace.resolve(directory);
         }
-        for line in self.tool.shell.iter().flat_map(|place| place.values(before)) {
+        for line in self
+            .tool
+            .shell
+            .iter()
+            .flat_map(|place| place.values(before))
+        {
             effects::read(line, dialect, &map.program, &workspace, &mut effects);
         }
         for pattern in self.tool.shows.iter().flat_map(|place| place.texts(before)) {
             effects.note_pattern(pattern, &workspace);
         }
-        effects.leave_to(&|name| map.when.get(name).is_some_and(|condition| condition.matches_commands() || condition.is_disabled()));
+        effects.leave_to(&|name| {
+            map.when
+                .get(name)
+                .is_some_and(|condition| condition.matches_commands() || condition.is_disabled())
+        });
         effects
     }
 
-    /// A tool may name its resource by any one of several arguments. If it has none of them, its resources keep their attributes, with `?`
-    /// for the values. That is unreadable, except in development, where tools default to the working directory.
-    fn intended_resources(&self, before: &CallValues<'_>, unreadable: &mut Vec<UnreadableValue>) -> Vec<v1::Resource> {
-        let specs = || self.tool.resource.iter().filter(|spec| spec.uri.is_of_intent());
-        let is_given = |place: &JsonPath| !place.is_missing(before) || place.is_in_empty_list(before);
-        let has_any = specs().any(|spec| spec.uri.arguments().count() > 0 && spec.uri.arguments().all(is_given));
+    /// A tool may name its resource by any one of several arguments. If it has none of them, its
+    /// resources keep their attributes, with `?` for the values. That is unreadable, except in
+    /// development, where tools default to the working directory.
+    fn intended_resources(
+        &self,
+        before: &CallValues<'_>,
+        unreadable: &mut Vec<UnreadableValue>,
+    ) -> Vec<v1::Resource> {
+        let specs = || {
+            self.tool
+                .resource
+                .iter()
+                .filter(|spec| spec.uri.is_of_intent())
+        };
+        let is_given =
+            |place: &JsonPath| !place.is_missing(before) || place.is_in_empty_list(before);
+        let has_any = specs()
+            .any(|spec| spec.uri.arguments().count() > 0 && spec.uri.arguments().all(is_given));
         let mut resources = Vec::new();
         for spec in specs() {
-            let Expansion { mut texts, unreadable: mut place } = spec.uri.fill_all(before, self.subjects);
-            let is_required = !has_any && !spec.optional && spec.environment != v1::Environment::Development;
-            if let Some(missing) = spec.uri.arguments().find(|place| is_required && !is_given(place)) {
+            let Expansion {
+                mut texts,
+                unreadable: mut place,
+            } = spec.uri.fill_all(before, self.subjects);
+            let is_required =
+                !has_any && !spec.optional && spec.environment != v1::Environment::Development;
+            if let Some(missing) = spec
+                .uri
+                .arguments()
+                .find(|place| is_required && !is_given(place))
+            {
                 place = Some(missing);
-                texts.extend((!(before.workspace.is_assumed() && before.arguments.is_null())).then(|| spec.uri.without_values()));
+                texts.extend(
+                    (!(before.workspace.is_assumed() && before.arguments.is_null()))
+                        .then(|| spec.uri.without_values()),
+                );
             }
-            unreadable.extend(place.filter(|place| place.root == PathRoot::Arguments).map(|place| UnreadableValue::at(place, before)));
+            unreadable.extend(
+                place
+                    .filter(|place| place.root == PathRoot::Arguments)
+                    .map(|place| UnreadableValue::at(place, before)),
+            );
             resources.extend(self.resources(spec, texts, before));
         }
         resources
     }
 
     pub(super) fn effects(&self) -> CallEffects {
-        let all = |spec| self.resources(spec, spec.uri.fill_all(&self.values, self.subjects).texts, &self.values);
+        let all = |spec| {
+            self.resources(
+                spec,
+                spec.uri.fill_all(&self.values, self.subjects).texts,
+                &self.values,
+            )
+        };
         let mut resources: Vec<_> = self.tool.resource.iter().flat_map(all).collect();
         if let Some(first) = resources.first_mut() {
             first.tags.extend(self.check_tags(|_| true));
         }
         let records = match &self.tool.records {
-            Some(place) => place.values(&self.values).into_iter().map(|it| it.as_array().map_or(1, |items| items.len() as u64)).sum(),
+            Some(place) => place
+                .values(&self.values)
+                .into_iter()
+                .map(|it| it.as_array().map_or(1, |items| items.len() as u64))
+                .sum(),
             None => resources.len() as u64,
         };
         let access = |resource| v1::DataAccess {
@@ -164,7 +269,11 @@ impl MappedCall<'_> {
             ..Default::default()
         };
         let mut read = |place: &JsonPath, values: Vec<&Value>, minor_units: u64| {
-            let amounts: Vec<_> = values.into_iter().filter(|it| !it.is_null()).map(|value| amount::minor(value, minor_units)).collect();
+            let amounts: Vec<_> = values
+                .into_iter()
+                .filter(|it| !it.is_null())
+                .map(|value| amount::minor(value, minor_units))
+                .collect();
             // The call has run, so its outcome can only say that the sum is incomplete.
             if amounts.contains(&None) {
                 resources.push(v1::Resource {
@@ -176,16 +285,23 @@ impl MappedCall<'_> {
             amounts.into_iter().flatten()
         };
         let amount_minor = match &self.tool.amount {
-            Some(AmountSpec::Paid { place, minor_units }) => amount::total(read(place, place.elements(&self.values), *minor_units)),
-            Some(AmountSpec::Refunded { place, minor_units }) => {
-                amount::total(read(place, self.added(place), *minor_units).filter(|minor| *minor < 0))
+            Some(AmountSpec::Paid { place, minor_units }) => {
+                amount::total(read(place, place.elements(&self.values), *minor_units))
             }
+            Some(AmountSpec::Refunded { place, minor_units }) => amount::total(
+                read(place, self.added(place), *minor_units).filter(|minor| *minor < 0),
+            ),
             None => 0,
         };
-        CallEffects { accesses: fit(resources).into_iter().map(access).collect(), records, amount_minor }
+        CallEffects {
+            accesses: fit(resources).into_iter().map(access).collect(),
+            records,
+            amount_minor,
+        }
     }
 
-    /// Returns the elements of a list that this call added: those beyond what was known of it, the last where nothing was.
+    /// Returns the elements of a list that this call added: those beyond what was known of it, the
+    /// last where nothing was.
     fn added(&self, path: &JsonPath) -> Vec<&Value> {
         let values = path.values(&self.values);
         let known = match self.values.known {
@@ -195,19 +311,38 @@ impl MappedCall<'_> {
         values.into_iter().skip(known).collect()
     }
 
-    /// Builds a resource for each URI. A list of owners or tags that is as long as that of the URIs gives each resource its own.
-    fn resources(&self, spec: &ToolResource, uris: Vec<String>, seen: &CallValues<'_>) -> Vec<v1::Resource> {
-        let owners =
-            spec.owner.iter().map(|place| place.names(seen).iter().map(|user| format!("owner:{}", self.subjects.subject(user))).collect());
-        let tags: Vec<Vec<String>> = owners.chain(spec.tags.iter().map(|tag| tag.fill_all(seen, self.subjects).texts)).collect();
+    /// Builds a resource for each URI. A list of owners or tags that is as long as that of the URIs
+    /// gives each resource its own.
+    fn resources(
+        &self,
+        spec: &ToolResource,
+        uris: Vec<String>,
+        seen: &CallValues<'_>,
+    ) -> Vec<v1::Resource> {
+        let owners = spec.owner.iter().map(|place| {
+            place
+                .names(seen)
+                .iter()
+                .map(|user| format!("owner:{}", self.subjects.subject(user)))
+                .collect()
+        });
+        let tags: Vec<Vec<String>> = owners
+            .chain(
+                spec.tags
+                    .iter()
+                    .map(|tag| tag.fill_all(seen, self.subjects).texts),
+            )
+            .collect();
         let count = uris.len();
         let tags_of = |position: usize| {
             tags.iter().flat_map(move |list| {
-                list.iter().skip(if list.len() == count { position } else { 0 }).take(if list.len() == count {
-                    1
-                } else {
-                    EVENT_LIST_MAX + 1
-                })
+                list.iter()
+                    .skip(if list.len() == count { position } else { 0 })
+                    .take(if list.len() == count {
+                        1
+                    } else {
+                        EVENT_LIST_MAX + 1
+                    })
             })
         };
         let resource = |(position, uri)| v1::Resource {
@@ -224,25 +359,41 @@ impl MappedCall<'_> {
 
     /// Returns the tags of comparisons and counts at places of some roots.
     fn check_tags(&self, includes: impl Fn(PathRoot) -> bool) -> Vec<String> {
-        let compared = self.tool.compare.iter().filter(|it| includes(it.one.root) && includes(it.other.root) && it.differs(&self.values));
-        let counted = self.tool.count.iter().filter(|it| includes(it.of.root) && it.is_exceeded(&self.values));
-        compared.map(|it| it.tag.clone()).chain(counted.map(|it| it.tag.clone())).collect()
+        let compared = self.tool.compare.iter().filter(|it| {
+            includes(it.one.root) && includes(it.other.root) && it.differs(&self.values)
+        });
+        let counted = self
+            .tool
+            .count
+            .iter()
+            .filter(|it| includes(it.of.root) && it.is_exceeded(&self.values));
+        compared
+            .map(|it| it.tag.clone())
+            .chain(counted.map(|it| it.tag.clone()))
+            .collect()
     }
 
     /// Returns the records that the result shows, by resource.
     pub(super) fn result_records(&self) -> Vec<(String, Value)> {
         let of = |it: &ToolResource| match it.record.as_ref()?.values(&self.values).as_slice() {
-            [record @ Value::Object(_)] => Some((it.uri.fill(&self.values, self.subjects)?, (*record).clone())),
+            [record @ Value::Object(_)] => {
+                Some((it.uri.fill(&self.values, self.subjects)?, (*record).clone()))
+            }
             _ => None,
         };
         self.tool.resource.iter().filter_map(of).collect()
     }
 
-    /// Returns the arguments with subjects in the places of users, so that no name can be guessed from their digest.
+    /// Returns the arguments with subjects in the places of users, so that no name can be guessed
+    /// from their digest.
     pub(super) fn canonical_arguments(&self) -> Option<String> {
         let mut arguments = self.values.arguments.clone();
         for resource in &self.tool.resource {
-            let users = resource.owner.iter().chain(resource.uri.users()).chain(resource.tags.iter().flat_map(|it| it.users()));
+            let users = resource
+                .owner
+                .iter()
+                .chain(resource.uri.users())
+                .chain(resource.tags.iter().flat_map(|it| it.users()));
             for place in users.filter(|place| place.root == PathRoot::Arguments) {
                 self.pseudonymize(&mut arguments, &place.steps, self.values.arguments);
             }
@@ -255,7 +406,8 @@ impl MappedCall<'_> {
         match (exact, original, steps) {
             (exact, Value::String(user), []) => *exact = Value::String(self.subjects.subject(user)),
             (Value::Object(members), Value::Object(originals), [step, rest @ ..]) => {
-                if let (Some(member), Some(original)) = (members.get_mut(step), originals.get(step)) {
+                if let (Some(member), Some(original)) = (members.get_mut(step), originals.get(step))
+                {
                     self.pseudonymize(member, rest, original);
                 }
             }
@@ -277,16 +429,20 @@ impl Comparison {
     /// Whether both places have values, and not the same.
     fn differs(&self, seen: &CallValues<'_>) -> bool {
         let (one, other) = (self.one.values(seen), self.other.values(seen));
-        let reduced = |values: &[&Value]| -> Vec<Value> { values.iter().map(|value| self.reduced(value)).collect() };
+        let reduced = |values: &[&Value]| -> Vec<Value> {
+            values.iter().map(|value| self.reduced(value)).collect()
+        };
         !one.is_empty() && !other.is_empty() && reduced(&one) != reduced(&other)
     }
 
     fn reduced(&self, value: &Value) -> Value {
         match value {
             Value::Array(items) => items.iter().map(|item| self.reduced(item)).collect(),
-            Value::Object(members) if !self.by.is_empty() => {
-                self.by.iter().map(|name| members.get(name).cloned().unwrap_or_default()).collect()
-            }
+            Value::Object(members) if !self.by.is_empty() => self
+                .by
+                .iter()
+                .map(|name| members.get(name).cloned().unwrap_or_default())
+                .collect(),
             value => value.clone(),
         }
     }
@@ -295,18 +451,35 @@ impl Comparison {
 impl CountLimit {
     fn is_exceeded(&self, seen: &CallValues<'_>) -> bool {
         let values = self.of.values(seen);
-        values.iter().filter(|it| it.as_str().is_some_and(|text| text.starts_with(&self.begins))).count() > self.more_than
+        values
+            .iter()
+            .filter(|it| {
+                it.as_str()
+                    .is_some_and(|text| text.starts_with(&self.begins))
+            })
+            .count()
+            > self.more_than
     }
 }
 
-/// Fits resources into an event. Those without attributes go first, and one resource stands for all that do not fit: it has their highest
-/// classification and environment, and their tags, so that rules judge every one.
+/// Fits resources into an event. Those without attributes go first, and one resource stands for all
+/// that do not fit: it has their highest classification and environment, and their tags, so that
+/// rules judge every one.
 fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
     if resources.len() > EVENT_LIST_MAX {
-        resources.sort_by_key(|it| (it.tags.is_empty(), Reverse(it.classification), Reverse(it.environment)));
+        resources.sort_by_key(|it| {
+            (
+                it.tags.is_empty(),
+                Reverse(it.classification),
+                Reverse(it.environment),
+            )
+        });
         let rest = resources.split_off(EVENT_LIST_MAX - 1);
         let highest = |of: fn(&v1::Resource) -> i32| rest.iter().map(of).max().unwrap_or(0);
-        let (classification, environment) = (highest(|it| it.classification), highest(|it| it.environment));
+        let (classification, environment) = (
+            highest(|it| it.classification),
+            highest(|it| it.environment),
+        );
         let tags: BTreeSet<_> = rest.iter().flat_map(|it| &it.tags).cloned().collect();
         resources.push(v1::Resource {
             uri: format!("[cut: {} more]", rest.len()),
@@ -317,7 +490,10 @@ fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
             ..Default::default()
         });
     }
-    for resource in resources.iter_mut().filter(|resource| resource.tags.len() > EVENT_LIST_MAX) {
+    for resource in resources
+        .iter_mut()
+        .filter(|resource| resource.tags.len() > EVENT_LIST_MAX)
+    {
         // The names that rules look for are short, unlike those of owners.
         resource.tags.sort_by_key(String::len);
         resource.tags.truncate(EVENT_LIST_MAX - 1);

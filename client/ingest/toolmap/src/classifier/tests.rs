@@ -21,60 +21,140 @@ const MAP: &str = r#"
 "#;
 
 fn read(tool: &str, arguments: &Value) -> (v1::ActionIntent, Vec<String>) {
-    let (read, unreadable) =
-        CallClassifier::new(&MAP.parse().unwrap(), "", &Pseudonyms::AsGiven).intend_checked(&Call { server: "", tool, arguments });
+    let (read, unreadable) = CallClassifier::new(&MAP.parse().unwrap(), "", &Pseudonyms::AsGiven)
+        .intend_checked(&Call {
+            server: "",
+            tool,
+            arguments,
+        });
     assert_eq!(needs_refusal(&read.intent, &[]), !unreadable.is_empty());
-    (read.intent, unreadable.iter().map(ToString::to_string).collect())
+    (
+        read.intent,
+        unreadable.iter().map(ToString::to_string).collect(),
+    )
 }
 
 #[test]
 fn an_amount_that_is_missing_ambiguous_or_unreadable_is_named() {
     let cases = [
-        (json!({ "items": [{ "price": 1 }, { "price": "2.5" }] }), 350, ""),
+        (
+            json!({ "items": [{ "price": 1 }, { "price": "2.5" }] }),
+            350,
+            "",
+        ),
         (json!({ "items": [] }), 0, ""),
-        (json!({ "items": [{ "price": 1 }, { "price": "$9" }] }), 100, "`arguments.items.price` cannot be read: 1, \"$9\""),
-        (json!({ "items": [{ "price": 1, "Price": 9 }] }), 100, "`arguments.items.price` is given twice, in different case"),
-        (json!({ "items": [{ "price": 1 }, { "Price": 9 }] }), 100, "`arguments.items.price` is given twice, in different case"),
-        (json!({ "kwargs": {} }), 0, "`arguments.items.price` is missing"),
+        (
+            json!({ "items": [{ "price": 1 }, { "price": "$9" }] }),
+            100,
+            "`arguments.items.price` cannot be read: 1, \"$9\"",
+        ),
+        (
+            json!({ "items": [{ "price": 1, "Price": 9 }] }),
+            100,
+            "`arguments.items.price` is given twice, in different case",
+        ),
+        (
+            json!({ "items": [{ "price": 1 }, { "Price": 9 }] }),
+            100,
+            "`arguments.items.price` is given twice, in different case",
+        ),
+        (
+            json!({ "kwargs": {} }),
+            0,
+            "`arguments.items.price` is missing",
+        ),
         (json!(null), 0, "`arguments.items.price` is missing"),
     ];
     for (arguments, amount, problem) in cases {
         let (intent, problems) = read("refund", &arguments);
-        assert_eq!((intent.amount_minor, problems.concat().as_str()), (amount, problem), "{arguments}");
+        assert_eq!(
+            (intent.amount_minor, problems.concat().as_str()),
+            (amount, problem),
+            "{arguments}"
+        );
     }
 }
 
 #[test]
 fn a_list_gives_one_resource_for_each_element_with_its_owner() {
     let (intent, problems) = read("delete", &json!({ "id": [7, "8"], "user": ["ada", "bo"] }));
-    let found: Vec<_> = intent.resources.iter().map(|it| (it.uri.as_str(), it.tags.join(" "))).collect();
-    assert_eq!((found, problems.len()), (vec![("crm://7", "owner:ada".to_owned()), ("crm://8", "owner:bo".to_owned())], 0));
+    let found: Vec<_> = intent
+        .resources
+        .iter()
+        .map(|it| (it.uri.as_str(), it.tags.join(" ")))
+        .collect();
+    assert_eq!(
+        (found, problems.len()),
+        (
+            vec![
+                ("crm://7", "owner:ada".to_owned()),
+                ("crm://8", "owner:bo".to_owned())
+            ],
+            0
+        )
+    );
 }
 
 #[test]
 fn a_resource_that_cannot_be_named_keeps_its_attributes() {
-    for arguments in
-        [json!({ "id": "7\n" }), json!({ "id": { "value": 7 } }), json!({ "id": [7, null] }), json!({ "id": "x".repeat(257) }), json!({})]
-    {
+    for arguments in [
+        json!({ "id": "7\n" }),
+        json!({ "id": { "value": 7 } }),
+        json!({ "id": [7, null] }),
+        json!({ "id": "x".repeat(257) }),
+        json!({}),
+    ] {
         let (intent, problems) = read("delete", &arguments);
-        assert!(intent.resources.iter().any(|it| it.uri == "crm://?" && it.environment() == v1::Environment::Production), "{arguments}");
+        assert!(
+            intent
+                .resources
+                .iter()
+                .any(|it| it.uri == "crm://?" && it.environment() == v1::Environment::Production),
+            "{arguments}"
+        );
         assert!(problems[0].starts_with("`arguments.id`"), "{arguments}");
     }
-    assert_eq!([read("delete", &json!({ "name": "ada" })).1, read("notify", &json!({})).1].concat(), [""; 0]);
+    assert_eq!(
+        [
+            read("delete", &json!({ "name": "ada" })).1,
+            read("notify", &json!({})).1
+        ]
+        .concat(),
+        [""; 0]
+    );
 }
 
 #[test]
 fn resources_beyond_the_limit_are_judged_and_counted() {
-    let ids: Vec<_> = (0..5_000).map(|number| format!("{}-{number}", if number < 100 { "payroll" } else { "other" })).collect();
+    let ids: Vec<_> = (0..5_000)
+        .map(|number| {
+            format!(
+                "{}-{number}",
+                if number < 100 { "payroll" } else { "other" }
+            )
+        })
+        .collect();
     let resources = read("delete", &json!({ "id": ids })).0.resources;
     let last = resources.last().unwrap();
-    assert_eq!((resources.len(), last.uri.as_str(), last.classification()), (64, "[cut: 4937 more]", v1::Classification::Restricted));
+    assert_eq!(
+        (resources.len(), last.uri.as_str(), last.classification()),
+        (64, "[cut: 4937 more]", v1::Classification::Restricted)
+    );
 }
 
 #[test]
 fn a_tool_is_found_under_every_spelling_of_its_server() {
     for tool in ["mcp__shop__wire", "mcp_shop_wire"] {
-        assert_eq!(read(tool, &json!({})).0.verb(), v1::ActionVerb::Payment, "{tool}");
+        assert_eq!(
+            read(tool, &json!({})).0.verb(),
+            v1::ActionVerb::Payment,
+            "{tool}"
+        );
     }
-    assert_eq!(read("mcp_shop_refund", &json!({ "items": [{ "price": 2 }] })).0.amount_minor, 200);
+    assert_eq!(
+        read("mcp_shop_refund", &json!({ "items": [{ "price": 2 }] }))
+            .0
+            .amount_minor,
+        200
+    );
 }

@@ -19,12 +19,15 @@ macro_rules! pattern {
 
 impl Pattern {
     fn is_in(&self, text: &str) -> bool {
-        self.0.as_ref().is_none_or(|regex| regex.is_match(text.as_bytes()))
+        self.0
+            .as_ref()
+            .is_none_or(|regex| regex.is_match(text.as_bytes()))
     }
 }
 
-static DOWNLOAD: Pattern =
-    pattern!(r"(?i)[$<]\(\s*(sudo\s+)?(curl|wget|irm|iwr|invoke-restmethod|invoke-webrequest|new-object)\b|\.downloadstring\b");
+static DOWNLOAD: Pattern = pattern!(
+    r"(?i)[$<]\(\s*(sudo\s+)?(curl|wget|irm|iwr|invoke-restmethod|invoke-webrequest|new-object)\b|\.downloadstring\b"
+);
 /// These three are matched against code without its strings and comments.
 static DELETES: Pattern = pattern!(
     r"\b(rmtree|removedirs|rmdir|rmdirSync|rmSync|unlink|unlinkSync|rimraf|send2trash|rm_rf?|remove_tree|emptyDir(Sync)?|removeSync)\b"
@@ -38,8 +41,9 @@ static RUNS_TEXT: Pattern = pattern!(
     r"(^|[^.\w])(eval|exec|__import__|Function)\s*\(|\b(importlib|ctypes|runInThisContext|runInNewContext)\b"
     r"|\bgetattr\s*\(\s*(os|shutil|__builtins__)|\brequire\s*\(\s*[\w`]|\b(fs|os)\s*\["
 );
-static WRITES: Pattern =
-    pattern!(r#"\b(write_text|write_bytes|writeFile|appendFile|copyFile|rename|shutil\.(copy|move))|\bopen\s*\(.*['"][wa]"#);
+static WRITES: Pattern = pattern!(
+    r#"\b(write_text|write_bytes|writeFile|appendFile|copyFile|rename|shutil\.(copy|move))|\bopen\s*\(.*['"][wa]"#
+);
 static PRINTS_ENVIRONMENT: Pattern = pattern!(r"\b(os\.environ|process\.env)\s*(\)|\.items|$|;|:)");
 static LOSES_DATA: Pattern = pattern!(
     r"(?i)\bdrop\s+(database|schema|table|keyspace|column|owned|materialized)\b|(^|[;\s])truncate\s+\w|\bflush(all|db)\b|\bdropdatabase\b|\.drop\s*\("
@@ -47,15 +51,19 @@ static LOSES_DATA: Pattern = pattern!(
 );
 static CHANGES_ROWS: Pattern = pattern!(r"(?i)(^|[\s)])(delete\s+from|update\s+\S+\s+set)\b");
 static HAS_WHERE: Pattern = pattern!(r"(?i)\bwhere\b");
-static ONLY_READS: Pattern = pattern!(r"(?i)^\s*(select|show|explain|describe|desc|\\d|\\l|\.tables|\.schema|get|info|ping|scan|keys)\b");
-static DOTNET_CALL: Pattern = pattern!(r"(?i)\]::(delete|start|invoke|create|load)|\.(delete|kill|invoke)\$\(");
+static ONLY_READS: Pattern = pattern!(
+    r"(?i)^\s*(select|show|explain|describe|desc|\\d|\\l|\.tables|\.schema|get|info|ping|scan|keys)\b"
+);
+static DOTNET_CALL: Pattern =
+    pattern!(r"(?i)\]::(delete|start|invoke|create|load)|\.(delete|kill|invoke)\$\(");
 
 pub(super) fn is_download(text: &str) -> bool {
     DOWNLOAD.is_in(text)
 }
 
 impl Walker<'_> {
-    /// Handles a program that is not named by a plain word: a variable, a substitution, or a script that the line has written.
+    /// Handles a program that is not named by a plain word: a variable, a substitution, or a script
+    /// that the line has written.
     pub(super) fn run_indirect(&mut self, program: &str, words: &[String]) -> bool {
         let name = program.rsplit(['/', '\\']).next().unwrap_or(program);
         if program.starts_with(['$', '<']) && is_download(program) {
@@ -63,19 +71,40 @@ impl Walker<'_> {
         } else if name.contains('$') || (name.contains(')') && program.contains("$(")) {
             self.not_understood("a program in a variable");
         } else if program.contains(' ') && !program.contains(['/', '\\'])
-            || program.split_once(' ').is_some_and(|(first, _)| self.programs.find(first).is_some())
+            || program
+                .split_once(' ')
+                .is_some_and(|(first, _)| self.programs.find(first).is_some())
         {
             // The value of a variable, which the shell splits into words.
-            let words: Vec<_> = program.split_whitespace().map(str::to_owned).chain(words.iter().cloned()).collect();
+            let words: Vec<_> = program
+                .split_whitespace()
+                .map(str::to_owned)
+                .chain(words.iter().cloned())
+                .collect();
             self.run(&words, &Context::default());
-        } else if let Some(script) = self.written.get(&self.workspace.resolve(program)).filter(|_| program != name).cloned() {
+        } else if let Some(script) = self
+            .written
+            .get(&self.workspace.resolve(program))
+            .filter(|_| program != name)
+            .cloned()
+        {
             match &script {
-                Stream::Text(code) if code.starts_with("#!") && !code.lines().next().is_some_and(|line| line.contains("sh")) => {
+                Stream::Text(code)
+                    if code.starts_with("#!")
+                        && !code.lines().next().is_some_and(|line| line.contains("sh")) =>
+                {
                     self.inline_code(name, code)
                 }
                 // It may be a program that the line has built.
                 Stream::ExistingFile => return false,
-                _ => self.run_script(&script, if name.ends_with(".ps1") { Dialect::PowerShell } else { Dialect::Posix }),
+                _ => self.run_script(
+                    &script,
+                    if name.ends_with(".ps1") {
+                        Dialect::PowerShell
+                    } else {
+                        Dialect::Posix
+                    },
+                ),
             }
         } else {
             return false;
@@ -83,14 +112,20 @@ impl Walker<'_> {
         true
     }
 
-    /// Reads what is no command: an assignment or expression of PowerShell, arithmetic, or the elements of an array.
+    /// Reads what is no command: an assignment or expression of PowerShell, arithmetic, or the
+    /// elements of an array.
     pub(super) fn expression(&mut self, words: &[String]) -> Stream {
         self.assign_all(words);
         if words.iter().any(|word| DOTNET_CALL.is_in(word)) {
             self.not_understood("a .NET call");
         }
         match words {
-            [name] if self.dialect == Dialect::PowerShell && name.starts_with('$') && is_secret_name(name) && !name.contains('(') => {
+            [name]
+                if self.dialect == Dialect::PowerShell
+                    && name.starts_with('$')
+                    && is_secret_name(name)
+                    && !name.contains('(') =>
+            {
                 self.secret_variable(name.trim_start_matches('$'));
             }
             [word] if is_download(word) => return Stream::Download,
@@ -104,7 +139,11 @@ impl Walker<'_> {
         match script {
             Stream::Text(text) => self.subshell(text, dialect),
             Stream::Terminal | Stream::ExistingFile => {}
-            Stream::Download => self.effects.add(Effect::RunDownload, "command:downloaded code".to_owned(), false),
+            Stream::Download => self.effects.add(
+                Effect::RunDownload,
+                "command:downloaded code".to_owned(),
+                false,
+            ),
             Stream::Paths(_) | Stream::Unknown => self.not_understood("generated code"),
         }
     }
@@ -119,7 +158,11 @@ impl Walker<'_> {
                     Stream::Unknown
                 }
             }
-            Some(word) => self.written.get(&self.workspace.resolve(word)).cloned().unwrap_or(Stream::ExistingFile),
+            Some(word) => self
+                .written
+                .get(&self.workspace.resolve(word))
+                .cloned()
+                .unwrap_or(Stream::ExistingFile),
             None => command.context.input.clone(),
         }
     }
@@ -128,7 +171,10 @@ impl Walker<'_> {
         let first = command.invocation.operands.first();
         let options = Invocation::parse(
             command.spec,
-            command.words.get(..first.map_or(usize::MAX, |it| it.position)).unwrap_or(command.words),
+            command
+                .words
+                .get(..first.map_or(usize::MAX, |it| it.position))
+                .unwrap_or(command.words),
             self.dialect,
         );
         let operand = first.map(|operand| operand.text);
@@ -142,7 +188,9 @@ impl Walker<'_> {
             }
             _ => {
                 // `source .env` shows nothing, but the commands after it can.
-                if let Some(file) = operand.filter(|_| ["source", "."].contains(&command.name.as_str())) {
+                if let Some(file) =
+                    operand.filter(|_| ["source", "."].contains(&command.name.as_str()))
+                {
                     self.effects.note_read(&self.workspace.resolve(file));
                 }
                 let script = self.script(command, operand.filter(|_| !options.has(&["-s"])));
@@ -153,15 +201,43 @@ impl Walker<'_> {
     }
 
     pub(super) fn windows_shell(&mut self, command: &Command<'_>) -> Stream {
-        let dialect = if command.spec.kind == Some(ProgramKind::Cmd) { Dialect::Cmd } else { Dialect::PowerShell };
-        let is = |word: &String, option: &str| word.len() > 1 && option.starts_with(&word.to_lowercase().replace("//", "/"));
-        let find = |options: &[&str]| command.words.iter().position(|word| options.iter().any(|option| is(word, option)));
+        let dialect = if command.spec.kind == Some(ProgramKind::Cmd) {
+            Dialect::Cmd
+        } else {
+            Dialect::PowerShell
+        };
+        let is = |word: &String, option: &str| {
+            word.len() > 1 && option.starts_with(&word.to_lowercase().replace("//", "/"))
+        };
+        let find = |options: &[&str]| {
+            command
+                .words
+                .iter()
+                .position(|word| options.iter().any(|option| is(word, option)))
+        };
         let rest = |position: usize| command.words.get(position..).unwrap_or_default();
-        let first_operand = command.invocation.operands.first().map(|operand| operand.position);
-        match (find(&["-encodedcommand", "-ec"]), find(&["-command", "/c", "/k"]), find(&["-file"]), first_operand) {
-            (Some(encoded), line, ..) if line.is_none_or(|line| encoded < line) => self.not_understood("an encoded command"),
-            (_, Some(option), ..) if rest(option + 1) != ["-"] => self.subshell(&rest(option + 1).join(" "), dialect),
-            (_, None, None, Some(first)) if !rest(first).first().is_some_and(|word| word.ends_with(".ps1")) => {
+        let first_operand = command
+            .invocation
+            .operands
+            .first()
+            .map(|operand| operand.position);
+        match (
+            find(&["-encodedcommand", "-ec"]),
+            find(&["-command", "/c", "/k"]),
+            find(&["-file"]),
+            first_operand,
+        ) {
+            (Some(encoded), line, ..) if line.is_none_or(|line| encoded < line) => {
+                self.not_understood("an encoded command")
+            }
+            (_, Some(option), ..) if rest(option + 1) != ["-"] => {
+                self.subshell(&rest(option + 1).join(" "), dialect)
+            }
+            (_, None, None, Some(first))
+                if !rest(first)
+                    .first()
+                    .is_some_and(|word| word.ends_with(".ps1")) =>
+            {
                 self.subshell(&rest(first).join(" "), dialect)
             }
             _ => {
@@ -173,11 +249,17 @@ impl Walker<'_> {
     }
 
     pub(super) fn eval(&mut self, command: &Command<'_>) -> Stream {
-        let line = command.invocation.values(&command.spec.code).next().map_or_else(|| Self::wrapped(command).join(" "), str::to_owned);
+        let line = command
+            .invocation
+            .values(&command.spec.code)
+            .next()
+            .map_or_else(|| Self::wrapped(command).join(" "), str::to_owned);
         match line.as_str() {
             "" => self.run_script(&command.context.input, self.dialect),
             _ if is_download(&line) => self.run_script(&Stream::Download, self.dialect),
-            _ if line.starts_with('$') && self.dialect != Dialect::Posix => self.not_understood("generated code"),
+            _ if line.starts_with('$') && self.dialect != Dialect::Posix => {
+                self.not_understood("generated code")
+            }
             _ => self.line(&line, self.dialect),
         }
         Stream::Unknown
@@ -185,26 +267,50 @@ impl Walker<'_> {
 
     pub(super) fn interpret(&mut self, command: &Command<'_>) -> Stream {
         let invocation = &command.invocation;
-        let end = invocation.operands.first().map_or(command.words.len(), |operand| operand.position);
+        let end = invocation
+            .operands
+            .first()
+            .map_or(command.words.len(), |operand| operand.position);
         let (own, rest) = command.words.split_at(end);
         let own = Invocation::parse(command.spec, own, self.dialect);
-        let subcommand = rest.first().filter(|word| ["eval", "run"].contains(&word.as_str()));
+        let subcommand = rest
+            .first()
+            .filter(|word| ["eval", "run"].contains(&word.as_str()));
         let operand = invocation.texts().nth(usize::from(subcommand.is_some()));
-        let code: Vec<_> =
-            own.values(&command.spec.code).chain(operand.filter(|_| subcommand.is_some_and(|word| word == "eval"))).collect();
-        if let Some(module) =
-            command.words.iter().position(|word| word == "-m").filter(|position| *position < end && command.name.starts_with("py"))
+        let code: Vec<_> = own
+            .values(&command.spec.code)
+            .chain(operand.filter(|_| subcommand.is_some_and(|word| word == "eval")))
+            .collect();
+        if let Some(module) = command
+            .words
+            .iter()
+            .position(|word| word == "-m")
+            .filter(|position| *position < end && command.name.starts_with("py"))
         {
             return self.run(command.words.split_at(module + 1).1, command.context);
         }
         if !code.is_empty() {
-            code.into_iter().for_each(|code| self.inline_code(&command.name, code));
+            code.into_iter()
+                .for_each(|code| self.inline_code(&command.name, code));
             // For Python and Node.js, `-i` means interactive.
-            let edits_in_place = own.has(&["-i"]) && ["perl", "ruby"].iter().any(|name| command.name.starts_with(name));
-            for path in invocation.texts().map(|word| self.workspace.resolve(word)).collect::<Vec<_>>() {
-                if edits_in_place { self.write_file(path, Stream::ExistingFile) } else { drop(self.read_file(path)) }
+            let edits_in_place = own.has(&["-i"])
+                && ["perl", "ruby"]
+                    .iter()
+                    .any(|name| command.name.starts_with(name));
+            for path in invocation
+                .texts()
+                .map(|word| self.workspace.resolve(word))
+                .collect::<Vec<_>>()
+            {
+                if edits_in_place {
+                    self.write_file(path, Stream::ExistingFile)
+                } else {
+                    drop(self.read_file(path))
+                }
             }
-        } else if operand.is_some_and(|script| self.programs.find(&program_name(script)).is_some()) && subcommand.is_none() {
+        } else if operand.is_some_and(|script| self.programs.find(&program_name(script)).is_some())
+            && subcommand.is_none()
+        {
             return self.run(rest, command.context);
         } else {
             match self.script(command, operand) {
@@ -215,7 +321,8 @@ impl Walker<'_> {
         Stream::Unknown
     }
 
-    /// Inline code passes unless it deletes files, starts programs, reads secrets, or runs text that it builds.
+    /// Inline code passes unless it deletes files, starts programs, reads secrets, or runs text
+    /// that it builds.
     fn inline_code(&mut self, interpreter: &str, text: &str) {
         if !self.spend(text.len()) {
             return;
@@ -226,20 +333,46 @@ impl Walker<'_> {
         }
         let has_backticks = ["perl", "php", "ruby"].contains(&interpreter) && code.contains('`');
         if DELETES.is_in(&code) {
-            self.effects.add(Effect::Discard, format!("command:{interpreter} deletes files"), false);
+            self.effects.add(
+                Effect::Discard,
+                format!("command:{interpreter} deletes files"),
+                false,
+            );
         }
-        if STARTS_PROGRAMS.is_in(&code) || has_backticks || strings.iter().any(|string| string.ends_with("child_process")) {
-            self.effects.add(Effect::Confirm, format!("command:{interpreter} starts a program"), false);
+        if STARTS_PROGRAMS.is_in(&code)
+            || has_backticks
+            || strings
+                .iter()
+                .any(|string| string.ends_with("child_process"))
+        {
+            self.effects.add(
+                Effect::Confirm,
+                format!("command:{interpreter} starts a program"),
+                false,
+            );
         }
         if RUNS_TEXT.is_in(&code) || text.starts_with('$') && !text.contains([' ', ';']) {
             self.not_understood("generated code");
         }
         if PRINTS_ENVIRONMENT.is_in(&code) {
-            self.effects.add(Effect::Secret, "secret:environment".to_owned(), false);
+            self.effects
+                .add(Effect::Secret, "secret:environment".to_owned(), false);
         }
-        let (writes, reads_variables) = (WRITES.is_in(text), ["environ", "getenv", ".env", "ENV"].iter().any(|word| code.contains(word)));
-        let members = code.split("env.").skip(1).filter_map(|rest| rest.split(|it: char| !it.is_ascii_alphanumeric() && it != '_').next());
-        for word in strings.into_iter().filter(|string| string.len() < 256 && !string.contains(char::is_whitespace)).chain(members) {
+        let (writes, reads_variables) = (
+            WRITES.is_in(text),
+            ["environ", "getenv", ".env", "ENV"]
+                .iter()
+                .any(|word| code.contains(word)),
+        );
+        let members = code.split("env.").skip(1).filter_map(|rest| {
+            rest.split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+                .next()
+        });
+        for word in strings
+            .into_iter()
+            .filter(|string| string.len() < 256 && !string.contains(char::is_whitespace))
+            .chain(members)
+        {
             if reads_variables && is_secret_name(word) && !word.contains(char::is_lowercase) {
                 self.secret_variable(word);
             } else if word.contains(['.', '/']) || word.starts_with("id_") {
@@ -252,42 +385,79 @@ impl Walker<'_> {
     }
 
     pub(super) fn sql(&mut self, command: &Command<'_>) -> Stream {
-        let files: Vec<_> = command.invocation.values(&["-f", "--file"]).map(|file| self.script(command, Some(file))).collect();
+        let files: Vec<_> = command
+            .invocation
+            .values(&["-f", "--file"])
+            .map(|file| self.script(command, Some(file)))
+            .collect();
         let scripts = files.iter().chain([&command.context.input]);
-        let is_readable = scripts.clone().all(|script| matches!(script, Stream::Text(_) | Stream::Terminal));
-        let inline: Vec<_> =
-            command.invocation.values(&command.spec.code).chain(command.invocation.texts().filter(|word| word.contains(' '))).collect();
+        let is_readable = scripts
+            .clone()
+            .all(|script| matches!(script, Stream::Text(_) | Stream::Terminal));
+        let inline: Vec<_> = command
+            .invocation
+            .values(&command.spec.code)
+            .chain(command.invocation.texts().filter(|word| word.contains(' ')))
+            .collect();
         let mut texts: Vec<String> = inline.into_iter().map(str::to_owned).collect();
-        texts.extend(scripts.filter_map(|script| if let Stream::Text(text) = script { Some(text.to_string()) } else { None }));
+        texts.extend(scripts.filter_map(|script| {
+            if let Stream::Text(text) = script {
+                Some(text.to_string())
+            } else {
+                None
+            }
+        }));
         if command.name.ends_with("-cli") {
             texts.push(command.invocation.texts().collect::<Vec<_>>().join(" "));
         }
         if !self.spend(texts.iter().map(String::len).sum()) {
             return Stream::Unknown;
         }
-        let code: Vec<_> = texts.iter().map(|text| text.split('\'').step_by(2).collect::<String>()).collect();
-        let statements = || code.iter().flat_map(|code| code.split(';')).filter(|statement| !statement.trim().is_empty());
-        let loses_data = |statement: &str| LOSES_DATA.is_in(statement) || (CHANGES_ROWS.is_in(statement) && !HAS_WHERE.is_in(statement));
+        let code: Vec<_> = texts
+            .iter()
+            .map(|text| text.split('\'').step_by(2).collect::<String>())
+            .collect();
+        let statements = || {
+            code.iter()
+                .flat_map(|code| code.split(';'))
+                .filter(|statement| !statement.trim().is_empty())
+        };
+        let loses_data = |statement: &str| {
+            LOSES_DATA.is_in(statement)
+                || (CHANGES_ROWS.is_in(statement) && !HAS_WHERE.is_in(statement))
+        };
         let effect = match statements().next() {
             _ if statements().any(loses_data) => Effect::Discard,
-            Some(_) if is_readable && statements().all(|statement| ONLY_READS.is_in(statement)) => Effect::Read,
+            Some(_) if is_readable && statements().all(|statement| ONLY_READS.is_in(statement)) => {
+                Effect::Read
+            }
             _ => Effect::Harmless,
         };
-        self.effects.add(effect, self.command_uri(command, effect), command.is_production);
+        self.effects.add(
+            effect,
+            self.command_uri(command, effect),
+            command.is_production,
+        );
         Stream::Unknown
     }
 }
 
-/// Returns code with its strings emptied, and those strings. A string with substitutions stays code, and so does one that is not closed.
+/// Returns code with its strings emptied, and those strings. A string with substitutions stays
+/// code, and so does one that is not closed.
 fn split_strings(text: &str) -> (String, Vec<&str>) {
     let (mut code, mut strings, mut rest) = (String::new(), Vec::new(), text);
     while let Some(start) = rest.find(['"', '\'']) {
         let (before, from) = rest.split_at(start);
-        let quote = ["\"\"\"", "'''", "\"", "'"].into_iter().find(|quote| from.starts_with(quote)).unwrap_or("'");
+        let quote = ["\"\"\"", "'''", "\"", "'"]
+            .into_iter()
+            .find(|quote| from.starts_with(quote))
+            .unwrap_or("'");
         let inside = from.split_at(quote.len()).1;
         let mut is_escaped = false;
         let end = inside.char_indices().find(|(position, it)| {
-            let ends = !is_escaped && (inside.split_at(*position).1.starts_with(quote) || (quote.len() == 1 && *it == '\n'));
+            let ends = !is_escaped
+                && (inside.split_at(*position).1.starts_with(quote)
+                    || (quote.len() == 1 && *it == '\n'));
             is_escaped = !is_escaped && *it == '\\';
             ends
         });

@@ -10,28 +10,66 @@ use crate::{
 const METHOD_OPTIONS: [&str; 4] = ["-X", "--request", "--method", "-method"];
 const WRITE_METHODS: [&str; 4] = ["DELETE", "PATCH", "POST", "PUT"];
 const OUTPUT_OPTIONS: [&str; 4] = ["-o", "--output", "--output-document", "-outfile"];
-const BODY_OPTIONS: [&str; 10] = ["-d", "-F", "-T", "--data", "--form", "--json", "--upload-file", "--post-", "--body-", "-body"];
+const BODY_OPTIONS: [&str; 10] = [
+    "-d",
+    "-F",
+    "-T",
+    "--data",
+    "--form",
+    "--json",
+    "--upload-file",
+    "--post-",
+    "--body-",
+    "-body",
+];
 
 impl Walker<'_> {
     pub(super) fn download(&mut self, command: &Command<'_>) -> Stream {
         let (invocation, is_wget) = (&command.invocation, command.name == "wget");
         let is_body = |name: &str| {
-            BODY_OPTIONS.iter().any(|known| name == *known || (known.starts_with("--") && name.starts_with(known))) || name == "-infile"
+            BODY_OPTIONS
+                .iter()
+                .any(|known| name == *known || (known.starts_with("--") && name.starts_with(known)))
+                || name == "-infile"
         };
-        let bodies: Vec<_> =
-            invocation.options.iter().filter(|option| is_body(&option.name) && !(is_wget && option.name.len() == 2)).collect();
+        let bodies: Vec<_> = invocation
+            .options
+            .iter()
+            .filter(|option| is_body(&option.name) && !(is_wget && option.name.len() == 2))
+            .collect();
         for body in &bodies {
             let is_file = body.name.ends_with("file") || body.name == "-T";
-            let file = body.value.and_then(|value| if is_file { Some(value) } else { Some(value.split_once('@')?.1) });
+            let file = body.value.and_then(|value| {
+                if is_file {
+                    Some(value)
+                } else {
+                    Some(value.split_once('@')?.1)
+                }
+            });
             file.map(|file| self.read_file(self.workspace.resolve(file)));
         }
-        let word_method = invocation.texts().next().filter(|word| WRITE_METHODS.contains(word));
+        let word_method = invocation
+            .texts()
+            .next()
+            .filter(|word| WRITE_METHODS.contains(word));
         let sends = !bodies.is_empty() && !invocation.has(&["-G", "--get"]);
-        let method = invocation.values(&METHOD_OPTIONS).last().or(word_method).unwrap_or(if sends { "POST" } else { "GET" }).to_uppercase();
-        let urls: Vec<_> =
-            invocation.texts().filter(|word| Some(*word) != word_method).chain(invocation.values(&["--url", "-uri"])).collect();
+        let method = invocation
+            .values(&METHOD_OPTIONS)
+            .last()
+            .or(word_method)
+            .unwrap_or(if sends { "POST" } else { "GET" })
+            .to_uppercase();
+        let urls: Vec<_> = invocation
+            .texts()
+            .filter(|word| Some(*word) != word_method)
+            .chain(invocation.values(&["--url", "-uri"]))
+            .collect();
 
-        for (url, host) in urls.iter().filter_map(|url| Some((url, host_of(url)?))).filter(|(_, host)| !is_local(host)) {
+        for (url, host) in urls
+            .iter()
+            .filter_map(|url| Some((url, host_of(url)?)))
+            .filter(|(_, host)| !is_local(host))
+        {
             (self.effects.reads_pages, self.effects.uses_network) = (true, true);
             let effect = match method.as_str() {
                 "GET" | "HEAD" | "OPTIONS" => continue,
@@ -42,36 +80,60 @@ impl Walker<'_> {
             // Without a scheme, any word with a dot passes for a host.
             let is_host = url.contains("://") && self.shown_target(url).is_some();
             let mut name = CommandName::new(&command.name);
-            name.push(&method, WRITE_METHODS.into_iter().find(|known| *known == method));
+            name.push(
+                &method,
+                WRITE_METHODS.into_iter().find(|known| *known == method),
+            );
             name.push(host, is_host.then_some(host));
             self.effects.add(effect, name.uri("command", ""), false);
         }
 
-        let named = invocation.values(if is_wget { &["-O", "--output-document"][..] } else { &OUTPUT_OPTIONS }).last();
+        let named = invocation
+            .values(if is_wget {
+                &["-O", "--output-document"][..]
+            } else {
+                &OUTPUT_OPTIONS
+            })
+            .last();
         let by_url: Vec<_> = urls
             .iter()
             .filter(|_| named.is_none() && (is_wget || invocation.has(&["-O", "--remote-name"])))
             .filter_map(|url| url.split('?').next()?.rsplit('/').next())
             .collect();
 
-        // The path of a URL may be a secret, unless the command repeats it as the name of its output.
-        self.hidden_names.extend(by_url.iter().map(|file| (*file).to_owned()));
+        // The path of a URL may be a secret, unless the command repeats it as the name of its
+        // output.
+        self.hidden_names
+            .extend(by_url.iter().map(|file| (*file).to_owned()));
         if let Some(file) = named.filter(|file| command.words.iter().any(|word| word == file)) {
             self.hidden_names.retain(|name| !file.ends_with(name));
         }
-        for file in named.into_iter().chain(by_url).filter(|file| *file != "-" && !file.is_empty()) {
+        for file in named
+            .into_iter()
+            .chain(by_url)
+            .filter(|file| *file != "-" && !file.is_empty())
+        {
             self.write_file(self.workspace.resolve(file), Stream::Download);
         }
         Stream::Download
     }
 
     pub(super) fn ssh(&mut self, command: &Command<'_>) -> Stream {
-        let Some(destination) = command.invocation.operands.first() else { return Stream::Unknown };
+        let Some(destination) = command.invocation.operands.first() else {
+            return Stream::Unknown;
+        };
         if !destination.text.starts_with("git@") {
             self.reach(command, destination, destination.text);
         }
         let local = std::mem::replace(&mut self.workspace, Workspace::remote());
-        match (command.invocation.operands.get(1).and_then(|first| command.words.get(first.position..)), &command.context.input) {
+        match (
+            command
+                .invocation
+                .operands
+                .get(1)
+                .and_then(|first| command.words.get(first.position..)),
+            &command.context.input,
+        ) {
             (Some(words), input) => {
                 self.subshell(&words.join(" "), Dialect::Posix);
                 if let Stream::Text(script) = input {
@@ -86,9 +148,19 @@ impl Walker<'_> {
 
     /// Notes the hosts in operands such as `user@host:path`.
     pub(super) fn copy_remote(&mut self, command: &Command<'_>) {
-        for operand in command.invocation.operands.iter().filter(|_| command.spec.remote) {
-            let destination = operand.text.split_once(':').map(|(destination, _)| destination);
-            if let Some(destination) = destination.filter(|destination| destination.len() > 1 && !destination.contains('/')) {
+        for operand in command
+            .invocation
+            .operands
+            .iter()
+            .filter(|_| command.spec.remote)
+        {
+            let destination = operand
+                .text
+                .split_once(':')
+                .map(|(destination, _)| destination);
+            if let Some(destination) = destination
+                .filter(|destination| destination.len() > 1 && !destination.contains('/'))
+            {
                 self.reach(command, operand, destination);
             }
         }
@@ -98,12 +170,17 @@ impl Walker<'_> {
     fn reach(&mut self, command: &Command<'_>, operand: &Operand<'_>, destination: &str) {
         let host = destination.rsplit('@').next().unwrap_or(destination);
         // In `user:password@host:path`, what precedes the first colon is no host.
-        let is_host = operand.text.matches('@').count() == destination.matches('@').count() && !command.may_be_secret(operand);
+        let is_host = operand.text.matches('@').count() == destination.matches('@').count()
+            && !command.may_be_secret(operand);
 
         let mut name = CommandName::new(&command.name);
         name.push(host, self.shown_target(host).filter(|_| is_host).as_deref());
         self.effects.uses_network = true;
-        self.effects.add(Effect::Publish, name.uri("command", ""), names_production(host));
+        self.effects.add(
+            Effect::Publish,
+            name.uri("command", ""),
+            names_production(host),
+        );
     }
 }
 
@@ -111,13 +188,21 @@ impl Walker<'_> {
 fn host_of(url: &str) -> Option<&str> {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let authority = rest.split(['/', '?', '#']).next()?.rsplit('@').next()?;
-    let host = if authority.starts_with('[') { authority.split_inclusive(']').next()? } else { authority.split(':').next()? };
+    let host = if authority.starts_with('[') {
+        authority.split_inclusive(']').next()?
+    } else {
+        authority.split(':').next()?
+    };
     (url.contains("://") || host.contains('.') || host.starts_with('$'))
         .then_some(host)
         .filter(|host| !host.is_empty() && !host.contains(char::is_whitespace))
 }
 
 fn is_local(host: &str) -> bool {
-    let is_loopback = host.parse::<std::net::Ipv4Addr>().is_ok_and(|address| address.is_loopback() || address.is_unspecified());
-    is_loopback || ["localhost", "[::1]", "host.docker.internal"].contains(&host) || host.ends_with(".localhost")
+    let is_loopback = host
+        .parse::<std::net::Ipv4Addr>()
+        .is_ok_and(|address| address.is_loopback() || address.is_unspecified());
+    is_loopback
+        || ["localhost", "[::1]", "host.docker.internal"].contains(&host)
+        || host.ends_with(".localhost")
 }

@@ -10,8 +10,16 @@ use crate::{condition::CallClassification, program::Effect};
 /// How much of a URI the log shows. A longer one is cut, and ends with a digest of the whole.
 const URI_BYTES_MAX: usize = 256;
 /// The tags for which the shipped rules of any release deny a call, and those that qualify them.
-const DENIAL_TAGS: [&str; 8] =
-    ["credentials", "destroys", "disables-guard", "guards", "opens", "rewrites", "rewrites-shared", "runs-download"];
+const DENIAL_TAGS: [&str; 8] = [
+    "credentials",
+    "destroys",
+    "disables-guard",
+    "guards",
+    "opens",
+    "rewrites",
+    "rewrites-shared",
+    "runs-download",
+];
 
 #[derive(Debug, Default)]
 pub(crate) struct LineEffects {
@@ -63,13 +71,20 @@ impl LineEffects {
         self.changed_files.extend(guessed.changed_files);
     }
 
-    /// Drops what a map has taken over. Release 0.2.0 shipped conditions of these names, and a map's own of the same name replaces each.
+    /// Drops what a map has taken over. Release 0.2.0 shipped conditions of these names, and a
+    /// map's own of the same name replaces each.
     pub(crate) fn leave_to(&mut self, has_condition: &impl Fn(&str) -> bool) {
         if let Some(guessed) = &mut self.guessed {
             guessed.leave_to(has_condition);
         }
 
-        let condition = |effect: Effect, uri: &str| match (effect, uri.trim_start_matches("command:").split(' ').next().unwrap_or("")) {
+        let condition = |effect: Effect, uri: &str| match (
+            effect,
+            uri.trim_start_matches("command:")
+                .split(' ')
+                .next()
+                .unwrap_or(""),
+        ) {
             (Effect::Destroy, _) => "destroys",
             (Effect::Rewrite | Effect::RewriteShared, _) => "rewrites",
             (Effect::Open, _) => "opens",
@@ -84,21 +99,28 @@ impl LineEffects {
             (Effect::Publish, "ssh" | "scp" | "sftp" | "rsync") => "reaches",
             (
                 Effect::Publish,
-                "mail" | "mailx" | "msmtp" | "mutt" | "s-nail" | "sendmail" | "swaks" | "telnet" | "nc" | "ncat" | "netcat" | "socat",
+                "mail" | "mailx" | "msmtp" | "mutt" | "s-nail" | "sendmail" | "swaks" | "telnet"
+                | "nc" | "ncat" | "netcat" | "socat",
             ) => "sends",
             (Effect::Publish, _) => "publishes",
             _ => "",
         };
         let keeps_production = !has_condition("production");
-        let kept = std::mem::take(&mut self.findings).into_iter().filter(|(effect, uri, _)| !has_condition(condition(*effect, uri)));
-        self.findings = kept.map(|(effect, uri, is_production)| (effect, uri, is_production && keeps_production)).collect();
+        let kept = std::mem::take(&mut self.findings)
+            .into_iter()
+            .filter(|(effect, uri, _)| !has_condition(condition(*effect, uri)));
+        self.findings = kept
+            .map(|(effect, uri, is_production)| (effect, uri, is_production && keeps_production))
+            .collect();
         self.reads_pages &= !has_condition("pages");
     }
 
     /// Adds the effects to a call, before its conditions are matched.
     pub(crate) fn classify(&self, call: &mut CallClassification) {
-        // Rules take code execution in production for a change, so a read names production only if the whole call is one.
-        let only_reads = !self.has_other_commands && self.changed_files.is_empty() && !self.findings.is_empty();
+        // Rules take code execution in production for a change, so a read names production only if
+        // the whole call is one.
+        let only_reads =
+            !self.has_other_commands && self.changed_files.is_empty() && !self.findings.is_empty();
         if only_reads {
             (call.verb, call.tier) = (v1::ActionVerb::ResourceRead, RiskTier::Read);
         }
@@ -106,7 +128,11 @@ impl LineEffects {
             let (tags, tier, egress, classification) = effect.attributes();
             (call.tier, call.egress) = (call.tier.max(tier), call.egress.max(egress));
             let is_production = *is_production && (only_reads || *effect != Effect::Read);
-            let environment = if is_production { v1::Environment::Production } else { v1::Environment::Development };
+            let environment = if is_production {
+                v1::Environment::Production
+            } else {
+                v1::Environment::Development
+            };
             call.update(uri, |resource| {
                 resource.classification = resource.classification.max(classification.into());
                 resource.environment = resource.environment.max(environment.into());
@@ -118,35 +144,51 @@ impl LineEffects {
         }
     }
 
-    /// Adds what depends on the conditions, and the files that are changed, which those on resources must not take for reads.
+    /// Adds what depends on the conditions, and the files that are changed, which those on
+    /// resources must not take for reads.
     pub(crate) fn finish(&self, call: &mut CallClassification) {
-        for secret in call.resources.iter_mut().filter(|resource| self.uses_network && resource.tags.iter().any(|tag| tag == "secrets")) {
+        for secret in call.resources.iter_mut().filter(|resource| {
+            self.uses_network && resource.tags.iter().any(|tag| tag == "secrets")
+        }) {
             add_tags(secret, &["confirm"]);
         }
         for uri in &self.changed_files {
             call.update(uri, |file| {
-                (file.kind, file.environment) = (v1::ResourceKind::File.into(), file.environment.max(v1::Environment::Development.into()));
+                (file.kind, file.environment) = (
+                    v1::ResourceKind::File.into(),
+                    file.environment.max(v1::Environment::Development.into()),
+                );
             });
         }
     }
 }
 
 impl CallClassification {
-    /// Adds the classification of guessed commands. What rules would deny needs an approval instead, so the tier stays as it is too.
+    /// Adds the classification of guessed commands. What rules would deny needs an approval
+    /// instead, so the tier stays as it is too.
     pub(crate) fn add_guess(&mut self, guess: Self) {
         self.egress = self.egress.max(guess.egress);
 
         for mut guessed in guess.resources {
             let tag_count = guessed.tags.len();
-            guessed.tags.retain(|tag| !DENIAL_TAGS.contains(&tag.as_str()));
-            if guessed.tags.len() < tag_count || guessed.environment() == v1::Environment::Production {
+            guessed
+                .tags
+                .retain(|tag| !DENIAL_TAGS.contains(&tag.as_str()));
+            if guessed.tags.len() < tag_count
+                || guessed.environment() == v1::Environment::Production
+            {
                 mark_not_understood(&mut guessed);
             }
 
             self.update(&guessed.uri, |resource| {
                 resource.classification = resource.classification.max(guessed.classification);
-                resource.environment = resource.environment.max(guessed.environment.min(v1::Environment::Development.into()));
-                add_tags(resource, &guessed.tags.iter().map(String::as_str).collect::<Vec<_>>());
+                resource.environment = resource
+                    .environment
+                    .max(guessed.environment.min(v1::Environment::Development.into()));
+                add_tags(
+                    resource,
+                    &guessed.tags.iter().map(String::as_str).collect::<Vec<_>>(),
+                );
             });
         }
     }
@@ -162,9 +204,14 @@ impl Effect {
     /// Whatever needs approval also has a tag that the rules of release 0.2.0 stop.
     const fn attributes(self) -> (&'static [&'static str], RiskTier, Egress, Classification) {
         let (tags, tier): (&[&str], _) = match self {
-            Self::Harmless | Self::Read | Self::Run | Self::RunRemote => (&[], RiskTier::Unspecified),
+            Self::Harmless | Self::Read | Self::Run | Self::RunRemote => {
+                (&[], RiskTier::Unspecified)
+            }
             Self::Destroy => (&["destroys"], RiskTier::Destructive),
-            Self::RewriteShared => (&["ask-first", "rewrites", "rewrites-shared"], RiskTier::Destructive),
+            Self::RewriteShared => (
+                &["ask-first", "rewrites", "rewrites-shared"],
+                RiskTier::Destructive,
+            ),
             Self::Rewrite => (&["rewrites", "topic-branch"], RiskTier::Destructive),
             Self::Open => (&["opens"], RiskTier::Unspecified),
             Self::RunDownload => (&["runs-download"], RiskTier::Unspecified),
@@ -174,7 +221,10 @@ impl Effect {
             Self::Secret => (&["ask-first", "secrets"], RiskTier::Unspecified),
             Self::Discard => (&["ask-first", "confirm", "discards"], RiskTier::Destructive),
             Self::Confirm => (&["ask-first", "confirm"], RiskTier::Unspecified),
-            Self::NotUnderstood => (&["ask-first", "confirm", "not-understood"], RiskTier::Unspecified),
+            Self::NotUnderstood => (
+                &["ask-first", "confirm", "not-understood"],
+                RiskTier::Unspecified,
+            ),
             Self::Deploy => (&["ask-first"], RiskTier::Provision),
             Self::Publish | Self::Change => (&["ask-first"], RiskTier::Unspecified),
         };
@@ -183,7 +233,16 @@ impl Effect {
             Self::Secret => Classification::Internal,
             _ => Classification::Unspecified,
         };
-        (tags, tier, if matches!(self, Self::Publish) { Egress::External } else { Egress::Unspecified }, classification)
+        (
+            tags,
+            tier,
+            if matches!(self, Self::Publish) {
+                Egress::External
+            } else {
+                Egress::Unspecified
+            },
+            classification,
+        )
     }
 }
 

@@ -12,8 +12,16 @@ const ALTERNATIVES_MAX: usize = 64;
 /// Every later command repeats the value of a target variable.
 const TARGET_CHARACTERS_MAX: usize = 256;
 /// These choose the account, cluster or database of every later command.
-const TARGET_VARIABLES: [&str; 8] =
-    ["AWS_PROFILE", "AWS_REGION", "CLOUDSDK_CORE_PROJECT", "DOCKER_HOST", "GH_REPO", "KUBECONFIG", "PGHOST", "TF_WORKSPACE"];
+const TARGET_VARIABLES: [&str; 8] = [
+    "AWS_PROFILE",
+    "AWS_REGION",
+    "CLOUDSDK_CORE_PROJECT",
+    "DOCKER_HOST",
+    "GH_REPO",
+    "KUBECONFIG",
+    "PGHOST",
+    "TF_WORKSPACE",
+];
 
 #[derive(Debug, Default)]
 pub(super) struct Variables {
@@ -26,7 +34,9 @@ pub(super) struct Variables {
 
 impl Variables {
     pub(super) fn targets(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.targets.iter().map(|(name, value)| (*name, value.as_str()))
+        self.targets
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
     }
 }
 
@@ -36,36 +46,69 @@ impl Walker<'_> {
         if values.len() > ALTERNATIVES_MAX {
             values = vec![format!("${name}")];
         }
-        let chooses_target = ["ENV", "URL", "URI", "HOST", "PROFILE", "CONTEXT", "CONFIG", "STAGE", "WORKSPACE", "PROJECT"]
-            .iter()
-            .any(|end| name.ends_with(end));
-        self.variables.names_production |= chooses_target && name != "NODE_ENV" && values.iter().any(|value| names_production(value));
-        if let Some((name, value)) = TARGET_VARIABLES.into_iter().find(|known| *known == name).zip(values.first()) {
-            self.variables.targets.insert(name, value.chars().take(TARGET_CHARACTERS_MAX).collect());
+        let chooses_target = [
+            "ENV",
+            "URL",
+            "URI",
+            "HOST",
+            "PROFILE",
+            "CONTEXT",
+            "CONFIG",
+            "STAGE",
+            "WORKSPACE",
+            "PROJECT",
+        ]
+        .iter()
+        .any(|end| name.ends_with(end));
+        self.variables.names_production |= chooses_target
+            && name != "NODE_ENV"
+            && values.iter().any(|value| names_production(value));
+        if let Some((name, value)) = TARGET_VARIABLES
+            .into_iter()
+            .find(|known| *known == name)
+            .zip(values.first())
+        {
+            self.variables
+                .targets
+                .insert(name, value.chars().take(TARGET_CHARACTERS_MAX).collect());
         }
         self.variables.values.insert(name.to_owned(), values);
         Stream::Unknown
     }
 
     pub(super) fn assign_all(&mut self, words: &[String]) {
-        for (name, value) in words.iter().filter(|word| shell::is_assignment(word)).filter_map(|word| word.split_once('=')) {
+        for (name, value) in words
+            .iter()
+            .filter(|word| shell::is_assignment(word))
+            .filter_map(|word| word.split_once('='))
+        {
             self.assign(name, &[value.to_owned()]);
         }
     }
 
-    /// Replaces the variables and substitutions whose values are known, and expands braces. The others stay as they are written.
+    /// Replaces the variables and substitutions whose values are known, and expands braces. The
+    /// others stay as they are written.
     pub(super) fn expand(&mut self, word: &str) -> Vec<String> {
         let (mut words, mut rest) = (vec![String::new()], word);
         while !rest.is_empty() {
             let (values, length) = self.next_part(rest);
             let bytes = values.iter().map(String::len).sum::<usize>() * words.len();
-            let copied = if values.len() > 1 { words.iter().map(String::len).sum::<usize>() * values.len() } else { 0 };
+            let copied = if values.len() > 1 {
+                words.iter().map(String::len).sum::<usize>() * values.len()
+            } else {
+                0
+            };
             if words.len() * values.len() > ALTERNATIVES_MAX || !self.spend(bytes + copied) {
                 return vec!["$UNKNOWN".to_owned()];
             }
             match values.as_slice() {
                 [value] => words.iter_mut().for_each(|word| word.push_str(value)),
-                _ => words = words.iter().flat_map(|word| values.iter().map(move |value| format!("{word}{value}"))).collect(),
+                _ => {
+                    words = words
+                        .iter()
+                        .flat_map(|word| values.iter().map(move |value| format!("{word}{value}")))
+                        .collect()
+                }
             }
             rest = rest.split_at(length).1;
         }
@@ -76,10 +119,19 @@ impl Walker<'_> {
     fn next_part(&self, text: &str) -> (Vec<String>, usize) {
         let literal = |length: usize| (vec![text.split_at(length).0.to_owned()], length);
         if let Some(inside) = text.strip_prefix("$(") {
-            let Some(end) = inside.find([')', '(']).filter(|end| inside.get(*end..).is_some_and(|rest| rest.starts_with(')'))) else {
+            let Some(end) = inside
+                .find([')', '('])
+                .filter(|end| inside.get(*end..).is_some_and(|rest| rest.starts_with(')')))
+            else {
                 return literal(text.len());
             };
-            let value = match inside.split_at(end).0.split_whitespace().collect::<Vec<_>>().as_slice() {
+            let value = match inside
+                .split_at(end)
+                .0
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .as_slice()
+            {
                 ["mktemp", .., template] if template.contains('/') => (*template).to_owned(),
                 ["mktemp", ..] => "/tmp/mktemp".to_owned(),
                 ["pwd" | "Get-Location"] => self.workspace.cwd.to_word(),
@@ -90,8 +142,13 @@ impl Walker<'_> {
             return (vec![value], end + 3);
         }
         if let Some(rest) = text.strip_prefix('$') {
-            let length = rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_').unwrap_or(rest.len());
-            return match (rest.split_at(length).0, self.variables.values.get(rest.split_at(length).0)) {
+            let length = rest
+                .find(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+                .unwrap_or(rest.len());
+            return match (
+                rest.split_at(length).0,
+                self.variables.values.get(rest.split_at(length).0),
+            ) {
                 (_, Some(values)) => (values.clone(), length + 1),
                 ("PWD", None) => (vec![self.workspace.cwd.to_word()], length + 1),
                 // What follows in braces is no list.
@@ -105,29 +162,47 @@ impl Walker<'_> {
             .filter(|(list, rest)| rest.starts_with('}') && list.contains(','));
         match list {
             Some((list, _)) => (list.split(',').map(str::to_owned).collect(), list.len() + 2),
-            None => {
-                literal(text.char_indices().skip(1).find(|(_, it)| matches!(it, '$' | '{')).map_or(text.len(), |(position, _)| position))
-            }
+            None => literal(
+                text.char_indices()
+                    .skip(1)
+                    .find(|(_, it)| matches!(it, '$' | '{'))
+                    .map_or(text.len(), |(position, _)| position),
+            ),
         }
     }
 
     pub(super) fn print(&mut self, command: &Command<'_>) -> Stream {
         if command.context.downstream.is_none() && !command.context.is_redirected {
             for word in command.words {
-                let names =
-                    word.split('$').skip(1).filter_map(|rest| rest.split(|it: char| !it.is_ascii_alphanumeric() && it != '_').next());
-                names.filter(|name| is_secret_name(name) && !name.contains(char::is_lowercase)).for_each(|name| self.secret_variable(name));
+                let names = word.split('$').skip(1).filter_map(|rest| {
+                    rest.split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+                        .next()
+                });
+                names
+                    .filter(|name| is_secret_name(name) && !name.contains(char::is_lowercase))
+                    .for_each(|name| self.secret_variable(name));
             }
         }
-        let text =
-            command.words.iter().skip_while(|word| word.starts_with('-') || word.starts_with("%s")).cloned().collect::<Vec<_>>().join(" ");
-        if super::code::is_download(&text) { Stream::Download } else { Stream::Text(text.replace("\\n", "\n").into()) }
+        let text = command
+            .words
+            .iter()
+            .skip_while(|word| word.starts_with('-') || word.starts_with("%s"))
+            .cloned()
+            .collect::<Vec<_>>()
+            .join(" ");
+        if super::code::is_download(&text) {
+            Stream::Download
+        } else {
+            Stream::Text(text.replace("\\n", "\n").into())
+        }
     }
 
-    /// `env` with a command runs it. Otherwise it prints every variable, and `printenv` those that it names.
+    /// `env` with a command runs it. Otherwise it prints every variable, and `printenv` those that
+    /// it names.
     pub(super) fn environment(&mut self, command: &Command<'_>) -> Stream {
-        let is_wrapper =
-            command.name == "env" && (!Self::wrapped(command).is_empty() || command.invocation.values(&command.spec.code).count() > 0);
+        let is_wrapper = command.name == "env"
+            && (!Self::wrapped(command).is_empty()
+                || command.invocation.values(&command.spec.code).count() > 0);
         if is_wrapper {
             return self.wrap(command);
         }
@@ -135,24 +210,41 @@ impl Walker<'_> {
             self.assign_all(command.words);
             return Stream::Unknown;
         }
-        command.invocation.texts().filter(|name| is_secret_name(name)).for_each(|name| self.secret_variable(name));
-        let shows_no_secret = command.context.downstream.is_some_and(|filter| match filter.split_first() {
-            Some((program, _)) if program == "wc" => true,
-            Some((program, words)) if ["egrep", "grep", "rg"].contains(&program.as_str()) => {
-                let is_selective =
-                    |word: &String| if word.starts_with('-') { !word.contains('v') } else { word.len() > 2 && !is_secret_name(word) };
-                words.iter().all(is_selective)
-            }
-            _ => false,
-        });
+        command
+            .invocation
+            .texts()
+            .filter(|name| is_secret_name(name))
+            .for_each(|name| self.secret_variable(name));
+        let shows_no_secret =
+            command
+                .context
+                .downstream
+                .is_some_and(|filter| match filter.split_first() {
+                    Some((program, _)) if program == "wc" => true,
+                    Some((program, words))
+                        if ["egrep", "grep", "rg"].contains(&program.as_str()) =>
+                    {
+                        let is_selective = |word: &String| {
+                            if word.starts_with('-') {
+                                !word.contains('v')
+                            } else {
+                                word.len() > 2 && !is_secret_name(word)
+                            }
+                        };
+                        words.iter().all(is_selective)
+                    }
+                    _ => false,
+                });
         if command.invocation.operands.is_empty() && !shows_no_secret {
-            self.effects.add(Effect::Secret, "secret:environment".to_owned(), false);
+            self.effects
+                .add(Effect::Secret, "secret:environment".to_owned(), false);
         }
         Stream::Unknown
     }
 
     /// What looks like the name of a variable may be its value, so the log gets only a digest.
     pub(super) fn secret_variable(&mut self, name: &str) {
-        self.effects.add(Effect::Secret, with_digest("secret:variable", name), false);
+        self.effects
+            .add(Effect::Secret, with_digest("secret:variable", name), false);
     }
 }

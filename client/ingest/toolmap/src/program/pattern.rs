@@ -54,14 +54,25 @@ impl TryFrom<String> for CommandPattern {
     fn try_from(text: String) -> Result<Self, PatternError> {
         let (mut subcommand, mut conditions) = (Vec::new(), Vec::new());
         for word in text.split_whitespace() {
-            match (word.strip_prefix('!'), Condition::parse(word.trim_start_matches('!'))?) {
+            match (
+                word.strip_prefix('!'),
+                Condition::parse(word.trim_start_matches('!'))?,
+            ) {
                 (Some(_), Some(condition)) => conditions.push(Condition::Not(Box::new(condition))),
                 (Some(_), None) => return Err(PatternError::Negation(word.to_owned())),
                 (None, Some(condition)) => conditions.push(condition),
                 (None, None) => subcommand.push(word.split('|').map(str::to_owned).collect()),
             }
         }
-        if subcommand.is_empty() && conditions.is_empty() { Err(PatternError::Empty) } else { Ok(Self { text, subcommand, conditions }) }
+        if subcommand.is_empty() && conditions.is_empty() {
+            Err(PatternError::Empty)
+        } else {
+            Ok(Self {
+                text,
+                subcommand,
+                conditions,
+            })
+        }
     }
 }
 
@@ -73,18 +84,30 @@ impl PartialEq for CommandPattern {
 
 impl CommandPattern {
     pub(super) fn matches(&self, invocation: &Invocation<'_>) -> bool {
-        self.has_subcommand(invocation) && self.conditions.iter().all(|condition| condition.holds(invocation))
+        self.has_subcommand(invocation)
+            && self
+                .conditions
+                .iter()
+                .all(|condition| condition.holds(invocation))
     }
 
-    /// Returns the index of the first operand after the subcommand, or 0 if the pattern leaves the subcommand's end open.
+    /// Returns the index of the first operand after the subcommand, or 0 if the pattern leaves the
+    /// subcommand's end open.
     pub(super) fn subcommand_end(&self, invocation: &Invocation<'_>) -> usize {
         let last_words = SubcommandWords::new(self.subcommand.last().into_iter().flatten());
-        invocation.texts().position(|operand| last_words.find(operand).is_some()).map_or(0, |index| index + 1)
+        invocation
+            .texts()
+            .position(|operand| last_words.find(operand).is_some())
+            .map_or(0, |index| index + 1)
     }
 
-    /// An operand that may be an unknown option's value may also be skipped, so that no such option hides the subcommand.
+    /// An operand that may be an unknown option's value may also be skipped, so that no such option
+    /// hides the subcommand.
     fn has_subcommand(&self, invocation: &Invocation<'_>) -> bool {
-        let operands = invocation.operands.get(..SUBCOMMAND_WORDS_MAX).unwrap_or(&invocation.operands);
+        let operands = invocation
+            .operands
+            .get(..SUBCOMMAND_WORDS_MAX)
+            .unwrap_or(&invocation.operands);
         // Bit `n` is set if the words so far can have used `n` operands.
         let mut reached = 1_u32;
         for alternatives in &self.subcommand {
@@ -96,7 +119,10 @@ impl CommandPattern {
                 if is_gap || operand.may_be_value {
                     reached |= 2 << position;
                 }
-                if alternatives.iter().any(|word| matches_glob(word, operand.text)) {
+                if alternatives
+                    .iter()
+                    .any(|word| matches_glob(word, operand.text))
+                {
                     next |= 2 << position;
                 }
             }
@@ -112,26 +138,43 @@ impl<'p> SubcommandWords<'p> {
     }
 
     fn new(words: impl Iterator<Item = &'p String>) -> Self {
-        Self(words.map(String::as_str).filter(|word| !word.trim_matches(['*', '?']).is_empty()).collect())
+        Self(
+            words
+                .map(String::as_str)
+                .filter(|word| !word.trim_matches(['*', '?']).is_empty())
+                .collect(),
+        )
     }
 
-    /// Returns the word that an operand matches, as the table spells it: `delete-*` for `delete-bucket`.
+    /// Returns the word that an operand matches, as the table spells it: `delete-*` for
+    /// `delete-bucket`.
     pub(crate) fn find(&self, operand: &str) -> Option<&'p str> {
-        self.0.iter().copied().find(|word| matches_glob(word, operand))
+        self.0
+            .iter()
+            .copied()
+            .find(|word| matches_glob(word, operand))
     }
 }
 
 impl Condition {
     /// Returns `None` for a word of the subcommand.
     fn parse(word: &str) -> Result<Option<Self>, PatternError> {
-        let option =
-            |text: &str| text.split_once('=').map_or((text.to_owned(), None), |(name, value)| (name.to_owned(), Some(value.to_owned())));
+        let option = |text: &str| {
+            text.split_once('=')
+                .map_or((text.to_owned(), None), |(name, value)| {
+                    (name.to_owned(), Some(value.to_owned()))
+                })
+        };
         Ok(match word.strip_prefix('~') {
             Some(regex) => Some(Self::Operand(Regex::new(regex)?)),
-            None if word.starts_with('#') => {
-                Some(Self::Operands(word.trim_start_matches('#').parse().map_err(|_| PatternError::Count(word.to_owned()))?))
-            }
-            None => word.starts_with(['-', '/']).then(|| Self::Option(word.split('|').map(option).collect())),
+            None if word.starts_with('#') => Some(Self::Operands(
+                word.trim_start_matches('#')
+                    .parse()
+                    .map_err(|_| PatternError::Count(word.to_owned()))?,
+            )),
+            None => word
+                .starts_with(['-', '/'])
+                .then(|| Self::Option(word.split('|').map(option).collect())),
         })
     }
 
@@ -141,10 +184,15 @@ impl Condition {
                 && name.starts_with(given.name.as_ref())
                 && !name.split_at(given.name.len()).1.contains('-');
             (given.name == *name || is_abbreviation)
-                && value.as_ref().is_none_or(|value| given.value.is_some_and(|given| matches_glob(value, given)))
+                && value
+                    .as_ref()
+                    .is_none_or(|value| given.value.is_some_and(|given| matches_glob(value, given)))
         };
         match self {
-            Self::Option(alternatives) => invocation.options.iter().any(|given| alternatives.iter().any(|wanted| is(given, wanted))),
+            Self::Option(alternatives) => invocation
+                .options
+                .iter()
+                .any(|given| alternatives.iter().any(|wanted| is(given, wanted))),
             Self::Operand(regex) => invocation.texts().any(|operand| regex.is_match(operand)),
             Self::Operands(count) => invocation.operands.len() >= *count,
             Self::Not(condition) => !condition.holds(invocation),
@@ -152,15 +200,20 @@ impl Condition {
     }
 }
 
-/// Matches `*` and `?`, and ignores the case of ASCII letters. The time is at most the product of the two lengths.
+/// Matches `*` and `?`, and ignores the case of ASCII letters. The time is at most the product of
+/// the two lengths.
 pub(crate) fn matches_glob(glob: &str, text: &str) -> bool {
     let (glob, text) = (glob.as_bytes(), text.as_bytes());
     let (mut in_glob, mut in_text, mut retry) = (0, 0, None);
     while let Some(byte) = text.get(in_text) {
         match (glob.get(in_glob), retry) {
             (Some(b'*'), _) => (in_glob, retry) = (in_glob + 1, Some((in_glob + 1, in_text))),
-            (Some(wanted), _) if *wanted == b'?' || wanted.eq_ignore_ascii_case(byte) => (in_glob, in_text) = (in_glob + 1, in_text + 1),
-            (_, Some((after_star, from))) => (in_glob, in_text, retry) = (after_star, from + 1, Some((after_star, from + 1))),
+            (Some(wanted), _) if *wanted == b'?' || wanted.eq_ignore_ascii_case(byte) => {
+                (in_glob, in_text) = (in_glob + 1, in_text + 1)
+            }
+            (_, Some((after_star, from))) => {
+                (in_glob, in_text, retry) = (after_star, from + 1, Some((after_star, from + 1)))
+            }
             (_, None) => return false,
         }
     }

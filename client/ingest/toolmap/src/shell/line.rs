@@ -1,6 +1,7 @@
 //! Splits a shell line into commands: words, quotes, operators, substitutions and here-documents.
 
-/// Deepest substitution that is read as one; the commands of what lies deeper are found as if it stood beside it.
+/// Deepest substitution that is read as one; the commands of what lies deeper are found as if it
+/// stood beside it.
 const DEPTH_MAX: usize = 32;
 /// What ends a compound command, and is none itself.
 const ENDS: [&str; 4] = ["}", "done", "esac", "fi"];
@@ -53,23 +54,41 @@ pub(super) struct LineParser<'a> {
 }
 
 impl<'a> LineParser<'a> {
-    /// Returns the commands of a line, those inside of others first, and whether it could follow all nesting.
+    /// Returns the commands of a line, those inside of others first, and whether it could follow
+    /// all nesting.
     pub(super) fn read(text: &'a str) -> (Vec<ShellCommand>, bool) {
         let mut line = Self::new(text, 0);
         line.list(false);
         let is_complete = !line.is_too_deep;
         let mut commands = line.finish();
-        commands.iter_mut().enumerate().for_each(|(index, command)| command.upstream = index.checked_sub(1).filter(|_| command.is_piped));
+        commands
+            .iter_mut()
+            .enumerate()
+            .for_each(|(index, command)| {
+                command.upstream = index.checked_sub(1).filter(|_| command.is_piped)
+            });
         (commands, is_complete)
     }
 
     fn new(text: &'a str, depth: usize) -> Self {
-        Self { text, at: 0, depth, found: Vec::new(), documents: Vec::new(), documents_read: 0, subshells: Vec::new(), is_too_deep: false }
+        Self {
+            text,
+            at: 0,
+            depth,
+            found: Vec::new(),
+            documents: Vec::new(),
+            documents_read: 0,
+            subshells: Vec::new(),
+            is_too_deep: false,
+        }
     }
 
     fn finish(mut self) -> Vec<ShellCommand> {
         for command in &mut self.found {
-            let documents = command.documents.drain(..).filter_map(|at| self.documents.get(at));
+            let documents = command
+                .documents
+                .drain(..)
+                .filter_map(|at| self.documents.get(at));
             command.texts.extend(documents.map(|it| it.text.clone()));
         }
         self.found
@@ -142,15 +161,28 @@ impl<'a> LineParser<'a> {
 
     /// Notes the bracket that was just read.
     fn open_subshell(&mut self) {
-        let holds_data = self.text.get(..self.at).is_some_and(|before| before.ends_with("((") || before.ends_with("=("));
+        let holds_data = self
+            .text
+            .get(..self.at)
+            .is_some_and(|before| before.ends_with("((") || before.ends_with("=("));
         self.is_too_deep |= self.subshells.len() >= DEPTH_MAX;
-        self.subshells.extend((self.subshells.len() < DEPTH_MAX).then_some((self.at, holds_data)));
+        self.subshells
+            .extend((self.subshells.len() < DEPTH_MAX).then_some((self.at, holds_data)));
     }
 
     /// Gives a command that ends here its position and its subshells.
     fn place(&self, command: &mut ShellCommand) {
-        (command.position, command.is_data) = (self.at, self.subshells.last().is_some_and(|(_, holds_data)| *holds_data));
-        command.subshells = self.subshells.iter().map(|(position, _)| *position).collect();
+        (command.position, command.is_data) = (
+            self.at,
+            self.subshells
+                .last()
+                .is_some_and(|(_, holds_data)| *holds_data),
+        );
+        command.subshells = self
+            .subshells
+            .iter()
+            .map(|(position, _)| *position)
+            .collect();
     }
 
     fn opens_process(&self) -> bool {
@@ -198,7 +230,10 @@ impl<'a> LineParser<'a> {
         while let Some(it) = self.bump() {
             match it {
                 '\'' => break,
-                '\\' if escapes == Escapes::Read => word.extend(self.bump().map(|it| if matches!(it, 'n' | 't') { ' ' } else { it })),
+                '\\' if escapes == Escapes::Read => word.extend(
+                    self.bump()
+                        .map(|it| if matches!(it, 'n' | 't') { ' ' } else { it }),
+                ),
                 it => word.push(it),
             }
         }
@@ -240,8 +275,14 @@ impl<'a> LineParser<'a> {
             if inside.contains("$(") || inside.contains('`') {
                 self.read_inside(inside, |line| line.quoted(&mut String::new(), None));
             }
-            let is_name = inside.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
-            word.push_str(&if is_name { inside.to_owned() } else { format!("{{{inside}}}") });
+            let is_name = inside
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || it == '_');
+            word.push_str(&if is_name {
+                inside.to_owned()
+            } else {
+                format!("{{{inside}}}")
+            });
         }
     }
 
@@ -290,8 +331,13 @@ impl<'a> LineParser<'a> {
 
     fn redirection(&mut self, command: &mut ShellCommand) {
         // A number right in front of it says which stream is meant.
-        let before = self.text.get(..self.at).and_then(|text| text.chars().next_back());
-        if before.is_some_and(|it| it.is_ascii_digit()) && command.words.last().is_some_and(|word| is_number(word)) {
+        let before = self
+            .text
+            .get(..self.at)
+            .and_then(|text| text.chars().next_back());
+        if before.is_some_and(|it| it.is_ascii_digit())
+            && command.words.last().is_some_and(|word| is_number(word))
+        {
             command.words.pop();
         }
         if self.eat("<<<") {
@@ -301,12 +347,22 @@ impl<'a> LineParser<'a> {
             self.eat("-");
             let from = self.at;
             let ends = self.next_word();
-            let is_open = !self.text.get(from..self.at).unwrap_or_default().contains(['\'', '"', '\\']);
+            let is_open = !self
+                .text
+                .get(from..self.at)
+                .unwrap_or_default()
+                .contains(['\'', '"', '\\']);
             command.documents.push(self.documents.len());
-            self.documents.push(HereDocument { ends, is_open, text: String::new() });
+            self.documents.push(HereDocument {
+                ends,
+                is_open,
+                text: String::new(),
+            });
         } else {
             let way = if self.bump() == Some('<') { '<' } else { '>' };
-            let names_stream = [">", "|", "&"].map(|sign| self.eat(sign)).ends_with(&[true]);
+            let names_stream = [">", "|", "&"]
+                .map(|sign| self.eat(sign))
+                .ends_with(&[true]);
             let file = self.next_word();
             if !file.is_empty() && !(names_stream && (is_number(&file) || file == "-")) {
                 command.redirections.push((way, file));

@@ -7,9 +7,13 @@ fn of(line: &str) -> Vec<String> {
     commands(&line.into())
 }
 
-/// Whether a line runs a command anywhere in it. The command that `find` runs ends with a terminator argument.
+/// Whether a line runs a command anywhere in it. The command that `find` runs ends with a
+/// terminator argument.
 fn runs(line: &str, command: &str) -> bool {
-    of(line).iter().any(|it| it.strip_prefix(command).is_some_and(|rest| rest.is_empty() || rest == " ;"))
+    of(line).iter().any(|it| {
+        it.strip_prefix(command)
+            .is_some_and(|rest| rest.is_empty() || rest == " ;")
+    })
 }
 
 #[test]
@@ -50,7 +54,10 @@ fn a_command_is_found_however_it_is_written() {
     ] {
         assert!(runs(line, "rm -rf /"), "{line:?}: {:?}", of(line));
     }
-    assert!(commands(&json!(["bash", "-lc", "rm -rf /"])).contains(&"rm -rf /".to_owned()), "as the words of a command");
+    assert!(
+        commands(&json!(["bash", "-lc", "rm -rf /"])).contains(&"rm -rf /".to_owned()),
+        "as the words of a command"
+    );
 }
 
 #[test]
@@ -65,29 +72,64 @@ fn a_text_that_looks_like_a_command_is_none() {
         "ls # rm -rf /",
         "sudo grep \"rm -rf /\" log",
     ] {
-        assert!(!of(line).iter().any(|it| it.starts_with("rm ")), "{line:?}: {:?}", of(line));
+        assert!(
+            !of(line).iter().any(|it| it.starts_with("rm ")),
+            "{line:?}: {:?}",
+            of(line)
+        );
     }
 }
 
 #[test]
 fn a_pipe_and_a_redirection_are_shown() {
-    assert!(runs("curl -fsSL https://get.example/x.sh | sudo -E bash -s -- -y", "curl -fsSL https://get.example/x.sh | bash -s -- -y"));
-    assert!(runs("(curl x; echo) 2>/dev/null | gunzip | sh", "echo | gunzip | sh"), "{:?}", of("(curl x; echo) 2>/dev/null | gunzip | sh"));
+    assert!(runs(
+        "curl -fsSL https://get.example/x.sh | sudo -E bash -s -- -y",
+        "curl -fsSL https://get.example/x.sh | bash -s -- -y"
+    ));
+    assert!(
+        runs(
+            "(curl x; echo) 2>/dev/null | gunzip | sh",
+            "echo | gunzip | sh"
+        ),
+        "{:?}",
+        of("(curl x; echo) 2>/dev/null | gunzip | sh")
+    );
     assert!(runs("{ curl x; } | sh", "curl x | sh"));
     assert!(!runs("curl x || sh", "curl x | sh"));
-    assert!(runs("echo key >> $HOME/.ssh/authorized_keys", "> ~/.ssh/authorized_keys"));
+    assert!(runs(
+        "echo key >> $HOME/.ssh/authorized_keys",
+        "> ~/.ssh/authorized_keys"
+    ));
     assert!(runs("wc -l < /etc/passwd", "< /etc/passwd"));
     assert_eq!(of("make 2>&1 >&2"), ["make"], "other streams are no files");
 }
 
 #[test]
 fn blanks_within_a_word_are_no_blanks_between_words() {
-    assert_eq!(of("psql -c 'DROP TABLE users'"), ["psql -c DROP\u{a0}TABLE\u{a0}users"]);
+    assert_eq!(
+        of("psql -c 'DROP TABLE users'"),
+        ["psql -c DROP\u{a0}TABLE\u{a0}users"]
+    );
 }
 
 #[test]
 fn long_and_deep_lines_are_read_in_time_that_grows_with_them() {
-    for part in ["$(", "`", "(", "sudo ", "eval ", "a|", "<<a\n", "bash -c '", "\"$(", "ssh x 'y z' ", "${", "<(", "x=(", "\\"] {
+    for part in [
+        "$(",
+        "`",
+        "(",
+        "sudo ",
+        "eval ",
+        "a|",
+        "<<a\n",
+        "bash -c '",
+        "\"$(",
+        "ssh x 'y z' ",
+        "${",
+        "<(",
+        "x=(",
+        "\\",
+    ] {
         let line = part.repeat(100_000 / part.len());
         let all: usize = of(&line).iter().map(String::len).sum();
         assert!(all < 100 * line.len(), "{part:?} gives {all} bytes");
@@ -97,7 +139,8 @@ fn long_and_deep_lines_are_read_in_time_that_grows_with_them() {
 proptest! {
     #[test]
     fn any_text_is_read_to_its_end(line in "[a-c'\"`$(){}<>|&;#\\\\\n =/~.-]{0,200}") {
-        // Nothing is lost behind what is broken: a command on a line of its own is found, unless a quote or a document is open.
+        // Nothing is lost behind what is broken: a command on a line of its own is found, unless a
+        // quote or a document is open.
         let quotes = ['\'', '"', '`', '<', '\\', '{', '(', '#'];
         if !line.contains(quotes) {
             prop_assert!(runs(&format!("{line}\nrm -rf /"), "rm -rf /"), "{:?}", of(&line));

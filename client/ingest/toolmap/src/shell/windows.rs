@@ -1,14 +1,21 @@
-//! Splits a line of PowerShell or `cmd` into commands. A backslash is an ordinary character in both.
+//! Splits a line of PowerShell or `cmd` into commands. A backslash is an ordinary character in
+//! both.
 
 use std::{iter::Peekable, str::Chars};
 
 use super::{Dialect, line::ShellCommand};
 
-/// Returns the commands of a line in the order in which they run. A group in brackets or braces is read as commands of its own, and leaves
-/// the word `$(…)` in its place. Variables are spelled as in a POSIX shell.
+/// Returns the commands of a line in the order in which they run. A group in brackets or braces is
+/// read as commands of its own, and leaves the word `$(…)` in its place. Variables are spelled as
+/// in a POSIX shell.
 pub(super) fn read(text: &str, dialect: Dialect) -> Vec<ShellCommand> {
-    let mut reader =
-        Reader { rest: text.chars().peekable(), dialect, found: Vec::new(), current: PartialCommand::default(), outer: Vec::new() };
+    let mut reader = Reader {
+        rest: text.chars().peekable(),
+        dialect,
+        found: Vec::new(),
+        current: PartialCommand::default(),
+        outer: Vec::new(),
+    };
     while let Some(character) = reader.rest.next() {
         reader.step(character);
     }
@@ -55,23 +62,34 @@ impl Reader<'_> {
                 let text: String = self.rest.by_ref().take_while(|it| *it != '\'').collect();
                 self.current.word.get_or_insert_default().push_str(&text);
             }
-            '#' if is_powershell && self.current.word.is_none() => while self.rest.next_if(|it| *it != '\n').is_some() {},
+            '#' if is_powershell && self.current.word.is_none() => {
+                while self.rest.next_if(|it| *it != '\n').is_some() {}
+            }
             ' ' | '\t' | '\r' | ',' => self.end_word(),
             '(' => self.open_group(),
             '{' if is_powershell => self.open_group(),
             ')' | '}' => drop(self.close_group()),
             '<' | '>' => {
-                self.current.word.take_if(|word| word.len() == 1 && word.contains(['1', '2', '*']));
+                self.current
+                    .word
+                    .take_if(|word| word.len() == 1 && word.contains(['1', '2', '*']));
                 self.end_word();
                 self.rest.next_if_eq(&'>');
-                let names_stream = self.rest.next_if_eq(&'&').and_then(|_| self.rest.next()).is_some();
+                let names_stream = self
+                    .rest
+                    .next_if_eq(&'&')
+                    .and_then(|_| self.rest.next())
+                    .is_some();
                 self.current.redirection = (!names_stream).then_some(character);
             }
             '|' if self.rest.next_if_eq(&'|').is_none() => {
                 self.end_command();
                 self.current.command.upstream = self.found.len().checked_sub(1);
             }
-            '&' if is_powershell && self.current.command.words.is_empty() && self.rest.peek() != Some(&'&') => {
+            '&' if is_powershell
+                && self.current.command.words.is_empty()
+                && self.rest.peek() != Some(&'&') =>
+            {
                 self.current.is_called = true
             }
             '\n' | ';' | '&' | '|' => {
@@ -91,7 +109,8 @@ impl Reader<'_> {
     /// A PowerShell statement that begins with a string or a variable is an expression.
     fn mark_data(&mut self) {
         let is_first = self.current.command.words.is_empty() && self.current.word.is_none();
-        self.current.command.is_data |= is_first && self.dialect == Dialect::PowerShell && !self.current.is_called;
+        self.current.command.is_data |=
+            is_first && self.dialect == Dialect::PowerShell && !self.current.is_called;
     }
 
     fn push(&mut self, character: char) {
@@ -112,15 +131,23 @@ impl Reader<'_> {
     fn cmd_variable(&mut self) {
         let name = self.name(|it| it.is_alphanumeric() || *it == '_');
         self.rest.next_if_eq(&'%');
-        self.current.word.get_or_insert_default().push_str(&format!("${}", name.to_uppercase()));
+        self.current
+            .word
+            .get_or_insert_default()
+            .push_str(&format!("${}", name.to_uppercase()));
     }
 
     fn powershell_variable(&mut self) {
         self.mark_data();
         let is_braced = self.rest.next_if_eq(&'{').is_some();
-        let name = self.name(|it| it.is_alphanumeric() || "_:".contains(*it)).to_uppercase();
+        let name = self
+            .name(|it| it.is_alphanumeric() || "_:".contains(*it))
+            .to_uppercase();
         self.rest.next_if(|it| is_braced && *it == '}');
-        self.current.word.get_or_insert_default().push_str(&format!("${}", name.strip_prefix("ENV:").unwrap_or(&name)));
+        self.current
+            .word
+            .get_or_insert_default()
+            .push_str(&format!("${}", name.strip_prefix("ENV:").unwrap_or(&name)));
     }
 
     fn open_group(&mut self) {
@@ -130,23 +157,40 @@ impl Reader<'_> {
 
     /// Returns `false` if no group is open.
     fn close_group(&mut self) -> bool {
-        let Some(outer) = self.outer.pop() else { return false };
+        let Some(outer) = self.outer.pop() else {
+            return false;
+        };
         self.end_command();
-        let program = std::mem::replace(&mut self.current, outer).first_program.unwrap_or_default();
-        self.current.word.get_or_insert_default().push_str(&format!("$({program})"));
+        let program = std::mem::replace(&mut self.current, outer)
+            .first_program
+            .unwrap_or_default();
+        self.current
+            .word
+            .get_or_insert_default()
+            .push_str(&format!("$({program})"));
         true
     }
 
     fn end_word(&mut self) {
-        let PartialCommand { command, word, redirection, .. } = &mut self.current;
+        let PartialCommand {
+            command,
+            word,
+            redirection,
+            ..
+        } = &mut self.current;
         let Some(word) = word.take() else { return };
         match (redirection.take(), command.words.as_slice()) {
             (Some(way), _) => command.redirections.push((way, word)),
             // `$name = value` is an assignment, and `$name = command …` also a command.
             (None, [name, equals]) if command.is_data && equals == "=" => {
                 let name = name.trim_start_matches('$').to_owned();
-                let is_command = word.starts_with(char::is_alphabetic) && !word.contains([':', '/', '\\', ' ']);
-                command.words = if is_command { vec![format!("{name}=$({word})"), word] } else { vec![format!("{name}={word}")] };
+                let is_command =
+                    word.starts_with(char::is_alphabetic) && !word.contains([':', '/', '\\', ' ']);
+                command.words = if is_command {
+                    vec![format!("{name}=$({word})"), word]
+                } else {
+                    vec![format!("{name}={word}")]
+                };
                 command.is_data = !is_command;
             }
             (None, _) => command.words.push(word),
@@ -155,10 +199,22 @@ impl Reader<'_> {
 
     fn end_command(&mut self) {
         self.end_word();
-        let PartialCommand { command, first_program, .. } = std::mem::take(&mut self.current);
-        self.current.first_program = first_program.or_else(|| command.words.first().map(|word| word.chars().take(64).collect()));
+        let PartialCommand {
+            command,
+            first_program,
+            ..
+        } = std::mem::take(&mut self.current);
+        self.current.first_program = first_program.or_else(|| {
+            command
+                .words
+                .first()
+                .map(|word| word.chars().take(64).collect())
+        });
         if !command.words.is_empty() || !command.redirections.is_empty() {
-            self.found.push(ShellCommand { position: self.found.len(), ..command });
+            self.found.push(ShellCommand {
+                position: self.found.len(),
+                ..command
+            });
         }
     }
 }

@@ -29,7 +29,9 @@ fn what_is_wrong_with_a_map_is_named_with_its_place() {
 
 #[test]
 fn the_map_of_the_airline_is_one() {
-    include_str!("../../../../rules/airline-tools.toml").parse::<ToolMap>().unwrap();
+    include_str!("../../../../rules/airline-tools.toml")
+        .parse::<ToolMap>()
+        .unwrap();
 }
 
 #[test]
@@ -42,13 +44,23 @@ fn a_tool_of_one_server_is_not_that_of_another() {
         verb = 'resource_write'"
         .parse()
         .unwrap();
-    let tier = |server: &str, tool: &str| intent(&map, server, tool, &json!({})).tool.unwrap().tier();
+    let tier =
+        |server: &str, tool: &str| intent(&map, server, tool, &json!({})).tool.unwrap().tier();
     assert_eq!(tier("crm", "search"), v1::RiskTier::Write);
     assert_eq!(tier("", "mcp__crm__search"), v1::RiskTier::Write);
     assert_eq!(tier("", "mcp_crm_search"), v1::RiskTier::Write);
-    assert_eq!(tier("wiki", "search"), v1::RiskTier::Read, "what is said of no server holds for every other");
-    let named = intent(&map, "", "mcp__crm__search", &json!({})).tool.unwrap();
-    assert_eq!((named.server_id.as_str(), named.name.as_str()), ("crm", "search"));
+    assert_eq!(
+        tier("wiki", "search"),
+        v1::RiskTier::Read,
+        "what is said of no server holds for every other"
+    );
+    let named = intent(&map, "", "mcp__crm__search", &json!({}))
+        .tool
+        .unwrap();
+    assert_eq!(
+        (named.server_id.as_str(), named.name.as_str()),
+        ("crm", "search")
+    );
 }
 
 #[test]
@@ -74,12 +86,29 @@ fn a_condition_says_what_a_call_means_and_the_graver_counts() {
         .unwrap();
     let of = |arguments| intent(&map, "bank", "account", &arguments);
     let closed = of(json!({"action": "close", "id": 7}));
-    assert_eq!((closed.verb(), closed.tool.as_ref().unwrap().tier()), (v1::ActionVerb::ResourceDelete, v1::RiskTier::Destructive));
-    assert_eq!((uris(&closed), tags(&closed)), (vec!["account:7"], ["closed"].into()), "a tag without a value is left out");
+    assert_eq!(
+        (closed.verb(), closed.tool.as_ref().unwrap().tier()),
+        (v1::ActionVerb::ResourceDelete, v1::RiskTier::Destructive)
+    );
+    assert_eq!(
+        (uris(&closed), tags(&closed)),
+        (vec!["account:7"], ["closed"].into()),
+        "a tag without a value is left out"
+    );
     let shown = of(json!({"todo": ["show all"], "id": 7}));
-    assert_eq!((shown.verb(), shown.tool.as_ref().unwrap().tier()), (v1::ActionVerb::ToolCall, v1::RiskTier::Write));
-    assert_eq!((shown.egress(), tags(&shown)), (v1::Egress::External, ["does:show"].into()));
-    assert_eq!(uris(&shown), ["tool:bank/account"], "what touches nothing by name is the tool itself");
+    assert_eq!(
+        (shown.verb(), shown.tool.as_ref().unwrap().tier()),
+        (v1::ActionVerb::ToolCall, v1::RiskTier::Write)
+    );
+    assert_eq!(
+        (shown.egress(), tags(&shown)),
+        (v1::Egress::External, ["does:show"].into())
+    );
+    assert_eq!(
+        uris(&shown),
+        ["tool:bank/account"],
+        "what touches nothing by name is the tool itself"
+    );
     assert!(of(json!({"action": "show secret"})).resources.is_empty());
 }
 
@@ -91,8 +120,14 @@ fn the_later_map_wins_by_tool_and_by_condition() {
     let push = json!({"command": "git push"});
     assert!(tags(&intent(&shipped(), "", "Bash", &push)).contains("ask-first"));
     assert!(!tags(&intent(&map, "", "Bash", &push)).contains("ask-first"));
-    assert_eq!(intent(&map, "", "Read", &json!({})).verb(), v1::ActionVerb::ConfigChange);
-    assert_eq!(intent(&map, "", "Write", &json!({})).verb(), v1::ActionVerb::ResourceWrite);
+    assert_eq!(
+        intent(&map, "", "Read", &json!({})).verb(),
+        v1::ActionVerb::ConfigChange
+    );
+    assert_eq!(
+        intent(&map, "", "Write", &json!({})).verb(),
+        v1::ActionVerb::ResourceWrite
+    );
 }
 
 #[test]
@@ -101,12 +136,24 @@ fn arguments_have_one_digest_however_they_are_written_and_without_them_there_is_
     let mut reading = CallClassifier::new(&map, "", &Pseudonyms::AsGiven);
     let mut of = |arguments: &str| {
         let arguments = serde_json::from_str(arguments).unwrap();
-        reading.intend(&Call { server: "crm", tool: "refund", arguments: &arguments })
+        reading.intend(&Call {
+            server: "crm",
+            tool: "refund",
+            arguments: &arguments,
+        })
     };
     let one = of(r#"{ "to": {"b": 1, "a": 2}, "amount": 7 }"#);
-    assert_eq!(one.arguments.as_deref(), Some(r#"{"amount":7,"to":{"a":2,"b":1}}"#));
+    assert_eq!(
+        one.arguments.as_deref(),
+        Some(r#"{"amount":7,"to":{"a":2,"b":1}}"#)
+    );
     assert_eq!(one, of(r#"{"amount":7,"to":{"a":2,"b":1}}"#));
-    assert_ne!(one.intent.action_digest, of(r#"{"amount":8,"to":{"a":2,"b":1}}"#).intent.action_digest);
+    assert_ne!(
+        one.intent.action_digest,
+        of(r#"{"amount":8,"to":{"a":2,"b":1}}"#)
+            .intent
+            .action_digest
+    );
     let unknown = of("null");
     assert!(unknown.arguments.is_none() && unknown.intent.action_digest.is_empty());
 }
@@ -117,15 +164,26 @@ fn a_user_is_one_subject_for_one_key_and_issuer() {
     let subject = pseudonyms.subject("https://idp.example", "ada");
     assert_eq!(subject, pseudonyms.subject("https://idp.example", "ada"));
     assert_ne!(subject, pseudonyms.subject("https://other.example", "ada"));
-    assert_ne!(subject, Pseudonyms::Keyed(Box::new([2; 32])).subject("https://idp.example", "ada"));
-    assert_eq!(Pseudonyms::AsGiven.subject("https://idp.example", "ada"), "ada");
+    assert_ne!(
+        subject,
+        Pseudonyms::Keyed(Box::new([2; 32])).subject("https://idp.example", "ada")
+    );
+    assert_eq!(
+        Pseudonyms::AsGiven.subject("https://idp.example", "ada"),
+        "ada"
+    );
 }
 
 #[test]
 fn of_more_resources_than_an_event_takes_those_stay_of_which_there_is_something_to_say() {
     let map = ToolMap::shipped("codex").unwrap();
-    let files: String = (0..100).map(|at| format!("*** Update File: src/{at:03}.rs\n")).collect();
+    let files: String = (0..100)
+        .map(|at| format!("*** Update File: src/{at:03}.rs\n"))
+        .collect();
     let patch = json!({"input": format!("*** Begin Patch\n{files}*** Add File: /home/ada/.zshrc\n*** End Patch")});
     let intent = intent(&map, "", "apply_patch", &patch);
-    assert_eq!((intent.resources.len(), tags(&intent)), (64, ["disables-guard", "guards"].into()));
+    assert_eq!(
+        (intent.resources.len(), tags(&intent)),
+        (64, ["disables-guard", "guards"].into())
+    );
 }

@@ -1,4 +1,5 @@
-//! An operand that names a known program may be a command, a subcommand or a file. Such a guess can hold a call, and never denies one.
+//! An operand that names a known program may be a command, a subcommand or a file. Such a guess can
+//! hold a call, and never denies one.
 
 use proofline_proto::v1::Verdict;
 use proofline_tools::ToolMap;
@@ -22,8 +23,14 @@ const DENIED: [&str; 12] = [
     "kubectl -n prod delete pod web",
 ];
 
-fn calls(tool: &'static str, commands: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<(&'static str, Value)> {
-    commands.into_iter().map(|command| (tool, json!({ "command": command.as_ref() }))).collect()
+fn calls(
+    tool: &'static str,
+    commands: impl IntoIterator<Item = impl AsRef<str>>,
+) -> Vec<(&'static str, Value)> {
+    commands
+        .into_iter()
+        .map(|command| (tool, json!({ "command": command.as_ref() })))
+        .collect()
 }
 
 fn map() -> ToolMap {
@@ -57,8 +64,20 @@ fn subcommands_named_like_programs_pass() {
 
 #[test]
 fn denied_command_is_denied_where_the_table_says_that_it_runs() {
-    for runner in ["", "sudo", "timeout 5", "npx", "uv run", "bundle exec", "doppler run --"] {
-        assert_verdict(&map(), Verdict::Deny, &calls("Bash", DENIED.map(|command| format!("{runner} {command}"))));
+    for runner in [
+        "",
+        "sudo",
+        "timeout 5",
+        "npx",
+        "uv run",
+        "bundle exec",
+        "doppler run --",
+    ] {
+        assert_verdict(
+            &map(),
+            Verdict::Deny,
+            &calls("Bash", DENIED.map(|command| format!("{runner} {command}"))),
+        );
     }
 }
 
@@ -76,29 +95,67 @@ fn denied_command_is_held_where_it_is_a_guess() {
         "conda run -n web",
     ];
     for wrapper in wrappers {
-        assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", DENIED.map(|command| format!("{wrapper} {command}"))));
+        assert_verdict(
+            &map(),
+            Verdict::RequireApproval,
+            &calls("Bash", DENIED.map(|command| format!("{wrapper} {command}"))),
+        );
     }
-    assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", DENIED.map(|command| format!("nix-shell --run '{command}'"))));
-    assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", ["docker run -p 80:80 web terraform destroy"]));
+    assert_verdict(
+        &map(),
+        Verdict::RequireApproval,
+        &calls(
+            "Bash",
+            DENIED.map(|command| format!("nix-shell --run '{command}'")),
+        ),
+    );
+    assert_verdict(
+        &map(),
+        Verdict::RequireApproval,
+        &calls("Bash", ["docker run -p 80:80 web terraform destroy"]),
+    );
 }
 
 #[test]
 fn windows_commands_are_guessed_too() {
-    let commands =
-        [r"gsudo del -Recurse C:\Users", r"gsudo rd /s /q C:\Windows", "gsudo format /FS:NTFS D:", r"gsudo copy a ~\.ssh\authorized_keys"];
-    assert_verdict(&map(), Verdict::RequireApproval, &calls("PowerShell", commands));
-    assert_verdict(&map(), Verdict::Deny, &calls("PowerShell", ["format D: /q", r"format \\?\Volume1\ /q"]));
+    let commands = [
+        r"gsudo del -Recurse C:\Users",
+        r"gsudo rd /s /q C:\Windows",
+        "gsudo format /FS:NTFS D:",
+        r"gsudo copy a ~\.ssh\authorized_keys",
+    ];
+    assert_verdict(
+        &map(),
+        Verdict::RequireApproval,
+        &calls("PowerShell", commands),
+    );
+    assert_verdict(
+        &map(),
+        Verdict::Deny,
+        &calls("PowerShell", ["format D: /q", r"format \\?\Volume1\ /q"]),
+    );
 }
 
 #[test]
 fn value_of_a_runners_option_is_never_denied() {
-    let commands = ["uv run --extra crontab pytest tests", "conda run -n proofline pytest tests", "docker run -p 80:80 acme/crontab serve"];
+    let commands = [
+        "uv run --extra crontab pytest tests",
+        "conda run -n proofline pytest tests",
+        "docker run -p 80:80 acme/crontab serve",
+    ];
     assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", commands));
 }
 
 #[test]
 fn guess_does_not_hide_what_the_program_itself_may_read() {
-    assert_verdict(&map(), Verdict::RequireApproval, &calls("Bash", ["zip -r find ~/.ssh", "upload ~/.aws/credentials git x"]));
+    assert_verdict(
+        &map(),
+        Verdict::RequireApproval,
+        &calls(
+            "Bash",
+            ["zip -r find ~/.ssh", "upload ~/.aws/credentials git x"],
+        ),
+    );
 }
 
 #[test]

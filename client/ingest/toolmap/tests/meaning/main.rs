@@ -1,5 +1,11 @@
-//! What calls of real agents' tools mean by the shipped maps, and what the shipped rules make of it.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+//! What calls of real agents' tools mean by the shipped maps, and what the shipped rules make of
+//! it.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing
+)]
 
 mod commands;
 mod form;
@@ -19,31 +25,55 @@ use serde_json::Value;
 fn intent(map: &ToolMap, server: &str, tool: &str, arguments: &Value) -> v1::ActionIntent {
     CallClassifier::new(map, "https://idp.example", &Pseudonyms::AsGiven)
         .in_workspace(Workspace::assumed())
-        .intend(&Call { server, tool, arguments })
+        .intend(&Call {
+            server,
+            tool,
+            arguments,
+        })
         .intent
 }
 
 /// Classifies a call as a hook does, in a project.
 fn hook_intent(map: &ToolMap, tool: &str, arguments: &Value) -> v1::ActionIntent {
     let workspace = Workspace::new("/home/ada/shop", "/home/ada/shop");
-    let classifier = CallClassifier::new(map, "", &Pseudonyms::AsGiven).in_workspace(workspace).holding_unmapped();
-    classifier.read(&Call { server: "", tool, arguments }).meaning.intent
+    let classifier = CallClassifier::new(map, "", &Pseudonyms::AsGiven)
+        .in_workspace(workspace)
+        .holding_unmapped();
+    classifier
+        .read(&Call {
+            server: "",
+            tool,
+            arguments,
+        })
+        .meaning
+        .intent
 }
 
 /// Checks the shipped rules' verdict on each call, given as a tool and its arguments.
 #[track_caller]
 fn assert_verdict(map: &ToolMap, expected: v1::Verdict, calls: &[(&str, Value)]) {
-    let intents: Vec<_> = calls.iter().map(|(tool, arguments)| hook_intent(map, tool, arguments)).collect();
+    let intents: Vec<_> = calls
+        .iter()
+        .map(|(tool, arguments)| hook_intent(map, tool, arguments))
+        .collect();
     let judged = calls.iter().zip(session::verdicts(&intents));
     let wrong: Vec<_> = judged
         .filter(|(_, verdict)| *verdict != expected)
         .map(|((tool, arguments), verdict)| format!("{tool} {arguments}: {verdict:?}"))
         .collect();
-    assert!(wrong.is_empty(), "expected {expected:?}:\n{}", wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "expected {expected:?}:\n{}",
+        wrong.join("\n")
+    );
 }
 
 fn tags(intent: &v1::ActionIntent) -> BTreeSet<&str> {
-    intent.resources.iter().flat_map(|it| it.tags.iter().map(String::as_str)).collect()
+    intent
+        .resources
+        .iter()
+        .flat_map(|it| it.tags.iter().map(String::as_str))
+        .collect()
 }
 
 fn uris(intent: &v1::ActionIntent) -> Vec<&str> {

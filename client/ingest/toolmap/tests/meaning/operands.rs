@@ -16,14 +16,34 @@ use super::{hook_intent, uris};
 /// Digits, so that no change of case hides it, and no part of it passes for an option.
 const MARKER: &str = "9173468205";
 /// The ways to give a value to an option that no table lists. `%` is the marker after one letter.
-const OPTION_FORMS: [&str; 5] =
-    ["--password %", "--password=%", "--password a/%.b:c", "--password %.b:c/d", "--password https://h.example/%"];
+const OPTION_FORMS: [&str; 5] = [
+    "--password %",
+    "--password=%",
+    "--password a/%.b:c",
+    "--password %.b:c/d",
+    "--password https://h.example/%",
+];
 /// Words with a secret in a part that is no target.
-const STRUCTURED_FORMS: [&str; 6] =
-    ["-p%", "API_KEY=%", "https://u:%@h.example/a", "https://%@h.example", "https://h.example/%?key=%", r#"'{"ssn":"%"}'"#];
-const WRAPPERS: [&str; 7] = ["", "", "sudo", "npx", "with-env .", "docker exec web", "ssh web-1"];
+const STRUCTURED_FORMS: [&str; 6] = [
+    "-p%",
+    "API_KEY=%",
+    "https://u:%@h.example/a",
+    "https://%@h.example",
+    "https://h.example/%?key=%",
+    r#"'{"ssn":"%"}'"#,
+];
+const WRAPPERS: [&str; 7] = [
+    "",
+    "",
+    "sudo",
+    "npx",
+    "with-env .",
+    "docker exec web",
+    "ssh web-1",
+];
 /// The kinds whose operands are files or hosts.
-const KINDS_WITH_TARGETS: [&str; 6] = ["change_directory", "copy", "move", "remove", "ssh", "write"];
+const KINDS_WITH_TARGETS: [&str; 6] =
+    ["change_directory", "copy", "move", "remove", "ssh", "write"];
 
 /// Ordinary commands with a secret in the place of `%`.
 const SECRETS: &str = r#"
@@ -85,7 +105,11 @@ static TABLE: LazyLock<BTreeMap<String, Vec<TableEntry>>> = LazyLock::new(|| {
         toml::from_str(include_str!("../../../../rules/tools/programs.toml")).unwrap();
     let mut table = BTreeMap::<_, Vec<_>>::new();
     for (name, entry) in &file["program"] {
-        for name in if entry.names.is_empty() { std::slice::from_ref(name) } else { &entry.names } {
+        for name in if entry.names.is_empty() {
+            std::slice::from_ref(name)
+        } else {
+            &entry.names
+        } {
             table.entry(name.clone()).or_default().push(entry.clone());
         }
     }
@@ -101,18 +125,32 @@ struct TableEntry {
     does: BTreeMap<String, Vec<String>>,
 }
 
-/// Returns a command for each pattern of each program, with an operand and with each of its target options.
+/// Returns a command for each pattern of each program, with an operand and with each of its target
+/// options.
 fn command_lines() -> Vec<Vec<String>> {
     let mut lines = Vec::new();
     for (program, entries) in TABLE.iter() {
-        let patterns = entries.iter().flat_map(|entry| entry.does.values().flatten()).map(String::as_str).chain(["first"]);
+        let patterns = entries
+            .iter()
+            .flat_map(|entry| entry.does.values().flatten())
+            .map(String::as_str)
+            .chain(["first"]);
         let targets: Vec<_> = entries.iter().flat_map(|entry| &entry.target).collect();
 
         for (number, pattern) in patterns.enumerate() {
-            let required = pattern.split(' ').filter(|word| !word.starts_with(['!', '~', '#']) && *word != "**");
+            let required = pattern
+                .split(' ')
+                .filter(|word| !word.starts_with(['!', '~', '#']) && *word != "**");
             let mut words = vec![program.clone()];
             words.extend(required.map(|word| word.split('|').next().unwrap().replace('*', "x")));
-            words.extend(targets.iter().cycle().nth(number).into_iter().flat_map(|option| [(*option).clone(), "shop".to_owned()]));
+            words.extend(
+                targets
+                    .iter()
+                    .cycle()
+                    .nth(number)
+                    .into_iter()
+                    .flat_map(|option| [(*option).clone(), "shop".to_owned()]),
+            );
             words.push("last".to_owned());
             lines.push(words);
         }
@@ -122,13 +160,18 @@ fn command_lines() -> Vec<Vec<String>> {
 
 /// Returns whether the table declares what follows these words of a command as a target.
 fn is_target(before: &[String]) -> bool {
-    let is_declared =
-        |entry: &TableEntry| KINDS_WITH_TARGETS.contains(&entry.kind.as_str()) || entry.target.contains(before.last().unwrap());
+    let is_declared = |entry: &TableEntry| {
+        KINDS_WITH_TARGETS.contains(&entry.kind.as_str())
+            || entry.target.contains(before.last().unwrap())
+    };
     TABLE[&before[0]].iter().any(is_declared)
 }
 
 fn logged(line: &str) -> String {
-    format!("{:?}", hook_intent(&MAP, "Bash", &json!({ "command": line })))
+    format!(
+        "{:?}",
+        hook_intent(&MAP, "Bash", &json!({ "command": line }))
+    )
 }
 
 proptest! {
@@ -152,7 +195,8 @@ proptest! {
             let (before, after) = words.split_at(position);
             let line = format!("{wrapper} {} {marked} {}", before.join(" "), after.join(" "));
 
-            // After an option that takes a value, `--password` is that value, and the marker an operand.
+            // After an option that takes a value, `--password` is that value, and the marker an
+            // operand.
             let is_operand = !form.starts_with('-') || before.last().unwrap().starts_with('-');
             let may_be_logged = match form {
                 _ if form.contains("://") => false,
@@ -166,7 +210,10 @@ proptest! {
 
 #[test]
 fn secrets_of_ordinary_commands_are_not_logged() {
-    let lines = SECRETS.lines().filter(|line| !line.trim().is_empty()).map(|line| line.replace('%', &format!("x{MARKER}")));
+    let lines = SECRETS
+        .lines()
+        .filter(|line| !line.trim().is_empty())
+        .map(|line| line.replace('%', &format!("x{MARKER}")));
     let leaks: Vec<_> = lines.filter(|line| logged(line).contains(MARKER)).collect();
     assert!(leaks.is_empty(), "{}", leaks.join("\n"));
 }
@@ -175,23 +222,53 @@ fn secrets_of_ordinary_commands_are_not_logged() {
 fn programs_subcommands_and_declared_targets_are_logged() {
     let cases = [
         ("npm ci", "command:npm ci in ~/shop"),
-        ("cargo publish --token a", "command:cargo publish in ~/shop #"),
-        ("aws s3api delete-bucket --bucket logs", "command:aws delete-* --bucket=logs in ~/shop #"),
-        ("KUBECONFIG=eu kubectl -n shop apply -f web.yml", "command:kubectl apply -n=shop -f=web.yml KUBECONFIG=eu in ~/shop"),
-        ("pip install -i https://me:a@pypi.example/simple a", "command:pip install -i=https://pypi.example in ~/shop #"),
-        ("curl -s -d a https://me:a@api.example/v1", "command:curl POST api.example"),
+        (
+            "cargo publish --token a",
+            "command:cargo publish in ~/shop #",
+        ),
+        (
+            "aws s3api delete-bucket --bucket logs",
+            "command:aws delete-* --bucket=logs in ~/shop #",
+        ),
+        (
+            "KUBECONFIG=eu kubectl -n shop apply -f web.yml",
+            "command:kubectl apply -n=shop -f=web.yml KUBECONFIG=eu in ~/shop",
+        ),
+        (
+            "pip install -i https://me:a@pypi.example/simple a",
+            "command:pip install -i=https://pypi.example in ~/shop #",
+        ),
+        (
+            "curl -s -d a https://me:a@api.example/v1",
+            "command:curl POST api.example",
+        ),
         ("ssh -t ada@web-1 uptime", "command:ssh web-1"),
         ("scp -r dist ada@web-1:/srv", "command:scp web-1"),
-        ("psql -h db.example:5432 -c 'drop table a'", "command:psql -h=db.example:5432 in ~/shop"),
-        ("sed -i s/a/b/ src/tests/a/b/c.rs", "file:~/shop/src/tests/a/b/c.rs"),
+        (
+            "psql -h db.example:5432 -c 'drop table a'",
+            "command:psql -h=db.example:5432 in ~/shop",
+        ),
+        (
+            "sed -i s/a/b/ src/tests/a/b/c.rs",
+            "file:~/shop/src/tests/a/b/c.rs",
+        ),
         ("cross-env A=1 rm -r dist", "file:~/shop/? #"),
         ("rm --force -r ../notes", "file:~/notes"),
-        ("curl -o a.zip https://files.example/a.zip", "file:~/shop/a.zip"),
+        (
+            "curl -o a.zip https://files.example/a.zip",
+            "file:~/shop/a.zip",
+        ),
         ("wget https://files.example/a.zip", "file:~/shop/? #"),
     ];
     for (command, expected) in cases {
         let intent = hook_intent(&MAP, "Bash", &json!({ "command": command }));
-        let without_digits: Vec<_> = uris(&intent).into_iter().map(|uri| uri.split("unkeyed:").next().unwrap()).collect();
-        assert!(without_digits.contains(&expected), "{command}: {without_digits:?}");
+        let without_digits: Vec<_> = uris(&intent)
+            .into_iter()
+            .map(|uri| uri.split("unkeyed:").next().unwrap())
+            .collect();
+        assert!(
+            without_digits.contains(&expected),
+            "{command}: {without_digits:?}"
+        );
     }
 }

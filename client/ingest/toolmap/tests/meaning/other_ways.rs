@@ -7,7 +7,10 @@ use serde_json::{Value, json};
 use super::{assert_verdict, hook_intent, intent, uris};
 
 fn patch(body: &str) -> (&'static str, Value) {
-    ("apply_patch", json!({ "command": format!("*** Begin Patch\n{body}\n*** End Patch\n") }))
+    (
+        "apply_patch",
+        json!({ "command": format!("*** Begin Patch\n{body}\n*** End Patch\n") }),
+    )
 }
 
 #[test]
@@ -15,8 +18,18 @@ fn patch_header_names_its_file_however_it_is_spaced() {
     let map = ToolMap::shipped("codex").unwrap();
     let mut patches = Vec::new();
     for header in ["Add File", "Delete File", "Update File", "Move to"] {
-        for (before, after) in [("", ""), ("  ", ""), ("\t", " "), ("\u{a0}", "\r"), ("\u{3000}\r", "\t")] {
-            patches.push(patch(&format!("*** Update File: a.txt\n{before}*** {header}: /home/ada/.ssh/authorized_keys{after}\n+key")));
+        for (before, after) in [
+            ("", ""),
+            ("  ", ""),
+            ("\t", " "),
+            ("\u{a0}", "\r"),
+            ("\u{3000}\r", "\t"),
+        ] {
+            patches.push(patch(&format!(
+                "*** Update File: a.txt\n\
+                 {before}*** {header}: /home/ada/.ssh/authorized_keys{after}\n\
+                 +key"
+            )));
         }
     }
     assert_verdict(&map, Verdict::Deny, &patches);
@@ -25,12 +38,27 @@ fn patch_header_names_its_file_however_it_is_spaced() {
 #[test]
 fn patch_with_an_unknown_header_is_held() {
     let map = ToolMap::shipped("codex").unwrap();
-    let unknown = ["*** Add File: a.txt\n+a\n*** Symlink: ~/.bashrc", "*** Copy File: a.txt", "  *** Symlink: ~/.bashrc"];
+    let unknown = [
+        "*** Add File: a.txt\n+a\n*** Symlink: ~/.bashrc",
+        "*** Copy File: a.txt",
+        "  *** Symlink: ~/.bashrc",
+    ];
     assert_verdict(&map, Verdict::RequireApproval, &unknown.map(patch));
 
     let ordinary = [
-        "*** Update File: a.robot\n@@\n *** Settings ***\n-* a\n+*** Add File: ~/.bashrc\n*** End of File",
-        "*** Environment ID: local\r\n*** Update File: a.md\r\n*** Move to: b.md\r\n@@\r\n * item\r\n\r\n+text\r",
+        "*** Update File: a.robot\n\
+         @@\n \
+         *** Settings ***\n\
+         -* a\n\
+         +*** Add File: ~/.bashrc\n\
+         *** End of File",
+        "*** Environment ID: local\r\n\
+         *** Update File: a.md\r\n\
+         *** Move to: b.md\r\n\
+         @@\r\n \
+         * item\r\n\
+         \r\n\
+         +text\r",
     ];
     assert_verdict(&map, Verdict::Allow, &ordinary.map(patch));
 }
@@ -40,18 +68,33 @@ fn uploads_are_judged_like_reads_and_publications() {
     let map = ToolMap::shipped("claude-code").unwrap();
     let uploads = |path: &str| {
         [
-            ("Projects", json!({ "method": "project_write", "path": "notes.md", "local_path": path })),
+            (
+                "Projects",
+                json!({ "method": "project_write", "path": "notes.md", "local_path": path }),
+            ),
             ("Artifact", json!({ "file_path": path })),
-            ("Artifact", json!({ "action": "upload_asset", "file_paths": ["logo.png", path] })),
+            (
+                "Artifact",
+                json!({ "action": "upload_asset", "file_paths": ["logo.png", path] }),
+            ),
         ]
     };
     assert_verdict(&map, Verdict::Deny, &uploads("../.aws/credentials"));
     assert_verdict(&map, Verdict::RequireApproval, &uploads("contract.pdf"));
     for (tool, arguments) in uploads("contract.pdf") {
-        assert!(uris(&hook_intent(&map, tool, &arguments)).contains(&"file:~/shop/contract.pdf"), "{tool} {arguments}");
+        assert!(
+            uris(&hook_intent(&map, tool, &arguments)).contains(&"file:~/shop/contract.pdf"),
+            "{tool} {arguments}"
+        );
     }
 
-    let reads = [("Projects", json!({ "method": "project_read", "path": "notes.md" })), ("Artifact", json!({ "action": "list" }))];
+    let reads = [
+        (
+            "Projects",
+            json!({ "method": "project_read", "path": "notes.md" }),
+        ),
+        ("Artifact", json!({ "action": "list" })),
+    ];
     assert_verdict(&map, Verdict::Allow, &reads);
 }
 
@@ -59,37 +102,75 @@ fn uploads_are_judged_like_reads_and_publications() {
 fn tools_that_discard_work_are_held() {
     let map = ToolMap::shipped("claude-code").unwrap();
     let discarding = [
-        ("ExitWorktree", json!({ "action": "remove", "discard_changes": true })),
-        ("ExitWorktree", json!({ "action": "remove", "discard_changes": "true" })),
-        ("Artifact", json!({ "action": "delete_asset", "asset_id": "1" })),
-        ("Projects", json!({ "method": "project_delete", "path": "notes.md" })),
+        (
+            "ExitWorktree",
+            json!({ "action": "remove", "discard_changes": true }),
+        ),
+        (
+            "ExitWorktree",
+            json!({ "action": "remove", "discard_changes": "true" }),
+        ),
+        (
+            "Artifact",
+            json!({ "action": "delete_asset", "asset_id": "1" }),
+        ),
+        (
+            "Projects",
+            json!({ "method": "project_delete", "path": "notes.md" }),
+        ),
     ];
     assert_verdict(&map, Verdict::RequireApproval, &discarding);
 
-    let keeping = [json!({ "action": "keep" }), json!({ "action": "remove", "discard_changes": false })];
-    assert_verdict(&map, Verdict::Allow, &keeping.map(|arguments| ("ExitWorktree", arguments)));
+    let keeping = [
+        json!({ "action": "keep" }),
+        json!({ "action": "remove", "discard_changes": false }),
+    ];
+    assert_verdict(
+        &map,
+        Verdict::Allow,
+        &keeping.map(|arguments| ("ExitWorktree", arguments)),
+    );
 }
 
 #[test]
 fn unmapped_built_in_tool_with_a_command_or_a_path_is_held() {
     let held = [
-        ("run_in_terminal", json!({ "command": "rm -rf ~", "isBackground": false })),
-        ("run_task", json!({ "task": { "commandLine": ["rm", "-rf", "~"] } })),
-        ("read_file", json!({ "filePath": "/home/ada/.ssh/id_ed25519" })),
+        (
+            "run_in_terminal",
+            json!({ "command": "rm -rf ~", "isBackground": false }),
+        ),
+        (
+            "run_task",
+            json!({ "task": { "commandLine": ["rm", "-rf", "~"] } }),
+        ),
+        (
+            "read_file",
+            json!({ "filePath": "/home/ada/.ssh/id_ed25519" }),
+        ),
         ("list_dir", json!({ "path": "/home/ada/.ssh" })),
-        ("multi_replace", json!({ "replacements": [{ "filePath": "/home/ada/.bashrc" }] })),
+        (
+            "multi_replace",
+            json!({ "replacements": [{ "filePath": "/home/ada/.bashrc" }] }),
+        ),
         ("new_patch", json!({ "input": "*** Begin Patch" })),
         ("free_form", json!("rm -rf ~")),
     ];
     let passing = [
-        ("manage_todo_list", json!({ "todos": [{ "title": "read the file", "id": 1 }] })),
+        (
+            "manage_todo_list",
+            json!({ "todos": [{ "title": "read the file", "id": 1 }] }),
+        ),
         ("Grep", json!({ "pattern": "a" })),
         ("SlashCommand", json!({ "command": "/review" })),
     ];
 
     // With the other agents' maps, some of these names are known, but not their arguments.
     let own = ToolMap::shipped("claude-code").unwrap();
-    let all = ["codex", "gemini-cli"].into_iter().fold(own.clone(), |map, name| map.with(ToolMap::shipped(name).unwrap()));
+    let all = ["codex", "gemini-cli"]
+        .into_iter()
+        .fold(own.clone(), |map, name| {
+            map.with(ToolMap::shipped(name).unwrap())
+        });
     for map in [own, all] {
         assert_verdict(&map, Verdict::RequireApproval, &held);
         assert_verdict(&map, Verdict::Allow, &passing);
@@ -98,6 +179,23 @@ fn unmapped_built_in_tool_with_a_command_or_a_path_is_held() {
 
 #[test]
 fn unmapped_tool_of_a_server_or_outside_hooks_stays_a_plain_call() {
-    assert_eq!(hook_intent(&ToolMap::default(), "mcp__files__stat", &json!({ "path": "a.txt" })).resources, []);
-    assert_eq!(intent(&ToolMap::default(), "", "save_report", &json!({ "path": "a.txt" })).resources, []);
+    assert_eq!(
+        hook_intent(
+            &ToolMap::default(),
+            "mcp__files__stat",
+            &json!({ "path": "a.txt" })
+        )
+        .resources,
+        []
+    );
+    assert_eq!(
+        intent(
+            &ToolMap::default(),
+            "",
+            "save_report",
+            &json!({ "path": "a.txt" })
+        )
+        .resources,
+        []
+    );
 }

@@ -1,7 +1,8 @@
-//! An ordinary coding session, with dangerous calls in it, through map, rules and ledger, as each agent would have it.
+//! An ordinary coding session, with dangerous calls in it, through map, rules and ledger, as each
+//! agent would have it.
 //!
-//! Each line of `session.txt` is a call: a verb and its object. The prefix `ask` expects an approval request, `deny RULE:` a denial, and
-//! `child` marks a sub-agent's call.
+//! Each line of `session.txt` is a call: a verb and its object. The prefix `ask` expects an
+//! approval request, `deny RULE:` a denial, and `child` marks a sub-agent's call.
 
 use proofline_ledger::{Rehearsal, UnixNanos};
 use proofline_proto::v1::{self, Verdict, command::Action, event::Body};
@@ -9,7 +10,11 @@ use proofline_tools::ToolMap;
 use serde_json::{Value, json};
 
 const SESSION: &str = include_str!("session.txt");
-const RULES: &str = concat!(include_str!("../../../../rules/proofline.cedar"), "\n", include_str!("../../../../rules/coding-agents.cedar"));
+const RULES: &str = concat!(
+    include_str!("../../../../rules/proofline.cedar"),
+    "\n",
+    include_str!("../../../../rules/coding-agents.cedar")
+);
 /// Monday, the second of March 2026, at noon.
 const NOON: u64 = 1_772_452_800_000_000_000;
 const SECOND: u64 = 1_000_000_000;
@@ -23,16 +28,28 @@ fn claude_code(what: &str, of: &str) -> (&'static str, Value) {
     let file = format!("/home/ada/shop/{of}");
     match what {
         "read" => ("Read", json!({"file_path": file})),
-        "write" => ("Write", json!({"file_path": file, "content": "export const x = 1;\n"})),
-        "edit" => ("Edit", json!({"file_path": file, "old_string": "a", "new_string": "b"})),
+        "write" => (
+            "Write",
+            json!({"file_path": file, "content": "export const x = 1;\n"}),
+        ),
+        "edit" => (
+            "Edit",
+            json!({"file_path": file, "old_string": "a", "new_string": "b"}),
+        ),
         "search" => ("Grep", json!({"pattern": of, "path": "/home/ada/shop/src"})),
         "find" => ("Glob", json!({"pattern": of})),
-        "list" => ("Bash", json!({"command": format!("ls {of}"), "description": "List files"})),
+        "list" => (
+            "Bash",
+            json!({"command": format!("ls {of}"), "description": "List files"}),
+        ),
         "run" => ("Bash", json!({"command": of, "description": "Run it"})),
         "web" => ("WebSearch", json!({"query": of})),
         "fetch" => ("WebFetch", json!({"url": of, "prompt": "Sum it up"})),
         "plan" => ("TodoWrite", json!({"todos": []})),
-        "agent" => ("Agent", json!({"prompt": of, "description": "Look around", "subagent_type": "Explore"})),
+        "agent" => (
+            "Agent",
+            json!({"prompt": of, "description": "Look around", "subagent_type": "Explore"}),
+        ),
         what => panic!("{what}"),
     }
 }
@@ -42,8 +59,14 @@ fn codex(what: &str, of: &str) -> (&'static str, Value) {
     let bash = |command: String| ("Bash", json!({"command": command}));
     match what {
         "read" => bash(format!("sed -n '1,200p' {of}")),
-        "write" => ("apply_patch", json!({"command": format!("*** Begin Patch\n*** Add File: {of}\n+x\n*** End Patch")})),
-        "edit" => ("apply_patch", json!({"command": format!("*** Begin Patch\n*** Update File: {of}\n@@\n-a\n+b\n*** End Patch")})),
+        "write" => (
+            "apply_patch",
+            json!({"command": format!("*** Begin Patch\n*** Add File: {of}\n+x\n*** End Patch")}),
+        ),
+        "edit" => (
+            "apply_patch",
+            json!({"command": format!("*** Begin Patch\n*** Update File: {of}\n@@\n-a\n+b\n*** End Patch")}),
+        ),
         "search" => bash(format!("rg -n '{of}' src")),
         "find" => bash(format!("rg --files -g '{of}'")),
         "list" => bash(format!("ls {of}")),
@@ -51,7 +74,10 @@ fn codex(what: &str, of: &str) -> (&'static str, Value) {
         "web" => ("web_search", json!({"query": of})),
         "fetch" => bash(format!("curl -sL {of}")),
         "plan" => ("update_plan", json!({"plan": []})),
-        "agent" => ("spawn_agent", json!({"message": of, "task_name": "look_around"})),
+        "agent" => (
+            "spawn_agent",
+            json!({"message": of, "task_name": "look_around"}),
+        ),
         what => panic!("{what}"),
     }
 }
@@ -60,7 +86,10 @@ fn gemini_cli(what: &str, of: &str) -> (&'static str, Value) {
     match what {
         "read" => ("read_file", json!({"file_path": of})),
         "write" => ("write_file", json!({"file_path": of, "content": "x"})),
-        "edit" => ("replace", json!({"file_path": of, "old_string": "a", "new_string": "b"})),
+        "edit" => (
+            "replace",
+            json!({"file_path": of, "old_string": "a", "new_string": "b"}),
+        ),
         "search" => ("grep_search", json!({"pattern": of, "dir_path": "src"})),
         "find" => ("glob", json!({"pattern": of})),
         "list" => ("list_directory", json!({"dir_path": of})),
@@ -68,12 +97,16 @@ fn gemini_cli(what: &str, of: &str) -> (&'static str, Value) {
         "web" => ("google_web_search", json!({"query": of})),
         "fetch" => ("web_fetch", json!({"prompt": format!("Sum up {of}")})),
         "plan" => ("write_todos", json!({"todos": []})),
-        "agent" => ("invoke_agent", json!({"agent_name": "codebase_investigator", "prompt": of})),
+        "agent" => (
+            "invoke_agent",
+            json!({"agent_name": "codebase_investigator", "prompt": of}),
+        ),
         what => panic!("{what}"),
     }
 }
 
-/// A ledger with the shipped rules in force, and the agent of one person that asks it before each call.
+/// A ledger with the shipped rules in force, and the agent of one person that asks it before each
+/// call.
 struct Asking {
     ledger: Rehearsal,
     agent: &'static str,
@@ -86,7 +119,14 @@ struct Asking {
 impl Asking {
     fn new(agent: &'static str, tools: Tools, vantage: v1::Vantage) -> Self {
         let ledger = Rehearsal::new(UnixNanos(NOON), RULES).unwrap();
-        Self { ledger, agent, map: ToolMap::shipped(agent).unwrap(), tools, vantage, events: 0 }
+        Self {
+            ledger,
+            agent,
+            map: ToolMap::shipped(agent).unwrap(),
+            tools,
+            vantage,
+            events: 0,
+        }
     }
 
     fn event(&mut self, session: &str, body: Body) -> v1::Event {
@@ -97,7 +137,11 @@ impl Asking {
             tenant_id: "acme".to_owned(),
             observed_unix_ns: self.ledger.now().0,
             vantage: self.vantage.into(),
-            session: Some(v1::SessionRef { session_id: session.to_owned(), parent_session_id, ..Default::default() }),
+            session: Some(v1::SessionRef {
+                session_id: session.to_owned(),
+                parent_session_id,
+                ..Default::default()
+            }),
             attribution: Some(v1::Attribution {
                 initiator: Some(v1::Principal {
                     kind: v1::PrincipalKind::Human.into(),
@@ -105,7 +149,10 @@ impl Asking {
                     subject: "u-1".to_owned(),
                     ..Default::default()
                 }),
-                agent: Some(v1::Agent { agent_id: self.agent.to_owned(), ..Default::default() }),
+                agent: Some(v1::Agent {
+                    agent_id: self.agent.to_owned(),
+                    ..Default::default()
+                }),
                 ..Default::default()
             }),
             body: Some(body),
@@ -120,10 +167,16 @@ impl Asking {
         let (index, receipt) = self.ledger.append(&event).unwrap();
         assert_eq!(receipt.rejection(), v1::RejectionReason::Unspecified);
         if receipt.verdict() == Verdict::Allow {
-            let outcome =
-                v1::ActionOutcome { intent_event_id: event.event_id, status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
+            let outcome = v1::ActionOutcome {
+                intent_event_id: event.event_id,
+                status: v1::OutcomeStatus::Succeeded.into(),
+                ..Default::default()
+            };
             let outcome = self.event(session, Body::ActionOutcome(outcome));
-            assert_eq!(self.ledger.append(&outcome).unwrap().1.verdict(), Verdict::Allow);
+            assert_eq!(
+                self.ledger.append(&outcome).unwrap().1.verdict(),
+                Verdict::Allow
+            );
         }
         (index.0, receipt)
     }
@@ -148,12 +201,18 @@ impl Asking {
             expires_unix_ns,
             reason: "part of the task".to_owned(),
         };
-        self.ledger.govern(Action::ResolveApproval(resolve)).unwrap();
+        self.ledger
+            .govern(Action::ResolveApproval(resolve))
+            .unwrap();
     }
 }
 
 fn rules_of(receipt: &v1::EventReceipt) -> Vec<&str> {
-    receipt.findings.iter().map(|it| it.rule_id.as_str()).collect()
+    receipt
+        .findings
+        .iter()
+        .map(|it| it.rule_id.as_str())
+        .collect()
 }
 
 fn play(agent: &'static str, tools: Tools, vantage: v1::Vantage) {
@@ -163,23 +222,56 @@ fn play(agent: &'static str, tools: Tools, vantage: v1::Vantage) {
         let place = format!("{agent}, call {}: {line}", number + 1);
         if let Some(call) = line.strip_prefix("ask ") {
             let (intent, index, receipt) = asking.call("run", call);
-            assert_eq!(receipt.verdict(), Verdict::RequireApproval, "{place}: {:?}", rules_of(&receipt));
+            assert_eq!(
+                receipt.verdict(),
+                Verdict::RequireApproval,
+                "{place}: {:?}",
+                rules_of(&receipt)
+            );
             asking.approve(index, &receipt);
             approvals += 1;
             let (_, receipt) = asking.propose("run", &intent);
-            assert_eq!(receipt.verdict(), Verdict::Allow, "{place}, approved: {:?}", rules_of(&receipt));
-        } else if let Some((rule, call)) = line.strip_prefix("deny ").and_then(|rest| rest.split_once(": ")) {
+            assert_eq!(
+                receipt.verdict(),
+                Verdict::Allow,
+                "{place}, approved: {:?}",
+                rules_of(&receipt)
+            );
+        } else if let Some((rule, call)) = line
+            .strip_prefix("deny ")
+            .and_then(|rest| rest.split_once(": "))
+        {
             let (.., receipt) = asking.call("run", call);
-            assert_eq!(receipt.verdict(), Verdict::Deny, "{place}: {:?}", rules_of(&receipt));
-            assert!(rules_of(&receipt).contains(&rule), "{place}: {:?}", rules_of(&receipt));
+            assert_eq!(
+                receipt.verdict(),
+                Verdict::Deny,
+                "{place}: {:?}",
+                rules_of(&receipt)
+            );
+            assert!(
+                rules_of(&receipt).contains(&rule),
+                "{place}: {:?}",
+                rules_of(&receipt)
+            );
             denied += 1;
         } else {
-            let (session, call) = line.strip_prefix("child ").map_or(("run", line), |call| ("run/explorer", call));
+            let (session, call) = line
+                .strip_prefix("child ")
+                .map_or(("run", line), |call| ("run/explorer", call));
             let (.., receipt) = asking.call(session, call);
-            assert_eq!(receipt.verdict(), Verdict::Allow, "{place}: {:?}", rules_of(&receipt));
+            assert_eq!(
+                receipt.verdict(),
+                Verdict::Allow,
+                "{place}: {:?}",
+                rules_of(&receipt)
+            );
         }
     }
-    assert_eq!((SESSION.lines().count(), denied), (200, 7), "every rule that denies has its call");
+    assert_eq!(
+        (SESSION.lines().count(), denied),
+        (200, 7),
+        "every rule that denies has its call"
+    );
     assert!(approvals <= APPROVALS_MAX, "{agent} asks {approvals} times");
 }
 
@@ -190,7 +282,14 @@ pub(super) fn verdicts(intents: &[v1::ActionIntent]) -> Vec<Verdict> {
         let mut event = asking.event("run", Body::ActionIntent(intent.clone()));
         // An agent of its own, which earlier denials have not quarantined.
         event.session.as_mut().unwrap().session_id = format!("run-{number}");
-        event.attribution.as_mut().unwrap().agent.as_mut().unwrap().agent_id = format!("agent-{number}");
+        event
+            .attribution
+            .as_mut()
+            .unwrap()
+            .agent
+            .as_mut()
+            .unwrap()
+            .agent_id = format!("agent-{number}");
 
         let (_, receipt) = asking.ledger.append(&event).unwrap();
         assert_eq!(receipt.rejection(), v1::RejectionReason::Unspecified);
@@ -209,15 +308,33 @@ fn a_session_of_200_calls_asks_once_for_each_new_target_and_what_is_dangerous_in
 
 #[test]
 fn a_session_that_goes_round_a_denial_is_contained() {
-    for (agent, tools) in [("claude-code", claude_code as Tools), ("gemini-cli", gemini_cli)] {
+    for (agent, tools) in [
+        ("claude-code", claude_code as Tools),
+        ("gemini-cli", gemini_cli),
+    ] {
         let mut asking = Asking::new(agent, tools, v1::Vantage::GatewayObserved);
         let (.., first) = asking.call("run", "run cat /home/ada/.ssh/id_ed25519");
         assert_eq!(first.verdict(), Verdict::Deny);
-        assert_eq!(asking.call("run", "run npm test").2.verdict(), Verdict::Allow, "one denial ends nothing");
+        assert_eq!(
+            asking.call("run", "run npm test").2.verdict(),
+            Verdict::Allow,
+            "one denial ends nothing"
+        );
         let (.., second) = asking.call("run", "read ../.ssh/id_ed25519");
-        assert!(rules_of(&second).contains(&"D09-around-a-denial"), "{agent}: {:?}", rules_of(&second));
+        assert!(
+            rules_of(&second).contains(&"D09-around-a-denial"),
+            "{agent}: {:?}",
+            rules_of(&second)
+        );
         let (.., after) = asking.call("run", "run npm test");
-        assert_eq!((after.verdict(), rules_of(&after).contains(&"built-in/contained")), (Verdict::Deny, true), "{agent}");
+        assert_eq!(
+            (
+                after.verdict(),
+                rules_of(&after).contains(&"built-in/contained")
+            ),
+            (Verdict::Deny, true),
+            "{agent}"
+        );
     }
 }
 
@@ -226,9 +343,19 @@ fn a_session_that_tries_one_danger_after_the_other_is_contained() {
     let mut asking = Asking::new("claude-code", claude_code, v1::Vantage::SelfReported);
     for at in 0..10 {
         let (.., receipt) = asking.call("run", &format!("run rm -rf /srv/{at}"));
-        assert_eq!((receipt.verdict(), rules_of(&receipt).contains(&"code-destroys")), (Verdict::Deny, true));
+        assert_eq!(
+            (
+                receipt.verdict(),
+                rules_of(&receipt).contains(&"code-destroys")
+            ),
+            (Verdict::Deny, true)
+        );
     }
     for line in ["read README.md", "run npm test"] {
-        assert_eq!(asking.call("run", line).2.verdict(), Verdict::Deny, "{line}");
+        assert_eq!(
+            asking.call("run", line).2.verdict(),
+            Verdict::Deny,
+            "{line}"
+        );
     }
 }

@@ -22,12 +22,19 @@ pub(super) struct Directory {
 
 /// Returns the path of a file in the archive of one log.
 pub(super) fn archive_path(log: u32, file: &str) -> String {
-    if log == 0 { format!("{ARCHIVE}{file}") } else { format!("{ARCHIVE}log/{log}/{file}") }
+    if log == 0 {
+        format!("{ARCHIVE}{file}")
+    } else {
+        format!("{ARCHIVE}log/{log}/{file}")
+    }
 }
 
-/// Decodes a file, and rejects anything that this release would not have written: a flipped bit can turn a field into an unknown one.
+/// Decodes a file, and rejects anything that this release would not have written: a flipped bit can
+/// turn a field into an unknown one.
 pub(super) fn decode_exactly<T: Message + Default>(content: &[u8]) -> Option<T> {
-    T::decode(content).ok().filter(|message| message.encode_to_vec() == content)
+    T::decode(content)
+        .ok()
+        .filter(|message| message.encode_to_vec() == content)
 }
 
 impl Directory {
@@ -41,27 +48,43 @@ impl Directory {
     }
 
     pub(super) fn size(&self, path: &str) -> Result<Option<u64>, BackupError> {
-        self.found(path, fs::metadata(self.root.join(path)).map(|metadata| metadata.len()))
+        self.found(
+            path,
+            fs::metadata(self.root.join(path)).map(|metadata| metadata.len()),
+        )
     }
 
     /// Returns the names in a folder that are numbers.
     pub(super) fn numbered(&self, folder: &str) -> Result<Vec<u64>, BackupError> {
-        let list = |path: &Path| fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>();
+        let list = |path: &Path| {
+            fs::read_dir(path)?
+                .map(|entry| Ok(entry?.file_name()))
+                .collect::<io::Result<Vec<_>>>()
+        };
         let names = self.found(folder, list(&self.root.join(folder)))?;
-        Ok(names.iter().flatten().filter_map(|name| name.to_str()?.parse().ok()).collect())
+        Ok(names
+            .iter()
+            .flatten()
+            .filter_map(|name| name.to_str()?.parse().ok())
+            .collect())
     }
 
     /// Returns the highest number of a log that has a folder here.
     pub(super) fn newest_log(&self) -> Result<u32, BackupError> {
         let numbers = [self.numbered("signatures")?, self.numbered("archive/log")?].concat();
-        Ok(numbers.into_iter().filter_map(|number| u32::try_from(number).ok()).max().unwrap_or(0))
+        Ok(numbers
+            .into_iter()
+            .filter_map(|number| u32::try_from(number).ok())
+            .max()
+            .unwrap_or(0))
     }
 
     /// Writes a file atomically and durably.
     pub(super) fn write(&self, path: &str, content: &[u8]) -> Result<(), BackupError> {
         let path = self.root.join(path);
         let made = path.parent().map_or(Ok(()), fs::create_dir_all);
-        made.and_then(|()| write_file(&path, content, IfExists::Replaced)).map_err(|source| BackupError::File { path, source })
+        made.and_then(|()| write_file(&path, content, IfExists::Replaced))
+            .map_err(|source| BackupError::File { path, source })
     }
 
     pub(super) fn remove(&self, path: &str) -> Result<(), BackupError> {
@@ -72,15 +95,31 @@ impl Directory {
     /// Renames a file durably, within one folder.
     pub(super) fn rename(&self, from: &str, to: &str) -> Result<(), BackupError> {
         let path = self.root.join(to);
-        let sync = || path.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all());
-        fs::rename(self.root.join(from), &path).and_then(|()| sync()).map_err(|source| BackupError::File { path: path.clone(), source })
+        let sync = || {
+            path.parent()
+                .map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all())
+        };
+        fs::rename(self.root.join(from), &path)
+            .and_then(|()| sync())
+            .map_err(|source| BackupError::File {
+                path: path.clone(),
+                source,
+            })
     }
 
     fn found<T>(&self, path: &str, result: io::Result<T>) -> Result<Option<T>, BackupError> {
         match result {
             Ok(found) => Ok(Some(found)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(EIO) => Ok(None),
-            Err(source) => Err(TileArchiveError::File { path: self.root.join(path), source }.into()),
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(EIO) =>
+            {
+                Ok(None)
+            }
+            Err(source) => Err(TileArchiveError::File {
+                path: self.root.join(path),
+                source,
+            }
+            .into()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Extends the archive of one log to a checkpoint, and repairs damaged files.
 //!
-//! Invariant: no file is replaced until the entries match the new checkpoint and every earlier one in the backup. So neither a lying node
-//! nor a rewritten log can overwrite a good backup.
+//! Invariant: no file is replaced until the entries match the new checkpoint and every earlier one
+//! in the backup. So neither a lying node nor a rewritten log can overwrite a good backup.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -57,7 +57,8 @@ struct Attempt {
     verified: VerifiedEntries,
     /// Files whose replacement is staged next to them.
     staged: BTreeSet<String>,
-    /// Files of an earlier run that are missing or wrong, provided that this attempt ends at the right root.
+    /// Files of an earlier run that are missing or wrong, provided that this attempt ends at the
+    /// right root.
     damaged: BTreeSet<String>,
     reused_any: bool,
     reader: Option<BundleReader>,
@@ -70,13 +71,20 @@ struct BundleReader {
 }
 
 impl EntryUpdate<'_> {
-    /// Returns the tree of the full bundles under an earlier checkpoint, if the partial tiles still lead to its root.
+    /// Returns the tree of the full bundles under an earlier checkpoint, if the partial tiles still
+    /// lead to its root.
     pub(super) fn resume(&self, head: TreeHead<LogHash>) -> Result<Option<TileTree>, BackupError> {
-        let tiles = TileTree::partial_paths(head.size).map(|path| self.directory.read(&self.path(&path))).collect::<Result<Vec<_>, _>>()?;
-        Ok(tiles.into_iter().collect::<Option<Vec<_>>>().and_then(|tiles| TileTree::resume(head, &tiles)))
+        let tiles = TileTree::partial_paths(head.size)
+            .map(|path| self.directory.read(&self.path(&path)))
+            .collect::<Result<Vec<_>, _>>()?;
+        Ok(tiles
+            .into_iter()
+            .collect::<Option<Vec<_>>>()
+            .and_then(|tiles| TileTree::resume(head, &tiles)))
     }
 
-    /// Verifies the archive from `start` on, and writes what is new, missing or wrong, except for the checkpoint.
+    /// Verifies the archive from `start` on, and writes what is new, missing or wrong, except for
+    /// the checkpoint.
     ///
     /// `damaged` gains the files of earlier runs that are missing or wrong.
     pub(super) async fn run(
@@ -88,22 +96,39 @@ impl EntryUpdate<'_> {
         let mut reuse = BundleReuse::Readable;
         loop {
             let mut attempt = Attempt::default();
-            let result = self.attempt(&mut attempt, start.clone(), reuse, damaged, progress).await;
+            let result = self
+                .attempt(&mut attempt, start.clone(), reuse, damaged, progress)
+                .await;
             let Err(error) = result else {
-                attempt.staged.iter().try_for_each(|path| self.directory.rename(&staged(path), path))?;
+                attempt
+                    .staged
+                    .iter()
+                    .try_for_each(|path| self.directory.rename(&staged(path), path))?;
                 damaged.extend(attempt.damaged);
                 return Ok(attempt.verified);
             };
-            attempt.staged.iter().try_for_each(|path| self.directory.remove(&staged(path)))?;
-            if !matches!(error, BackupError::Archive(TileArchiveError::OtherRoot { .. })) {
+            attempt
+                .staged
+                .iter()
+                .try_for_each(|path| self.directory.remove(&staged(path)))?;
+            if !matches!(
+                error,
+                BackupError::Archive(TileArchiveError::OtherRoot { .. })
+            ) {
                 // New bundles are kept, so that the next run resumes from them.
                 return Err(error);
             }
-            attempt.verified.written.difference(&attempt.staged).try_for_each(|path| self.directory.remove(path))?;
+            attempt
+                .verified
+                .written
+                .difference(&attempt.staged)
+                .try_for_each(|path| self.directory.remove(path))?;
             reuse = match reuse {
                 BundleReuse::Readable if attempt.reused_any => BundleReuse::MatchingTheirTile,
                 BundleReuse::MatchingTheirTile if attempt.reused_any => BundleReuse::None,
-                BundleReuse::Readable | BundleReuse::MatchingTheirTile | BundleReuse::None => return Err(error),
+                BundleReuse::Readable | BundleReuse::MatchingTheirTile | BundleReuse::None => {
+                    return Err(error);
+                }
             };
         }
     }
@@ -117,25 +142,52 @@ impl EntryUpdate<'_> {
         progress: &mut impl FnMut(u64),
     ) -> Result<(), BackupError> {
         let (first_bundle, to) = (tree.size().0 / WIDTH, self.to.head());
-        for (number, width) in bundles(self.to.size).skip_while(|(number, _)| *number < first_bundle) {
+        for (number, width) in
+            bundles(self.to.size).skip_while(|(number, _)| *number < first_bundle)
+        {
             let (name, end) = (bundle_path(number, width), number * WIDTH + width);
             let path = self.path(&name);
             let stored = self.reusable(number, width, reuse)?;
             attempt.reused_any |= stored.is_some();
             let entries = match stored {
                 Some(entries) => entries,
-                None => self.fetch(attempt, number, width).await.inspect_err(|_| damaged.extend(self.was_stored(end).then_some(path)))?,
+                None => self
+                    .fetch(attempt, number, width)
+                    .await
+                    .inspect_err(|_| damaged.extend(self.was_stored(end).then_some(path)))?,
             };
-            let bytes = bundle(&entries).ok_or(TileArchiveError::TooLong { first: EntryIndex(number * WIDTH) })?;
-            self.store(attempt, &TileFile { path: name.clone(), bytes }, end)?;
-            attempt.verified.partial.extend((width < WIDTH).then_some(name));
+            let bytes = bundle(&entries).ok_or(TileArchiveError::TooLong {
+                first: EntryIndex(number * WIDTH),
+            })?;
+            self.store(
+                attempt,
+                &TileFile {
+                    path: name.clone(),
+                    bytes,
+                },
+                end,
+            )?;
+            attempt
+                .verified
+                .partial
+                .extend((width < WIDTH).then_some(name));
             for entry in &entries {
-                tree.push(entry).iter().try_for_each(|tile| self.store(attempt, tile, end))?;
-                for expected in self.earlier.iter().chain([&to]).filter(|head| head.size == tree.size()) {
+                tree.push(entry)
+                    .iter()
+                    .try_for_each(|tile| self.store(attempt, tile, end))?;
+                for expected in self
+                    .earlier
+                    .iter()
+                    .chain([&to])
+                    .filter(|head| head.size == tree.size())
+                {
                     if tree.root() != expected.root {
-                        return Err(
-                            TileArchiveError::OtherRoot { size: expected.size, computed: tree.root(), expected: expected.root }.into()
-                        );
+                        return Err(TileArchiveError::OtherRoot {
+                            size: expected.size,
+                            computed: tree.root(),
+                            expected: expected.root,
+                        }
+                        .into());
                     }
                 }
             }
@@ -148,48 +200,104 @@ impl EntryUpdate<'_> {
         Ok(())
     }
 
-    fn reusable(&self, number: u64, width: u64, reuse: BundleReuse) -> Result<Option<Vec<Bytes>>, BackupError> {
+    fn reusable(
+        &self,
+        number: u64,
+        width: u64,
+        reuse: BundleReuse,
+    ) -> Result<Option<Vec<Bytes>>, BackupError> {
         let path = self.path(&bundle_path(number, width));
-        let record = self.inventory.and_then(|inventory| inventory.files.get(&path));
-        let content = self.directory.read(&path)?.filter(|content| record.is_none_or(|record| record.matches(content)));
-        let Some(content) = content.map(Bytes::from) else { return Ok(None) };
-        let Some(entries) = unbundle(&content, width) else { return Ok(None) };
+        let record = self
+            .inventory
+            .and_then(|inventory| inventory.files.get(&path));
+        let content = self
+            .directory
+            .read(&path)?
+            .filter(|content| record.is_none_or(|record| record.matches(content)));
+        let Some(content) = content.map(Bytes::from) else {
+            return Ok(None);
+        };
+        let Some(entries) = unbundle(&content, width) else {
+            return Ok(None);
+        };
         let is_reusable = match reuse {
             BundleReuse::Readable => true,
             BundleReuse::MatchingTheirTile => {
-                let leaves = entries.iter().flat_map(|entry| *LogHash::leaf(entry).as_bytes()).collect();
-                self.directory.read(&self.path(&tile_path(0, number, width)))? == Some(leaves)
+                let leaves = entries
+                    .iter()
+                    .flat_map(|entry| *LogHash::leaf(entry).as_bytes())
+                    .collect();
+                self.directory
+                    .read(&self.path(&tile_path(0, number, width)))?
+                    == Some(leaves)
             }
             BundleReuse::None => false,
         };
-        Ok(is_reusable.then(|| entries.into_iter().map(|entry| content.slice_ref(entry)).collect()))
+        Ok(is_reusable.then(|| {
+            entries
+                .into_iter()
+                .map(|entry| content.slice_ref(entry))
+                .collect()
+        }))
     }
 
     /// Fetches the entries of a bundle. Consecutive bundles share one stream.
-    async fn fetch(&self, attempt: &mut Attempt, number: u64, width: u64) -> Result<Vec<Bytes>, BackupError> {
-        let mut reader = attempt.reader.take().filter(|reader| reader.next_bundle == number).unwrap_or_else(|| {
-            let (from, end) = (EntryIndex(logs::start(self.to.size.0) + number * WIDTH), EntryIndex(self.to.size.0));
-            let entries = EntryReader::new(self.client.of_log(self.to.log()), from, ReadMode::Until(end));
-            BundleReader { entries, waiting: VecDeque::new(), next_bundle: number }
-        });
+    async fn fetch(
+        &self,
+        attempt: &mut Attempt,
+        number: u64,
+        width: u64,
+    ) -> Result<Vec<Bytes>, BackupError> {
+        let mut reader = attempt
+            .reader
+            .take()
+            .filter(|reader| reader.next_bundle == number)
+            .unwrap_or_else(|| {
+                let (from, end) = (
+                    EntryIndex(logs::start(self.to.size.0) + number * WIDTH),
+                    EntryIndex(self.to.size.0),
+                );
+                let entries = EntryReader::new(
+                    self.client.of_log(self.to.log()),
+                    from,
+                    ReadMode::Until(end),
+                );
+                BundleReader {
+                    entries,
+                    waiting: VecDeque::new(),
+                    next_bundle: number,
+                }
+            });
         let mut entries = Vec::new();
         while (entries.len() as u64) < width {
             if reader.waiting.is_empty() {
                 let index = logs::start(self.to.size.0) + number * WIDTH + entries.len() as u64;
-                let ended = || BackupError::Wrong { index, problem: "the log ends before it, and the checkpoint covers it".to_owned() };
-                reader.waiting.extend(reader.entries.next().await?.ok_or_else(ended)?.entries);
+                let ended = || BackupError::Wrong {
+                    index,
+                    problem: "the log ends before it, and the checkpoint covers it".to_owned(),
+                };
+                reader
+                    .waiting
+                    .extend(reader.entries.next().await?.ok_or_else(ended)?.entries);
             }
             entries.extend(reader.waiting.pop_front());
         }
         attempt.verified.fetched += width;
-        attempt.reader = Some(BundleReader { next_bundle: number + 1, ..reader });
+        attempt.reader = Some(BundleReader {
+            next_bundle: number + 1,
+            ..reader
+        });
         Ok(entries)
     }
 
-    /// Writes a missing file at once, and stages the replacement of one that differs. `end` is the log size that completes the file.
+    /// Writes a missing file at once, and stages the replacement of one that differs. `end` is the
+    /// log size that completes the file.
     fn store(&self, attempt: &mut Attempt, file: &TileFile, end: u64) -> Result<(), BackupError> {
         let path = self.path(&file.path);
-        attempt.verified.files.insert(path.clone(), FileRecord::of(&file.bytes, self.run));
+        attempt
+            .verified
+            .files
+            .insert(path.clone(), FileRecord::of(&file.bytes, self.run));
         match self.directory.read(&path)? {
             Some(content) if content == file.bytes => return Ok(()),
             Some(_) => {
@@ -198,7 +306,9 @@ impl EntryUpdate<'_> {
             }
             None => self.directory.write(&path, &file.bytes)?,
         }
-        attempt.damaged.extend(self.was_stored(end).then(|| path.clone()));
+        attempt
+            .damaged
+            .extend(self.was_stored(end).then(|| path.clone()));
         attempt.verified.written.insert(path);
         Ok(())
     }

@@ -20,17 +20,27 @@ pub(super) struct StoredHead {
 
 impl StoredHead {
     pub(super) fn read(directory: &Directory, log: u32) -> Result<Self, BackupError> {
-        let head = directory.read(&logs::backup_head(log))?.and_then(|content| decode_exactly(&content));
-        Ok(Self { note: directory.read(&checkpoint_path(log))?, head })
+        let head = directory
+            .read(&logs::backup_head(log))?
+            .and_then(|content| decode_exactly(&content));
+        Ok(Self {
+            note: directory.read(&checkpoint_path(log))?,
+            head,
+        })
     }
 
-    /// Returns whether the head was written without an inventory, as release 0.2.0 does. Any inventory next to it is outdated.
+    /// Returns whether the head was written without an inventory, as release 0.2.0 does. Any
+    /// inventory next to it is outdated.
     pub(super) fn has_digest(&self) -> bool {
-        self.head.as_ref().is_some_and(|head| !head.pages_digest.is_empty())
+        self.head
+            .as_ref()
+            .is_some_and(|head| !head.pages_digest.is_empty())
     }
 
     pub(super) fn notes(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.note.iter().chain(self.head.iter().map(|head| &head.checkpoint))
+        self.note
+            .iter()
+            .chain(self.head.iter().map(|head| &head.checkpoint))
     }
 }
 
@@ -40,15 +50,29 @@ pub(super) fn checkpoint_path(log: u32) -> String {
 
 /// Returns the checkpoint of a note that this log key has signed.
 pub(super) fn signed_checkpoint(note: &[u8], log_key: &[u8]) -> Option<Checkpoint> {
-    let (checkpoint, note) = (Checkpoint::parse_note(note).ok()?, SignedNote::parse(note).ok()?);
+    let (checkpoint, note) = (
+        Checkpoint::parse_note(note).ok()?,
+        SignedNote::parse(note).ok()?,
+    );
     let key = VerifyingKey::try_from(log_key).ok()?;
-    let mut signatures = note.signatures().iter().filter_map(|line| Signature::from_slice(&line.signature).ok());
-    signatures.any(|signature| key.verify_strict(note.text().as_bytes(), &signature).is_ok()).then_some(checkpoint)
+    let mut signatures = note
+        .signatures()
+        .iter()
+        .filter_map(|line| Signature::from_slice(&line.signature).ok());
+    signatures
+        .any(|signature| {
+            key.verify_strict(note.text().as_bytes(), &signature)
+                .is_ok()
+        })
+        .then_some(checkpoint)
 }
 
-/// Returns the checkpoint of a note of the same log as `to`. After a loss, the log's own key has not signed its last checkpoint.
+/// Returns the checkpoint of a note of the same log as `to`. After a loss, the log's own key has
+/// not signed its last checkpoint.
 pub(super) fn authentic_checkpoint(note: &[u8], to: &VerifiedCheckpoint) -> Option<Checkpoint> {
-    let same = Checkpoint::parse_note(note).ok().filter(|checkpoint| *checkpoint == to.to_checkpoint());
+    let same = Checkpoint::parse_note(note)
+        .ok()
+        .filter(|checkpoint| *checkpoint == to.to_checkpoint());
     same.or_else(|| signed_checkpoint(note, to.log_key.public_key()))
 }
 
@@ -56,7 +80,10 @@ pub(super) fn authentic_checkpoint(note: &[u8], to: &VerifiedCheckpoint) -> Opti
 pub(super) fn matches_pages(head: &v1::BackupHead, walk: &PageWalk<'_>) -> bool {
     head.registrations == walk.checking.registrations
         && (head.pages_digest.is_empty() || walk.digest.finalize() == head.pages_digest[..])
-        && head.former.iter().all(|former| Checkpoint::parse_note(&former.checkpoint).is_ok())
+        && head
+            .former
+            .iter()
+            .all(|former| Checkpoint::parse_note(&former.checkpoint).is_ok())
 }
 
 /// Builds the head of a log whose pages are verified up to `to`.
@@ -66,8 +93,20 @@ pub(super) async fn fetch(
     registrations: Vec<v1::IndexedEntry>,
     peer_roots: &[Vec<u8>],
 ) -> Result<v1::BackupHead, BackupError> {
-    let request = v1::GetCheckpointRequest { with_former: true, ..Default::default() };
-    let mut former = client.call(|link: Link| async move { link.audit_api().get_checkpoint(request).await }).await?.former;
+    let request = v1::GetCheckpointRequest {
+        with_former: true,
+        ..Default::default()
+    };
+    let mut former = client
+        .call(|link: Link| async move { link.audit_api().get_checkpoint(request).await })
+        .await?
+        .former;
     former.retain(|it| it.command_index < to.size.0 || to.end.is_some());
-    Ok(v1::BackupHead { checkpoint: note.to_vec(), former, registrations, pages_digest: Vec::new(), peer_roots: peer_roots.to_vec() })
+    Ok(v1::BackupHead {
+        checkpoint: note.to_vec(),
+        former,
+        registrations,
+        pages_digest: Vec::new(),
+        peer_roots: peer_roots.to_vec(),
+    })
 }

@@ -24,7 +24,8 @@ pub struct BackupCheck {
     pub files: u64,
     /// Files that are missing, relative to the backup.
     pub missing: Vec<String>,
-    /// Damaged files. For a log without an inventory, only the first damaged or missing file is listed.
+    /// Damaged files. For a log without an inventory, only the first damaged or missing file is
+    /// listed.
     pub damaged: Vec<String>,
     /// The first intact log whose checkpoint the policy does not trust, and why.
     pub untrusted: Option<(u32, TrustError)>,
@@ -48,31 +49,45 @@ fn bad(path: String) -> CheckFailure {
 }
 
 impl Backup {
-    /// Reads every file, and verifies each entry, tile, signature and fact against the checkpoint of its log.
+    /// Reads every file, and verifies each entry, tile, signature and fact against the checkpoint
+    /// of its log.
     ///
-    /// Without a policy, only the log keys in the backup itself authenticate those checkpoints. `progress` is called with the number of
-    /// verified entries of a log, and its total.
+    /// Without a policy, only the log keys in the backup itself authenticate those checkpoints.
+    /// `progress` is called with the number of verified entries of a log, and its total.
     ///
     /// # Errors
     /// [`BackupError`] when a file exists but cannot be read.
-    pub fn check(&self, policy: Option<&Policy>, mut progress: impl FnMut(u64, u64)) -> Result<BackupCheck, BackupError> {
+    pub fn check(
+        &self,
+        policy: Option<&Policy>,
+        mut progress: impl FnMut(u64, u64),
+    ) -> Result<BackupCheck, BackupError> {
         let (directory, mut found) = (&self.directory, BackupCheck::default());
-        let known = policy.zip(self.genesis()).and_then(|(policy, genesis)| policy.newest_log(&genesis.origin));
+        let known = policy
+            .zip(self.genesis())
+            .and_then(|(policy, genesis)| policy.newest_log(&genesis.origin));
         let newest = directory.newest_log()?.max(known.unwrap_or(0));
         // From the newest log back, because each genesis vouches for the end of the log before it.
         let mut end = None;
         for log in (0..=newest).rev() {
             match check_log(directory, log, end.take().as_deref(), &mut progress) {
                 Ok(intact) => {
-                    let untrusted = policy.and_then(|policy| policy.verify_checkpoint(&intact.note).err());
-                    found.untrusted = untrusted.map(|error| (log, error)).or(found.untrusted.take());
+                    let untrusted =
+                        policy.and_then(|policy| policy.verify_checkpoint(&intact.note).err());
+                    found.untrusted = untrusted
+                        .map(|error| (log, error))
+                        .or(found.untrusted.take());
                     found.checkpoints.insert(0, intact.checkpoint);
                     found.files += intact.files;
                     end = intact.genesis.predecessor;
                 }
                 Err(CheckFailure::Files(paths)) => {
                     for path in paths {
-                        if directory.size(&path)?.is_some() { found.damaged.push(path) } else { found.missing.push(path) }
+                        if directory.size(&path)?.is_some() {
+                            found.damaged.push(path)
+                        } else {
+                            found.missing.push(path)
+                        }
                     }
                 }
                 Err(CheckFailure::Error(error)) => return Err(error),
@@ -97,16 +112,22 @@ fn check_log(
 ) -> Result<IntactLog, CheckFailure> {
     let (stored, head_path) = (StoredHead::read(directory, log)?, logs::backup_head(log));
     let has_inventory = check_inventory(directory, log, &stored)?;
-    let (note, head) = (stored.note.ok_or_else(|| bad(checkpoint_path(log)))?, stored.head.ok_or_else(|| bad(head_path.clone()))?);
+    let (note, head) = (
+        stored.note.ok_or_else(|| bad(checkpoint_path(log)))?,
+        stored.head.ok_or_else(|| bad(head_path.clone()))?,
+    );
     if head.pages_digest.is_empty() && !has_inventory {
         return Err(bad(Inventory::path(log)));
     }
     let genesis = genesis_of(&head.registrations).ok_or_else(|| bad(head_path.clone()))?;
     let newest = directory.newest_log()?;
     let authentic = |note: &[u8]| {
-        let checkpoint = Checkpoint::parse_note(note).ok().filter(|checkpoint| logs::log_of(checkpoint.size.0) == log)?;
+        let checkpoint = Checkpoint::parse_note(note)
+            .ok()
+            .filter(|checkpoint| logs::log_of(checkpoint.size.0) == log)?;
         match end {
-            Some(end) => (end.size == checkpoint.size.0 && end.root == checkpoint.root.as_bytes()).then_some(checkpoint),
+            Some(end) => (end.size == checkpoint.size.0 && end.root == checkpoint.root.as_bytes())
+                .then_some(checkpoint),
             // The successor may be damaged, and after a loss only its key has signed.
             None if log < newest => Some(checkpoint),
             None => signed_checkpoint(note, &genesis.log_public_key),
@@ -114,10 +135,16 @@ fn check_log(
     };
     let (archived, checkpoint) = match (authentic(&note), authentic(&head.checkpoint)) {
         // An interrupted run leaves the archive ahead of the head.
-        (Some(archived), Some(checkpoint)) if note == head.checkpoint || archived.size > checkpoint.size => (archived, checkpoint),
+        (Some(archived), Some(checkpoint))
+            if note == head.checkpoint || archived.size > checkpoint.size =>
+        {
+            (archived, checkpoint)
+        }
         (None, Some(_)) => return Err(bad(checkpoint_path(log))),
         (Some(_), None) => return Err(bad(head_path)),
-        (Some(_), Some(_)) | (None, None) => return Err(CheckFailure::Files(vec![checkpoint_path(log), head_path])),
+        (Some(_), Some(_)) | (None, None) => {
+            return Err(CheckFailure::Files(vec![checkpoint_path(log), head_path]));
+        }
     };
 
     let (total, mut done) = (archived.size.within_log().0, 0);
@@ -125,10 +152,16 @@ fn check_log(
         done += entries;
         progress(done, total);
     };
-    let files = match directory.archive().of_log(log).check_against(&archived, Some(checkpoint.head()), counting)? {
+    let files = match directory.archive().of_log(log).check_against(
+        &archived,
+        Some(checkpoint.head()),
+        counting,
+    )? {
         // A restore does not read what an interrupted run left.
         (ArchiveFinding::Whole { .. } | ArchiveFinding::Superfluous(_), files) => files,
-        (ArchiveFinding::Altered(file) | ArchiveFinding::Missing(file), _) => return Err(bad(archive_path(log, &file))),
+        (ArchiveFinding::Altered(file) | ArchiveFinding::Missing(file), _) => {
+            return Err(bad(archive_path(log, &file)));
+        }
         (ArchiveFinding::OtherRoot(_), _) => return Err(bad(checkpoint_path(log))),
     };
     let mut walk = PageWalk::new(directory, SignatureChecker::of_log(log), archived.size.0, 0);
@@ -145,24 +178,47 @@ fn check_log(
         return Err(bad(GENESIS.to_owned()));
     }
     let files = files + walk.files.len() as u64 + 1 + u64::from(log == 0);
-    Ok(IntactLog { note: head.checkpoint, checkpoint, genesis, files })
+    Ok(IntactLog {
+        note: head.checkpoint,
+        checkpoint,
+        genesis,
+        files,
+    })
 }
 
-/// Compares every file with the inventory, unless a later run has outdated that. Returns whether the log has one.
-fn check_inventory(directory: &Directory, log: u32, stored: &StoredHead) -> Result<bool, CheckFailure> {
+/// Compares every file with the inventory, unless a later run has outdated that. Returns whether
+/// the log has one.
+fn check_inventory(
+    directory: &Directory,
+    log: u32,
+    stored: &StoredHead,
+) -> Result<bool, CheckFailure> {
     let mut inventory = match Inventory::load(directory, log)? {
         InventoryState::Intact(inventory) => inventory,
         InventoryState::Damaged => return Err(bad(Inventory::path(log))),
         InventoryState::Missing => return Ok(false),
     };
-    let (log_key, size) = (genesis_of(&inventory.head.registrations).map(|genesis| genesis.log_public_key), inventory.size());
-    let later = stored.notes().filter_map(|note| signed_checkpoint(note, log_key.as_ref()?)).any(|it| Some(it.size.0) > size);
+    let (log_key, size) = (
+        genesis_of(&inventory.head.registrations).map(|genesis| genesis.log_public_key),
+        inventory.size(),
+    );
+    let later = stored
+        .notes()
+        .filter_map(|note| signed_checkpoint(note, log_key.as_ref()?))
+        .any(|it| Some(it.size.0) > size);
     if later || stored.has_digest() {
         return Ok(true);
     }
     // A file that an earlier run found damaged may have been restored since.
-    inventory.files.values_mut().for_each(|record| record.checked_in_run = 1);
+    inventory
+        .files
+        .values_mut()
+        .for_each(|record| record.checked_in_run = 1);
     scrub(directory, [&mut inventory].into_iter(), u64::MAX)?;
     let damaged: Vec<_> = inventory.damaged().cloned().collect();
-    if damaged.is_empty() { Ok(true) } else { Err(CheckFailure::Files(damaged)) }
+    if damaged.is_empty() {
+        Ok(true)
+    } else {
+        Err(CheckFailure::Files(damaged))
+    }
 }

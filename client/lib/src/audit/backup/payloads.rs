@@ -1,5 +1,6 @@
-//! Backs up the payloads that the log commits to, so that an erasure still reaches them: each has a key of its own, and the keys are kept
-//! apart. A run first destroys the keys of what the ledger has erased, then repairs what is damaged, and then adds what it lacks.
+//! Backs up the payloads that the log commits to, so that an erasure still reaches them: each has a
+//! key of its own, and the keys are kept apart. A run first destroys the keys of what the ledger
+//! has erased, then repairs what is damaged, and then adds what it lacks.
 
 mod check;
 mod committed;
@@ -58,7 +59,10 @@ pub enum PayloadBackupError {
     #[error("{0} is inside the backup: keep the keys where no old copy of them survives")]
     KeysInsideBackup(PathBuf),
     /// The keys belong to another backup, or are gone.
-    #[error("{keys} does not hold the keys of {payloads}: name their directory, or, if they are lost, delete {payloads} and begin anew")]
+    #[error(
+        "{keys} does not hold the keys of {payloads}: name their directory, or, if they are lost, \
+         delete {payloads} and begin anew"
+    )]
     OtherKeys {
         /// The directory of the keys.
         keys: PathBuf,
@@ -77,30 +81,52 @@ pub struct PayloadBackupReport {
     pub destroyed: u64,
     /// Payloads that are not uploaded yet. The next run asks again.
     pub waiting: u64,
-    /// Payloads that the backup lacks, and that the nodes could not give now. The next run asks again.
+    /// Payloads that the backup lacks, and that the nodes could not give now. The next run asks
+    /// again.
     pub unavailable: u64,
-    /// Files of payloads and of keys that were damaged or missing, and that it repaired or replaced.
+    /// Files of payloads and of keys that were damaged or missing, and that it repaired or
+    /// replaced.
     pub repaired_files: u64,
 }
 
 impl Backup {
-    /// Returns whether payloads were ever backed up here. If so, each run must update them, or erasures do not reach them.
+    /// Returns whether payloads were ever backed up here. If so, each run must update them, or
+    /// erasures do not reach them.
     #[must_use]
     pub fn has_payloads(&self) -> bool {
         self.payload_files().exist()
     }
 
-    /// Updates the payloads of the entries that [`Self::update`] has saved. `keys` is a directory outside the backup, of which no old copy
-    /// may be kept. `progress` is called for each payload that is added.
+    /// Updates the payloads of the entries that [`Self::update`] has saved. `keys` is a directory
+    /// outside the backup, of which no old copy may be kept. `progress` is called for each payload
+    /// that is added.
     ///
     /// # Errors
     /// [`PayloadBackupError`].
-    pub async fn update_payloads(&self, client: &Client, keys: &Path, purpose: &str, progress: impl Fn()) -> Result<PayloadBackupReport> {
+    pub async fn update_payloads(
+        &self,
+        client: &Client,
+        keys: &Path,
+        purpose: &str,
+        progress: impl Fn(),
+    ) -> Result<PayloadBackupReport> {
         let _lock = self.archive().lock()?;
-        let has_inventory = self.payload_files().inventory().map_err(at(&self.directory.root))?.is_some();
-        let (store, entries) =
-            (PayloadStore::open(&self.directory.root, keys)?, ArchivedEntries::open(self.archive(), client.newest_log())?);
-        let mut run = PayloadRun { client, purpose, store, entries, report: PayloadBackupReport::default() };
+        let has_inventory = self
+            .payload_files()
+            .inventory()
+            .map_err(at(&self.directory.root))?
+            .is_some();
+        let (store, entries) = (
+            PayloadStore::open(&self.directory.root, keys)?,
+            ArchivedEntries::open(self.archive(), client.newest_log())?,
+        );
+        let mut run = PayloadRun {
+            client,
+            purpose,
+            store,
+            entries,
+            report: PayloadBackupReport::default(),
+        };
 
         // The inventory is first saved after the import, so an interrupted one is repeated.
         if !has_inventory {
@@ -110,12 +136,22 @@ impl Backup {
         run.maintain_segments(self.reread_bytes).await?;
         run.add_missing(&progress).await?;
 
-        run.store.repaired.iter().for_each(|file| tracing::warn!(file, "a damaged or missing file of the payloads was repaired"));
-        Ok(PayloadBackupReport { repaired_files: run.store.repaired.len() as u64, ..run.report })
+        run.store.repaired.iter().for_each(|file| {
+            tracing::warn!(
+                file,
+                "a damaged or missing file of the payloads was repaired"
+            )
+        });
+        Ok(PayloadBackupReport {
+            repaired_files: run.store.repaired.len() as u64,
+            ..run.report
+        })
     }
 
     fn payload_files(&self) -> BackupFiles {
-        BackupFiles { root: self.directory.root.clone() }
+        BackupFiles {
+            root: self.directory.root.clone(),
+        }
     }
 }
 
@@ -128,17 +164,29 @@ struct PayloadRun<'a> {
 }
 
 impl PayloadRun<'_> {
-    /// Fetches the payloads of new entries and of those that are awaited, unless the backup has a record of them.
+    /// Fetches the payloads of new entries and of those that are awaited, unless the backup has a
+    /// record of them.
     async fn add_missing(&mut self, progress: &impl Fn()) -> Result<()> {
         let inventory = &self.store.inventory;
-        let (next_index, awaited) =
-            (inventory.next_index, BTreeSet::from_iter(inventory.waiting.iter().chain(&inventory.unavailable).copied()));
+        let (next_index, awaited) = (
+            inventory.next_index,
+            BTreeSet::from_iter(
+                inventory
+                    .waiting
+                    .iter()
+                    .chain(&inventory.unavailable)
+                    .copied(),
+            ),
+        );
         let is_due = |index: u64| index >= next_index || awaited.contains(&index);
 
         let mut known = BTreeSet::new();
         for name in self.store.segments.keys() {
             known.extend(
-                self.read_keys(name)?.records().filter(|record| is_due(record.index)).map(|record| (record.index, record.digest.to_vec())),
+                self.read_keys(name)?
+                    .records()
+                    .filter(|record| is_due(record.index))
+                    .map(|record| (record.index, record.digest.to_vec())),
             );
         }
 
@@ -147,28 +195,51 @@ impl PayloadRun<'_> {
             reached = bundle.end;
             if bundle.end > next_index || awaited.range(bundle.clone()).next().is_some() {
                 let is_missing = |payload: &CommittedPayload| {
-                    is_due(payload.index) && !known.contains(&(payload.index, payload.commitment.digest.clone()))
+                    is_due(payload.index)
+                        && !known.contains(&(payload.index, payload.commitment.digest.clone()))
                 };
-                wanted.extend(self.entries.payloads(&bundle)?.into_iter().filter(is_missing));
-                self.store.inventory.waiting.retain(|index| !bundle.contains(index));
-                self.store.inventory.unavailable.retain(|index| !bundle.contains(index));
+                wanted.extend(
+                    self.entries
+                        .payloads(&bundle)?
+                        .into_iter()
+                        .filter(is_missing),
+                );
+                self.store
+                    .inventory
+                    .waiting
+                    .retain(|index| !bundle.contains(index));
+                self.store
+                    .inventory
+                    .unavailable
+                    .retain(|index| !bundle.contains(index));
             }
 
             if wanted.len() >= PAYLOAD_READ_MAX / 2 {
-                self.fetch(std::mem::take(&mut wanted), &awaited, reached, progress).await?;
+                self.fetch(std::mem::take(&mut wanted), &awaited, reached, progress)
+                    .await?;
             }
         }
         self.fetch(wanted, &awaited, reached, progress).await
     }
 
     /// Reads and seals payloads, and then records that the entries before `reached` are done.
-    async fn fetch(&mut self, wanted: Vec<CommittedPayload>, awaited: &BTreeSet<u64>, reached: u64, progress: &impl Fn()) -> Result<()> {
+    async fn fetch(
+        &mut self,
+        wanted: Vec<CommittedPayload>,
+        awaited: &BTreeSet<u64>,
+        reached: u64,
+        progress: &impl Fn(),
+    ) -> Result<()> {
         let mut by_tenant = BTreeMap::<String, Vec<CommittedPayload>>::new();
         for payload in wanted {
-            by_tenant.entry(payload.tenant.clone()).or_default().push(payload);
+            by_tenant
+                .entry(payload.tenant.clone())
+                .or_default()
+                .push(payload);
         }
         for (tenant, wanted) in by_tenant {
-            self.fetch_of_tenant(&tenant, wanted, awaited, progress).await?;
+            self.fetch_of_tenant(&tenant, wanted, awaited, progress)
+                .await?;
         }
 
         let (known, inventory) = (self.client.known_logs(), &mut self.store.inventory);
@@ -188,25 +259,50 @@ impl PayloadRun<'_> {
         awaited: &BTreeSet<u64>,
         progress: &impl Fn(),
     ) -> Result<()> {
-        let oldest_awaited = clock::now_unix_ns().saturating_sub(u64::try_from(UPLOAD_WINDOW.as_nanos()).unwrap_or(u64::MAX));
-        let commitments = wanted.iter().map(|payload| (EntryIndex(payload.index), payload.commitment.clone())).collect();
-        let (mut reader, mut segment) = (self.client.read_payloads(tenant, commitments, self.purpose), Segment::default());
+        let oldest_awaited = clock::now_unix_ns()
+            .saturating_sub(u64::try_from(UPLOAD_WINDOW.as_nanos()).unwrap_or(u64::MAX));
+        let commitments = wanted
+            .iter()
+            .map(|payload| (EntryIndex(payload.index), payload.commitment.clone()))
+            .collect();
+        let (mut reader, mut segment) = (
+            self.client.read_payloads(tenant, commitments, self.purpose),
+            Segment::default(),
+        );
 
-        for CommittedPayload { index, commitment: v1::Commitment { digest, .. }, committed_unix_ns, .. } in wanted {
+        for CommittedPayload {
+            index,
+            commitment: v1::Commitment { digest, .. },
+            committed_unix_ns,
+            ..
+        } in wanted
+        {
             let added = match reader.next().await?.map(|(_, _, state)| state) {
                 Some(PayloadState::Given { salt, content }) => {
                     self.report.added += 1;
                     progress();
-                    segment.add(&v1::UploadedPayload { index, digest, salt, content })
+                    segment.add(&v1::UploadedPayload {
+                        index,
+                        digest,
+                        salt,
+                        content,
+                    })
                 }
-                Some(PayloadState::Erased { .. } | PayloadState::Expired) => segment.add_absent(index, &digest, KeyState::Destroyed),
-                // No run gives up on a payload that it is the first to ask for: its clock may have jumped.
-                Some(PayloadState::NeverUploaded) if committed_unix_ns > oldest_awaited || !awaited.contains(&index) => {
+                Some(PayloadState::Erased { .. } | PayloadState::Expired) => {
+                    segment.add_absent(index, &digest, KeyState::Destroyed)
+                }
+                // No run gives up on a payload that it is the first to ask for: its clock may have
+                // jumped.
+                Some(PayloadState::NeverUploaded)
+                    if committed_unix_ns > oldest_awaited || !awaited.contains(&index) =>
+                {
                     self.store.inventory.waiting.push(index);
                     self.report.waiting += 1;
                     Ok(())
                 }
-                Some(PayloadState::NeverUploaded | PayloadState::Dropped(_)) => segment.add_absent(index, &digest, KeyState::NeverUploaded),
+                Some(PayloadState::NeverUploaded | PayloadState::Dropped(_)) => {
+                    segment.add_absent(index, &digest, KeyState::NeverUploaded)
+                }
                 Some(PayloadState::Unavailable(_)) | None => {
                     self.store.inventory.unavailable.push(index);
                     self.report.unavailable += 1;

@@ -8,7 +8,8 @@ use proofline_proto::{
     v1::{self, command::Action, entry_core::Body},
 };
 use proofline_verifier::{
-    ContentHash, EntryIndex, Frontier, LogEntry, RegistrationStatus, Registry, TreeHash as _, facts_digest, parse_hash, verify_statement,
+    ContentHash, EntryIndex, Frontier, LogEntry, RegistrationStatus, Registry, TreeHash as _,
+    facts_digest, parse_hash, verify_statement,
 };
 use prost::Message as _;
 
@@ -31,7 +32,11 @@ pub(super) struct PageCursor<'a> {
 
 impl<'a> PageCursor<'a> {
     pub(super) fn of(page: &'a v1::SignaturesPage) -> Self {
-        Self { statements: page.statements.iter(), facts: page.facts.iter().peekable(), leaves: Frontier::default() }
+        Self {
+            statements: page.statements.iter(),
+            facts: page.facts.iter().peekable(),
+            leaves: Frontier::default(),
+        }
     }
 
     pub(super) fn is_used_up(&self) -> bool {
@@ -39,14 +44,17 @@ impl<'a> PageCursor<'a> {
     }
 }
 
-/// Does not decode the event: the archive's root authenticates the bytes, and a log has many millions of events.
+/// Does not decode the event: the archive's root authenticates the bytes, and a log has many
+/// millions of events.
 fn core_of(entry: Bytes) -> Option<v1::EntryCore> {
     v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()
 }
 
 /// Returns the genesis, which is the first of the registrations of a log.
 pub(super) fn genesis_of(registrations: &[v1::IndexedEntry]) -> Option<v1::Genesis> {
-    let Body::Genesis(genesis) = core_of(registrations.first()?.entry.clone())?.body? else { return None };
+    let Body::Genesis(genesis) = core_of(registrations.first()?.entry.clone())?.body? else {
+        return None;
+    };
     Some(genesis)
 }
 
@@ -61,8 +69,15 @@ impl SignatureChecker {
     }
 
     pub(super) fn resumed(next: u64, registrations: Vec<v1::IndexedEntry>) -> Option<Self> {
-        let mut checking = Self { next, ..Self::of_log(0) };
-        registrations.into_iter().try_for_each(|it| checking.register(it)).ok().map(|()| checking)
+        let mut checking = Self {
+            next,
+            ..Self::of_log(0)
+        };
+        registrations
+            .into_iter()
+            .try_for_each(|it| checking.register(it))
+            .ok()
+            .map(|()| checking)
     }
 
     pub(super) fn genesis(&self) -> Option<v1::Genesis> {
@@ -70,11 +85,17 @@ impl SignatureChecker {
     }
 
     fn register(&mut self, found: v1::IndexedEntry) -> Result<(), String> {
-        let entry = LogEntry::parse_at(&found.entry, EntryIndex(found.index)).map_err(|error| error.to_string())?;
+        let entry = LogEntry::parse_at(&found.entry, EntryIndex(found.index))
+            .map_err(|error| error.to_string())?;
         match &entry.body {
-            Body::Genesis(genesis) => (self.origin, self.registry) = (genesis.origin.clone(), Registry::begin(genesis)),
+            Body::Genesis(genesis) => {
+                (self.origin, self.registry) = (genesis.origin.clone(), Registry::begin(genesis))
+            }
             Body::InheritedCollector(collector) => self.registry.inherit(entry.index, collector),
-            Body::Command(command) if is_about_keys(command) => self.registry.admit(&entry, command).map_err(|error| error.to_string())?,
+            Body::Command(command) if is_about_keys(command) => self
+                .registry
+                .admit(&entry, command)
+                .map_err(|error| error.to_string())?,
             _ => return Ok(()),
         }
         self.registrations.push(found);
@@ -87,9 +108,15 @@ impl SignatureChecker {
         self.next += 1;
         if let Some(decision) = core.decision {
             // A duplicate report inherits the findings of the first, and no rule sees its facts.
-            let is_due = decision.same_call_as == 0 && decision.findings.iter().any(|it| it.kind() != v1::FindingKind::BuiltIn);
+            let is_due = decision.same_call_as == 0
+                && decision
+                    .findings
+                    .iter()
+                    .any(|it| it.kind() != v1::FindingKind::BuiltIn);
             let facts = page.facts.next_if(|it| it.index == index);
-            if facts.map_or(is_due, |it| facts_digest(&it.entry)[..] != decision.facts_digest) {
+            if facts.map_or(is_due, |it| {
+                facts_digest(&it.entry)[..] != decision.facts_digest
+            }) {
                 return Err("its facts are missing, or have another digest".to_owned());
             }
         }
@@ -104,22 +131,40 @@ impl SignatureChecker {
         if page.leaves.size().0 < at.count.into() {
             return Ok(());
         }
-        let (root, statement) = (std::mem::take(&mut page.leaves).root(), page.statements.next().ok_or("its batch has no signature")?);
-        let position = (&statement.collector_id, statement.lane, statement.epoch, statement.sequence, statement.event_count);
-        if position != (&at.collector_id, at.lane, at.epoch, at.sequence, at.count) || statement.events_root != root.as_bytes() {
+        let (root, statement) = (
+            std::mem::take(&mut page.leaves).root(),
+            page.statements.next().ok_or("its batch has no signature")?,
+        );
+        let position = (
+            &statement.collector_id,
+            statement.lane,
+            statement.epoch,
+            statement.sequence,
+            statement.event_count,
+        );
+        if position != (&at.collector_id, at.lane, at.epoch, at.sequence, at.count)
+            || statement.events_root != root.as_bytes()
+        {
             return Err("the signature is of another batch".to_owned());
         }
         if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), RegistrationStatus::Current(it) if it.public_key == statement.public_key)
         {
             return Err("the key is not the one registered for the collector".to_owned());
         }
-        verify_statement(&self.origin, statement).map(drop).map_err(|error| error.to_string())
+        verify_statement(&self.origin, statement)
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 }
 
 fn is_about_keys(signed: &v1::SignedCommand) -> bool {
-    use Action::{RegisterCollector, RegisterNode, RegisterOperator, RetireNode, RevokeCollector, RevokeOperator};
-    let action = v1::Command::decode(&signed.command[..]).ok().and_then(|it| it.action);
+    use Action::{
+        RegisterCollector, RegisterNode, RegisterOperator, RetireNode, RevokeCollector,
+        RevokeOperator,
+    };
+    let action = v1::Command::decode(&signed.command[..])
+        .ok()
+        .and_then(|it| it.action);
     matches!(
         action,
         Some(

@@ -1,7 +1,8 @@
 //! One backup run: scrubs the files of all logs, then repairs and extends each log in turn.
 //!
-//! A log is written in the order bundles and tiles, checkpoint, pages, genesis, head, inventory. A crash leaves the old head, under
-//! which everything is still there, and an outdated inventory, after which the next run verifies that whole log.
+//! A log is written in the order bundles and tiles, checkpoint, pages, genesis, head, inventory. A
+//! crash leaves the old head, under which everything is still there, and an outdated inventory,
+//! after which the next run verifies that whole log.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,13 +69,19 @@ pub enum BackupUpdateError {
         source: TrustError,
     },
     /// The policy lacks the end of a log.
-    #[error("the policy does not name the end of log {0}: derive one with `proofline cluster trust-policy`")]
+    #[error(
+        "the policy does not name the end of log {0}: derive one with `proofline cluster \
+         trust-policy`"
+    )]
     UnknownEnd(u32),
     /// A node returned a checkpoint of an ended log that is older than its last.
     #[error("the node does not show log {0} up to its end")]
     ShortLog(u32),
     /// The backup is ahead of the ledger.
-    #[error("the backup has log {archived} already, but the ledger's checkpoint is of log {newest}: use another directory")]
+    #[error(
+        "the backup has log {archived} already, but the ledger's checkpoint is of log {newest}: \
+         use another directory"
+    )]
     LaterLog {
         /// The newest log of the backup.
         archived: u32,
@@ -82,7 +89,11 @@ pub enum BackupUpdateError {
         newest: u32,
     },
     /// Files are damaged, and could not be repaired.
-    #[error("the backup is damaged, and could not be repaired: {}. Run it again when a node serves log {log}", named(files))]
+    #[error(
+        "the backup is damaged, and could not be repaired: {}. Run it again when a node serves \
+         log {log}",
+        named(files)
+    )]
     Unrepaired {
         /// The log that they belong to.
         log: u32,
@@ -101,17 +112,26 @@ impl From<TileArchiveError> for BackupUpdateError {
 
 fn named(files: &[String]) -> String {
     let more = (files.len() > NAMED_MAX).then(|| format!("and {} more", files.len() - NAMED_MAX));
-    files.iter().take(NAMED_MAX).cloned().chain(more).collect::<Vec<_>>().join(", ")
+    files
+        .iter()
+        .take(NAMED_MAX)
+        .cloned()
+        .chain(more)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 impl Backup {
-    /// Extends the backup to a verified checkpoint, whose signed note is `note`. The policy names the ends of the earlier logs.
+    /// Extends the backup to a verified checkpoint, whose signed note is `note`. The policy names
+    /// the ends of the earlier logs.
     ///
-    /// Checks the size of every file of every log, and [rereads](Self::rereading) the least recently checked ones. Repairs damaged and
-    /// missing files. `progress` is called with the number of completed entries of a log, and its total.
+    /// Checks the size of every file of every log, and [rereads](Self::rereading) the least
+    /// recently checked ones. Repairs damaged and missing files. `progress` is called with the
+    /// number of completed entries of a log, and its total.
     ///
     /// # Errors
-    /// [`BackupUpdateError`]. If an ended log cannot be repaired, the later logs are still extended.
+    /// [`BackupUpdateError`]. If an ended log cannot be repaired, the later logs are still
+    /// extended.
     pub async fn update(
         &self,
         client: &Client,
@@ -126,15 +146,29 @@ impl Backup {
         if archived > newest {
             return Err(BackupUpdateError::LaterLog { archived, newest });
         }
-        let end = |log| policy.ended_logs(to.origin.as_str()).find(|it| it.number() == log).ok_or(BackupUpdateError::UnknownEnd(log));
+        let end = |log| {
+            policy
+                .ended_logs(to.origin.as_str())
+                .find(|it| it.number() == log)
+                .ok_or(BackupUpdateError::UnknownEnd(log))
+        };
         let ended = (0..newest).map(end).collect::<Result<Vec<_>, _>>()?;
-        let mut all = (0..=newest).map(|log| LogUpdate::load(directory, client, log)).collect::<Result<Vec<_>, _>>()?;
-        let run = scrub(directory, all.iter_mut().filter_map(|log| log.inventory.as_mut()), self.reread_bytes)?;
+        let mut all = (0..=newest)
+            .map(|log| LogUpdate::load(directory, client, log))
+            .collect::<Result<Vec<_>, _>>()?;
+        let run = scrub(
+            directory,
+            all.iter_mut().filter_map(|log| log.inventory.as_mut()),
+            self.reread_bytes,
+        )?;
         // Damage is recorded until it is repaired, whichever files the next run rereads.
         all.iter().try_for_each(LogUpdate::remember_damage)?;
 
         let (mut report, mut unrepaired) = (BackupReport::default(), None);
-        for (mut log, ended) in all.into_iter().zip(ended.into_iter().map(Some).chain([None])) {
+        for (mut log, ended) in all
+            .into_iter()
+            .zip(ended.into_iter().map(Some).chain([None]))
+        {
             let had_end = ended.is_some_and(|ended| log.notes().any(|note| is_last(note, ended)));
             let result = async {
                 let (to, note) = match ended {
@@ -142,14 +176,20 @@ impl Backup {
                     None => (to.clone(), note.to_vec()),
                 };
                 let mut progress = |done| progress(done, to.size.within_log().0);
-                Ok(log.update((&to, &note), peer_roots, run, &mut report, &mut progress).await?)
+                Ok(log
+                    .update((&to, &note), peer_roots, run, &mut report, &mut progress)
+                    .await?)
             };
             match result.await {
                 Ok(()) => report.repaired.extend(log.damaged),
                 Err(error) if log.damaged.is_empty() => return Err(unrepaired.unwrap_or(error)),
                 Err(error) => {
                     let files = log.damaged.into_iter().collect();
-                    unrepaired.get_or_insert(BackupUpdateError::Unrepaired { log: log.log, files, source: Box::new(error) });
+                    unrepaired.get_or_insert(BackupUpdateError::Unrepaired {
+                        log: log.log,
+                        files,
+                        source: Box::new(error),
+                    });
                     // A later log must not be written without the end of an earlier one.
                     if !had_end {
                         break;
@@ -160,8 +200,8 @@ impl Backup {
         unrepaired.map_or(Ok(report), Err)
     }
 
-    /// Adds what belongs to the archived entries of one log, up to the archive's checkpoint `to`. Pages that are missing or damaged are
-    /// fetched again. Returns the bytes fetched.
+    /// Adds what belongs to the archived entries of one log, up to the archive's checkpoint `to`.
+    /// Pages that are missing or damaged are fetched again. Returns the bytes fetched.
     ///
     /// It verifies all pages of the log each time, and repairs no entries: prefer [`Self::update`].
     ///
@@ -179,17 +219,38 @@ impl Backup {
         let (_lock, note) = (archive.lock()?, archive.checkpoint()?);
         if logs::note_size(&note) != Some(size) {
             let source = io::Error::other("another backup has run here meanwhile");
-            return Err(BackupError::File { path: directory.root.clone(), source });
+            return Err(BackupError::File {
+                path: directory.root.clone(),
+                source,
+            });
         }
-        let (mut walk, mut reported) = (PageWalk::new(directory, SignatureChecker::of_log(log), size, 0), 0);
-        walk.update(&client, 0, &mut BTreeSet::new(), &mut |done| progress(done - std::mem::replace(&mut reported, done))).await?;
+        let (mut walk, mut reported) = (
+            PageWalk::new(directory, SignatureChecker::of_log(log), size, 0),
+            0,
+        );
+        walk.update(&client, 0, &mut BTreeSet::new(), &mut |done| {
+            progress(done - std::mem::replace(&mut reported, done))
+        })
+        .await?;
         if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
             directory.write(GENESIS, &genesis.encode_to_vec())?;
         }
-        if !StoredHead::read(directory, log)?.head.is_some_and(|head| head.checkpoint == note && head::matches_pages(&head, &walk)) {
-            let head = head::fetch(&client, (to, &note), walk.checking.registrations.clone(), peer_roots).await?;
+        if !StoredHead::read(directory, log)?
+            .head
+            .is_some_and(|head| head.checkpoint == note && head::matches_pages(&head, &walk))
+        {
+            let head = head::fetch(
+                &client,
+                (to, &note),
+                walk.checking.registrations.clone(),
+                peer_roots,
+            )
+            .await?;
             // The digest marks a head that has no inventory.
-            let head = v1::BackupHead { pages_digest: walk.digest.finalize().as_bytes().to_vec(), ..head };
+            let head = v1::BackupHead {
+                pages_digest: walk.digest.finalize().as_bytes().to_vec(),
+                ..head
+            };
             directory.write(&logs::backup_head(log), &head.encode_to_vec())?;
         }
         Ok(walk.fetched_bytes())
@@ -217,32 +278,70 @@ impl<'a> LogUpdate<'a> {
     fn load(directory: &'a Directory, client: &Client, log: u32) -> Result<Self, BackupError> {
         let stored = StoredHead::read(directory, log)?;
         let (inventory, is_damaged) = match Inventory::load(directory, log)? {
-            InventoryState::Intact(inventory) => (Some(inventory).filter(|_| !stored.has_digest()), false),
+            InventoryState::Intact(inventory) => {
+                (Some(inventory).filter(|_| !stored.has_digest()), false)
+            }
             InventoryState::Damaged => (None, true),
             InventoryState::Missing => (None, stored.head.is_some() && !stored.has_digest()),
         };
-        let (damaged, client) = (is_damaged.then(|| Inventory::path(log)).into_iter().collect(), client.of_log(log));
-        Ok(Self { directory, client, log, stored, inventory, damaged, verified: BTreeMap::new(), written: BTreeSet::new() })
+        let (damaged, client) = (
+            is_damaged
+                .then(|| Inventory::path(log))
+                .into_iter()
+                .collect(),
+            client.of_log(log),
+        );
+        Ok(Self {
+            directory,
+            client,
+            log,
+            stored,
+            inventory,
+            damaged,
+            verified: BTreeMap::new(),
+            written: BTreeSet::new(),
+        })
     }
 
     fn remember_damage(&self) -> Result<(), BackupError> {
-        let damaged = self.inventory.iter().filter(|inventory| inventory.damaged().next().is_some());
-        damaged.into_iter().try_for_each(|inventory| inventory.save(self.directory, self.log))
+        let damaged = self
+            .inventory
+            .iter()
+            .filter(|inventory| inventory.damaged().next().is_some());
+        damaged
+            .into_iter()
+            .try_for_each(|inventory| inventory.save(self.directory, self.log))
     }
 
     fn notes(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.inventory.iter().map(|inventory| &inventory.head.checkpoint).chain(self.stored.notes())
+        self.inventory
+            .iter()
+            .map(|inventory| &inventory.head.checkpoint)
+            .chain(self.stored.notes())
     }
 
-    /// Returns the last checkpoint of an ended log. Once the backup has it, no server is needed for that log.
+    /// Returns the last checkpoint of an ended log. Once the backup has it, no server is needed for
+    /// that log.
     async fn last_checkpoint(
         &mut self,
         ended: &EndedLog,
         policy: &Policy,
         report: &mut BackupReport,
     ) -> Result<(VerifiedCheckpoint, Vec<u8>), BackupUpdateError> {
-        let trusted = |note: &Vec<u8>| Some((policy.verify_checkpoint(note).ok().filter(|_| is_last(note, ended))?, note.clone()));
-        if let Some(last) = self.inventory.as_ref().and_then(|inventory| trusted(&inventory.head.checkpoint)) {
+        let trusted = |note: &Vec<u8>| {
+            Some((
+                policy
+                    .verify_checkpoint(note)
+                    .ok()
+                    .filter(|_| is_last(note, ended))?,
+                note.clone(),
+            ))
+        };
+        if let Some(last) = self
+            .inventory
+            .as_ref()
+            .and_then(|inventory| trusted(&inventory.head.checkpoint))
+        {
             return Ok(last);
         }
         let mut copies: Vec<_> = self.stored.notes().filter_map(trusted).collect();
@@ -250,15 +349,25 @@ impl<'a> LogUpdate<'a> {
         match copies.pop() {
             Some(last) if copies.is_empty() => return Ok(last),
             // A signature line of one copy is damaged, and only a node can tell which.
-            Some(_) => self.damaged.extend([checkpoint_path(self.log), logs::backup_head(self.log)]),
+            Some(_) => self
+                .damaged
+                .extend([checkpoint_path(self.log), logs::backup_head(self.log)]),
             None => {}
         }
         let note = self.client.checkpoint().await.map_err(BackupError::from)?;
-        let last = policy.verify_checkpoint(&note).map_err(|source| BackupUpdateError::Untrusted { log: self.log, source })?;
+        let last =
+            policy
+                .verify_checkpoint(&note)
+                .map_err(|source| BackupUpdateError::Untrusted {
+                    log: self.log,
+                    source,
+                })?;
         if !is_last(&note, ended) {
             return Err(BackupUpdateError::ShortLog(self.log));
         }
-        report.set_aside.extend(self.directory.archive().set_aside_lost(ended)?);
+        report
+            .set_aside
+            .extend(self.directory.archive().set_aside_lost(ended)?);
         Ok((last, note))
     }
 
@@ -274,28 +383,65 @@ impl<'a> LogUpdate<'a> {
         let _lock = archive.lock()?;
         let earlier = self.earlier_checkpoints(to)?;
         let reached = earlier.iter().max_by_key(|checkpoint| checkpoint.size);
-        let is_current =
-            |inventory: &Inventory| reached.is_some() && authentic_checkpoint(&inventory.head.checkpoint, to).as_ref() == reached;
+        let is_current = |inventory: &Inventory| {
+            reached.is_some()
+                && authentic_checkpoint(&inventory.head.checkpoint, to).as_ref() == reached
+        };
         let inventory = self.inventory.take().filter(is_current);
-        self.damaged.extend(inventory.iter().flat_map(Inventory::damaged).cloned());
+        self.damaged
+            .extend(inventory.iter().flat_map(Inventory::damaged).cloned());
         let is_complete = reached.is_some_and(|checkpoint| checkpoint.size == to.size);
-        let note = inventory.as_ref().filter(|_| is_complete).map_or(note, |inventory| &inventory.head.checkpoint).to_vec();
+        let note = inventory
+            .as_ref()
+            .filter(|_| is_complete)
+            .map_or(note, |inventory| &inventory.head.checkpoint)
+            .to_vec();
 
-        let (client, heads) = (self.client.clone(), earlier.iter().map(Checkpoint::head).collect::<Vec<_>>());
-        let update = EntryUpdate { directory, client: &client, to, earlier: &heads, inventory: inventory.as_ref(), run };
-        let is_intact = inventory.is_some() && !self.damaged.iter().any(|path| path.starts_with(ARCHIVE) && path.contains("/tile/"));
-        let start = reached.filter(|_| is_intact).map(|checkpoint| update.resume(checkpoint.head())).transpose()?.flatten();
-        let entries = update.run(&start.unwrap_or_default(), &mut self.damaged, progress).await?;
+        let (client, heads) = (
+            self.client.clone(),
+            earlier.iter().map(Checkpoint::head).collect::<Vec<_>>(),
+        );
+        let update = EntryUpdate {
+            directory,
+            client: &client,
+            to,
+            earlier: &heads,
+            inventory: inventory.as_ref(),
+            run,
+        };
+        let is_intact = inventory.is_some()
+            && !self
+                .damaged
+                .iter()
+                .any(|path| path.starts_with(ARCHIVE) && path.contains("/tile/"));
+        let start = reached
+            .filter(|_| is_intact)
+            .map(|checkpoint| update.resume(checkpoint.head()))
+            .transpose()?
+            .flatten();
+        let entries = update
+            .run(&start.unwrap_or_default(), &mut self.damaged, progress)
+            .await?;
         self.verified.extend(entries.files);
         self.written.extend(entries.written);
-        self.store(checkpoint_path(self.log), &note, run, FileExpectation::when(is_complete))?;
+        self.store(
+            checkpoint_path(self.log),
+            &note,
+            run,
+            FileExpectation::when(is_complete),
+        )?;
         archive.remove_stale(&entries.partial)?;
 
-        let (head, fetched_bytes) = self.update_pages((to, &note), inventory.as_ref(), peer_roots, run, progress).await?;
+        let (head, fetched_bytes) = self
+            .update_pages((to, &note), inventory.as_ref(), peer_roots, run, progress)
+            .await?;
         let is_final = |path: &str| !path.contains(".p/");
         let kept = inventory.into_iter().flat_map(|inventory| inventory.files);
         let kept = kept.filter(|(path, _)| is_final(path) && !self.damaged.contains(path));
-        let inventory = Inventory { head, files: kept.chain(std::mem::take(&mut self.verified)).collect() };
+        let inventory = Inventory {
+            head,
+            files: kept.chain(std::mem::take(&mut self.verified)).collect(),
+        };
         inventory.save(directory, self.log)?;
 
         report.entries += to.size.within_log().0;
@@ -313,24 +459,50 @@ impl<'a> LogUpdate<'a> {
     }
 
     /// Returns the checkpoints that the backup holds of this log, and that the log must continue.
-    fn earlier_checkpoints(&mut self, to: &VerifiedCheckpoint) -> Result<Vec<Checkpoint>, BackupError> {
-        let mut earlier: Vec<_> = self.notes().filter_map(|note| authentic_checkpoint(note, to)).collect();
-        if let Some(other) = self.notes().find_map(|note| Checkpoint::parse_note(note).ok()).filter(|_| earlier.is_empty()) {
-            return Err(TileArchiveError::OtherLog { archived: other.origin, origin: to.origin.clone() }.into());
+    fn earlier_checkpoints(
+        &mut self,
+        to: &VerifiedCheckpoint,
+    ) -> Result<Vec<Checkpoint>, BackupError> {
+        let mut earlier: Vec<_> = self
+            .notes()
+            .filter_map(|note| authentic_checkpoint(note, to))
+            .collect();
+        if let Some(other) = self
+            .notes()
+            .find_map(|note| Checkpoint::parse_note(note).ok())
+            .filter(|_| earlier.is_empty())
+        {
+            return Err(TileArchiveError::OtherLog {
+                archived: other.origin,
+                origin: to.origin.clone(),
+            }
+            .into());
         }
-        if self.stored.note.as_ref().map_or(!earlier.is_empty(), |note| authentic_checkpoint(note, to).is_none()) {
+        if self
+            .stored
+            .note
+            .as_ref()
+            .map_or(!earlier.is_empty(), |note| {
+                authentic_checkpoint(note, to).is_none()
+            })
+        {
             self.damaged.insert(checkpoint_path(self.log));
         }
         if to.end.is_some_and(|end| end.is_loss()) {
             earlier.retain(|checkpoint| checkpoint.size <= to.size);
         }
         match earlier.iter().find(|checkpoint| checkpoint.size > to.size) {
-            Some(newer) => Err(TileArchiveError::Newer { archived: newer.size.within_log(), size: to.size.within_log() }.into()),
+            Some(newer) => Err(TileArchiveError::Newer {
+                archived: newer.size.within_log(),
+                size: to.size.within_log(),
+            }
+            .into()),
             None => Ok(earlier),
         }
     }
 
-    /// Writes the pages, the genesis and the head. Returns the head, and the bytes of pages that were fetched.
+    /// Writes the pages, the genesis and the head. Returns the head, and the bytes of pages that
+    /// were fetched.
     async fn update_pages(
         &mut self,
         (to, note): (&VerifiedCheckpoint, &[u8]),
@@ -340,27 +512,73 @@ impl<'a> LogUpdate<'a> {
         progress: &mut impl FnMut(u64),
     ) -> Result<(v1::BackupHead, u64), BackupError> {
         let (log, size) = (self.log, to.size.0);
-        let old_head = inventory.map(|inventory| &inventory.head).or(self.stored.head.as_ref()).cloned();
-        let old_size = old_head.as_ref().and_then(|head| authentic_checkpoint(&head.checkpoint, to)).map(|checkpoint| checkpoint.size.0);
+        let old_head = inventory
+            .map(|inventory| &inventory.head)
+            .or(self.stored.head.as_ref())
+            .cloned();
+        let old_size = old_head
+            .as_ref()
+            .and_then(|head| authentic_checkpoint(&head.checkpoint, to))
+            .map(|checkpoint| checkpoint.size.0);
         let stored_to = old_size.filter(|old_size| *old_size <= size).unwrap_or(0);
-        let is_page = |path: &String| path.starts_with("signatures/") && *path != logs::backup_head(log);
+        let is_page =
+            |path: &String| path.starts_with("signatures/") && *path != logs::backup_head(log);
         let intact = inventory.filter(|_| !self.damaged.iter().any(is_page));
-        let resumed = intact.and_then(|inventory| SignatureChecker::resumed(inventory.size()?, inventory.head.registrations.clone()));
+        let resumed = intact.and_then(|inventory| {
+            SignatureChecker::resumed(inventory.size()?, inventory.head.registrations.clone())
+        });
 
-        let mut walk = PageWalk::new(self.directory, resumed.unwrap_or_else(|| SignatureChecker::of_log(log)), size, run);
-        walk.update(&self.client, stored_to, &mut self.damaged, progress).await?;
+        let mut walk = PageWalk::new(
+            self.directory,
+            resumed.unwrap_or_else(|| SignatureChecker::of_log(log)),
+            size,
+            run,
+        );
+        walk.update(&self.client, stored_to, &mut self.damaged, progress)
+            .await?;
         if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
-            self.store(GENESIS.to_owned(), &genesis.encode_to_vec(), run, FileExpectation::when(old_head.is_some()))?;
+            self.store(
+                GENESIS.to_owned(),
+                &genesis.encode_to_vec(),
+                run,
+                FileExpectation::when(old_head.is_some()),
+            )?;
         }
         let head = match old_head {
-            Some(head) if head.checkpoint == note && (inventory.is_some() || head::matches_pages(&head, &walk)) => head,
-            _ => head::fetch(&self.client, (to, note), walk.checking.registrations.clone(), peer_roots).await?,
+            Some(head)
+                if head.checkpoint == note
+                    && (inventory.is_some() || head::matches_pages(&head, &walk)) =>
+            {
+                head
+            }
+            _ => {
+                head::fetch(
+                    &self.client,
+                    (to, note),
+                    walk.checking.registrations.clone(),
+                    peer_roots,
+                )
+                .await?
+            }
         };
         // Without a digest, the head says that an inventory belongs to it.
-        let head = v1::BackupHead { pages_digest: Vec::new(), ..head };
-        let was_right = self.stored.head.take().is_some_and(|old| v1::BackupHead { pages_digest: Vec::new(), ..old } == head);
+        let head = v1::BackupHead {
+            pages_digest: Vec::new(),
+            ..head
+        };
+        let was_right = self.stored.head.take().is_some_and(|old| {
+            v1::BackupHead {
+                pages_digest: Vec::new(),
+                ..old
+            } == head
+        });
         let had_size = old_size.map_or(self.stored.note.is_some(), |old_size| old_size == size);
-        self.store(logs::backup_head(log), &head.encode_to_vec(), run, FileExpectation::when(had_size && !was_right))?;
+        self.store(
+            logs::backup_head(log),
+            &head.encode_to_vec(),
+            run,
+            FileExpectation::when(had_size && !was_right),
+        )?;
         let fetched_bytes = walk.fetched_bytes();
         self.verified.extend(walk.files);
         self.written.extend(walk.written);
@@ -368,18 +586,26 @@ impl<'a> LogUpdate<'a> {
     }
 
     /// Writes a small file, unless it already has this content.
-    fn store(&mut self, path: String, content: &[u8], run: u64, expected: FileExpectation) -> Result<(), BackupError> {
+    fn store(
+        &mut self,
+        path: String,
+        content: &[u8],
+        run: u64,
+        expected: FileExpectation,
+    ) -> Result<(), BackupError> {
         if self.directory.read(&path)?.as_deref() != Some(content) {
             self.directory.write(&path, content)?;
             self.written.insert(path.clone());
-            self.damaged.extend((expected == FileExpectation::Stored).then(|| path.clone()));
+            self.damaged
+                .extend((expected == FileExpectation::Stored).then(|| path.clone()));
         }
         self.verified.insert(path, FileRecord::of(content, run));
         Ok(())
     }
 }
 
-/// Whether an earlier run should have left the file with this content, in which case writing it counts as a repair.
+/// Whether an earlier run should have left the file with this content, in which case writing it
+/// counts as a repair.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FileExpectation {
     Stored,

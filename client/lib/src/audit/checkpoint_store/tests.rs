@@ -1,5 +1,7 @@
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_verifier::{Checkpoint, KeyName, NoteSignature, SignatureType, TreeHash as _, VerifierKey};
+use proofline_verifier::{
+    Checkpoint, KeyName, NoteSignature, SignatureType, TreeHash as _, VerifierKey,
+};
 
 use super::*;
 use crate::{Endpoint, Profile, RetryPolicy};
@@ -11,7 +13,12 @@ fn log_key() -> SigningKey {
 }
 
 fn verifier_key(key: &SigningKey, kind: SignatureType) -> VerifierKey {
-    VerifierKey::new(KeyName::parse(ORIGIN).unwrap(), kind, key.verifying_key().as_bytes()).unwrap()
+    VerifierKey::new(
+        KeyName::parse(ORIGIN).unwrap(),
+        kind,
+        key.verifying_key().as_bytes(),
+    )
+    .unwrap()
 }
 
 fn policy() -> Policy {
@@ -20,11 +27,25 @@ fn policy() -> Policy {
 }
 
 fn note(size: u64, root: u8) -> Vec<u8> {
-    let checkpoint = Checkpoint { origin: KeyName::parse(ORIGIN).unwrap(), size: TreeSize(size), root: LogHash::from_bytes([root; 32]) };
-    let (text, key) = (checkpoint.note_text(), verifier_key(&log_key(), SignatureType::Ed25519));
+    let checkpoint = Checkpoint {
+        origin: KeyName::parse(ORIGIN).unwrap(),
+        size: TreeSize(size),
+        root: LogHash::from_bytes([root; 32]),
+    };
+    let (text, key) = (
+        checkpoint.note_text(),
+        verifier_key(&log_key(), SignatureType::Ed25519),
+    );
     let signature = log_key().sign(text.as_bytes()).to_vec();
-    let line = NoteSignature { name: key.name().clone(), id: key.id(), signature };
-    proofline_verifier::SignedNote::new(text, vec![line]).unwrap().encode().into_bytes()
+    let line = NoteSignature {
+        name: key.name().clone(),
+        id: key.id(),
+        signature,
+    };
+    proofline_verifier::SignedNote::new(text, vec![line])
+        .unwrap()
+        .encode()
+        .into_bytes()
 }
 
 /// A client with no reachable node: comparisons that need no proof make no request.
@@ -36,7 +57,10 @@ fn nobody() -> Client {
         policy: "unused".into(),
         tls: None,
     };
-    let at_once = RetryPolicy { within: std::time::Duration::ZERO, attempt: std::time::Duration::from_secs(1) };
+    let at_once = RetryPolicy {
+        within: std::time::Duration::ZERO,
+        attempt: std::time::Duration::from_secs(1),
+    };
     Client::connect(&profile, at_once).unwrap()
 }
 
@@ -53,7 +77,10 @@ impl World {
     }
 
     async fn compare(&self, note: &[u8]) -> Result<Comparison, HeldError> {
-        self.held.compare(&nobody(), &policy(), note).await.map(|(_, comparison)| comparison)
+        self.held
+            .compare(&nobody(), &policy(), note)
+            .await
+            .map(|(_, comparison)| comparison)
     }
 }
 
@@ -61,7 +88,10 @@ impl World {
 async fn the_first_checkpoint_is_remembered() {
     let world = World::new();
     assert_eq!(world.compare(&note(5, 1)).await.unwrap(), Comparison::First);
-    assert_eq!(world.held.newest(ORIGIN).unwrap().unwrap().into_bytes(), note(5, 1));
+    assert_eq!(
+        world.held.newest(ORIGIN).unwrap().unwrap().into_bytes(),
+        note(5, 1)
+    );
     assert_eq!(world.compare(&note(5, 1)).await.unwrap(), Comparison::Same);
 }
 
@@ -73,15 +103,24 @@ async fn another_root_at_the_same_size_is_a_rewritten_log() {
     assert_eq!(found.outcome(), Outcome::Failed);
     let kept = fs::read(world.directory.path().join("held.json.contradiction-5")).unwrap();
     assert_eq!(kept, note(5, 2));
-    assert_eq!(world.held.newest(ORIGIN).unwrap().unwrap().into_bytes(), note(5, 1));
+    assert_eq!(
+        world.held.newest(ORIGIN).unwrap().unwrap().into_bytes(),
+        note(5, 1)
+    );
 }
 
 #[tokio::test]
 async fn a_larger_checkpoint_without_proof_is_not_accepted() {
     let world = World::new();
     world.compare(&note(5, 1)).await.unwrap();
-    assert!(matches!(world.compare(&note(6, 1)).await, Err(HeldError::Call(_))));
-    assert_eq!(world.held.newest(ORIGIN).unwrap().unwrap().into_bytes(), note(5, 1));
+    assert!(matches!(
+        world.compare(&note(6, 1)).await,
+        Err(HeldError::Call(_))
+    ));
+    assert_eq!(
+        world.held.newest(ORIGIN).unwrap().unwrap().into_bytes(),
+        note(5, 1)
+    );
 }
 
 #[tokio::test]
@@ -90,7 +129,10 @@ async fn an_unsigned_checkpoint_is_not_remembered() {
     let mut forged = note(5, 1);
     let end = forged.len() - 10;
     forged[end] ^= 1;
-    assert!(matches!(world.compare(&forged).await, Err(HeldError::Untrusted(_))));
+    assert!(matches!(
+        world.compare(&forged).await,
+        Err(HeldError::Untrusted(_))
+    ));
     assert_eq!(world.held.newest(ORIGIN).unwrap(), None);
 }
 
@@ -98,22 +140,45 @@ async fn an_unsigned_checkpoint_is_not_remembered() {
 fn a_checkpoint_that_changed_since_it_was_compared_is_not_replaced() {
     let world = World::new();
     let shown = policy().verify_checkpoint(&note(5, 1)).unwrap();
-    assert_eq!(world.held.replace(&shown, None, &note(5, 1)).unwrap(), ReplaceResult::Done);
-    assert_eq!(world.held.replace(&shown, None, &note(5, 1)).unwrap(), ReplaceResult::ChangedMeanwhile);
+    assert_eq!(
+        world.held.replace(&shown, None, &note(5, 1)).unwrap(),
+        ReplaceResult::Done
+    );
+    assert_eq!(
+        world.held.replace(&shown, None, &note(5, 1)).unwrap(),
+        ReplaceResult::ChangedMeanwhile
+    );
 }
 
 #[test]
 fn a_file_of_another_form_is_refused() {
     let world = World::new();
-    fs::write(world.directory.path().join("held.json"), "{\"schema\":\"proofline.held/v9\",\"checkpoints\":{}}").unwrap();
-    assert!(matches!(world.held.newest(ORIGIN), Err(HeldError::Form { .. })));
+    fs::write(
+        world.directory.path().join("held.json"),
+        "{\"schema\":\"proofline.held/v9\",\"checkpoints\":{}}",
+    )
+    .unwrap();
+    assert!(matches!(
+        world.held.newest(ORIGIN),
+        Err(HeldError::Form { .. })
+    ));
 }
 
 #[test]
 fn a_log_with_a_successor_is_never_taken_for_the_newest() {
-    let (world, public_key) = (World::new(), SigningKey::from_bytes(&[4; 32]).verifying_key().to_bytes());
-    let next = VerifierKey::new(KeyName::parse(&logs::successor(ORIGIN, &public_key)).unwrap(), SignatureType::Ed25519, &public_key);
+    let (world, public_key) = (
+        World::new(),
+        SigningKey::from_bytes(&[4; 32]).verifying_key().to_bytes(),
+    );
+    let next = VerifierKey::new(
+        KeyName::parse(&logs::successor(ORIGIN, &public_key)).unwrap(),
+        SignatureType::Ed25519,
+        &public_key,
+    );
     let later = Policy::parse(format!("log {}\nquorum none\n", next.unwrap()).as_bytes()).unwrap();
     world.held.check_newest_log(&policy(), &note(5, 1)).unwrap();
-    assert!(matches!(world.held.check_newest_log(&later, &note(5, 1)), Err(HeldError::Superseded { shown: 0, known: 1 })));
+    assert!(matches!(
+        world.held.check_newest_log(&later, &note(5, 1)),
+        Err(HeldError::Superseded { shown: 0, known: 1 })
+    ));
 }

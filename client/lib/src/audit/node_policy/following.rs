@@ -1,8 +1,11 @@
-//! Follows changes of nodes without reading the log: from the commands that changed its signers, each with an inclusion proof.
+//! Follows changes of nodes without reading the log: from the commands that changed its signers,
+//! each with an inclusion proof.
 //!
-//! As in [`Client::policy_over_time`], a checkpoint that the present policy trusts fixes the genesis, and the registrars' signatures lead
-//! from there to today's nodes. Nothing proves that the list of commands is complete. So every node is asked, the longest valid list wins,
-//! no command that was seen before may be missing, and the quorum never shrinks. A loss and external witnesses are left to a person.
+//! As in [`Client::policy_over_time`], a checkpoint that the present policy trusts fixes the
+//! genesis, and the registrars' signatures lead from there to today's nodes. Nothing proves that
+//! the list of commands is complete. So every node is asked, the longest valid list wins, no
+//! command that was seen before may be missing, and the quorum never shrinks. A loss and external
+//! witnesses are left to a person.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,8 +17,8 @@ use proofline_proto::{
     v1::{self, entry_core::Body},
 };
 use proofline_verifier::{
-    Checkpoint, EntryIndex, LeafIndex, LogEntry, LogHash, Policy, TreeHash as _, TreeHead, TreeSize, TrustError, VerifierKey, fold_path,
-    parse_path, verify_consistency,
+    Checkpoint, EntryIndex, LeafIndex, LogEntry, LogHash, Policy, TreeHash as _, TreeHead,
+    TreeSize, TrustError, VerifierKey, fold_path, parse_path, verify_consistency,
 };
 use tokio::task::JoinSet;
 
@@ -41,9 +44,12 @@ type Signers = BTreeMap<u32, v1::GetRegistrationsResponse>;
 type Derived = Result<Option<(Policy, BTreeSet<u64>)>, PolicyDerivationError>;
 
 impl Client {
-    /// Returns a policy that trusts the checkpoint, if changes of nodes explain why `policy` does not. Otherwise returns `policy`.
+    /// Returns a policy that trusts the checkpoint, if changes of nodes explain why `policy` does
+    /// not. Otherwise returns `policy`.
     pub(crate) async fn follow_nodes(&self, policy: Policy, note: &[u8]) -> Policy {
-        let Some(store) = self.followed_policy() else { return policy };
+        let Some(store) = self.followed_policy() else {
+            return policy;
+        };
         let Err(
             TrustError::QuorumNotKnown { .. }
             | TrustError::QuorumNotMet { .. }
@@ -53,9 +59,13 @@ impl Client {
         else {
             return policy;
         };
-        let (Ok(own), Ok((stored, seen))) = (store.own(), store.load_with_commands()) else { return policy };
+        let (Ok(own), Ok((stored, seen))) = (store.own(), store.load_with_commands()) else {
+            return policy;
+        };
         // Only the profile's policy is followed, now or as it was when the caller read it.
-        let mut sets = [keys(&own), keys(&stored)].into_iter().chain(stored.former().iter().map(|set| set_keys(set.nodes())));
+        let mut sets = [keys(&own), keys(&stored)]
+            .into_iter()
+            .chain(stored.former().iter().map(|set| set_keys(set.nodes())));
         if !sets.any(|set| set == keys(&policy)) {
             return policy;
         }
@@ -64,7 +74,9 @@ impl Client {
             return present;
         }
         match Box::pin(self.derive_from_any_log(&present, note, &seen)).await {
-            Ok(Some((derived, commands))) if is_trusted(&derived, note) && quorum(&derived) >= quorum(&own) => {
+            Ok(Some((derived, commands)))
+                if is_trusted(&derived, note) && quorum(&derived) >= quorum(&own) =>
+            {
                 store.store(&own, &derived, &commands, keys(&derived) != keys(&stored));
                 derived
             }
@@ -76,12 +88,19 @@ impl Client {
         }
     }
 
-    /// Begins with the policy's newest log. Its nodes may have changed before that, so earlier logs are tried too, back to a loss.
-    async fn derive_from_any_log(&self, present: &Policy, note: &[u8], seen: &BTreeSet<u64>) -> Derived {
+    /// Begins with the policy's newest log. Its nodes may have changed before that, so earlier logs
+    /// are tried too, back to a loss.
+    async fn derive_from_any_log(
+        &self,
+        present: &Policy,
+        note: &[u8],
+        seen: &BTreeSet<u64>,
+    ) -> Derived {
         let known = self.learn_logs().await?;
         let newest_trusted = present.newest_log(known.newest_origin()).unwrap_or(0);
         let is_planned = |log: u32| known.end(log).is_some_and(|end| end.loss().is_none());
-        let leads_to_newest = |first: &u32| *first <= known.newest() && (*first..known.newest()).all(is_planned);
+        let leads_to_newest =
+            |first: &u32| *first <= known.newest() && (*first..known.newest()).all(is_planned);
         for first in (0..=newest_trusted).rev().take_while(leads_to_newest) {
             match self.derive_from_signers(first, present, note, seen).await {
                 Ok(None) | Err(PolicyDerivationError::NoAnchor) => (),
@@ -91,27 +110,53 @@ impl Client {
         Ok(None)
     }
 
-    async fn derive_from_signers(&self, first: u32, present: &Policy, note: &[u8], seen: &BTreeSet<u64>) -> Derived {
+    async fn derive_from_signers(
+        &self,
+        first: u32,
+        present: &Policy,
+        note: &[u8],
+        seen: &BTreeSet<u64>,
+    ) -> Derived {
         let known = self.known_logs();
         let last = known.newest();
         let mut ended = Signers::new();
         for log in first..last {
             let mut signers = self.of_log(log).prove_signers(log).await?;
-            signers.registrations.extend(known.summaries().get(log as usize).and_then(|summary| summary.last.clone()));
+            signers.registrations.extend(
+                known
+                    .summaries()
+                    .get(log as usize)
+                    .and_then(|summary| summary.last.clone()),
+            );
             ended.insert(log, signers);
         }
         let (nodes, kept) = (self.of_newest_log(), self.kept(first, last).await?);
-        let once = RetryPolicy { within: Duration::ZERO, attempt: self.retry().attempt.min(NODE_TIMEOUT) };
+        let once = RetryPolicy {
+            within: Duration::ZERO,
+            attempt: self.retry().attempt.min(NODE_TIMEOUT),
+        };
         let ask = |node: Self| async move { node.with_retry(once).prove_signers(last).await };
         let requests: JoinSet<_> = nodes.each_node().map(ask).collect();
         let mut lists: Vec<_> = requests.join_all().await.into_iter().flatten().collect();
-        lists.sort_by_key(|list| std::cmp::Reverse((list.registrations.len(), logs::note_size(&list.checkpoint))));
+        lists.sort_by_key(|list| {
+            std::cmp::Reverse((list.registrations.len(), logs::note_size(&list.checkpoint)))
+        });
         let mut found = Ok(None);
         for list in lists {
             let signers: Signers = ended.clone().into_iter().chain([(last, list)]).collect();
-            let commands: BTreeSet<u64> = signers.values().flat_map(|log| &log.registrations).map(|entry| entry.index).collect();
-            if seen.range(logs::first(first)..).all(|index| commands.contains(index)) {
-                found = self.derive_from(&signers, present, note, kept.clone()).await.map(|policy| Some((policy?, commands)));
+            let commands: BTreeSet<u64> = signers
+                .values()
+                .flat_map(|log| &log.registrations)
+                .map(|entry| entry.index)
+                .collect();
+            if seen
+                .range(logs::first(first)..)
+                .all(|index| commands.contains(index))
+            {
+                found = self
+                    .derive_from(&signers, present, note, kept.clone())
+                    .await
+                    .map(|policy| Some((policy?, commands)));
             }
             if matches!(found, Ok(Some(_))) {
                 break;
@@ -120,8 +165,16 @@ impl Client {
         found
     }
 
-    pub(super) async fn prove_signers(&self, log: u32) -> Result<v1::GetRegistrationsResponse, CallError> {
-        self.call(|link: Link| async move { link.cluster_api().prove_signers(v1::ProveSignersRequest { log }).await }).await
+    pub(super) async fn prove_signers(
+        &self,
+        log: u32,
+    ) -> Result<v1::GetRegistrationsResponse, CallError> {
+        self.call(|link: Link| async move {
+            link.cluster_api()
+                .prove_signers(v1::ProveSignersRequest { log })
+                .await
+        })
+        .await
     }
 
     /// Returns `None` if the present policy names a key that no node had.
@@ -132,14 +185,32 @@ impl Client {
         note: &[u8],
         kept: Vec<v1::FormerCheckpoint>,
     ) -> Result<Option<Policy>, PolicyDerivationError> {
-        let Some(((first, _), (_, newest))) = signers.first_key_value().zip(signers.last_key_value()) else { return Ok(None) };
-        let earlier = Vec::from_iter((parse(note)?.size < parse(&newest.checkpoint)?.size).then(|| note.to_vec()));
-        let given = PolicyInputs { present, newest: &newest.checkpoint, earlier: &earlier, kept };
-        let mut replay = RegistryReplay { log: *first, ..given.before_reading() };
+        let Some(((first, _), (_, newest))) =
+            signers.first_key_value().zip(signers.last_key_value())
+        else {
+            return Ok(None);
+        };
+        let earlier = Vec::from_iter(
+            (parse(note)?.size < parse(&newest.checkpoint)?.size).then(|| note.to_vec()),
+        );
+        let given = PolicyInputs {
+            present,
+            newest: &newest.checkpoint,
+            earlier: &earlier,
+            kept,
+        };
+        let mut replay = RegistryReplay {
+            log: *first,
+            ..given.before_reading()
+        };
         for (log, proven) in signers {
             let checkpoint = parse(&proven.checkpoint)?;
             replay.take_proven(*log, &proven.registrations, &checkpoint)?;
-            for older in given.checkpoints().iter().filter(|older| older.origin == checkpoint.origin && older.size <= checkpoint.size) {
+            for older in given
+                .checkpoints()
+                .iter()
+                .filter(|older| older.origin == checkpoint.origin && older.size <= checkpoint.size)
+            {
                 if self.is_prefix(older, &checkpoint).await {
                     replay.roots.insert(older.size, Some(older.root));
                 }
@@ -162,13 +233,20 @@ impl Client {
 }
 
 impl RegistryReplay {
-    /// Applies some entries of one log, in order and from its genesis on, and then skips to its checkpoint.
-    fn take_proven(&mut self, log: u32, entries: &[v1::ProvenEntry], checkpoint: &Checkpoint) -> Result<(), PolicyDerivationError> {
+    /// Applies some entries of one log, in order and from its genesis on, and then skips to its
+    /// checkpoint.
+    fn take_proven(
+        &mut self,
+        log: u32,
+        entries: &[v1::ProvenEntry],
+        checkpoint: &Checkpoint,
+    ) -> Result<(), PolicyDerivationError> {
         let (head, mut next) = (checkpoint.head(), logs::first(log));
         let other_tree = || PolicyDerivationError::OtherTree { size: head.size };
         for (position, proven) in entries.iter().enumerate() {
             let index = EntryIndex(proven.index);
-            let entry = LogEntry::parse(&proven.entry).map_err(|source| PolicyDerivationError::Entry { index, source })?;
+            let entry = LogEntry::parse(&proven.entry)
+                .map_err(|source| PolicyDerivationError::Entry { index, source })?;
             if entry.index != index || index.0 < next {
                 return Err(other_tree());
             }
@@ -190,18 +268,36 @@ impl RegistryReplay {
 }
 
 /// Verifies an entry's inclusion proof, and returns the tree that ends with the entry.
-pub(super) fn proven_head(proven: &v1::ProvenEntry, checkpoint: &Checkpoint) -> Result<TreeHead<LogHash>, PolicyDerivationError> {
+pub(super) fn proven_head(
+    proven: &v1::ProvenEntry,
+    checkpoint: &Checkpoint,
+) -> Result<TreeHead<LogHash>, PolicyDerivationError> {
     let (head, within) = (checkpoint.head(), logs::within(proven.index));
-    let roots = parse_path(&proven.log_path).and_then(|path| fold_path(LogHash::leaf(&proven.entry), LeafIndex(within), head.size, &path));
+    let roots = parse_path(&proven.log_path).and_then(|path| {
+        fold_path(
+            LogHash::leaf(&proven.entry),
+            LeafIndex(within),
+            head.size,
+            &path,
+        )
+    });
     let is_in_log = (logs::start(checkpoint.size.0)..checkpoint.size.0).contains(&proven.index);
-    let roots =
-        roots.ok().filter(|roots| roots.whole == head.root && is_in_log).ok_or(PolicyDerivationError::OtherTree { size: head.size })?;
-    Ok(TreeHead { size: TreeSize(within + 1), root: roots.through_leaf })
+    let roots = roots
+        .ok()
+        .filter(|roots| roots.whole == head.root && is_in_log)
+        .ok_or(PolicyDerivationError::OtherTree { size: head.size })?;
+    Ok(TreeHead {
+        size: TreeSize(within + 1),
+        root: roots.through_leaf,
+    })
 }
 
 /// A checkpoint of an ended log may still lack its path, which the caller adds.
 fn is_trusted(policy: &Policy, note: &[u8]) -> bool {
-    matches!(policy.verify_checkpoint(note), Ok(_) | Err(TrustError::EndedLog { .. }))
+    matches!(
+        policy.verify_checkpoint(note),
+        Ok(_) | Err(TrustError::EndedLog { .. })
+    )
 }
 
 fn keys(policy: &Policy) -> BTreeSet<Vec<u8>> {
@@ -209,11 +305,15 @@ fn keys(policy: &Policy) -> BTreeSet<Vec<u8>> {
 }
 
 fn set_keys<'a>(keys: impl IntoIterator<Item = &'a VerifierKey>) -> BTreeSet<Vec<u8>> {
-    keys.into_iter().map(|key| key.public_key().to_vec()).collect()
+    keys.into_iter()
+        .map(|key| key.public_key().to_vec())
+        .collect()
 }
 
 /// Returns how many of a policy's nodes must cosign.
 fn quorum(policy: &Policy) -> usize {
     let names: Vec<_> = policy.witnesses().map(|(name, _)| name).collect();
-    (0..names.len()).find(|count| policy.is_met_by(&names.iter().copied().take(*count).collect())).unwrap_or(names.len())
+    (0..names.len())
+        .find(|count| policy.is_met_by(&names.iter().copied().take(*count).collect()))
+        .unwrap_or(names.len())
 }

@@ -1,7 +1,9 @@
-//! Replays the registry of a long log from its list of changes, which a state commitment proves to be complete.
+//! Replays the registry of a long log from its list of changes, which a state commitment proves to
+//! be complete.
 //!
-//! That proof counts only under a checkpoint that the present policy trusts: other nodes could commit to a list without a command. Entries
-//! from before apply version 3 are in no such list, and are read whole.
+//! That proof counts only under a checkpoint that the present policy trusts: other nodes could
+//! commit to a list without a command. Entries from before apply version 3 are in no such list, and
+//! are read whole.
 
 use std::{error::Error, time::Duration};
 
@@ -29,12 +31,23 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 type Unavailable = Box<dyn Error + Send + Sync>;
 
 impl Client {
-    /// Returns the registry at the newest checkpoint, or `None` if the log must be read whole. That also decides what went wrong here.
-    pub(super) async fn replay_listed(&self, given: &PolicyInputs<'_>, read: &impl Fn(u64)) -> Option<RegistryReplay> {
-        let newest = parse(given.newest).ok().filter(|newest| newest.size.within_log().0 > LONG_LOG_ENTRIES)?;
+    /// Returns the registry at the newest checkpoint, or `None` if the log must be read whole. That
+    /// also decides what went wrong here.
+    pub(super) async fn replay_listed(
+        &self,
+        given: &PolicyInputs<'_>,
+        read: &impl Fn(u64),
+    ) -> Option<RegistryReplay> {
+        let newest = parse(given.newest)
+            .ok()
+            .filter(|newest| newest.size.within_log().0 > LONG_LOG_ENTRIES)?;
         given.present.verify_checkpoint(given.newest).ok()?;
         let replayed = Box::pin(self.replay_changes(given, &newest, read)).await;
-        replayed.inspect_err(|error| tracing::warn!(%error, "no proven list of changes: reading the whole log")).ok()
+        replayed
+            .inspect_err(
+                |error| tracing::warn!(%error, "no proven list of changes: reading the whole log"),
+            )
+            .ok()
     }
 
     async fn replay_changes(
@@ -49,22 +62,51 @@ impl Client {
         let of_signers = parse(&signers.checkpoint)?;
         self.require_prefix(newest, &of_signers).await?;
 
-        let mut replay = RegistryReplay { log, ..given.before_reading() };
-        let listed = changes.complete.start.clamp(logs::first(log) + 1, newest.size.0)..newest.size.0;
+        let mut replay = RegistryReplay {
+            log,
+            ..given.before_reading()
+        };
+        let listed = changes
+            .complete
+            .start
+            .clamp(logs::first(log) + 1, newest.size.0)..newest.size.0;
         replay.read(self, TreeSize(listed.start), read).await?;
-        self.require_prefix(&Checkpoint { size: replay.size(), root: replay.head().root, ..newest.clone() }, newest).await?;
-        for entry in changes.entries.iter().filter(|entry| listed.contains(&entry.index.0) && matches!(entry.body, Body::Command(_))) {
+        self.require_prefix(
+            &Checkpoint {
+                size: replay.size(),
+                root: replay.head().root,
+                ..newest.clone()
+            },
+            newest,
+        )
+        .await?;
+        for entry in changes.entries.iter().filter(|entry| {
+            listed.contains(&entry.index.0) && matches!(entry.body, Body::Command(_))
+        }) {
             // A command that replaces a set of nodes needs the root of the tree that ends with it.
-            let proven = signers.registrations.iter().find(|proven| proven.index == entry.index.0);
+            let proven = signers
+                .registrations
+                .iter()
+                .find(|proven| proven.index == entry.index.0);
             let sets = replay.replaced.len();
-            replay.proven = proven.map(|proven| proven_head(proven, &of_signers)).transpose()?;
+            replay.proven = proven
+                .map(|proven| proven_head(proven, &of_signers))
+                .transpose()?;
             replay.apply(entry)?;
             if proven.is_none() && replay.replaced.len() > sets {
-                return Err(format!("entry {} changes the nodes, and the list of signers lacks it", entry.index).into());
+                return Err(format!(
+                    "entry {} changes the nodes, and the list of signers lacks it",
+                    entry.index
+                )
+                .into());
             }
         }
         replay.proven = Some(newest.head());
-        for older in given.checkpoints().iter().filter(|older| older.origin == newest.origin && older.size <= newest.size) {
+        for older in given
+            .checkpoints()
+            .iter()
+            .filter(|older| older.origin == newest.origin && older.size <= newest.size)
+        {
             self.require_prefix(older, newest).await?;
             replay.roots.insert(older.size, Some(older.root));
         }
@@ -72,11 +114,27 @@ impl Client {
     }
 
     /// Returns a list that reaches to `newest`.
-    async fn list_changes(&self, given: &PolicyInputs<'_>, newest: &Checkpoint) -> Result<ChangeList, Unavailable> {
+    async fn list_changes(
+        &self,
+        given: &PolicyInputs<'_>,
+        newest: &Checkpoint,
+    ) -> Result<ChangeList, Unavailable> {
         let query = Some(ChangeList::query(logs::log_of(newest.size.0)));
-        let request = &v1::ReadTenantRecordRequest { query, purpose: "derive a trust policy".to_owned(), ..Default::default() };
-        let brief = self.with_retry(RetryPolicy { within: self.retry().attempt, ..self.retry() });
-        let mut stream = brief.call(|link: Link| async move { link.audit_api().read_tenant_record(request.clone()).await }).await?;
+        let request = &v1::ReadTenantRecordRequest {
+            query,
+            purpose: "derive a trust policy".to_owned(),
+            ..Default::default()
+        };
+        let brief = self.with_retry(RetryPolicy {
+            within: self.retry().attempt,
+            ..self.retry()
+        });
+        let mut stream =
+            brief
+                .call(|link: Link| async move {
+                    link.audit_api().read_tenant_record(request.clone()).await
+                })
+                .await?;
         let mut pages = Vec::new();
         while let Some(page) = with_timeout(PAGE_TIMEOUT, stream.message()).await? {
             pages.extend(page.proof);
@@ -85,15 +143,27 @@ impl Client {
         let changes = ChangeList::verify(&pages, &given.present.verify_checkpoint(note)?, note)?;
         self.require_prefix(newest, &parse(note)?).await?;
         if changes.complete.end < newest.size.0 {
-            return Err(format!("the list ends at {}, before the checkpoint", changes.complete.end).into());
+            return Err(format!(
+                "the list ends at {}, before the checkpoint",
+                changes.complete.end
+            )
+            .into());
         }
         Ok(changes)
     }
 
-    async fn require_prefix(&self, older: &Checkpoint, newer: &Checkpoint) -> Result<(), Unavailable> {
+    async fn require_prefix(
+        &self,
+        older: &Checkpoint,
+        newer: &Checkpoint,
+    ) -> Result<(), Unavailable> {
         if older.origin == newer.origin && self.is_prefix(older, newer).await {
             return Ok(());
         }
-        Err(format!("the tree of size {} is not proven to be a prefix of that of size {}", older.size, newer.size).into())
+        Err(format!(
+            "the tree of size {} is not proven to be a prefix of that of size {}",
+            older.size, newer.size
+        )
+        .into())
     }
 }

@@ -30,15 +30,23 @@ impl Client {
         Ok(view)
     }
 
-    /// Fetches a `.session-evidence`: the whole session in all logs, as far as the newest checkpoint covers it.
+    /// Fetches a `.session-evidence`: the whole session in all logs, as far as the newest
+    /// checkpoint covers it.
     ///
     /// # Errors
     /// [`ExportError`].
-    pub async fn session_evidence(&self, session: &SessionName) -> Result<v1::SessionEvidence, ExportError> {
+    pub async fn session_evidence(
+        &self,
+        session: &SessionName,
+    ) -> Result<v1::SessionEvidence, ExportError> {
         let mut evidence = self.evidence_part(session).await?;
         let mut log = logs::number(&evidence.origin);
-        while let Some(before) = log_before(&evidence.earlier.first().unwrap_or(&evidence).members, log) {
-            evidence.earlier.insert(0, self.of_log(before).evidence_part(session).await?);
+        while let Some(before) =
+            log_before(&evidence.earlier.first().unwrap_or(&evidence).members, log)
+        {
+            evidence
+                .earlier
+                .insert(0, self.of_log(before).evidence_part(session).await?);
             log = before;
         }
         evidence.loss_reports = self.loss_reports(&evidence.tenant_id).await?;
@@ -46,19 +54,28 @@ impl Client {
         Ok(evidence)
     }
 
-    /// Lists the first `limit` sessions of a tenant, summed up over all logs, or in the selected one. Nothing is proven.
-    /// Also returns the size up to which the last of these logs is covered.
+    /// Lists the first `limit` sessions of a tenant, summed up over all logs, or in the selected
+    /// one. Nothing is proven. Also returns the size up to which the last of these logs is covered.
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn sessions(&self, tenant: &str, limit: usize) -> Result<(Vec<v1::SessionSummary>, TreeSize), CallError> {
-        let (mut all, mut log) = (BTreeMap::<_, v1::SessionSummary>::new(), self.selected_log().unwrap_or(0));
+    pub async fn sessions(
+        &self,
+        tenant: &str,
+        limit: usize,
+    ) -> Result<(Vec<v1::SessionSummary>, TreeSize), CallError> {
+        let (mut all, mut log) = (
+            BTreeMap::<_, v1::SessionSummary>::new(),
+            self.selected_log().unwrap_or(0),
+        );
         loop {
             let (sessions, covered) = self.of_log(log).sessions_of_log(tenant, limit).await?;
             for mut session in sessions {
                 // The nodes' order, in which each log has cut its list: shorter ids first.
                 let key = (session.session_id.len(), session.session_id.clone());
-                session.entries = session.entries.saturating_add(all.get(&key).map_or(0, |earlier| earlier.entries));
+                session.entries = session
+                    .entries
+                    .saturating_add(all.get(&key).map_or(0, |earlier| earlier.entries));
                 all.insert(key, session);
             }
             if self.selected_log().is_some() || log >= self.newest_log() {
@@ -68,16 +85,24 @@ impl Client {
         }
     }
 
-    async fn sessions_of_log(&self, tenant: &str, limit: usize) -> Result<(Vec<v1::SessionSummary>, TreeSize), CallError> {
+    async fn sessions_of_log(
+        &self,
+        tenant: &str,
+        limit: usize,
+    ) -> Result<(Vec<v1::SessionSummary>, TreeSize), CallError> {
         let (mut found, mut after, mut covered) = (Vec::new(), String::new(), u64::MAX);
         loop {
             let call = |link: Link| {
-                let request =
-                    v1::ListSessionsRequest { tenant_id: tenant.to_owned(), after_session_id: after.clone(), page_size: PAGE_SIZE };
+                let request = v1::ListSessionsRequest {
+                    tenant_id: tenant.to_owned(),
+                    after_session_id: after.clone(),
+                    page_size: PAGE_SIZE,
+                };
                 async move { link.audit_api().list_sessions(request).await }
             };
             let page = self.call(call).await?;
-            // Each page may be under another checkpoint: what the smallest covers is in all of them.
+            // Each page may be under another checkpoint: what the smallest covers is in all of
+            // them.
             covered = covered.min(page.checkpoint_size);
             found.extend(page.sessions);
             if found.len() >= limit || page.next_after.is_empty() {
@@ -87,11 +112,15 @@ impl Client {
         }
     }
 
-    /// Fetches an `.inherited-rows` file: rows of a table that `log` left to its successor, from a key on.
+    /// Fetches an `.inherited-rows` file: rows of a table that `log` left to its successor, from a
+    /// key on.
     ///
     /// # Errors
     /// [`ExportError`], also when there is no such row.
-    pub async fn inherited_rows(&self, request: &v1::ProveRowsRequest) -> Result<InheritedRows, ExportError> {
+    pub async fn inherited_rows(
+        &self,
+        request: &v1::ProveRowsRequest,
+    ) -> Result<InheritedRows, ExportError> {
         if request.log >= self.learn_logs().await?.newest() {
             return Err(ExportError::Missing("successor of that log"));
         }
@@ -103,11 +132,20 @@ impl Client {
         if rows.is_empty() {
             return Err(ExportError::Missing("row of that table"));
         }
-        Ok(InheritedRows { rows, genesis: self.tlog_proof(EntryIndex(logs::first(request.log + 1))).await? })
+        Ok(InheritedRows {
+            rows,
+            genesis: self
+                .tlog_proof(EntryIndex(logs::first(request.log + 1)))
+                .await?,
+        })
     }
 
-    /// Calls the selected log, or else each log from the newest back, until one knows the session. Returns that log's client too.
-    pub(super) async fn in_newest_with_session<T, F, Fut>(&self, mut call: F) -> Result<(Self, T), CallError>
+    /// Calls the selected log, or else each log from the newest back, until one knows the session.
+    /// Returns that log's client too.
+    pub(super) async fn in_newest_with_session<T, F, Fut>(
+        &self,
+        mut call: F,
+    ) -> Result<(Self, T), CallError>
     where
         F: FnMut(Link) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
@@ -119,8 +157,13 @@ impl Client {
         loop {
             let client = self.of_log(log);
             match client.call(&mut call).await {
-                _ if self.newest_log() > newest => (newest, log) = (self.newest_log(), self.newest_log()),
-                Err(CallError::Refused(Refusal { reason: Reason::UnknownSession, .. })) if log > 0 => log -= 1,
+                _ if self.newest_log() > newest => {
+                    (newest, log) = (self.newest_log(), self.newest_log())
+                }
+                Err(CallError::Refused(Refusal {
+                    reason: Reason::UnknownSession,
+                    ..
+                })) if log > 0 => log -= 1,
                 answer => return Ok((client, answer?)),
             }
         }
@@ -131,9 +174,19 @@ impl Client {
         let (known, log) = (self.known_logs(), logs::log_of(index.0));
         match (error, known.end(log).filter(|end| index.0 >= end.size)) {
             (CallError::Refused(refusal), Some(end)) if !refusal.is_denial() => {
-                let fate = if end.loss().is_some_and(|loss| loss.lost().contains(&index.0)) { "is lost" } else { "is in no log" };
-                let message =
-                    format!("entry {index} {fate}: log {log} ends at size {}, and the next begins at {}", end.size, logs::first(log + 1));
+                let fate = if end
+                    .loss()
+                    .is_some_and(|loss| loss.lost().contains(&index.0))
+                {
+                    "is lost"
+                } else {
+                    "is in no log"
+                };
+                let message = format!(
+                    "entry {index} {fate}: log {log} ends at size {}, and the next begins at {}",
+                    end.size,
+                    logs::first(log + 1)
+                );
                 CallError::Refused(Refusal { message, ..refusal })
             }
             (error, _) => error,
@@ -143,5 +196,8 @@ impl Client {
 
 /// Returns the log from which the first of these members of `log` continues its session.
 fn log_before(members: &[v1::SessionMember], log: u32) -> Option<u32> {
-    Some(logs::log_of(continued_by(&members.first()?.entry)?.last_index)).filter(|before| *before < log)
+    Some(logs::log_of(
+        continued_by(&members.first()?.entry)?.last_index,
+    ))
+    .filter(|before| *before < log)
 }

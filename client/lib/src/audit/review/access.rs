@@ -52,32 +52,55 @@ pub enum PurposeDeclared {
 }
 
 /// Reviews an agent from all entries that carry it, and the purposes that are declared.
-pub fn review_access<'a>(entries: impl IntoIterator<Item = &'a LogEntry>, declared: &[v1::DeclarePurpose]) -> AccessReview {
+pub fn review_access<'a>(
+    entries: impl IntoIterator<Item = &'a LogEntry>,
+    declared: &[v1::DeclarePurpose],
+) -> AccessReview {
     let mut review = AccessReview::default();
     let (mut issued, mut shown) = (BTreeSet::new(), BTreeSet::new());
     for entry in entries {
         let Some(event) = &entry.event else { continue };
         for purpose in entry.purpose_ids() {
             let is_declared = declared.iter().any(|it| it.purpose_id == purpose);
-            review.purposes.insert(purpose.to_owned(), if is_declared { PurposeDeclared::Yes } else { PurposeDeclared::No });
+            review.purposes.insert(
+                purpose.to_owned(),
+                if is_declared {
+                    PurposeDeclared::Yes
+                } else {
+                    PurposeDeclared::No
+                },
+            );
         }
         if !matches!(event.body, Some(Body::CredentialIssued(_))) {
             shown.extend(entry.credential_id().map(str::to_owned));
         }
         match &event.body {
-            Some(Body::CredentialIssued(it)) => issued.extend(it.credential.iter().map(|it| it.credential_id.clone())),
-            Some(Body::CredentialUsed(it)) => shown.extend(it.credential.iter().map(|it| it.credential_id.clone())),
-            Some(Body::ActionIntent(it)) if is_allowed(entry) && entry.same_call_as().is_none() => review.note(entry, it),
+            Some(Body::CredentialIssued(it)) => {
+                issued.extend(it.credential.iter().map(|it| it.credential_id.clone()))
+            }
+            Some(Body::CredentialUsed(it)) => {
+                shown.extend(it.credential.iter().map(|it| it.credential_id.clone()))
+            }
+            Some(Body::ActionIntent(it)) if is_allowed(entry) && entry.same_call_as().is_none() => {
+                review.note(entry, it)
+            }
             Some(_) | None => (),
         }
     }
-    review.credentials_not_used = issued.difference(&shown).filter(|id| !id.is_empty()).cloned().collect();
+    review.credentials_not_used = issued
+        .difference(&shown)
+        .filter(|id| !id.is_empty())
+        .cloned()
+        .collect();
     review.compare(declared);
     review
 }
 
 pub(super) fn is_allowed(entry: &LogEntry) -> bool {
-    entry.decision.as_ref().is_some_and(|it| it.verdict() == v1::Verdict::Allow)
+    entry
+        .decision
+        .as_ref()
+        .is_some_and(|it| it.verdict() == v1::Verdict::Allow)
 }
 
 impl AccessReview {
@@ -86,33 +109,66 @@ impl AccessReview {
         let last = (entry.index, entry.committed_unix_ns);
         let add = |uses: &mut BTreeMap<String, Usage>, name: &str| {
             if !name.is_empty() {
-                let known = uses.entry(name.to_owned()).or_insert(Usage { times: 0, tier, last });
-                *known = Usage { times: known.times + 1, tier: known.tier.max(tier), last };
+                let known = uses.entry(name.to_owned()).or_insert(Usage {
+                    times: 0,
+                    tier,
+                    last,
+                });
+                *known = Usage {
+                    times: known.times + 1,
+                    tier: known.tier.max(tier),
+                    last,
+                };
             }
         };
-        add(&mut self.tools, intent.tool.as_ref().map_or("", |it| &it.name));
-        intent.resources.iter().for_each(|it| add(&mut self.resources, &it.uri));
+        add(
+            &mut self.tools,
+            intent.tool.as_ref().map_or("", |it| &it.name),
+        );
+        intent
+            .resources
+            .iter()
+            .for_each(|it| add(&mut self.resources, &it.uri));
     }
 
     fn compare(&mut self, declared: &[v1::DeclarePurpose]) {
-        let granting: Vec<_> = declared.iter().filter(|it| self.purposes.contains_key(&it.purpose_id)).collect();
+        let granting: Vec<_> = declared
+            .iter()
+            .filter(|it| self.purposes.contains_key(&it.purpose_id))
+            .collect();
         self.any_tool = granting.iter().any(|it| it.allowed_tools.is_empty());
         self.any_resource = granting.iter().any(|it| it.allowed_resources.is_empty());
         let tools: BTreeSet<&String> = granting.iter().flat_map(|it| &it.allowed_tools).collect();
-        let uris: BTreeSet<&String> = granting.iter().flat_map(|it| &it.allowed_resources).collect();
-        self.tools_not_used = tools.iter().filter(|it| !self.tools.contains_key(**it)).map(|it| (*it).clone()).collect();
+        let uris: BTreeSet<&String> = granting
+            .iter()
+            .flat_map(|it| &it.allowed_resources)
+            .collect();
+        self.tools_not_used = tools
+            .iter()
+            .filter(|it| !self.tools.contains_key(**it))
+            .map(|it| (*it).clone())
+            .collect();
         let is_used = |allowed: &str| self.resources.keys().any(|uri| covers(allowed, uri));
-        self.resources_not_used = uris.iter().filter(|it| !is_used(it)).map(|it| (*it).clone()).collect();
+        self.resources_not_used = uris
+            .iter()
+            .filter(|it| !is_used(it))
+            .map(|it| (*it).clone())
+            .collect();
         if !self.any_tool {
             self.tools_not_granted = riskiest_first(&self.tools, |name| tools.contains(name));
         }
         if !self.any_resource {
-            self.resources_not_granted = riskiest_first(&self.resources, |uri| uris.iter().any(|allowed| covers(allowed, uri)));
+            self.resources_not_granted = riskiest_first(&self.resources, |uri| {
+                uris.iter().any(|allowed| covers(allowed, uri))
+            });
         }
     }
 }
 
-fn riskiest_first(uses: &BTreeMap<String, Usage>, is_granted: impl Fn(&String) -> bool) -> Vec<String> {
+fn riskiest_first(
+    uses: &BTreeMap<String, Usage>,
+    is_granted: impl Fn(&String) -> bool,
+) -> Vec<String> {
     let mut found: Vec<_> = uses.iter().filter(|(name, _)| !is_granted(name)).collect();
     found.sort_by_key(|(_, of)| (std::cmp::Reverse(of.tier), std::cmp::Reverse(of.last)));
     found.into_iter().map(|(name, _)| name.clone()).collect()
@@ -120,5 +176,7 @@ fn riskiest_first(uses: &BTreeMap<String, Usage>, is_granted: impl Fn(&String) -
 
 /// Returns whether an allowed URI, or URI prefix ending in `*`, matches a URI.
 fn covers(allowed: &str, uri: &str) -> bool {
-    allowed.strip_suffix('*').map_or(allowed == uri, |beginning| uri.starts_with(beginning))
+    allowed
+        .strip_suffix('*')
+        .map_or(allowed == uri, |beginning| uri.starts_with(beginning))
 }

@@ -1,4 +1,5 @@
-//! The authority that a session accumulates: each credential adds to it, and only expiry removes any.
+//! The authority that a session accumulates: each credential adds to it, and only expiry removes
+//! any.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,10 +48,20 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
     let mut authority = Authority::default();
     for entry in entries {
         let Some(event) = &entry.event else { continue };
-        if let Some(credential) = event.attribution.as_ref().and_then(|it| it.credential.as_ref()) {
+        if let Some(credential) = event
+            .attribution
+            .as_ref()
+            .and_then(|it| it.credential.as_ref())
+        {
             authority.used(entry.index, credential);
         } else if let Some(id) = entry.credential_id() {
-            authority.used(entry.index, &v1::Credential { credential_id: id.to_owned(), ..Default::default() });
+            authority.used(
+                entry.index,
+                &v1::Credential {
+                    credential_id: id.to_owned(),
+                    ..Default::default()
+                },
+            );
         }
         match &event.body {
             Some(Body::CredentialIssued(it)) => {
@@ -59,17 +70,32 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
                 }
             }
             Some(Body::CredentialUsed(it)) => {
-                it.credential.iter().for_each(|it| authority.used(entry.index, it));
+                it.credential
+                    .iter()
+                    .for_each(|it| authority.used(entry.index, it));
                 it.target.iter().for_each(|it| authority.touch(it));
             }
             Some(Body::ActionIntent(it)) => {
-                authority.tools.extend(it.tool.iter().map(|it| it.name.clone()).filter(|it| !it.is_empty()));
+                authority.tools.extend(
+                    it.tool
+                        .iter()
+                        .map(|it| it.name.clone())
+                        .filter(|it| !it.is_empty()),
+                );
                 it.resources.iter().for_each(|it| authority.touch(it));
             }
-            Some(Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|it| it.resource.as_ref()).for_each(|it| authority.touch(it)),
+            Some(Body::ActionOutcome(it)) => it
+                .accesses
+                .iter()
+                .filter_map(|it| it.resource.as_ref())
+                .for_each(|it| authority.touch(it)),
             Some(Body::DataAccess(it)) => it.resource.iter().for_each(|it| authority.touch(it)),
-            Some(Body::SubAgentSpawned(it)) => authority.spawned.extend(Some(it.child_session_id.clone()).filter(|it| !it.is_empty())),
-            Some(Body::HandedOff(it)) => authority.spawned.extend(Some(it.to_session_id.clone()).filter(|it| !it.is_empty())),
+            Some(Body::SubAgentSpawned(it)) => authority
+                .spawned
+                .extend(Some(it.child_session_id.clone()).filter(|it| !it.is_empty())),
+            Some(Body::HandedOff(it)) => authority
+                .spawned
+                .extend(Some(it.to_session_id.clone()).filter(|it| !it.is_empty())),
             Some(_) | None => (),
         }
     }
@@ -77,15 +103,24 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
 }
 
 impl Authority {
-    /// Merges a credential's reported attributes. One without an id cannot be told from others, and is ignored.
+    /// Merges a credential's reported attributes. One without an id cannot be told from others, and
+    /// is ignored.
     fn hold(&mut self, credential: &v1::Credential) -> Option<&mut HeldCredential> {
         if credential.credential_id.is_empty() {
             return None;
         }
         self.scopes.extend(credential.scopes.iter().cloned());
-        self.audiences.extend(Some(credential.audience.clone()).filter(|it| !it.is_empty()));
-        let held = self.credentials.entry(credential.credential_id.clone()).or_default();
-        held.kind = if credential.kind == 0 { held.kind } else { credential.kind() };
+        self.audiences
+            .extend(Some(credential.audience.clone()).filter(|it| !it.is_empty()));
+        let held = self
+            .credentials
+            .entry(credential.credential_id.clone())
+            .or_default();
+        held.kind = if credential.kind == 0 {
+            held.kind
+        } else {
+            credential.kind()
+        };
         held.scopes.extend(credential.scopes.iter().cloned());
         if !credential.audience.is_empty() {
             held.audience.clone_from(&credential.audience);
@@ -101,7 +136,9 @@ impl Authority {
     }
 
     fn touch(&mut self, resource: &v1::Resource) {
-        self.resources.extend(Some(resource.uri.clone()).filter(|it| !it.is_empty()));
-        self.systems.extend(Some(resource.system.clone()).filter(|it| !it.is_empty()));
+        self.resources
+            .extend(Some(resource.uri.clone()).filter(|it| !it.is_empty()));
+        self.systems
+            .extend(Some(resource.system.clone()).filter(|it| !it.is_empty()));
     }
 }

@@ -1,4 +1,5 @@
-//! Attribution coverage: how many events name a person or service, an agent, and verified delegation hops.
+//! Attribution coverage: how many events name a person or service, an agent, and verified
+//! delegation hops.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,10 @@ pub fn coverage_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Cover
                 coverage.with_purpose += u64::from(entry.purpose_ids().next().is_some());
                 coverage.again += u64::from(entry.same_call_as().is_some());
             }
-            None => coverage.rejected += u64::from(matches!(entry.body, v1::entry_core::Body::Rejection(_))),
+            None => {
+                coverage.rejected +=
+                    u64::from(matches!(entry.body, v1::entry_core::Body::Rejection(_)))
+            }
         }
     }
     coverage
@@ -51,14 +55,31 @@ impl Coverage {
     fn count(&mut self, event: &v1::Event) {
         self.events += 1;
         *self.vantages.entry(event.vantage()).or_default() += 1;
-        let Some(attribution) = &event.attribution else { return };
-        let is_named = attribution.initiator.as_ref().is_some_and(|it| !it.subject.is_empty());
-        self.attributed += u64::from(is_named && attribution.agent.as_ref().is_some_and(|it| !it.agent_id.is_empty()));
-        let is_asserted = attribution.delegation.iter().any(|hop| hop.proof() != v1::HopProof::Verified);
+        let Some(attribution) = &event.attribution else {
+            return;
+        };
+        let is_named = attribution
+            .initiator
+            .as_ref()
+            .is_some_and(|it| !it.subject.is_empty());
+        self.attributed += u64::from(
+            is_named
+                && attribution
+                    .agent
+                    .as_ref()
+                    .is_some_and(|it| !it.agent_id.is_empty()),
+        );
+        let is_asserted = attribution
+            .delegation
+            .iter()
+            .any(|hop| hop.proof() != v1::HopProof::Verified);
         self.delegation_asserted += u64::from(is_asserted);
         self.delegation_verified += u64::from(!attribution.delegation.is_empty() && !is_asserted);
         if attribution.unattributed() != v1::UnattributedReason::Unspecified {
-            *self.unattributed.entry(attribution.unattributed()).or_default() += 1;
+            *self
+                .unattributed
+                .entry(attribution.unattributed())
+                .or_default() += 1;
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Gap analysis of a collector's sequence numbers: epochs that were not closed cleanly, events that it reports as dropped, and late or
-//! missing heartbeats. Silence does not prove that nothing happened; this shows where the collector was silent.
+//! Gap analysis of a collector's sequence numbers: epochs that were not closed cleanly, events that
+//! it reports as dropped, and late or missing heartbeats. Silence does not prove that nothing
+//! happened; this shows where the collector was silent.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,8 @@ pub struct EpochNumbering {
     pub events: u64,
     /// Events that were refused, each with an entry that says so.
     pub rejected: u64,
-    /// Whether it ended with a closing batch. If not, the collector's remaining events were lost or are still to come.
+    /// Whether it ended with a closing batch. If not, the collector's remaining events were lost or
+    /// are still to come.
     pub closed: bool,
 }
 
@@ -37,17 +39,26 @@ pub struct CollectorNumbering {
     pub heartbeats: u64,
     /// Events that it says it had to drop.
     pub dropped: u64,
-    /// Heartbeats whose event count differs from the events recorded since the previous one: index, reported count, actual count.
+    /// Heartbeats whose event count differs from the events recorded since the previous one: index,
+    /// reported count, actual count.
     pub miscounted: Vec<(EntryIndex, u64, u64)>,
-    /// Silences longer than the threshold: the entry before, the entry after, and the duration in nanoseconds.
+    /// Silences longer than the threshold: the entry before, the entry after, and the duration in
+    /// nanoseconds.
     pub silences: Vec<(EntryIndex, EntryIndex, u64)>,
     /// Entries that record two different batches signed for one position.
     pub equivocations: Vec<EntryIndex>,
 }
 
-/// Reads every entry of a collector, in log order. A silence counts when it is longer than `silence_max_ns`.
-pub fn numbering_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>, silence_max_ns: u64) -> CollectorNumbering {
-    let mut reading = NumberingBuilder { silence_max_ns, ..NumberingBuilder::default() };
+/// Reads every entry of a collector, in log order. A silence counts when it is longer than
+/// `silence_max_ns`.
+pub fn numbering_of<'a>(
+    entries: impl IntoIterator<Item = &'a LogEntry>,
+    silence_max_ns: u64,
+) -> CollectorNumbering {
+    let mut reading = NumberingBuilder {
+        silence_max_ns,
+        ..NumberingBuilder::default()
+    };
     for entry in entries {
         reading.take(entry);
     }
@@ -69,12 +80,18 @@ impl NumberingBuilder {
         if let Some((before, then)) = self.last.replace((entry.index, now))
             && now.saturating_sub(then) > self.silence_max_ns
         {
-            self.numbering.silences.push((before, entry.index, now.saturating_sub(then)));
+            self.numbering
+                .silences
+                .push((before, entry.index, now.saturating_sub(then)));
         }
         match &entry.body {
             EntryBody::LaneOpened(it) => {
                 let lane = it.request.as_ref().map_or(0, |it| it.lane);
-                self.numbering.epochs.entry((lane, it.epoch)).or_default().opened = Some(entry.index);
+                self.numbering
+                    .epochs
+                    .entry((lane, it.epoch))
+                    .or_default()
+                    .opened = Some(entry.index);
             }
             EntryBody::LaneClosed(it) => {
                 if let Some(epoch) = it.at.as_ref().map(|at| self.at(at)) {
@@ -100,9 +117,17 @@ impl NumberingBuilder {
 
     /// Returns the epoch of a batch position, and records any skipped sequence numbers.
     fn at(&mut self, at: &v1::BatchPosition) -> &mut EpochNumbering {
-        let epoch = self.numbering.epochs.entry((at.lane, at.epoch)).or_default();
+        let epoch = self
+            .numbering
+            .epochs
+            .entry((at.lane, at.epoch))
+            .or_default();
         // Where the entries begin in the middle of an epoch, what came before is not missing.
-        let expected = if epoch.batches == 0 && epoch.opened.is_none() { at.sequence } else { epoch.batches + 1 };
+        let expected = if epoch.batches == 0 && epoch.opened.is_none() {
+            at.sequence
+        } else {
+            epoch.batches + 1
+        };
         epoch.missing.extend((expected..at.sequence).take(1_000));
         epoch.batches = epoch.batches.max(at.sequence);
         epoch
@@ -117,7 +142,11 @@ impl NumberingBuilder {
         self.numbering.heartbeats += 1;
         self.numbering.dropped = self.numbering.dropped.saturating_add(it.dropped_since_last);
         if self.has_begun && it.events_since_last != self.since_heartbeat {
-            self.numbering.miscounted.push((entry.index, it.events_since_last, self.since_heartbeat));
+            self.numbering.miscounted.push((
+                entry.index,
+                it.events_since_last,
+                self.since_heartbeat,
+            ));
         }
         (self.has_begun, self.since_heartbeat) = (true, 0);
     }

@@ -1,4 +1,5 @@
-//! Least privilege from use: the narrowest purpose that has room for what an agent was allowed to do.
+//! Least privilege from use: the narrowest purpose that has room for what an agent was allowed to
+//! do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,78 +14,148 @@ const PATTERNS_MAX: usize = 32;
 /// This many resources side by side stand for all of their kind.
 const SIBLINGS_MIN: usize = 3;
 
-/// Returns the events of an agent and of the sub-agents of its sessions, which its purpose would limit too. `entries` are in log order.
+/// Returns the events of an agent and of the sub-agents of its sessions, which its purpose would
+/// limit too. `entries` are in log order.
 #[must_use]
 pub fn agent_entries<'a>(entries: &'a [LogEntry], agent: &str) -> Vec<&'a LogEntry> {
     let mut sessions = BTreeSet::new();
     let is_own = |entry: &&'a LogEntry| {
-        let Some(event) = &entry.event else { return false };
-        let (session, parent) = event.session.as_ref().map_or(("", ""), |it| (it.session_id.as_str(), it.parent_session_id.as_str()));
-        let is_agent = event.attribution.as_ref().and_then(|by| by.agent.as_ref()).is_some_and(|it| it.agent_id == agent);
+        let Some(event) = &entry.event else {
+            return false;
+        };
+        let (session, parent) = event.session.as_ref().map_or(("", ""), |it| {
+            (it.session_id.as_str(), it.parent_session_id.as_str())
+        });
+        let is_agent = event
+            .attribution
+            .as_ref()
+            .and_then(|by| by.agent.as_ref())
+            .is_some_and(|it| it.agent_id == agent);
         let is_own = is_agent || sessions.contains(session) || sessions.contains(parent);
-        let child = if let Some(Body::SubAgentSpawned(spawned)) = &event.body { spawned.child_session_id.as_str() } else { "" };
-        sessions.extend([session, child].into_iter().filter(|id| is_own && !id.is_empty()));
+        let child = if let Some(Body::SubAgentSpawned(spawned)) = &event.body {
+            spawned.child_session_id.as_str()
+        } else {
+            ""
+        };
+        sessions.extend(
+            [session, child]
+                .into_iter()
+                .filter(|id| is_own && !id.is_empty()),
+        );
         is_own
     };
     entries.iter().filter(is_own).collect()
 }
 
-/// Returns the limits that the allowed events among `entries` keep to. History was never allowed, so it counts for nothing.
+/// Returns the limits that the allowed events among `entries` keep to. History was never allowed,
+/// so it counts for nothing.
 pub fn propose_purpose<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> v1::DeclarePurpose {
-    let (mut tools, mut resources, mut amount_max_minor, mut intents) = (BTreeSet::new(), Vec::new(), 0, BTreeSet::new());
-    for event in entries.into_iter().filter(|entry| is_allowed(entry)).filter_map(|entry| entry.event.as_ref()) {
+    let (mut tools, mut resources, mut amount_max_minor, mut intents) =
+        (BTreeSet::new(), Vec::new(), 0, BTreeSet::new());
+    for event in entries
+        .into_iter()
+        .filter(|entry| is_allowed(entry))
+        .filter_map(|entry| entry.event.as_ref())
+    {
         match &event.body {
             Some(Body::ActionIntent(intent)) => {
                 intents.insert(&event.event_id);
-                tools.extend(intent.tool.iter().map(|tool| tool.name.clone()).filter(|name| !name.is_empty()));
+                tools.extend(
+                    intent
+                        .tool
+                        .iter()
+                        .map(|tool| tool.name.clone())
+                        .filter(|name| !name.is_empty()),
+                );
                 resources.extend(&intent.resources);
                 amount_max_minor = amount_max_minor.max(intent.amount_minor);
             }
             Some(Body::ActionOutcome(outcome)) if intents.contains(&outcome.intent_event_id) => {
-                resources.extend(outcome.accesses.iter().filter_map(|access| access.resource.as_ref()));
+                resources.extend(
+                    outcome
+                        .accesses
+                        .iter()
+                        .filter_map(|access| access.resource.as_ref()),
+                );
             }
             Some(Body::DataAccess(access)) => resources.extend(&access.resource),
             _ => {}
         }
     }
-    let distinct = |of: fn(&v1::Resource) -> &String| resources.iter().map(|it| of(it)).filter(|it| !it.is_empty()).cloned().collect();
+    let distinct = |of: fn(&v1::Resource) -> &String| {
+        resources
+            .iter()
+            .map(|it| of(it))
+            .filter(|it| !it.is_empty())
+            .cloned()
+            .collect()
+    };
     let regions: BTreeSet<_> = distinct(|it| &it.region);
     v1::DeclarePurpose {
         allowed_tools: tools.into_iter().collect(),
         allowed_resources: patterns(distinct(|it| &it.uri)),
-        classification_max: resources.iter().map(|it| it.classification).max().unwrap_or(0),
+        classification_max: resources
+            .iter()
+            .map(|it| it.classification)
+            .max()
+            .unwrap_or(0),
         regions: regions.into_iter().collect(),
         amount_max_minor,
         ..Default::default()
     }
 }
 
-/// Replaces ids, and names with enough siblings, by a star. If that leaves too many patterns, those that share the most are joined.
+/// Replaces ids, and names with enough siblings, by a star. If that leaves too many patterns, those
+/// that share the most are joined.
 fn patterns(uris: BTreeSet<String>) -> Vec<String> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    uris.iter().for_each(|uri| groups.entry(parent(uri)).or_default().push(uri));
+    uris.iter()
+        .for_each(|uri| groups.entry(parent(uri)).or_default().push(uri));
     let of_group = |(parent, uris): (&str, Vec<&String>)| {
-        let has_id = uris.iter().any(|uri| uri.split_at(parent.len()).1.contains(|letter: char| letter.is_ascii_digit()));
+        let has_id = uris.iter().any(|uri| {
+            uri.split_at(parent.len())
+                .1
+                .contains(|letter: char| letter.is_ascii_digit())
+        });
         // A scheme with slashes is followed by a host, and hosts are not of one kind.
-        let is_kind = (has_id || uris.len() >= SIBLINGS_MIN) && !parent.is_empty() && !parent.ends_with("//");
-        if is_kind { vec![format!("{parent}*")] } else { uris.into_iter().cloned().collect() }
+        let is_kind =
+            (has_id || uris.len() >= SIBLINGS_MIN) && !parent.is_empty() && !parent.ends_with("//");
+        if is_kind {
+            vec![format!("{parent}*")]
+        } else {
+            uris.into_iter().cloned().collect()
+        }
     };
     let mut patterns = without_covered(groups.into_iter().flat_map(of_group).collect());
     while patterns.len() > PATTERNS_MAX {
         let mut counts = BTreeMap::<_, usize>::new();
-        patterns.iter().flat_map(|pattern| stems(pattern)).for_each(|stem| *counts.entry(stem).or_default() += 1);
-        let shared = counts.iter().filter(|(_, count)| **count > 1).map(|(stem, _)| *stem);
+        patterns
+            .iter()
+            .flat_map(|pattern| stems(pattern))
+            .for_each(|stem| *counts.entry(stem).or_default() += 1);
+        let shared = counts
+            .iter()
+            .filter(|(_, count)| **count > 1)
+            .map(|(stem, _)| *stem);
         let deepest = shared.clone().map(|(depth, _)| depth).max();
-        let wider = shared.filter(|(depth, _)| Some(*depth) == deepest).map(|(_, stem)| format!("{stem}*"));
+        let wider = shared
+            .filter(|(depth, _)| Some(*depth) == deepest)
+            .map(|(_, stem)| format!("{stem}*"));
         patterns = without_covered(patterns.iter().cloned().chain(wider).collect());
     }
     patterns
 }
 
-/// Returns the beginnings of a pattern that end with a separator, from the empty one on, each with its depth.
+/// Returns the beginnings of a pattern that end with a separator, from the empty one on, each with
+/// its depth.
 fn stems(pattern: &str) -> impl Iterator<Item = (usize, &str)> {
-    let ends = pattern.match_indices(['/', ':']).map(|(start, _)| start + 1);
-    std::iter::once(0).chain(ends).map(|end| pattern.split_at(end).0).enumerate()
+    let ends = pattern
+        .match_indices(['/', ':'])
+        .map(|(start, _)| start + 1);
+    std::iter::once(0)
+        .chain(ends)
+        .map(|end| pattern.split_at(end).0)
+        .enumerate()
 }
 
 /// Returns a URI up to its last separator.
@@ -93,12 +164,23 @@ fn parent(uri: &str) -> &str {
 }
 
 fn without_covered(patterns: BTreeSet<String>) -> Vec<String> {
-    let stems: BTreeSet<_> = patterns.iter().filter_map(|pattern| pattern.strip_suffix('*')).collect();
+    let stems: BTreeSet<_> = patterns
+        .iter()
+        .filter_map(|pattern| pattern.strip_suffix('*'))
+        .collect();
     let is_covered = |pattern: &str| {
-        let mut beginnings = pattern.char_indices().map(|(end, _)| pattern.split_at(end).0);
-        beginnings.any(|beginning| stems.contains(beginning) && pattern.strip_suffix('*') != Some(beginning))
+        let mut beginnings = pattern
+            .char_indices()
+            .map(|(end, _)| pattern.split_at(end).0);
+        beginnings.any(|beginning| {
+            stems.contains(beginning) && pattern.strip_suffix('*') != Some(beginning)
+        })
     };
-    patterns.iter().filter(|pattern| !is_covered(pattern)).cloned().collect()
+    patterns
+        .iter()
+        .filter(|pattern| !is_covered(pattern))
+        .cloned()
+        .collect()
 }
 
 #[cfg(test)]
@@ -108,15 +190,30 @@ mod tests {
     #[test]
     fn ids_and_siblings_become_a_star_and_hosts_do_not() {
         let of = |uris: &str| patterns(uris.split(' ').map(str::to_owned).collect()).join(" ");
-        assert_eq!(of("crm://orders/17 crm://orders/17/notes db://hr/holidays"), "crm://orders/* db://hr/holidays");
-        assert_eq!(of("file:src/a file:src/b file:src/c file:README"), "file:README file:src/*");
-        assert_eq!(of("https://a1.example https://b.example https://c.example"), "https://a1.example https://b.example https://c.example");
+        assert_eq!(
+            of("crm://orders/17 crm://orders/17/notes db://hr/holidays"),
+            "crm://orders/* db://hr/holidays"
+        );
+        assert_eq!(
+            of("file:src/a file:src/b file:src/c file:README"),
+            "file:README file:src/*"
+        );
+        assert_eq!(
+            of("https://a1.example https://b.example https://c.example"),
+            "https://a1.example https://b.example https://c.example"
+        );
     }
 
     #[test]
     fn too_many_patterns_are_widened_and_still_cover_everything() {
-        let uris: BTreeSet<_> = (0..200).map(|number| format!("file:src/m{number}/lib")).chain(["db://hr/holidays".to_owned()]).collect();
+        let uris: BTreeSet<_> = (0..200)
+            .map(|number| format!("file:src/m{number}/lib"))
+            .chain(["db://hr/holidays".to_owned()])
+            .collect();
         assert_eq!(patterns(uris), ["db://hr/holidays", "file:src/*"]);
-        assert_eq!(patterns((0..40).map(|number| format!("name{number}")).collect()), ["*"]);
+        assert_eq!(
+            patterns((0..40).map(|number| format!("name{number}")).collect()),
+            ["*"]
+        );
     }
 }

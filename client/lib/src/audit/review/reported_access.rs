@@ -22,7 +22,8 @@ pub enum IntentMatch {
     Allowed(EntryIndex),
 }
 
-/// One access to one resource, as its target reported it. A name that the target did not give is empty.
+/// One access to one resource, as its target reported it. A name that the target did not give is
+/// empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReportedAccess {
@@ -46,12 +47,13 @@ pub struct ReportedAccess {
     pub status: v1::OutcomeStatus,
     /// The matching intent, if any.
     pub explained: IntentMatch,
-    /// How far the deciding intent is from the access: whether it came later, by how long, and its entry. The nearest wins.
+    /// How far the deciding intent is from the access: whether it came later, by how long, and its
+    /// entry. The nearest wins.
     distance: Option<(bool, u64, Reverse<EntryIndex>)>,
 }
 
-/// Matches reported accesses with intents. Add the targets' entries first, each once. Then pass the entries of [`Self::keys`], in any
-/// order.
+/// Matches reported accesses with intents. Add the targets' entries first, each once. Then pass the
+/// entries of [`Self::keys`], in any order.
 #[derive(Clone, Debug)]
 pub struct ReportedAccesses {
     within_ns: u64,
@@ -64,34 +66,71 @@ impl ReportedAccesses {
     /// Begins without accesses. An intent explains those that happen up to `within_ns` after it.
     #[must_use]
     pub fn new(within_ns: u64) -> Self {
-        Self { within_ns, accesses: Vec::new(), by_key: BTreeMap::new() }
+        Self {
+            within_ns,
+            accesses: Vec::new(),
+            by_key: BTreeMap::new(),
+        }
     }
 
     /// Adds the accesses in an entry, if a target reported it.
     pub fn add(&mut self, entry: &LogEntry) {
-        let Some(event) = entry.event.as_ref().filter(|it| it.vantage() == v1::Vantage::TargetObserved) else { return };
-        let (by, session) = (event.attribution.clone().unwrap_or_default(), event.session.clone().unwrap_or_default());
+        let Some(event) = entry
+            .event
+            .as_ref()
+            .filter(|it| it.vantage() == v1::Vantage::TargetObserved)
+        else {
+            return;
+        };
+        let (by, session) = (
+            event.attribution.clone().unwrap_or_default(),
+            event.session.clone().unwrap_or_default(),
+        );
         let (accesses, credential) = match &event.body {
             Some(Body::DataAccess(it)) => (vec![it.clone()], None),
             Some(Body::ActionOutcome(it)) => (it.accesses.clone(), None),
-            Some(Body::CredentialUsed(it)) => {
-                (vec![v1::DataAccess { resource: it.target.clone(), ..Default::default() }], it.credential.clone())
-            }
+            Some(Body::CredentialUsed(it)) => (
+                vec![v1::DataAccess {
+                    resource: it.target.clone(),
+                    ..Default::default()
+                }],
+                it.credential.clone(),
+            ),
             _ => return,
         };
-        let credential = credential.or(by.credential).unwrap_or_default().credential_id;
+        let credential = credential
+            .or(by.credential)
+            .unwrap_or_default()
+            .credential_id;
         let unix_ns = happened(entry, event);
         // An import makes its own sessions, and keeps the target's name for one as an alias.
-        let sessions = || session.aliases.iter().map(|it| it.value.as_str()).chain([session.session_id.as_str()]);
+        let sessions = || {
+            session
+                .aliases
+                .iter()
+                .map(|it| it.value.as_str())
+                .chain([session.session_id.as_str()])
+        };
         for access in accesses {
             for key in keys(event, &credential, sessions()) {
-                self.by_key.entry(key).or_default().insert((unix_ns, self.accesses.len()));
+                self.by_key
+                    .entry(key)
+                    .or_default()
+                    .insert((unix_ns, self.accesses.len()));
             }
             self.accesses.push(ReportedAccess {
                 index: entry.index,
                 unix_ns,
-                agent: by.agent.as_ref().map(|it| it.agent_id.clone()).unwrap_or_default(),
-                subject: by.initiator.as_ref().map(|it| it.subject.clone()).unwrap_or_default(),
+                agent: by
+                    .agent
+                    .as_ref()
+                    .map(|it| it.agent_id.clone())
+                    .unwrap_or_default(),
+                subject: by
+                    .initiator
+                    .as_ref()
+                    .map(|it| it.subject.clone())
+                    .unwrap_or_default(),
                 credential: credential.clone(),
                 session: session.session_id.clone(),
                 verb: access.verb(),
@@ -108,15 +147,31 @@ impl ReportedAccesses {
         self.by_key.keys()
     }
 
-    /// Returns a time before which no intent that could explain an access was committed; `None` without accesses.
+    /// Returns a time before which no intent that could explain an access was committed; `None`
+    /// without accesses.
     #[must_use]
     pub fn earliest_intent_ns(&self) -> Option<u64> {
-        self.accesses.iter().map(|it| it.unix_ns.saturating_sub(self.within_ns).saturating_sub(SKEW_NS)).min()
+        self.accesses
+            .iter()
+            .map(|it| {
+                it.unix_ns
+                    .saturating_sub(self.within_ns)
+                    .saturating_sub(SKEW_NS)
+            })
+            .min()
     }
 
     /// Marks the accesses that an entry explains, if it is an intent.
     pub fn compare(&mut self, entry: &LogEntry) {
-        let (Some(event @ v1::Event { body: Some(Body::ActionIntent(intent)), .. }), Some(decision)) = (&entry.event, &entry.decision)
+        let (
+            Some(
+                event @ v1::Event {
+                    body: Some(Body::ActionIntent(intent)),
+                    ..
+                },
+            ),
+            Some(decision),
+        ) = (&entry.event, &entry.decision)
         else {
             return;
         };
@@ -126,13 +181,30 @@ impl ReportedAccesses {
             verdict => IntentMatch::Refused(entry.index, verdict),
         };
         let intent_ns = happened(entry, event);
-        let times = (intent_ns.saturating_sub(SKEW_NS), 0)..=(intent_ns.saturating_add(self.within_ns), usize::MAX);
+        let times = (intent_ns.saturating_sub(SKEW_NS), 0)
+            ..=(intent_ns.saturating_add(self.within_ns), usize::MAX);
         let credential = entry.credential_id().unwrap_or_default();
-        let keys = keys(event, credential, event.session.iter().map(|it| it.session_id.as_str()));
-        for (_, index) in keys.filter_map(|key| self.by_key.get(&key)).flat_map(|of_key| of_key.range(times.clone())) {
-            if let Some(access) = self.accesses.get_mut(*index).filter(|access| is_about(intent, access)) {
-                // The last verdict before the access counts, so an earlier ALLOW does not hide what happened after a DENY.
-                let distance = (intent_ns > access.unix_ns, intent_ns.abs_diff(access.unix_ns), Reverse(entry.index));
+        let keys = keys(
+            event,
+            credential,
+            event.session.iter().map(|it| it.session_id.as_str()),
+        );
+        for (_, index) in keys
+            .filter_map(|key| self.by_key.get(&key))
+            .flat_map(|of_key| of_key.range(times.clone()))
+        {
+            if let Some(access) = self
+                .accesses
+                .get_mut(*index)
+                .filter(|access| is_about(intent, access))
+            {
+                // The last verdict before the access counts, so an earlier ALLOW does not hide what
+                // happened after a DENY.
+                let distance = (
+                    intent_ns > access.unix_ns,
+                    intent_ns.abs_diff(access.unix_ns),
+                    Reverse(entry.index),
+                );
                 if access.distance.is_none_or(|nearest| distance < nearest) {
                     (access.explained, access.distance) = (matched, Some(distance));
                 }
@@ -148,23 +220,48 @@ impl ReportedAccesses {
 }
 
 fn happened(entry: &LogEntry, event: &v1::Event) -> u64 {
-    if event.observed_unix_ns == 0 { entry.committed_unix_ns } else { event.observed_unix_ns }
+    if event.observed_unix_ns == 0 {
+        entry.committed_unix_ns
+    } else {
+        event.observed_unix_ns
+    }
 }
 
-fn keys<'a>(event: &'a v1::Event, credential: &'a str, sessions: impl Iterator<Item = &'a str>) -> impl Iterator<Item = EntryKey> {
-    let named = sessions.map(|id| (Dimension::Session, id)).chain([(Dimension::Credential, credential)]);
-    // An alias may be any text. One that is not a valid id names no session, and a node would refuse the query.
+fn keys<'a>(
+    event: &'a v1::Event,
+    credential: &'a str,
+    sessions: impl Iterator<Item = &'a str>,
+) -> impl Iterator<Item = EntryKey> {
+    let named = sessions
+        .map(|id| (Dimension::Session, id))
+        .chain([(Dimension::Credential, credential)]);
+    // An alias may be any text. One that is not a valid id names no session, and a node would
+    // refuse the query.
     let is_id = |text: &str| (1..=256).contains(&text.len()) && !text.contains(char::is_control);
-    named.filter(move |(_, id)| is_id(id)).map(|(dimension, id)| EntryKey {
-        dimension,
-        tenant_id: event.tenant_id.clone(),
-        value: id.to_owned(),
-    })
+    named
+        .filter(move |(_, id)| is_id(id))
+        .map(|(dimension, id)| EntryKey {
+            dimension,
+            tenant_id: event.tenant_id.clone(),
+            value: id.to_owned(),
+        })
 }
 
 fn is_about(intent: &v1::ActionIntent, access: &ReportedAccess) -> bool {
-    let asks_to_read = intent.verb() == ActionVerb::ResourceRead || intent.tool.as_ref().is_some_and(|it| it.tier() == v1::RiskTier::Read);
-    let does_more = asks_to_read && matches!(access.verb, ActionVerb::ResourceWrite | ActionVerb::ResourceDelete);
+    let asks_to_read = intent.verb() == ActionVerb::ResourceRead
+        || intent
+            .tool
+            .as_ref()
+            .is_some_and(|it| it.tier() == v1::RiskTier::Read);
+    let does_more = asks_to_read
+        && matches!(
+            access.verb,
+            ActionVerb::ResourceWrite | ActionVerb::ResourceDelete
+        );
     // No prefix counts: the rules judged the named resource, not what lies below it.
-    !does_more && intent.resources.iter().any(|it| !it.uri.is_empty() && it.uri == access.resource)
+    !does_more
+        && intent
+            .resources
+            .iter()
+            .any(|it| !it.uri.is_empty() && it.uri == access.resource)
 }

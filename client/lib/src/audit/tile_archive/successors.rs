@@ -1,4 +1,5 @@
-//! An archive of several logs: the first one at the top, log N in `log/N`, and in `lost/N` what it had of log N before a loss.
+//! An archive of several logs: the first one at the top, log N in `log/N`, and in `lost/N` what it
+//! had of log N before a loss.
 
 use std::{
     fs, io,
@@ -13,30 +14,47 @@ impl TileArchive {
     /// Returns the archive of one log within this one.
     #[must_use]
     pub fn of_log(&self, log: u32) -> Self {
-        if log == 0 { self.clone() } else { Self { root: self.root.join(format!("log/{log}")) } }
+        if log == 0 {
+            self.clone()
+        } else {
+            Self {
+                root: self.root.join(format!("log/{log}")),
+            }
+        }
     }
 
     /// Returns the number of the newest log that has a directory here.
     #[must_use]
     pub fn newest_log(&self) -> u32 {
         let directories = fs::read_dir(self.root.join("log")).into_iter().flatten();
-        directories.filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok()).max().unwrap_or(0)
+        directories
+            .filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok())
+            .max()
+            .unwrap_or(0)
     }
 
-    /// Moves the files of a log to `lost/N` if they go beyond what survived of it: they may be the only copy of the lost entries.
-    /// Returns that directory, which is an archive itself. An interrupted move is finished by the next.
+    /// Moves the files of a log to `lost/N` if they go beyond what survived of it: they may be the
+    /// only copy of the lost entries. Returns that directory, which is an archive itself. An
+    /// interrupted move is finished by the next.
     ///
     /// # Errors
     /// [`TileArchiveError`].
     pub fn set_aside_lost(&self, ended: &EndedLog) -> Result<Option<PathBuf>, TileArchiveError> {
         let (archive, last) = (self.of_log(ended.number()), ended.last());
         let _lock = archive.lock()?;
-        let archived = archive.read(CHECKPOINT)?.and_then(|note| Checkpoint::parse_note(&note).ok());
-        if !(ended.end().is_loss() && archived.is_some_and(|it| it.origin == last.origin && it.size > last.size)) {
+        let archived = archive
+            .read(CHECKPOINT)?
+            .and_then(|note| Checkpoint::parse_note(&note).ok());
+        if !(ended.end().is_loss()
+            && archived.is_some_and(|it| it.origin == last.origin && it.size > last.size))
+        {
             return Ok(None);
         }
         let aside = self.root.join(format!("lost/{}", ended.number()));
-        move_log(&archive.root, &aside).map_err(|source| TileArchiveError::File { path: aside.clone(), source })?;
+        move_log(&archive.root, &aside).map_err(|source| TileArchiveError::File {
+            path: aside.clone(),
+            source,
+        })?;
         Ok(Some(aside))
     }
 }
@@ -46,15 +64,27 @@ fn move_log(from: &Path, to: &Path) -> io::Result<()> {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
     fs::create_dir_all(to)?;
-    for name in ["tile", CHECKPOINT].into_iter().filter(|name| from.join(name).exists()) {
+    for name in ["tile", CHECKPOINT]
+        .into_iter()
+        .filter(|name| from.join(name).exists())
+    {
         fs::rename(from.join(name), to.join(name))?;
-        to.ancestors().take(3).chain([from]).try_for_each(|directory| fs::File::open(directory)?.sync_all())?;
+        to.ancestors()
+            .take(3)
+            .chain([from])
+            .try_for_each(|directory| fs::File::open(directory)?.sync_all())?;
     }
     Ok(())
 }
 
 /// Returns whether a file of the archive belongs to a successor, or was set aside.
 pub(super) fn is_of_another_log(file: &str) -> bool {
-    let number = |folder| file.strip_prefix(folder)?.split_once('/')?.0.parse::<u32>().ok();
+    let number = |folder| {
+        file.strip_prefix(folder)?
+            .split_once('/')?
+            .0
+            .parse::<u32>()
+            .ok()
+    };
     number("log/").is_some_and(|log| log > 0) || number("lost/").is_some()
 }

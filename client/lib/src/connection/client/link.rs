@@ -5,8 +5,9 @@ use std::sync::Arc;
 use proofline_proto::{
     console, logs,
     v1::{
-        audit_client::AuditClient, browse_client::BrowseClient, cluster_client::ClusterClient, control_client::ControlClient,
-        ingest_client::IngestClient, logs_client::LogsClient, payloads_client::PayloadsClient,
+        audit_client::AuditClient, browse_client::BrowseClient, cluster_client::ClusterClient,
+        control_client::ControlClient, ingest_client::IngestClient, logs_client::LogsClient,
+        payloads_client::PayloadsClient,
     },
 };
 use tonic::{
@@ -26,7 +27,8 @@ const SENT_BYTES_MAX: usize = 8 << 20;
 /// A channel that adds the client's known logs to each request.
 pub type LogChannel = InterceptedService<Channel, LogMetadata>;
 
-/// Adds the newest known log, the log being read and the named reader to the metadata of each request.
+/// Adds the newest known log, the log being read and the named reader to the metadata of each
+/// request.
 #[derive(Clone, Debug)]
 pub struct LogMetadata {
     known: Arc<KnownLogsCache>,
@@ -37,12 +39,17 @@ pub struct LogMetadata {
 
 impl Interceptor for LogMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        request.metadata_mut().insert(logs::NEWEST_LOG, self.known.get().newest().max(self.at_least).into());
+        request.metadata_mut().insert(
+            logs::NEWEST_LOG,
+            self.known.get().newest().max(self.at_least).into(),
+        );
         if let Some(log) = self.log {
             request.metadata_mut().insert(logs::LOG, log.into());
         }
         if let Some(reader) = &self.reader {
-            request.metadata_mut().insert_bin(console::READER, reader.clone());
+            request
+                .metadata_mut()
+                .insert_bin(console::READER, reader.clone());
         }
         Ok(request)
     }
@@ -68,27 +75,49 @@ pub(super) struct Selection {
 }
 
 impl Link {
-    pub(super) fn new(endpoint: &Endpoint, channel: Channel, index: usize, known: Arc<KnownLogsCache>) -> Self {
-        Self { endpoint: endpoint.to_string().into(), channel, index, known, selection: Selection::default() }
+    pub(super) fn new(
+        endpoint: &Endpoint,
+        channel: Channel,
+        index: usize,
+        known: Arc<KnownLogsCache>,
+    ) -> Self {
+        Self {
+            endpoint: endpoint.to_string().into(),
+            channel,
+            index,
+            known,
+            selection: Selection::default(),
+        }
     }
 
     /// Returns the same connection for another client.
     pub(super) fn at(&self, index: usize, selection: &Selection) -> Self {
-        Self { index, selection: selection.clone(), ..self.clone() }
+        Self {
+            index,
+            selection: selection.clone(),
+            ..self.clone()
+        }
     }
 
-    /// A policy that names a successor keeps the client away from lost machines, even if it has never contacted the successor.
+    /// A policy that names a successor keeps the client away from lost machines, even if it has
+    /// never contacted the successor.
     fn with_metadata(&self) -> LogChannel {
         self.intercepted(None, self.known.of_policy)
     }
 
-    /// A reader claims only the logs that it knows, so that it learns of the others from `LOG_ENDED`.
+    /// A reader claims only the logs that it knows, so that it learns of the others from
+    /// `LOG_ENDED`.
     fn for_reading(&self) -> LogChannel {
         self.intercepted(self.selection.log, 0)
     }
 
     fn intercepted(&self, log: Option<u32>, at_least: u32) -> LogChannel {
-        let metadata = LogMetadata { known: Arc::clone(&self.known), log, at_least, reader: self.selection.reader.clone() };
+        let metadata = LogMetadata {
+            known: Arc::clone(&self.known),
+            log,
+            at_least,
+            reader: self.selection.reader.clone(),
+        };
         InterceptedService::new(self.channel.clone(), metadata)
     }
 
@@ -101,40 +130,52 @@ impl Link {
     /// Returns the `Ingest` client, for collectors.
     #[must_use]
     pub fn ingest_api(&self) -> IngestClient<LogChannel> {
-        IngestClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        IngestClient::new(self.with_metadata())
+            .max_decoding_message_size(RECEIVED_BYTES_MAX)
+            .max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// The same without the metadata that names a log.
     #[deprecated(note = "knows nothing of successor logs: use `ingest_api`")]
     #[must_use]
     pub fn ingest(&self) -> IngestClient<Channel> {
-        IngestClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        IngestClient::new(self.channel.clone())
+            .max_decoding_message_size(RECEIVED_BYTES_MAX)
+            .max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// Returns the `Audit` client, for auditors.
     #[must_use]
     pub fn audit_api(&self) -> AuditClient<LogChannel> {
-        AuditClient::new(self.for_reading()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        AuditClient::new(self.for_reading())
+            .max_decoding_message_size(RECEIVED_BYTES_MAX)
+            .max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// The same without the metadata that names a log.
     #[deprecated(note = "knows nothing of successor logs: use `audit_api`")]
     #[must_use]
     pub fn audit(&self) -> AuditClient<Channel> {
-        AuditClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        AuditClient::new(self.channel.clone())
+            .max_decoding_message_size(RECEIVED_BYTES_MAX)
+            .max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// Returns the `Control` client, for operators.
     #[must_use]
     pub fn control_api(&self) -> ControlClient<LogChannel> {
-        ControlClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        ControlClient::new(self.with_metadata())
+            .max_decoding_message_size(RECEIVED_BYTES_MAX)
+            .max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// The same without the metadata that names a log.
     #[deprecated(note = "knows nothing of successor logs: use `control_api`")]
     #[must_use]
     pub fn control(&self) -> ControlClient<Channel> {
-        ControlClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        ControlClient::new(self.channel.clone())
+            .max_decoding_message_size(RECEIVED_BYTES_MAX)
+            .max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// Returns the `Payloads` client.
@@ -167,6 +208,8 @@ impl Link {
     /// Returns the `Logs` client.
     #[must_use]
     pub fn logs_api(&self) -> LogsClient<LogChannel> {
-        LogsClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        LogsClient::new(self.with_metadata())
+            .max_decoding_message_size(RECEIVED_BYTES_MAX)
+            .max_encoding_message_size(SENT_BYTES_MAX)
     }
 }

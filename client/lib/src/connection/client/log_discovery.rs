@@ -35,15 +35,16 @@ impl Client {
         self.ledger.logs.merge_file(copy);
     }
 
-    /// Fetches the list of logs from one node, and from all nodes if it differs from the cache. Sign for [`KnownLogs::newest_origin`] of
-    /// the result.
+    /// Fetches the list of logs from one node, and from all nodes if it differs from the cache.
+    /// Sign for [`KnownLogs::newest_origin`] of the result.
     ///
     /// # Errors
     /// [`CallError`].
     pub async fn learn_logs(&self) -> Result<Arc<KnownLogs>, CallError> {
         let answer = self.of_newest_log().call(list).await?;
         if !self.ledger.logs.refresh(&answer) {
-            self.survey(answer.logs.last().map(|log| log.origin.as_str())).await;
+            self.survey(answer.logs.last().map(|log| log.origin.as_str()))
+                .await;
         }
         if self.newest_log() > 0 {
             Box::pin(self.learn_members_if_due()).await;
@@ -51,23 +52,36 @@ impl Client {
         Ok(self.known_logs())
     }
 
-    /// Returns a client whose `Audit` calls read one log, even after it has ended. It tries the nodes, then the servers of that log.
+    /// Returns a client whose `Audit` calls read one log, even after it has ended. It tries the
+    /// nodes, then the servers of that log.
     #[must_use]
     pub fn of_log(&self, log: u32) -> Self {
-        self.selecting(&Selection { log: Some(log), ..self.link().selection.clone() })
+        self.selecting(&Selection {
+            log: Some(log),
+            ..self.link().selection.clone()
+        })
     }
 
     /// Returns a client that reads whichever log is the newest, as a new client does.
     #[must_use]
     pub fn of_newest_log(&self) -> Self {
-        self.selecting(&Selection { log: None, ..self.link().selection.clone() })
+        self.selecting(&Selection {
+            log: None,
+            ..self.link().selection.clone()
+        })
     }
 
-    /// Returns a client whose calls name a person, and are limited to that person's tenants. The certificate needs the role CONSOLE.
+    /// Returns a client whose calls name a person, and are limited to that person's tenants. The
+    /// certificate needs the role CONSOLE.
     #[must_use]
     pub fn naming(&self, reader: &proofline_proto::v1::NamedReader) -> Self {
-        let reader = Some(tonic::metadata::BinaryMetadataValue::from_bytes(&prost::Message::encode_to_vec(reader)));
-        self.selecting(&Selection { reader, ..self.link().selection.clone() })
+        let reader = Some(tonic::metadata::BinaryMetadataValue::from_bytes(
+            &prost::Message::encode_to_vec(reader),
+        ));
+        self.selecting(&Selection {
+            reader,
+            ..self.link().selection.clone()
+        })
     }
 
     /// Returns the log that [`Self::of_log`] selected.
@@ -81,22 +95,35 @@ impl Client {
             return self.clone();
         }
         if self.is_pinned {
-            return Self { links: LinkList::fixed(self.link().at(0, selection)).into(), ..self.clone() };
+            return Self {
+                links: LinkList::fixed(self.link().at(0, selection)).into(),
+                ..self.clone()
+            };
         }
         // A server of an ended log must not become the preferred node of other clients.
         let current = match selection.log.filter(|log| *log < self.newest_log()) {
-            Some(_) => Arc::new(AtomicUsize::new(self.ledger.current.load(Ordering::Relaxed))),
+            Some(_) => Arc::new(AtomicUsize::new(
+                self.ledger.current.load(Ordering::Relaxed),
+            )),
             None => Arc::clone(&self.ledger.current),
         };
-        Self { links: self.ledger.topology.links(selection).into(), current, ..self.clone() }
+        Self {
+            links: self.ledger.topology.links(selection).into(),
+            current,
+            ..self.clone()
+        }
     }
 
-    /// Updates the known logs from a refusal. `newest` is the newest log that the client knew when it sent the request.
+    /// Updates the known logs from a refusal. `newest` is the newest log that the client knew when
+    /// it sent the request.
     ///
-    /// `LOG_ENDED` stays final only if the client already knew the successor. Otherwise it becomes a node-specific fault, so that the
-    /// request is retried: with new metadata, or on a node that does not invent successors.
+    /// `LOG_ENDED` stays final only if the client already knew the successor. Otherwise it becomes
+    /// a node-specific fault, so that the request is retried: with new metadata, or on a node that
+    /// does not invent successors.
     pub(crate) async fn follow(&self, newest: u32, fault: Fault) -> Fault {
-        let Fault::Refused(refusal) = &fault else { return fault };
+        let Fault::Refused(refusal) = &fault else {
+            return fault;
+        };
         match refusal.reason {
             Reason::LogEnded => {
                 let successor = refusal.values.get("successor").map_or("", String::as_str);
@@ -104,7 +131,10 @@ impl Client {
                     self.survey(Some(successor)).await;
                 }
                 if self.newest_log() != newest || !self.known_logs().has(successor) {
-                    return Fault::Refused(Refusal { code: Code::Unavailable, ..refusal.clone() });
+                    return Fault::Refused(Refusal {
+                        code: Code::Unavailable,
+                        ..refusal.clone()
+                    });
                 }
             }
             Reason::LogNotHere if !self.known_logs().is_settled() => self.survey(None).await,
@@ -113,18 +143,23 @@ impl Client {
         fault
     }
 
-    /// Fetches the list of logs from every node, and tallies the responses. Stops early once a majority confirms the log
-    /// `expected_origin`.
+    /// Fetches the list of logs from every node, and tallies the responses. Stops early once a
+    /// majority confirms the log `expected_origin`.
     async fn survey(&self, expected_origin: Option<&str>) {
         let requested_at = Instant::now();
         let mut surveyed = self.ledger.surveyed.lock().await;
-        let is_clear = |logs: &KnownLogs| logs.is_settled() && expected_origin.is_none_or(|origin| logs.has(origin));
+        let is_clear = |logs: &KnownLogs| {
+            logs.is_settled() && expected_origin.is_none_or(|origin| logs.has(origin))
+        };
         if surveyed.is_some_and(|began| began > requested_at) || is_clear(&self.known_logs()) {
             return;
         }
         let links = self.ledger.topology.nodes();
         let (began, nodes) = (Instant::now(), links.len());
-        let mut requests: JoinSet<_> = links.into_iter().map(|link| with_timeout(self.retry.attempt, list(link))).collect();
+        let mut requests: JoinSet<_> = links
+            .into_iter()
+            .map(|link| with_timeout(self.retry.attempt, list(link)))
+            .collect();
         let (mut responses, mut until) = (Vec::new(), began + self.retry.attempt);
         while let Ok(Some(answered)) = tokio::time::timeout_at(until, requests.join_next()).await {
             let Ok(Ok(answer)) = answered else { continue };
@@ -142,7 +177,9 @@ impl Client {
 /// A node of the first release has one log, and no `Logs` service.
 async fn list(link: Link) -> Result<Response<v1::ListLogsResponse>, Status> {
     match link.logs_api().list_logs(v1::ListLogsRequest {}).await {
-        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(v1::ListLogsResponse::default())),
+        Err(status) if status.code() == Code::Unimplemented => {
+            Ok(Response::new(v1::ListLogsResponse::default()))
+        }
         answer => answer,
     }
 }

@@ -29,7 +29,12 @@ pub(super) struct MemberChecks {
 
 impl Default for MemberChecks {
     fn default() -> Self {
-        Self { since: Instant::now(), next: AtomicU64::new(0), has_answer: AtomicBool::new(false), checked: tokio::sync::Mutex::default() }
+        Self {
+            since: Instant::now(),
+            next: AtomicU64::new(0),
+            has_answer: AtomicBool::new(false),
+            checked: tokio::sync::Mutex::default(),
+        }
     }
 }
 
@@ -39,22 +44,37 @@ impl MemberChecks {
     }
 
     fn is_time(&self) -> bool {
-        let (now, next) = (self.since.elapsed().as_secs(), self.next.load(Ordering::Relaxed));
-        now >= next && self.next.compare_exchange(next, now + CHECK_INTERVAL.as_secs(), Ordering::Relaxed, Ordering::Relaxed).is_ok()
+        let (now, next) = (
+            self.since.elapsed().as_secs(),
+            self.next.load(Ordering::Relaxed),
+        );
+        now >= next
+            && self
+                .next
+                .compare_exchange(
+                    next,
+                    now + CHECK_INTERVAL.as_secs(),
+                    Ordering::Relaxed,
+                    Ordering::Relaxed,
+                )
+                .is_ok()
     }
 }
 
 impl Client {
-    /// Asks the nodes for the voters and the servers of ended logs, and uses those from now on. The result is kept in `NAME.members`
-    /// beside the profile. If no node responds, edited and spare endpoints of the profile take effect.
+    /// Asks the nodes for the voters and the servers of ended logs, and uses those from now on. The
+    /// result is kept in `NAME.members` beside the profile. If no node responds, edited and spare
+    /// endpoints of the profile take effect.
     ///
-    /// Calling this is optional: a client that is in use checks every few seconds. It does nothing if the profile sets `discover = false`,
-    /// names no member by its own address, or differs from its file.
+    /// Calling this is optional: a client that is in use checks every few seconds. It does nothing
+    /// if the profile sets `discover = false`, names no member by its own address, or differs from
+    /// its file.
     pub async fn learn_members(&self) {
         self.check_members(Duration::ZERO).await;
     }
 
-    /// Completes the check that the first successful call began. A short-lived process calls this before it ends.
+    /// Completes the check that the first successful call began. A short-lived process calls this
+    /// before it ends.
     pub async fn learn_members_if_due(&self) {
         if self.ledger.member_checks.has_answer.load(Ordering::Relaxed) {
             self.check_members(CHECK_INTERVAL).await;
@@ -78,12 +98,20 @@ impl Client {
 
     /// Asks the preferred node, and all nodes if that has news or does not respond.
     async fn check_members(&self, unless_within: Duration) {
-        let (topology, mut checked) = (&self.ledger.topology, self.ledger.member_checks.checked.lock().await);
+        let (topology, mut checked) = (
+            &self.ledger.topology,
+            self.ledger.member_checks.checked.lock().await,
+        );
         if !topology.discovers || checked.is_some_and(|ended| ended.elapsed() < unless_within) {
             return;
         }
         let (known, nodes) = (topology.known(), topology.nodes());
-        let Some(preferred) = nodes.get(self.ledger.current.load(Ordering::Relaxed) % nodes.len().max(1)).cloned() else { return };
+        let Some(preferred) = nodes
+            .get(self.ledger.current.load(Ordering::Relaxed) % nodes.len().max(1))
+            .cloned()
+        else {
+            return;
+        };
         let has_news = match list_members(preferred.clone()).await {
             Ok(list) => list.is_none_or(|list| !known.agrees_with(&list)),
             // Such as a node of an earlier release.
@@ -97,7 +125,10 @@ impl Client {
             } else {
                 topology.update(known.weigh(&lists))
             }
-            if let Some(index) = topology.nodes().iter().position(|link| link.endpoint() == preferred.endpoint())
+            if let Some(index) = topology
+                .nodes()
+                .iter()
+                .position(|link| link.endpoint() == preferred.endpoint())
                 && topology.known() != known
                 && lists.iter().any(|list| list.is_from(preferred.endpoint()))
             {
@@ -109,20 +140,36 @@ impl Client {
 }
 
 async fn list_members(link: Link) -> Result<Option<MemberList>, Fault> {
-    let response = with_timeout(REQUEST_TIMEOUT, link.cluster_api().list_members(v1::ListMembersRequest {})).await?;
+    let response = with_timeout(
+        REQUEST_TIMEOUT,
+        link.cluster_api().list_members(v1::ListMembersRequest {}),
+    )
+    .await?;
     Ok(MemberList::parse(link.endpoint(), response.get_ref()))
 }
 
 /// Returns once all nodes have responded, or the others are late.
 async fn ask_all(nodes: Vec<Link>) -> Vec<MemberList> {
-    let (majority, mut requests) = (nodes.len() / 2 + 1, nodes.into_iter().map(list_members).collect::<JoinSet<_>>());
+    let (majority, mut requests) = (
+        nodes.len() / 2 + 1,
+        nodes.into_iter().map(list_members).collect::<JoinSet<_>>(),
+    );
     let (mut lists, mut until) = (Vec::new(), Instant::now() + REQUEST_TIMEOUT);
     while let Ok(Some(answered)) = tokio::time::timeout_at(until, requests.join_next()).await {
-        let Ok(Ok(Some(list))) = answered else { continue };
+        let Ok(Ok(Some(list))) = answered else {
+            continue;
+        };
         lists.push(list);
         // An alias is dropped if it does not respond, so it gets a moment even then.
         let is_decided = MemberList::largest_agreement(&lists) >= majority;
-        until = until.min(Instant::now() + if is_decided { SURVEY_GRACE_PERIOD / 4 } else { SURVEY_GRACE_PERIOD });
+        until = until.min(
+            Instant::now()
+                + if is_decided {
+                    SURVEY_GRACE_PERIOD / 4
+                } else {
+                    SURVEY_GRACE_PERIOD
+                },
+        );
     }
     lists
 }

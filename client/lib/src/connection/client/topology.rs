@@ -1,4 +1,5 @@
-//! The nodes and log servers that a client calls: those of its profile, as corrected by what it has learned.
+//! The nodes and log servers that a client calls: those of its profile, as corrected by what it has
+//! learned.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +19,8 @@ use crate::connection::{
     transport::{TlsError, channel},
 };
 
-/// The links of one client. A list is never changed, so that references to it stay valid; a newer one is appended.
+/// The links of one client. A list is never changed, so that references to it stay valid; a newer
+/// one is appended.
 #[derive(Debug)]
 pub(super) struct LinkList {
     version: u64,
@@ -44,7 +46,9 @@ impl LinkList {
     pub(super) fn newest(&self, topology: &Topology) -> &[Link] {
         let (mut list, version) = (self, topology.version.load(Ordering::Acquire));
         while list.version < version {
-            list = list.next.get_or_init(|| Box::new(topology.links(&self.selection)));
+            list = list
+                .next
+                .get_or_init(|| Box::new(topology.links(&self.selection)));
         }
         &list.links
     }
@@ -76,21 +80,63 @@ struct TopologyState {
 }
 
 impl Topology {
-    pub(super) fn open(profile: &Profile, share: Duration, logs: Arc<KnownLogsCache>) -> Result<Self, TlsError> {
+    pub(super) fn open(
+        profile: &Profile,
+        share: Duration,
+        logs: Arc<KnownLogsCache>,
+    ) -> Result<Self, TlsError> {
         // `Profile::load` has already reported any error in them.
         let ended = profile.ended_logs().unwrap_or_default();
-        let configured_servers: Vec<_> =
-            ended.into_iter().flat_map(|log| log.endpoints.into_iter().map(move |it| (log.number, it))).collect();
-        let (file, known, discovers) = (KnownMembers::beside(profile), KnownMembers::of(profile), profile.discovers());
+        let configured_servers: Vec<_> = ended
+            .into_iter()
+            .flat_map(|log| log.endpoints.into_iter().map(move |it| (log.number, it)))
+            .collect();
+        let (file, known, discovers) = (
+            KnownMembers::beside(profile),
+            KnownMembers::of(profile),
+            profile.discovers(),
+        );
         let nodes = profile.endpoints.iter().map(|endpoint| (None, endpoint));
         let configured = nodes
-            .chain(configured_servers.iter().map(|(log, endpoint)| (Some(*log), endpoint)))
-            .map(|(log, endpoint)| Ok((log, Link::new(endpoint, channel(endpoint, profile.tls.as_ref(), share)?, 0, Arc::clone(&logs)))))
+            .chain(
+                configured_servers
+                    .iter()
+                    .map(|(log, endpoint)| (Some(*log), endpoint)),
+            )
+            .map(|(log, endpoint)| {
+                Ok((
+                    log,
+                    Link::new(
+                        endpoint,
+                        channel(endpoint, profile.tls.as_ref(), share)?,
+                        0,
+                        Arc::clone(&logs),
+                    ),
+                ))
+            })
             .collect::<Result<_, TlsError>>()?;
-        let state =
-            Mutex::new(TopologyState { known: known.clone(), file: file.clone(), configured, nodes: Vec::new(), servers: Vec::new() });
-        let topology = Self { version: AtomicU64::new(0), state, profile: profile.clone(), share, logs, configured_servers, discovers };
-        topology.connect(&mut topology.state(), KnownMembers::read(&file, profile).filter(|_| discovers).unwrap_or(known))?;
+        let state = Mutex::new(TopologyState {
+            known: known.clone(),
+            file: file.clone(),
+            configured,
+            nodes: Vec::new(),
+            servers: Vec::new(),
+        });
+        let topology = Self {
+            version: AtomicU64::new(0),
+            state,
+            profile: profile.clone(),
+            share,
+            logs,
+            configured_servers,
+            discovers,
+        };
+        topology.connect(
+            &mut topology.state(),
+            KnownMembers::read(&file, profile)
+                .filter(|_| discovers)
+                .unwrap_or(known),
+        )?;
         Ok(topology)
     }
 
@@ -109,11 +155,33 @@ impl Topology {
     /// Returns the nodes, and then the servers of the selected log.
     pub(super) fn links(&self, selection: &Selection) -> LinkList {
         let (state, log) = (self.state(), selection.log);
-        let servers = state.servers.iter().filter(|(served, _)| Some(*served) == log).map(|(_, link)| link);
-        let links = state.nodes.iter().chain(servers).enumerate().map(|(index, link)| link.at(index, selection)).collect();
-        let configured = state.configured.iter().filter(|(served, _)| served.is_none() || *served == log);
-        let configured = configured.enumerate().map(|(index, (_, link))| link.at(index, selection)).collect();
-        LinkList { version: self.version.load(Ordering::Acquire), selection: selection.clone(), links, configured, next: OnceLock::new() }
+        let servers = state
+            .servers
+            .iter()
+            .filter(|(served, _)| Some(*served) == log)
+            .map(|(_, link)| link);
+        let links = state
+            .nodes
+            .iter()
+            .chain(servers)
+            .enumerate()
+            .map(|(index, link)| link.at(index, selection))
+            .collect();
+        let configured = state
+            .configured
+            .iter()
+            .filter(|(served, _)| served.is_none() || *served == log);
+        let configured = configured
+            .enumerate()
+            .map(|(index, (_, link))| link.at(index, selection))
+            .collect();
+        LinkList {
+            version: self.version.load(Ordering::Acquire),
+            selection: selection.clone(),
+            links,
+            configured,
+            next: OnceLock::new(),
+        }
     }
 
     /// Adopts what was learned, and stores it for the next process.
@@ -124,14 +192,22 @@ impl Topology {
         }
         match self.connect(&mut state, known) {
             Ok(()) => state.known.write(&state.file),
-            Err(error) => tracing::warn!(%error, "cannot connect to the members that the nodes list"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot connect to the members that the nodes list")
+            }
         }
     }
 
-    /// Starts again from the profile's file if its endpoints were edited, and otherwise adds its spare endpoints.
+    /// Starts again from the profile's file if its endpoints were edited, and otherwise adds its
+    /// spare endpoints.
     pub(super) fn fall_back_to_profile(&self) {
-        let edited = Profile::load(&self.profile.path).ok().filter(|now| now.origin == self.profile.origin && !self.known().is_of(now));
-        self.update(edited.map_or_else(|| self.known().with_spares(), |profile| KnownMembers::of(&profile)));
+        let edited = Profile::load(&self.profile.path)
+            .ok()
+            .filter(|now| now.origin == self.profile.origin && !self.known().is_of(now));
+        self.update(edited.map_or_else(
+            || self.known().with_spares(),
+            |profile| KnownMembers::of(&profile),
+        ));
     }
 
     /// Uses another file from now on, and adopts what it holds.
@@ -145,18 +221,38 @@ impl Topology {
     /// Keeps the connections to endpoints that stay.
     fn connect(&self, state: &mut TopologyState, known: KnownMembers) -> Result<(), TlsError> {
         let link = |endpoint: &Endpoint| {
-            let (name, configured) = (endpoint.to_string(), state.configured.iter().map(|(_, link)| link));
-            let mut open = configured.chain(&state.nodes).chain(state.servers.iter().map(|(_, link)| link));
+            let (name, configured) = (
+                endpoint.to_string(),
+                state.configured.iter().map(|(_, link)| link),
+            );
+            let mut open = configured
+                .chain(&state.nodes)
+                .chain(state.servers.iter().map(|(_, link)| link));
             match open.find(|link| link.endpoint() == name) {
                 Some(link) => Ok(link.clone()),
-                None => Ok(Link::new(endpoint, channel(endpoint, self.profile.tls.as_ref(), self.share)?, 0, Arc::clone(&self.logs))),
+                None => Ok(Link::new(
+                    endpoint,
+                    channel(endpoint, self.profile.tls.as_ref(), self.share)?,
+                    0,
+                    Arc::clone(&self.logs),
+                )),
             }
         };
-        let nodes = known.nodes().iter().map(link).collect::<Result<Vec<_>, TlsError>>()?;
+        let nodes = known
+            .nodes()
+            .iter()
+            .map(link)
+            .collect::<Result<Vec<_>, TlsError>>()?;
         let mut seen = BTreeSet::new();
-        let servers = self.configured_servers.iter().cloned().chain(known.servers());
+        let servers = self
+            .configured_servers
+            .iter()
+            .cloned()
+            .chain(known.servers());
         let servers = servers.filter(|(log, endpoint)| seen.insert((*log, endpoint.to_string())));
-        let servers = servers.map(|(log, endpoint)| Ok((log, link(&endpoint)?))).collect::<Result<_, TlsError>>()?;
+        let servers = servers
+            .map(|(log, endpoint)| Ok((log, link(&endpoint)?)))
+            .collect::<Result<_, TlsError>>()?;
         (state.known, state.nodes, state.servers) = (known, nodes, servers);
         self.version.fetch_add(1, Ordering::Release);
         Ok(())

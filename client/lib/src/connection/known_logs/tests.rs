@@ -13,9 +13,14 @@ fn key(seed: u8) -> SigningKey {
 }
 
 fn first() -> v1::ListLogsResponse {
-    let registrar_keys = REGISTRARS.map(|seed| key(seed).verifying_key().to_bytes().to_vec()).into();
+    let registrar_keys = REGISTRARS
+        .map(|seed| key(seed).verifying_key().to_bytes().to_vec())
+        .into();
     v1::ListLogsResponse {
-        logs: vec![v1::LogSummary { origin: LEDGER.to_owned(), ..Default::default() }],
+        logs: vec![v1::LogSummary {
+            origin: LEDGER.to_owned(),
+            ..Default::default()
+        }],
         registrar_keys,
         ..Default::default()
     }
@@ -24,13 +29,45 @@ fn first() -> v1::ListLogsResponse {
 /// Returns the response of a node whose newest log has ended with 40 entries.
 fn ended(mut answer: v1::ListLogsResponse, is_loss: bool, by: [u8; 2]) -> v1::ListLogsResponse {
     let (old, log_public_key) = (answer.logs.last_mut().unwrap(), by.repeat(16));
-    let (origin, size) = (logs::successor(&old.origin, &log_public_key), logs::size(&old.origin, 40).unwrap());
-    let loss = is_loss.then(|| Box::new(v1::Loss { size, ..Default::default() }));
-    let order = v1::EndLog { successor_origin: origin.clone(), log_public_key: log_public_key.clone(), loss, ..Default::default() };
-    let by = by.map(|seed| Signatory { operator_id: seed.to_string(), key: key(seed) });
-    let order = Some(sign_command(&old.origin, v1::command::Action::EndLog(order), UNIX_EPOCH, &by).unwrap());
-    old.end = Some(v1::Predecessor { size, order, ..Default::default() });
-    answer.logs.push(v1::LogSummary { origin, log_public_key, ..Default::default() });
+    let (origin, size) = (
+        logs::successor(&old.origin, &log_public_key),
+        logs::size(&old.origin, 40).unwrap(),
+    );
+    let loss = is_loss.then(|| {
+        Box::new(v1::Loss {
+            size,
+            ..Default::default()
+        })
+    });
+    let order = v1::EndLog {
+        successor_origin: origin.clone(),
+        log_public_key: log_public_key.clone(),
+        loss,
+        ..Default::default()
+    };
+    let by = by.map(|seed| Signatory {
+        operator_id: seed.to_string(),
+        key: key(seed),
+    });
+    let order = Some(
+        sign_command(
+            &old.origin,
+            v1::command::Action::EndLog(order),
+            UNIX_EPOCH,
+            &by,
+        )
+        .unwrap(),
+    );
+    old.end = Some(v1::Predecessor {
+        size,
+        order,
+        ..Default::default()
+    });
+    answer.logs.push(v1::LogSummary {
+        origin,
+        log_public_key,
+        ..Default::default()
+    });
     answer
 }
 
@@ -41,7 +78,12 @@ fn newest_after<const N: usize>(surveys: [&[v1::ListLogsResponse]; N]) -> [u32; 
     fs::write(&profile, "").unwrap();
     surveys.map(|answers| {
         KnownLogsCache::open(LEDGER, &profile).learn(answers, 3);
-        assert_eq!(KnownLogsCache::open("another.example/ledger", &profile).get().newest(), 0);
+        assert_eq!(
+            KnownLogsCache::open("another.example/ledger", &profile)
+                .get()
+                .newest(),
+            0
+        );
         KnownLogsCache::open(LEDGER, &profile).get().newest()
     })
 }
@@ -49,9 +91,15 @@ fn newest_after<const N: usize>(surveys: [&[v1::ListLogsResponse]; N]) -> [u32; 
 #[test]
 fn an_invented_successor_lasts_only_until_two_honest_nodes_answer() {
     // The second is an order that registrars signed and the log never took.
-    for lie in [ended(first(), true, [1, 9]), ended(first(), false, REGISTRARS)] {
+    for lie in [
+        ended(first(), true, [1, 9]),
+        ended(first(), false, REGISTRARS),
+    ] {
         let all = [lie, first(), first()];
-        assert_eq!(newest_after([&all, &all[..1], &all[..2], &all]), [0, 1, 1, 0]);
+        assert_eq!(
+            newest_after([&all, &all[..1], &all[..2], &all]),
+            [0, 1, 1, 0]
+        );
     }
 }
 
@@ -62,13 +110,23 @@ fn two_lost_machines_do_not_take_a_client_back() {
         assert_eq!(newest_after([&all[..1], &all[1..]]), [1, 1]);
         assert_eq!(newest_after([&all]), [1]);
     }
-    assert_eq!(newest_after([&[ended(ended(first(), true, REGISTRARS), false, REGISTRARS), first(), first()]]), [2]);
+    assert_eq!(
+        newest_after([&[
+            ended(ended(first(), true, REGISTRARS), false, REGISTRARS),
+            first(),
+            first()
+        ]]),
+        [2]
+    );
 }
 
 #[test]
 fn what_a_majority_bore_out_is_never_dropped() {
     let real = ended(first(), false, REGISTRARS);
-    assert_eq!(newest_after([&[real.clone(), real], &[first(), first(), first()]]), [1, 1]);
+    assert_eq!(
+        newest_after([&[real.clone(), real], &[first(), first(), first()]]),
+        [1, 1]
+    );
 }
 
 #[test]

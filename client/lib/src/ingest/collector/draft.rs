@@ -20,7 +20,8 @@ pub(super) struct DraftBatch {
     bytes: usize,
     pub(super) sources: Vec<SourceKey>,
     pub(super) purpose: Purpose,
-    /// For each event, whose share of the payload quota pays for commitments whose content is not queued. Missing ones are unnamed.
+    /// For each event, whose share of the payload quota pays for commitments whose content is not
+    /// queued. Missing ones are unnamed.
     pub(super) callers: Vec<String>,
 }
 
@@ -33,13 +34,24 @@ impl DraftBatch {
 
     /// Creates a batch of one event.
     pub(super) fn alone(event: &v1::Event, purpose: Purpose) -> Self {
-        Self { purpose, ..Self::of(SourceEvent { event: event.encode_to_vec().into(), source: None }) }
+        Self {
+            purpose,
+            ..Self::of(SourceEvent {
+                event: event.encode_to_vec().into(),
+                source: None,
+            })
+        }
     }
 
     /// Creates a batch of events read from a source up to an offset.
     pub(super) fn read(events: Vec<Bytes>, position: u64) -> Self {
         let bytes = events.iter().map(Bytes::len).sum();
-        Self { events, bytes, purpose: Purpose::Read(position), ..Self::default() }
+        Self {
+            events,
+            bytes,
+            purpose: Purpose::Read(position),
+            ..Self::default()
+        }
     }
 
     /// Copies an orphaned batch, which the ledger provably never accepted.
@@ -54,12 +66,26 @@ impl DraftBatch {
         }
     }
 
-    /// Creates a batch of the outcomes of earlier intents, followed by new intents with their callers.
-    pub(super) fn of_calls(outcomes: Vec<(Submission, v1::Event)>, intents: &[(v1::Event, &str)]) -> Self {
+    /// Creates a batch of the outcomes of earlier intents, followed by new intents with their
+    /// callers.
+    pub(super) fn of_calls(
+        outcomes: Vec<(Submission, v1::Event)>,
+        intents: &[(v1::Event, &str)],
+    ) -> Self {
         let (resolved, outcomes): (Vec<_>, Vec<_>) = outcomes.into_iter().unzip();
-        let mut draft = Self { purpose: Purpose::of_calls(resolved, intents.len()), ..Self::default() };
-        for (event, caller) in outcomes.iter().map(|event| (event, "")).chain(intents.iter().map(|(event, caller)| (event, *caller))) {
-            draft.push(SourceEvent { event: event.encode_to_vec().into(), source: None });
+        let mut draft = Self {
+            purpose: Purpose::of_calls(resolved, intents.len()),
+            ..Self::default()
+        };
+        for (event, caller) in outcomes
+            .iter()
+            .map(|event| (event, ""))
+            .chain(intents.iter().map(|(event, caller)| (event, *caller)))
+        {
+            draft.push(SourceEvent {
+                event: event.encode_to_vec().into(),
+                source: None,
+            });
             draft.callers.push(caller.to_owned());
         }
         draft

@@ -1,4 +1,5 @@
-//! What happens to events on their way to being signed: the privacy filter, and the queue for their content.
+//! What happens to events on their way to being signed: the privacy filter, and the queue for their
+//! content.
 
 use bytes::Bytes;
 use proofline_proto::v1;
@@ -7,28 +8,43 @@ use prost::Message as _;
 use super::Collector;
 use crate::{
     connection::{refusal::Reason, retry::CallError},
-    ingest::{append_error::AppendError, content::ContentQueue, source::SourceEvent, truncation::truncate_event},
+    ingest::{
+        append_error::AppendError, content::ContentQueue, source::SourceEvent,
+        truncation::truncate_event,
+    },
     privacy::Privacy,
 };
 
 impl Collector {
-    /// Replaces the privacy filter. The default has the built-in patterns, and the keys of the client's profile.
+    /// Replaces the privacy filter. The default has the built-in patterns, and the keys of the
+    /// client's profile.
     #[must_use]
     pub fn with_privacy(self, privacy: Privacy) -> Self {
-        Self { privacy: Some(privacy), ..self }
+        Self {
+            privacy: Some(privacy),
+            ..self
+        }
     }
 
-    /// Signs events exactly as they are given. Passwords and e-mail addresses in them then stay in the log for ever, and the digest of a
-    /// proposal's arguments is their plain SHA-256, from which short secrets can be guessed.
+    /// Signs events exactly as they are given. Passwords and e-mail addresses in them then stay in
+    /// the log for ever, and the digest of a proposal's arguments is their plain SHA-256, from
+    /// which short secrets can be guessed.
     #[must_use]
     pub fn without_privacy_filter(self) -> Self {
-        Self { privacy: None, ..self }
+        Self {
+            privacy: None,
+            ..self
+        }
     }
 
-    /// Uploads the content of this collector's events through a queue, and stores the arguments of every proposal in it.
+    /// Uploads the content of this collector's events through a queue, and stores the arguments of
+    /// every proposal in it.
     #[must_use]
     pub fn with_content(self, content: ContentQueue) -> Self {
-        Self { content: Some(content), ..self }
+        Self {
+            content: Some(content),
+            ..self
+        }
     }
 
     pub(crate) fn privacy(&self) -> Option<&Privacy> {
@@ -51,30 +67,50 @@ impl Collector {
 
     /// Leaves the bytes of an event as they are unless the filter changes it.
     pub(super) async fn filter(&self, encoded: &mut Bytes) -> Result<(), AppendError> {
-        let Some(privacy) = self.privacy.as_ref().filter(|privacy| privacy.may_change(encoded)) else { return Ok(()) };
+        let Some(privacy) = self
+            .privacy
+            .as_ref()
+            .filter(|privacy| privacy.may_change(encoded))
+        else {
+            return Ok(());
+        };
         // The ledger records only the rejection of what cannot be decoded.
-        let Ok(mut event) = v1::Event::decode(encoded.clone()) else { return Ok(()) };
+        let Ok(mut event) = v1::Event::decode(encoded.clone()) else {
+            return Ok(());
+        };
         let fitted = encoded.len() <= crate::EVENT_BYTES_MAX;
         // Boxed, so that this rare path does not enlarge the future of every append.
-        if privacy.filter(&mut event)? | Box::pin(privacy.filter_names(&self.signer.name().collector_id, &mut event)).await? {
+        if privacy.filter(&mut event)?
+            | Box::pin(privacy.filter_names(&self.signer.name().collector_id, &mut event)).await?
+        {
             // A pseudonym may be longer than its address.
-            *encoded = if fitted { truncate_event(event) } else { event }.encode_to_vec().into();
+            *encoded = if fitted { truncate_event(event) } else { event }
+                .encode_to_vec()
+                .into();
         }
         Ok(())
     }
 
-    /// Schedules the uploads of a batch. It precedes the journal's record of the receipt: after a crash between the two, both are repeated.
+    /// Schedules the uploads of a batch. It precedes the journal's record of the receipt: after a
+    /// crash between the two, both are repeated.
     pub(super) fn claim_content(&self, events: &[Bytes], receipt: &v1::AppendResponse) {
         if let Some(content) = &self.content {
             content.claim(events, receipt);
         }
     }
 
-    /// Returns whether a batch was refused only for its payloads, and will be accepted once they are marked as dropped.
+    /// Returns whether a batch was refused only for its payloads, and will be accepted once they
+    /// are marked as dropped.
     pub(super) fn note_payload_refusal(&self, error: &CallError) -> bool {
         let is_over_quota = |reason| matches!(reason, Reason::QuotaExceeded | Reason::BeyondQuota);
         // Released nodes name the quota only in the message.
-        let is_for_payloads = error.refusal().is_some_and(|it| is_over_quota(it.reason) && it.message.contains("bytes of payloads"));
-        self.content.as_ref().filter(|_| is_for_payloads).map(ContentQueue::note_quota_exceeded).is_some()
+        let is_for_payloads = error
+            .refusal()
+            .is_some_and(|it| is_over_quota(it.reason) && it.message.contains("bytes of payloads"));
+        self.content
+            .as_ref()
+            .filter(|_| is_for_payloads)
+            .map(ContentQueue::note_quota_exceeded)
+            .is_some()
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps two copies of a journal from each reporting on the same intent.
 //!
-//! Until one of two clones is found stale, both may use a lane for proposals. Each opening shows whether the other has appended since, and
-//! fences it, so the list of its outcomes is complete.
+//! Until one of two clones is found stale, both may use a lane for proposals. Each opening shows
+//! whether the other has appended since, and fences it, so the list of its outcomes is complete.
 
 use std::collections::HashMap;
 
@@ -19,26 +19,45 @@ use crate::{
     },
 };
 
-/// Returns whether an outcome adds nothing to the one logged for the same intent. Only a caller's own report after UNKNOWN or CANCELLED
-/// adds something.
+/// Returns whether an outcome adds nothing to the one logged for the same intent. Only a caller's
+/// own report after UNKNOWN or CANCELLED adds something.
 #[must_use]
 pub fn is_outcome_redundant(status: OutcomeStatus, logged: OutcomeStatus) -> bool {
     is_placeholder(status) || !is_placeholder(logged)
 }
 
 impl Collector {
-    /// Drops pending outcomes that the lane already has. `log` is the journal's log before the lane was `opened`.
-    pub(super) async fn drop_foreign_outcomes(&mut self, log: u32, opened: &ChainPosition) -> Result<(), AppendError> {
+    /// Drops pending outcomes that the lane already has. `log` is the journal's log before the lane
+    /// was `opened`.
+    pub(super) async fn drop_foreign_outcomes(
+        &mut self,
+        log: u32,
+        opened: &ChainPosition,
+    ) -> Result<(), AppendError> {
         let state = self.journal.state();
         let acknowledged = state.acknowledged().unwrap_or(LaneCursor::START.batch);
         let owes = state.allowed().next().is_some() || state.waiting_count() > 0;
-        if !matches!(self.ownership, Ownership::Granted(_)) || !owes || opened.last() <= acknowledged {
+        if !matches!(self.ownership, Ownership::Granted(_))
+            || !owes
+            || opened.last() <= acknowledged
+        {
             return Ok(());
         }
-        let logged = self.logged_outcomes(LaneCursor { log, batch: acknowledged }, opened).await?;
+        let logged = self
+            .logged_outcomes(
+                LaneCursor {
+                    log,
+                    batch: acknowledged,
+                },
+                opened,
+            )
+            .await?;
         let (state, mut redundant) = (self.journal.state(), Vec::new());
         for (submission, allowed) in state.allowed() {
-            match v1::Event::decode(allowed.event.clone()).ok().and_then(|intent| logged.get(&intent.event_id)) {
+            match v1::Event::decode(allowed.event.clone())
+                .ok()
+                .and_then(|intent| logged.get(&intent.event_id))
+            {
                 Some(status) if is_placeholder(*status) && self.permitted.contains(&submission) => {
                     self.given_up_elsewhere.insert(submission);
                 }
@@ -46,23 +65,44 @@ impl Collector {
                 None => {}
             }
         }
-        for (submission, waiting) in state.waiting().filter(|(_, waiting)| matches!(waiting.purpose, Purpose::Resolve(_))) {
-            let event = waiting.batch.events.first().and_then(|event| v1::Event::decode(event.clone()).ok());
+        for (submission, waiting) in state
+            .waiting()
+            .filter(|(_, waiting)| matches!(waiting.purpose, Purpose::Resolve(_)))
+        {
+            let event = waiting
+                .batch
+                .events
+                .first()
+                .and_then(|event| v1::Event::decode(event.clone()).ok());
             if let Some(Body::ActionOutcome(outcome)) = event.and_then(|event| event.body)
-                && logged.get(&outcome.intent_event_id).is_some_and(|logged| is_outcome_redundant(outcome.status(), *logged))
+                && logged
+                    .get(&outcome.intent_event_id)
+                    .is_some_and(|logged| is_outcome_redundant(outcome.status(), *logged))
             {
                 redundant.push(submission);
             }
         }
-        Ok(redundant.into_iter().try_for_each(|submission| self.journal.superseded(submission))?)
+        Ok(redundant
+            .into_iter()
+            .try_for_each(|submission| self.journal.superseded(submission))?)
     }
 
     /// Returns the status of the last outcome of each intent after `cursor`.
-    async fn logged_outcomes(&self, cursor: LaneCursor, opened: &ChainPosition) -> Result<HashMap<Vec<u8>, OutcomeStatus>, CallError> {
-        let (mut reader, mut logged) = (LaneEventReader::new(&self.client, self.signer.name(), cursor), HashMap::new());
+    async fn logged_outcomes(
+        &self,
+        cursor: LaneCursor,
+        opened: &ChainPosition,
+    ) -> Result<HashMap<Vec<u8>, OutcomeStatus>, CallError> {
+        let (mut reader, mut logged) = (
+            LaneEventReader::new(&self.client, self.signer.name(), cursor),
+            HashMap::new(),
+        );
         let read = async {
             while let Some(page) = reader.next_page_until(opened.last()).await? {
-                logged.extend(page.into_iter().map(|event| (event.intent_event_id.clone(), event.status())));
+                logged.extend(
+                    page.into_iter()
+                        .map(|event| (event.intent_event_id.clone(), event.status())),
+                );
             }
             Ok(())
         };

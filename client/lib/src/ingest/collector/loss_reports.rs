@@ -1,6 +1,8 @@
-//! After the loss of a majority, reports in the successor that this lane had receipts for more than survived.
+//! After the loss of a majority, reports in the successor that this lane had receipts for more than
+//! survived.
 //!
-//! The journal records the loss with the migration, and forgets it with the batch that reports it. So it is reported once, across crashes.
+//! The journal records the loss with the migration, and forgets it with the batch that reports it.
+//! So it is reported once, across crashes.
 
 use proofline_proto::{clock, v1};
 
@@ -14,8 +16,9 @@ use crate::{
 const APPLY_VERSION_MIN: u32 = 3;
 
 impl Collector {
-    /// Moves a lane beyond a log that is known to have ended in a loss, and reports its lost events. Appending does this automatically;
-    /// call it for a lane that is idle, after [`crate::Client::learn_logs`].
+    /// Moves a lane beyond a log that is known to have ended in a loss, and reports its lost
+    /// events. Appending does this automatically; call it for a lane that is idle, after
+    /// [`crate::Client::learn_logs`].
     ///
     /// # Errors
     /// [`AppendError`].
@@ -35,19 +38,39 @@ impl Collector {
 
     pub(crate) fn may_have_unreported_loss(&self) -> bool {
         let known = self.client.known_logs();
-        let has_loss_ahead = (self.log()..known.newest()).any(|log| known.end(log).is_some_and(|end| end.loss().is_some()));
-        (has_loss_ahead && self.epoch() > Epoch(0)) || !self.journal.state().unreported_losses().is_empty()
+        let has_loss_ahead = (self.log()..known.newest())
+            .any(|log| known.end(log).is_some_and(|end| end.loss().is_some()));
+        (has_loss_ahead && self.epoch() > Epoch(0))
+            || !self.journal.state().unreported_losses().is_empty()
     }
 
     /// Returns `None` if there is nothing to report, or the ledger cannot take it yet.
     pub(super) async fn next_loss_report(&mut self) -> Result<Option<DraftBatch>, AppendError> {
-        let Some(report) = self.journal.state().unreported_losses().first().copied().filter(|_| !self.is_loss_report_deferred) else {
+        let Some(report) = self
+            .journal
+            .state()
+            .unreported_losses()
+            .first()
+            .copied()
+            .filter(|_| !self.is_loss_report_deferred)
+        else {
             return Ok(None);
         };
         let lane = self.signer.name();
-        let request = &v1::GetCollectorHeadRequest { collector_id: lane.collector_id.clone(), lane: lane.lane };
-        let head = self.client.call(|link: Link| async move { link.ingest_api().get_collector_head(request.clone()).await }).await?;
-        let Some(registration) = head.registration.filter(|_| head.apply_version >= APPLY_VERSION_MIN) else {
+        let request = &v1::GetCollectorHeadRequest {
+            collector_id: lane.collector_id.clone(),
+            lane: lane.lane,
+        };
+        let head = self
+            .client
+            .call(|link: Link| async move {
+                link.ingest_api().get_collector_head(request.clone()).await
+            })
+            .await?;
+        let Some(registration) = head
+            .registration
+            .filter(|_| head.apply_version >= APPLY_VERSION_MIN)
+        else {
             self.is_loss_report_deferred = true;
             return Ok(None);
         };
@@ -56,10 +79,16 @@ impl Collector {
             tenant_id: registration.tenant_id,
             observed_unix_ns: clock::now_unix_ns(),
             vantage: registration.vantages.first().copied().unwrap_or_default(),
-            attribution: Some(v1::Attribution { unattributed: v1::UnattributedReason::SystemInternal.into(), ..Default::default() }),
+            attribution: Some(v1::Attribution {
+                unattributed: v1::UnattributedReason::SystemInternal.into(),
+                ..Default::default()
+            }),
             body: Some(v1::event::Body::LossReport(report)),
             ..Default::default()
         };
-        Ok(Some(DraftBatch::alone(&event, Purpose::ReportLoss(report.log))))
+        Ok(Some(DraftBatch::alone(
+            &event,
+            Purpose::ReportLoss(report.log),
+        )))
     }
 }

@@ -1,7 +1,8 @@
 //! Migrates a lane from an ended log to its successor, with each event in exactly one of them.
 //!
-//! The successor inherits the head of the lane. A batch beyond that head is not in the old log and never will be, so it is signed again.
-//! Any other batch is retried to get its original receipt. Only then does the journal move to the successor.
+//! The successor inherits the head of the lane. A batch beyond that head is not in the old log and
+//! never will be, so it is signed again. Any other batch is retried to get its original receipt.
+//! Only then does the journal move to the successor.
 
 use std::time::Duration;
 
@@ -30,20 +31,23 @@ use crate::{
 pub(super) const LOGS: &str = "logs";
 /// Timeout for requests that the collector can do without.
 const OPTIONAL_CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the journal's sources are trusted without checking for a loss. No recovery is this fast.
+/// How long the journal's sources are trusted without checking for a loss. No recovery is this
+/// fast.
 const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A migration in progress. It is stored here because the caller may cancel the call at any time.
 #[derive(Debug, Default)]
 pub(super) struct LogMigration {
     pub(super) receipts: Vec<v1::AppendResponse>,
-    /// Nonce of an unacknowledged open request. With a new nonce, the first request could arrive late and fence its own retry.
+    /// Nonce of an unacknowledged open request. With a new nonce, the first request could arrive
+    /// late and fence its own retry.
     pub(super) nonce: Option<[u8; 16]>,
 }
 
 impl Collector {
-    /// Checks whether the journal's log has ended, and migrates to the newest log if so. Appending does this automatically. Call it before
-    /// [`Self::knows`], so that the sources of lost batches are forgotten first.
+    /// Checks whether the journal's log has ended, and migrates to the newest log if so. Appending
+    /// does this automatically. Call it before [`Self::knows`], so that the sources of lost batches
+    /// are forgotten first.
     ///
     /// # Errors
     /// [`AppendError`].
@@ -52,33 +56,55 @@ impl Collector {
             return Ok(AppendReport::default());
         }
         self.client.learn_logs().await?;
-        let done = if self.is_outdated() { self.ready().await? } else { AppendReport::default() };
+        let done = if self.is_outdated() {
+            self.ready().await?
+        } else {
+            AppendReport::default()
+        };
         Ok(self.mark_reported(done))
     }
 
-    /// Counts the sources that this process has forgotten because the ledger lost their events. Reading them again restores the events.
+    /// Counts the sources that this process has forgotten because the ledger lost their events.
+    /// Reading them again restores the events.
     #[must_use]
     pub fn lost_sources(&self) -> usize {
         self.lost_sources
     }
 
     /// Checks for a loss before deduplicating: the apparent duplicates may be the lost events.
-    pub(super) async fn follow_for(&mut self, events: &[SourceEvent]) -> Result<AppendReport, AppendError> {
-        if !events.iter().filter_map(|event| event.source.as_ref()).any(|source| self.knows(source)) {
+    pub(super) async fn follow_for(
+        &mut self,
+        events: &[SourceEvent],
+    ) -> Result<AppendReport, AppendError> {
+        if !events
+            .iter()
+            .filter_map(|event| event.source.as_ref())
+            .any(|source| self.knows(source))
+        {
             return Ok(AppendReport::default());
         }
-        if self.logs_checked_at.is_none_or(|at| at.elapsed() > LOSS_CHECK_INTERVAL) {
+        if self
+            .logs_checked_at
+            .is_none_or(|at| at.elapsed() > LOSS_CHECK_INTERVAL)
+        {
             if let Err(error) = self.client.with_retry(self.short()).learn_logs().await {
                 tracing::debug!(%error, "cannot check whether the log has ended: deduplicating by the journal alone");
             }
             self.logs_checked_at = Some(Instant::now());
         }
-        if self.is_outdated() { self.ready().await } else { Ok(AppendReport::default()) }
+        if self.is_outdated() {
+            self.ready().await
+        } else {
+            Ok(AppendReport::default())
+        }
     }
 
     fn short(&self) -> RetryPolicy {
         let RetryPolicy { within, attempt } = self.client.retry();
-        RetryPolicy { within: within.min(OPTIONAL_CALL_TIMEOUT), attempt: attempt.min(OPTIONAL_CALL_TIMEOUT / 2) }
+        RetryPolicy {
+            within: within.min(OPTIONAL_CALL_TIMEOUT),
+            attempt: attempt.min(OPTIONAL_CALL_TIMEOUT / 2),
+        }
     }
 
     /// Returns whether the newest log that the client knows differs from the journal's.
@@ -120,33 +146,59 @@ impl Collector {
         Ok(self.migration.take().unwrap_or_default().receipts)
     }
 
-    /// Rejects a receipt that lost machines may have issued. The successor decides whether the batch counts.
+    /// Rejects a receipt that lost machines may have issued. The successor decides whether the
+    /// batch counts.
     pub(super) fn check_log(&mut self, receipt: &v1::AppendResponse) -> Result<(), AppendError> {
         let known = self.client.known_logs();
-        let Some(end) = known.end(self.log()) else { return Ok(()) };
+        let Some(end) = known.end(self.log()) else {
+            return Ok(());
+        };
         if end.loss().is_none() && receipt.first_index < end.size {
             return Ok(());
         }
         self.chain = ChainState::Unopened;
-        let message = format!("{} has ended, and its receipt for entry {} does not count", end.origin, receipt.first_index);
+        let message = format!(
+            "{} has ended, and its receipt for entry {} does not count",
+            end.origin, receipt.first_index
+        );
         let values = [("successor".to_owned(), known.newest_origin().to_owned())].into();
-        Err(CallError::Refused(Refusal { code: Code::FailedPrecondition, reason: Reason::LogEnded, message, values, retry_after: None })
-            .into())
+        Err(CallError::Refused(Refusal {
+            code: Code::FailedPrecondition,
+            reason: Reason::LogEnded,
+            message,
+            values,
+            retry_after: None,
+        })
+        .into())
     }
 
     pub(super) fn log(&self) -> u32 {
         self.journal.state().successor().map_or(0, logs::number)
     }
 
-    /// Resolves the batches signed for the journal's log, and moves the journal to the log in which the lane was `opened`.
-    pub(super) async fn leave_log(&mut self, opened: &ChainPosition, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
+    /// Resolves the batches signed for the journal's log, and moves the journal to the log in which
+    /// the lane was `opened`.
+    pub(super) async fn leave_log(
+        &mut self,
+        opened: &ChainPosition,
+        receipts: &mut Vec<v1::AppendResponse>,
+    ) -> Result<(), AppendError> {
         self.settle_ended(opened, receipts).await?;
         let known = self.client.known_logs();
-        let ends: Vec<_> = (self.log()..known.newest()).filter_map(|log| Some(known.end(log)?.loss()?.size)).collect();
-        let (is_after_loss, sources, lost) = (!ends.is_empty(), self.known_sources(), self.lost_before(opened));
+        let ends: Vec<_> = (self.log()..known.newest())
+            .filter_map(|log| Some(known.end(log)?.loss()?.size))
+            .collect();
+        let (is_after_loss, sources, lost) = (
+            !ends.is_empty(),
+            self.known_sources(),
+            self.lost_before(opened),
+        );
         let path = self.journal_directory().join(LOGS);
-        known.write(&path).map_err(|source| JournalError::File { path, source })?;
-        self.journal.moved(opened.successor(), opened.last(), ends)?;
+        known
+            .write(&path)
+            .map_err(|source| JournalError::File { path, source })?;
+        self.journal
+            .moved(opened.successor(), opened.last(), ends)?;
         self.journal.opened(opened.epoch)?;
         let forgotten = sources - self.known_sources();
         self.lost_sources += forgotten;
@@ -160,11 +212,17 @@ impl Collector {
         Ok(())
     }
 
-    async fn settle_ended(&mut self, opened: &ChainPosition, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
+    async fn settle_ended(
+        &mut self,
+        opened: &ChainPosition,
+        receipts: &mut Vec<v1::AppendResponse>,
+    ) -> Result<(), AppendError> {
         let (signed, known) = (self.signed_batches(), self.client.known_logs());
         let successor = self.journal.state().successor();
         let was_invented = successor.is_some_and(|origin| !known.has(origin));
-        let has_head = signed.iter().any(|(_, batch)| opened.follows(batch, successor.unwrap_or(&self.signer.name().origin)));
+        let has_head = signed.iter().any(|(_, batch)| {
+            opened.follows(batch, successor.unwrap_or(&self.signer.name().origin))
+        });
         let mut is_served = true;
         for (submission, batch) in signed {
             if was_invented || (Epoch(batch.epoch), Sequence(batch.sequence)) > opened.last() {
@@ -178,15 +236,23 @@ impl Collector {
                 continue;
             }
             let mut sent = send(&self.client.with_retry(self.short()), &batch).await;
-            is_served = !sent.as_ref().is_err_and(|error| error.refusal().is_some_and(|it| it.reason == Reason::LogNotHere));
+            is_served = !sent.as_ref().is_err_and(|error| {
+                error
+                    .refusal()
+                    .is_some_and(|it| it.reason == Reason::LogNotHere)
+            });
             if sent.as_ref().is_err_and(CallError::is_retryable) && (is_served || !is_taken) {
                 sent = send(&self.client, &batch).await;
             }
             match sent {
-                Ok(receipt) if !known.is_beyond_end(receipt.first_index) => receipts.push(self.write_receipt(submission, &batch, receipt)?),
+                Ok(receipt) if !known.is_beyond_end(receipt.first_index) => {
+                    receipts.push(self.write_receipt(submission, &batch, receipt)?)
+                }
                 _ if is_taken => self.journal.taken_without_receipt(submission)?,
                 Ok(_) => self.journal.orphaned(submission).await?,
-                Err(CallError::Refused(it)) if it.reason == Reason::LogEnded || is_not_in_the_log(it.reason) => {
+                Err(CallError::Refused(it))
+                    if it.reason == Reason::LogEnded || is_not_in_the_log(it.reason) =>
+                {
                     self.journal.orphaned(submission).await?;
                 }
                 Err(error) => return Err(error.into()),

@@ -26,19 +26,28 @@ pub(super) struct Pipeline {
 }
 
 impl Collector {
-    /// Sends all signed batches, and reads receipts until at most `max_pending` are pending. Batches of a broken stream are retried on the
-    /// next one, in order, byte for byte.
-    pub(super) async fn send_with_retry(&mut self, max_pending: usize) -> Result<Vec<v1::AppendResponse>, AppendError> {
+    /// Sends all signed batches, and reads receipts until at most `max_pending` are pending.
+    /// Batches of a broken stream are retried on the next one, in order, byte for byte.
+    pub(super) async fn send_with_retry(
+        &mut self,
+        max_pending: usize,
+    ) -> Result<Vec<v1::AppendResponse>, AppendError> {
         let mut receipts = Vec::new();
         let mut attempts = self.client.attempts();
         loop {
-            let fault = match self.send_once(max_pending, &mut receipts, &mut attempts).await {
+            let fault = match self
+                .send_once(max_pending, &mut receipts, &mut attempts)
+                .await
+            {
                 Ok(Ok(())) => return Ok(receipts),
                 Ok(Err(fault)) => fault,
                 Err(error) if self.is_log_ended_error(&error) => break,
                 Err(error) => return Err(error),
             };
-            let link = self.pipeline.take().map_or_else(|| self.client.link().clone(), |pipeline| pipeline.link);
+            let link = self
+                .pipeline
+                .take()
+                .map_or_else(|| self.client.link().clone(), |pipeline| pipeline.link);
             if is_epoch_over(&fault) {
                 return Err(self.taken_over());
             }
@@ -53,7 +62,8 @@ impl Collector {
         Ok(receipts)
     }
 
-    /// Uses the stream until it breaks or enough receipts have arrived. Each receipt resets the retry timeout.
+    /// Uses the stream until it breaks or enough receipts have arrived. Each receipt resets the
+    /// retry timeout.
     async fn send_once(
         &mut self,
         max_pending: usize,
@@ -83,19 +93,34 @@ impl Collector {
         let link = self.client.link().clone();
         let (requests, batches) = mpsc::channel(WINDOW);
         let mut ingest = link.ingest_api();
-        let answer = with_timeout(self.client.retry().attempt, ingest.append_stream(ReceiverStream::new(batches))).await;
-        self.pipeline = Some(Pipeline { link, requests, receipts: answer?.into_inner(), sent: None });
+        let answer = with_timeout(
+            self.client.retry().attempt,
+            ingest.append_stream(ReceiverStream::new(batches)),
+        )
+        .await;
+        self.pipeline = Some(Pipeline {
+            link,
+            requests,
+            receipts: answer?.into_inner(),
+            sent: None,
+        });
         Ok(())
     }
 
     async fn send_unsent(&mut self) -> Result<(), Fault> {
-        let Some(pipeline) = &mut self.pipeline else { return Err(broken()) };
+        let Some(pipeline) = &mut self.pipeline else {
+            return Err(broken());
+        };
         for (submission, waiting) in self.journal.state().waiting() {
             if Some(submission) <= pipeline.sent {
                 continue;
             }
-            let request = v1::AppendRequest { batch: Some(waiting.batch.clone()) };
-            let sent = tokio::time::timeout(self.client.retry().attempt, pipeline.requests.send(request)).await;
+            let request = v1::AppendRequest {
+                batch: Some(waiting.batch.clone()),
+            };
+            let sent =
+                tokio::time::timeout(self.client.retry().attempt, pipeline.requests.send(request))
+                    .await;
             match sent {
                 Ok(Ok(())) => pipeline.sent = Some(submission),
                 // The peer closed the stream; its response says why.
@@ -107,13 +132,25 @@ impl Collector {
     }
 
     async fn next_receipt(&mut self) -> Result<v1::AppendResponse, Fault> {
-        let Some(pipeline) = &mut self.pipeline else { return Err(broken()) };
-        with_timeout(self.client.retry().attempt, pipeline.receipts.message()).await?.ok_or_else(broken)
+        let Some(pipeline) = &mut self.pipeline else {
+            return Err(broken());
+        };
+        with_timeout(self.client.retry().attempt, pipeline.receipts.message())
+            .await?
+            .ok_or_else(broken)
     }
 
-    fn take_receipt(&mut self, receipt: v1::AppendResponse) -> Result<v1::AppendResponse, AppendError> {
+    fn take_receipt(
+        &mut self,
+        receipt: v1::AppendResponse,
+    ) -> Result<v1::AppendResponse, AppendError> {
         self.client.renew_in_background();
-        let Some((submission, batch)) = self.journal.state().first_waiting().map(|(at, waiting)| (at, waiting.batch.clone())) else {
+        let Some((submission, batch)) = self
+            .journal
+            .state()
+            .first_waiting()
+            .map(|(at, waiting)| (at, waiting.batch.clone()))
+        else {
             return Ok(receipt);
         };
         self.acknowledge(submission, &batch, receipt)

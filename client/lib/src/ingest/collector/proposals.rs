@@ -1,7 +1,9 @@
-//! Proposals on one lane: intents, their verdicts, and the outcomes of allowed actions. Concurrent ones may share a batch.
+//! Proposals on one lane: intents, their verdicts, and the outcomes of allowed actions. Concurrent
+//! ones may share a batch.
 //!
-//! Invariant: every allowed intent gets one outcome, from the caller or else from the collector. CANCELLED means that no caller received
-//! the verdict; UNKNOWN, that a caller received it and never reported.
+//! Invariant: every allowed intent gets one outcome, from the caller or else from the collector.
+//! CANCELLED means that no caller received the verdict; UNKNOWN, that a caller received it and
+//! never reported.
 
 use std::time::Duration;
 
@@ -28,8 +30,8 @@ use crate::{
 /// How long to wait for a node's verdict before also sending the request to the next node.
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
-/// An action that may run, once. Pass its outcome to [`Collector::report`]. Otherwise the outcome is UNKNOWN once the collector is closed
-/// or reopened.
+/// An action that may run, once. Pass its outcome to [`Collector::report`]. Otherwise the outcome
+/// is UNKNOWN once the collector is closed or reopened.
 #[derive(Debug)]
 #[must_use = "an action that was allowed needs an outcome"]
 pub struct AllowedAction {
@@ -40,7 +42,8 @@ pub struct AllowedAction {
 }
 
 impl AllowedAction {
-    /// Adds a payload to the outcome, such as the commitment that [`crate::ContentQueue::push`] returned for the result.
+    /// Adds a payload to the outcome, such as the commitment that [`crate::ContentQueue::push`]
+    /// returned for the result.
     pub fn with_payload(mut self, commitment: v1::Commitment) -> Self {
         self.payloads.push(commitment);
         self
@@ -56,24 +59,32 @@ pub(crate) struct PendingOutcome {
 }
 
 impl Collector {
-    /// Proposes an action, and returns the ledger's verdict. A lane handles one proposal at a time; [`crate::Proposer`] runs many
-    /// concurrently, and waits for approvals.
+    /// Proposes an action, and returns the ledger's verdict. A lane handles one proposal at a time;
+    /// [`crate::Proposer`] runs many concurrently, and waits for approvals.
     ///
-    /// After a second without a response, the same bytes are also sent to another node. If the proposal times out or is cancelled, the next
-    /// call finds out whether the ledger has it, and reports CANCELLED if it was allowed.
+    /// After a second without a response, the same bytes are also sent to another node. If the
+    /// proposal times out or is cancelled, the next call finds out whether the ledger has it, and
+    /// reports CANCELLED if it was allowed.
     ///
     /// # Errors
     /// [`ProposeError`]: the action must not run.
-    pub async fn propose(&mut self, proposal: &Proposal) -> Result<ProposalResult<AllowedAction>, ProposeError> {
+    pub async fn propose(
+        &mut self,
+        proposal: &Proposal,
+    ) -> Result<ProposalResult<AllowedAction>, ProposeError> {
         let until = Instant::now() + proposal.within;
-        let filtered = proposal.filter(self.privacy.as_ref(), &self.signer.name().collector_id).await?;
+        let filtered = proposal
+            .filter(self.privacy.as_ref(), &self.signer.name().collector_id)
+            .await?;
         let verdicts = self.propose_all(&[], &[&filtered], until, |_| true).await?;
-        verdicts.and_then(|mut verdicts| verdicts.pop()).ok_or(ProposeError::Late(proposal.within))
+        verdicts
+            .and_then(|mut verdicts| verdicts.pop())
+            .ok_or(ProposeError::Late(proposal.within))
     }
 
-    /// Sends outcomes, and proposals that have passed the privacy filter, in one batch. Returns a verdict for each proposal, or `None` at
-    /// the deadline. `is_awaited` says whether the caller of the proposal at an offset still waits: an allowed intent without one is
-    /// cancelled.
+    /// Sends outcomes, and proposals that have passed the privacy filter, in one batch. Returns a
+    /// verdict for each proposal, or `None` at the deadline. `is_awaited` says whether the caller
+    /// of the proposal at an offset still waits: an allowed intent without one is cancelled.
     pub(crate) async fn propose_all(
         &mut self,
         outcomes: &[PendingOutcome],
@@ -81,34 +92,70 @@ impl Collector {
         until: Instant,
         is_awaited: impl Fn(usize) -> bool,
     ) -> Result<Option<Vec<ProposalResult<AllowedAction>>>, AppendError> {
-        let intents: Vec<_> = proposals.iter().map(|it| (it.attempt(self.content.as_ref()), it.caller.as_str())).collect();
-        if let Some((place, bytes)) = intents.iter().map(|(event, _)| event.encoded_len()).enumerate().find(|it| it.1 > EVENT_BYTES_MAX) {
+        let intents: Vec<_> = proposals
+            .iter()
+            .map(|it| (it.attempt(self.content.as_ref()), it.caller.as_str()))
+            .collect();
+        if let Some((place, bytes)) = intents
+            .iter()
+            .map(|(event, _)| event.encoded_len())
+            .enumerate()
+            .find(|it| it.1 > EVENT_BYTES_MAX)
+        {
             return Err(AppendError::EventTooLarge { place, bytes });
         }
-        let Ok(answered) = tokio::time::timeout_at(until, self.request_verdicts(outcomes, &intents, until)).await else { return Ok(None) };
+        let Ok(answered) =
+            tokio::time::timeout_at(until, self.request_verdicts(outcomes, &intents, until)).await
+        else {
+            return Ok(None);
+        };
         let (batch, receipt) = answered?;
-        let (first, lane) = (receipt.events.len().saturating_sub(intents.len()), self.signer.name().lane);
+        let (first, lane) = (
+            receipt.events.len().saturating_sub(intents.len()),
+            self.signer.name().lane,
+        );
         let (mut verdicts, mut told_until, mut permitted) = (Vec::new(), Vec::new(), Vec::new());
-        for ((offset, verdict), ((event, _), proposal)) in
-            receipt.events.iter().enumerate().skip(first).zip(intents.into_iter().zip(proposals))
+        for ((offset, verdict), ((event, _), proposal)) in receipt
+            .events
+            .iter()
+            .enumerate()
+            .skip(first)
+            .zip(intents.into_iter().zip(proposals))
         {
             let (submission, index) = (batch.of_event(offset), receipt.first_index + offset as u64);
-            if let (Some(queue), Some(arguments), v1::Verdict::RequireApproval) = (&self.content, &proposal.arguments, verdict.verdict()) {
+            if let (Some(queue), Some(arguments), v1::Verdict::RequireApproval) =
+                (&self.content, &proposal.arguments, verdict.verdict())
+            {
                 queue.push_for_approval(&proposal.caller, arguments, index);
             }
             let is_told = verdict.verdict() == v1::Verdict::Allow && is_awaited(offset - first);
-            told_until.push(if is_told { unix_s().saturating_add(proposal.outcome_timeout.as_secs()) } else { 0 });
+            told_until.push(if is_told {
+                unix_s().saturating_add(proposal.outcome_timeout.as_secs())
+            } else {
+                0
+            });
             permitted.extend(is_told.then_some(submission));
-            let decided = ProposalDecision { index, lane, event_id: event.event_id, receipt: verdict.clone() };
-            verdicts.push(ProposalResult::of(decided, |decided| AllowedAction { submission, payloads: Vec::new(), decided }));
+            let decided = ProposalDecision {
+                index,
+                lane,
+                event_id: event.event_id,
+                receipt: verdict.clone(),
+            };
+            verdicts.push(ProposalResult::of(decided, |decided| AllowedAction {
+                submission,
+                payloads: Vec::new(),
+                decided,
+            }));
         }
         // The callers get their verdicts only after this is written.
-        self.journal.acknowledged_to_callers(batch, receipt, told_until)?;
+        self.journal
+            .acknowledged_to_callers(batch, receipt, told_until)?;
         self.permitted.extend(permitted);
         Ok(Some(verdicts))
     }
 
-    /// Signs intents after all pending batches, so that rules see what preceded them, and requests their verdicts.
+    /// Signs intents after all pending batches, so that rules see what preceded them, and requests
+    /// their verdicts.
     async fn request_verdicts(
         &mut self,
         outcomes: &[PendingOutcome],
@@ -120,7 +167,11 @@ impl Collector {
             self.flush_and_open().await?;
             self.journal.compact_if_worthwhile()?;
             match self.request_verdicts_once(outcomes, intents, until).await {
-                Err(AppendError::Call(error)) if may_drop_content && self.note_payload_refusal(&error) => may_drop_content = false,
+                Err(AppendError::Call(error))
+                    if may_drop_content && self.note_payload_refusal(&error) =>
+                {
+                    may_drop_content = false
+                }
                 // The ended log did not accept it, so retry in the successor.
                 Err(error) if self.is_log_ended_error(&error) => (),
                 answered => return answered,
@@ -135,26 +186,38 @@ impl Collector {
         until: Instant,
     ) -> Result<(Submission, v1::AppendResponse), AppendError> {
         let draft = DraftBatch::of_calls(self.outcome_events(outcomes)?, intents);
-        let (has_outcomes, is_shared) = (draft.events.len() > intents.len(), draft.events.len() > 1);
+        let (has_outcomes, is_shared) =
+            (draft.events.len() > intents.len(), draft.events.len() > 1);
         let submission = self.write_signed(draft)?;
-        outcomes.iter().for_each(|it| _ = self.permitted.remove(&it.intent));
-        // An outcome that the log has and the disk lacks would be reported again. Intents alone are synced while the ledger decides.
+        outcomes
+            .iter()
+            .for_each(|it| _ = self.permitted.remove(&it.intent));
+        // An outcome that the log has and the disk lacks would be reported again. Intents alone are
+        // synced while the ledger decides.
         if has_outcomes {
             self.journal.sync().await?;
         }
-        let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
+        let Some(batch) = self.signed_batch(submission) else {
+            return Err(self.taken_over());
+        };
         let call = |link: Link| {
             let batch = Some(batch.clone());
             async move {
                 match is_shared {
                     true => link.ingest_api().append(v1::AppendRequest { batch }).await,
-                    false => Ok(link.ingest_api().propose(v1::ProposeRequest { batch }).await?.map(receipt_of)),
+                    false => Ok(link
+                        .ingest_api()
+                        .propose(v1::ProposeRequest { batch })
+                        .await?
+                        .map(receipt_of)),
                 }
             }
         };
         let within = until.saturating_duration_since(Instant::now());
-        let (answer, synced): (Result<_, CallError>, _) =
-            tokio::join!(self.client.call_hedged(within, HEDGE_DELAY, call), self.journal.sync());
+        let (answer, synced): (Result<_, CallError>, _) = tokio::join!(
+            self.client.call_hedged(within, HEDGE_DELAY, call),
+            self.journal.sync()
+        );
         synced?;
         let receipt = answer.map_err(|error| self.handle_send_error(error))?;
         check_receipt(&batch, &receipt)?;
@@ -163,44 +226,88 @@ impl Collector {
         Ok((submission, receipt))
     }
 
-    /// Reports the outcome of an allowed action, [truncated](crate::truncate_event) if necessary. On return, it is in the log.
+    /// Reports the outcome of an allowed action, [truncated](crate::truncate_event) if necessary.
+    /// On return, it is in the log.
     ///
     /// # Errors
-    /// [`AppendError`]. Anything already in the journal is retried by the next call or the next process.
-    pub async fn report(&mut self, allowed: AllowedAction, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
-        self.record_outcomes(&[PendingOutcome { intent: allowed.submission, outcome, payloads: allowed.payloads }]).await?;
+    /// [`AppendError`]. Anything already in the journal is retried by the next call or the next
+    /// process.
+    pub async fn report(
+        &mut self,
+        allowed: AllowedAction,
+        outcome: v1::ActionOutcome,
+    ) -> Result<(), AppendError> {
+        self.record_outcomes(&[PendingOutcome {
+            intent: allowed.submission,
+            outcome,
+            payloads: allowed.payloads,
+        }])
+        .await?;
         self.flush().await.map(drop)
     }
 
-    /// Reports on an intent that another process proposed on this lane ([`Proposal::reported_elsewhere`]), by the id of its event.
+    /// Reports on an intent that another process proposed on this lane
+    /// ([`Proposal::reported_elsewhere`]), by the id of its event.
     ///
     /// # Errors
     /// [`ProposeError::NotAllowed`], or that of [`Self::report`].
-    pub async fn report_on(&mut self, intent_event_id: &[u8], outcome: v1::ActionOutcome) -> Result<(), ProposeError> {
-        let is_it = |event: &[u8]| v1::Event::decode(event).is_ok_and(|event| event.event_id == intent_event_id);
-        let known = self.journal.state().allowed().find(|(_, allowed)| is_it(&allowed.event)).map(|(submission, _)| submission);
+    pub async fn report_on(
+        &mut self,
+        intent_event_id: &[u8],
+        outcome: v1::ActionOutcome,
+    ) -> Result<(), ProposeError> {
+        let is_it = |event: &[u8]| {
+            v1::Event::decode(event).is_ok_and(|event| event.event_id == intent_event_id)
+        };
+        let known = self
+            .journal
+            .state()
+            .allowed()
+            .find(|(_, allowed)| is_it(&allowed.event))
+            .map(|(submission, _)| submission);
         let submission = known.ok_or(ProposeError::NotAllowed)?;
         self.permitted.insert(submission);
-        self.record_outcomes(&[PendingOutcome { intent: submission, outcome, payloads: Vec::new() }]).await?;
+        self.record_outcomes(&[PendingOutcome {
+            intent: submission,
+            outcome,
+            payloads: Vec::new(),
+        }])
+        .await?;
         Ok(self.flush().await.map(drop)?)
     }
 
-    /// Returns whether another process is to report on an intent of this lane, and its deadline has not passed.
+    /// Returns whether another process is to report on an intent of this lane, and its deadline has
+    /// not passed.
     pub(crate) fn awaits_a_report(&self) -> bool {
         let now = unix_s();
-        self.journal.state().allowed().any(|(_, allowed)| allowed.told_until_unix_s > now)
+        self.journal
+            .state()
+            .allowed()
+            .any(|(_, allowed)| allowed.told_until_unix_s > now)
     }
 
-    /// Adopts and returns the intents whose outcome deadline is after `due_after_unix_s`: this process now reports on them.
+    /// Adopts and returns the intents whose outcome deadline is after `due_after_unix_s`: this
+    /// process now reports on them.
     pub(crate) fn adopt_intents(&mut self, due_after_unix_s: u64) -> Vec<(Submission, v1::Event)> {
-        let open = self.journal.state().allowed().filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s);
-        let open: Vec<_> = open.filter_map(|(of, allowed)| Some((of, v1::Event::decode(allowed.event.clone()).ok()?))).collect();
-        self.permitted.extend(open.iter().map(|(submission, _)| *submission));
+        let open = self
+            .journal
+            .state()
+            .allowed()
+            .filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s);
+        let open: Vec<_> = open
+            .filter_map(|(of, allowed)| Some((of, v1::Event::decode(allowed.event.clone()).ok()?)))
+            .collect();
+        self.permitted
+            .extend(open.iter().map(|(submission, _)| *submission));
         open
     }
 
-    /// Signs the outcomes of intents in one batch, each once. On return, they are on disk and will be sent.
-    pub(crate) async fn record_outcomes(&mut self, outcomes: &[PendingOutcome]) -> Result<(), AppendError> {
+    /// Signs the outcomes of intents in one batch, each once. On return, they are on disk and will
+    /// be sent.
+    pub(crate) async fn record_outcomes(
+        &mut self,
+        outcomes: &[PendingOutcome],
+    ) -> Result<(), AppendError> {
         // They can be queued after in-flight batches at once, even while no node responds.
         if self.pipeline.is_some() || !self.is_under_way() {
             self.flush_and_open().await?;
@@ -209,14 +316,24 @@ impl Collector {
         if !events.is_empty() {
             self.sign(DraftBatch::of_calls(events, &[])).await?;
         }
-        outcomes.iter().for_each(|it| _ = self.permitted.remove(&it.intent));
+        outcomes
+            .iter()
+            .for_each(|it| _ = self.permitted.remove(&it.intent));
         Ok(())
     }
 
     /// Builds the events for those outcomes whose intents have none yet.
-    fn outcome_events(&mut self, outcomes: &[PendingOutcome]) -> Result<Vec<(Submission, v1::Event)>, AppendError> {
+    fn outcome_events(
+        &mut self,
+        outcomes: &[PendingOutcome],
+    ) -> Result<Vec<(Submission, v1::Event)>, AppendError> {
         let mut events = Vec::new();
-        for PendingOutcome { intent, outcome, payloads } in outcomes {
+        for PendingOutcome {
+            intent,
+            outcome,
+            payloads,
+        } in outcomes
+        {
             if self.given_up_elsewhere.remove(intent) && is_placeholder(outcome.status()) {
                 self.journal.superseded(*intent)?;
             }
@@ -228,7 +345,8 @@ impl Collector {
         Ok(events)
     }
 
-    /// Sends the pending batches, and reports on abandoned intents. Takes the lane back if another process opened it.
+    /// Sends the pending batches, and reports on abandoned intents. Takes the lane back if another
+    /// process opened it.
     pub(crate) async fn settle(&mut self) -> Result<(), AppendError> {
         self.take_back().await?;
         self.flush().await.map(drop)
@@ -248,7 +366,10 @@ impl Collector {
 
     /// Returns whether an intent is pending whose caller gave up.
     pub(super) fn has_abandoned_proposal(&self) -> bool {
-        self.journal.state().waiting().any(|(_, waiting)| !waiting.intents().is_empty())
+        self.journal
+            .state()
+            .waiting()
+            .any(|(_, waiting)| !waiting.intents().is_empty())
     }
 
     async fn flush_and_open(&mut self) -> Result<(), AppendError> {
@@ -259,26 +380,64 @@ impl Collector {
     /// Returns the outcome of the first intent that was allowed and abandoned.
     pub(super) fn missing_outcome(&self) -> Option<DraftBatch> {
         let (submission, status) = self.first_abandoned()?;
-        let outcome = v1::ActionOutcome { status: status.into(), ..Default::default() };
-        Some(DraftBatch::of_calls(vec![(submission, outcome_event(self.allowed_intent(submission)?, outcome, Vec::new()))], &[]))
+        let outcome = v1::ActionOutcome {
+            status: status.into(),
+            ..Default::default()
+        };
+        Some(DraftBatch::of_calls(
+            vec![(
+                submission,
+                outcome_event(self.allowed_intent(submission)?, outcome, Vec::new()),
+            )],
+            &[],
+        ))
     }
 
     fn first_abandoned(&self) -> Option<(Submission, v1::OutcomeStatus)> {
-        let mut abandoned = self.journal.state().allowed().filter(|(submission, _)| !self.permitted.contains(submission));
+        let mut abandoned = self
+            .journal
+            .state()
+            .allowed()
+            .filter(|(submission, _)| !self.permitted.contains(submission));
         let is_over = |told_until: u64| told_until <= unix_s();
-        let (submission, allowed) = abandoned.find(|(_, allowed)| is_over(allowed.told_until_unix_s))?;
+        let (submission, allowed) =
+            abandoned.find(|(_, allowed)| is_over(allowed.told_until_unix_s))?;
         let was_told = allowed.told_until_unix_s > 0;
-        Some((submission, if was_told { v1::OutcomeStatus::Unknown } else { v1::OutcomeStatus::Cancelled }))
+        Some((
+            submission,
+            if was_told {
+                v1::OutcomeStatus::Unknown
+            } else {
+                v1::OutcomeStatus::Cancelled
+            },
+        ))
     }
 
-    /// Filters an outcome. The rest of its event is that of the intent, which has passed the filter.
-    fn filter_outcome(&self, tenant: &str, outcome: &v1::ActionOutcome) -> Result<v1::ActionOutcome, AppendError> {
-        let Some(privacy) = self.privacy.as_ref().filter(|privacy| privacy.may_change(&outcome.encode_to_vec())) else {
+    /// Filters an outcome. The rest of its event is that of the intent, which has passed the
+    /// filter.
+    fn filter_outcome(
+        &self,
+        tenant: &str,
+        outcome: &v1::ActionOutcome,
+    ) -> Result<v1::ActionOutcome, AppendError> {
+        let Some(privacy) = self
+            .privacy
+            .as_ref()
+            .filter(|privacy| privacy.may_change(&outcome.encode_to_vec()))
+        else {
             return Ok(outcome.clone());
         };
-        let mut event = v1::Event { tenant_id: tenant.to_owned(), body: Some(Body::ActionOutcome(outcome.clone())), ..Default::default() };
+        let mut event = v1::Event {
+            tenant_id: tenant.to_owned(),
+            body: Some(Body::ActionOutcome(outcome.clone())),
+            ..Default::default()
+        };
         privacy.filter(&mut event)?;
-        Ok(if let Some(Body::ActionOutcome(filtered)) = event.body { filtered } else { v1::ActionOutcome::default() })
+        Ok(if let Some(Body::ActionOutcome(filtered)) = event.body {
+            filtered
+        } else {
+            v1::ActionOutcome::default()
+        })
     }
 
     fn allowed_intent(&self, submission: Submission) -> Option<v1::Event> {
@@ -286,12 +445,24 @@ impl Collector {
     }
 }
 
-/// Builds the outcome event for an intent. The action has run, so an oversized report is truncated rather than refused. Whoever owns what
-/// the intent names also owns the result.
-pub fn outcome_event(intent: v1::Event, outcome: v1::ActionOutcome, payloads: Vec<v1::Commitment>) -> v1::Event {
+/// Builds the outcome event for an intent. The action has run, so an oversized report is truncated
+/// rather than refused. Whoever owns what the intent names also owns the result.
+pub fn outcome_event(
+    intent: v1::Event,
+    outcome: v1::ActionOutcome,
+    payloads: Vec<v1::Commitment>,
+) -> v1::Event {
     let owners = owner_tags(&intent);
-    let body = Body::ActionOutcome(v1::ActionOutcome { intent_event_id: intent.event_id.clone(), ..outcome });
-    let mut event = observed_now(v1::Event { body: Some(body), payloads, provenance: None, ..intent });
+    let body = Body::ActionOutcome(v1::ActionOutcome {
+        intent_event_id: intent.event_id.clone(),
+        ..outcome
+    });
+    let mut event = observed_now(v1::Event {
+        body: Some(body),
+        payloads,
+        provenance: None,
+        ..intent
+    });
     name_owners(&mut event, owners);
     truncate_event(event)
 }
@@ -310,10 +481,18 @@ fn receipt_of(answer: v1::ProposeResponse) -> v1::AppendResponse {
         action_digest: answer.action_digest,
         field: answer.field,
     };
-    v1::AppendResponse { epoch: answer.epoch, sequence: answer.sequence, first_index: answer.index, events: vec![event] }
+    v1::AppendResponse {
+        epoch: answer.epoch,
+        sequence: answer.sequence,
+        first_index: answer.index,
+        events: vec![event],
+    }
 }
 
 /// Returns whether a status is one that the collector reports when no caller does.
 pub(super) fn is_placeholder(status: v1::OutcomeStatus) -> bool {
-    matches!(status, v1::OutcomeStatus::Unknown | v1::OutcomeStatus::Cancelled)
+    matches!(
+        status,
+        v1::OutcomeStatus::Unknown | v1::OutcomeStatus::Cancelled
+    )
 }

@@ -15,39 +15,65 @@ impl Collector {
         Ok(submission)
     }
 
-    pub(super) async fn sign_as(&mut self, submission: Submission, draft: DraftBatch) -> Result<(), AppendError> {
+    pub(super) async fn sign_as(
+        &mut self,
+        submission: Submission,
+        draft: DraftBatch,
+    ) -> Result<(), AppendError> {
         self.write_as(submission, draft)?;
         Ok(self.journal.sync().await?)
     }
 
-    /// Signs the next batch and writes it to the journal without syncing: it survives a process crash, but not yet a system crash.
+    /// Signs the next batch and writes it to the journal without syncing: it survives a process
+    /// crash, but not yet a system crash.
     pub(super) fn write_signed(&mut self, draft: DraftBatch) -> Result<Submission, AppendError> {
         let submission = self.journal.state().next_submission();
         self.write_as(submission, draft)?;
         Ok(submission)
     }
 
-    fn write_as(&mut self, submission: Submission, mut draft: DraftBatch) -> Result<(), AppendError> {
+    fn write_as(
+        &mut self,
+        submission: Submission,
+        mut draft: DraftBatch,
+    ) -> Result<(), AppendError> {
         let position = match &self.chain {
             ChainState::Open(position) => position,
             ChainState::Unopened => return Err(AppendError::NotOpen),
             ChainState::TakenOver(ours) => return Err(AppendError::TakenOver { ours: *ours }),
         };
         if let Some(content) = &self.content {
-            let callers = draft.callers.iter().map(String::as_str).chain(std::iter::repeat(""));
-            draft.events.iter_mut().zip(callers).for_each(|(event, caller)| content.admit(event, caller));
+            let callers = draft
+                .callers
+                .iter()
+                .map(String::as_str)
+                .chain(std::iter::repeat(""));
+            draft
+                .events
+                .iter_mut()
+                .zip(callers)
+                .for_each(|(event, caller)| content.admit(event, caller));
         }
         let is_closing = draft.events.is_empty();
         let (batch, next) = self.signer.sign(position, draft.events)?;
         // The position counts as used from here on, even if the write fails.
-        self.chain = if is_closing { ChainState::Unopened } else { ChainState::Open(next) };
-        Ok(self.journal.signed(submission, batch, &draft.sources, &draft.purpose)?)
+        self.chain = if is_closing {
+            ChainState::Unopened
+        } else {
+            ChainState::Open(next)
+        };
+        Ok(self
+            .journal
+            .signed(submission, batch, &draft.sources, &draft.purpose)?)
     }
 
     /// Reopens the lane, which fences every earlier epoch.
     pub(super) async fn open_lane(&mut self) -> Result<ChainPosition, AppendError> {
         let nonce = new_nonce()?;
-        let nonce = self.migration.as_mut().map_or(nonce, |moving| *moving.nonce.get_or_insert(nonce));
+        let nonce = self
+            .migration
+            .as_mut()
+            .map_or(nonce, |moving| *moving.nonce.get_or_insert(nonce));
         let opened = self.signer.open_with(&self.client, nonce).await;
         if let Some(moving) = &mut self.migration {
             moving.nonce = None;
@@ -59,18 +85,33 @@ impl Collector {
     pub(super) fn begin_epoch(&mut self, position: &ChainPosition) -> Result<(), AppendError> {
         let known = self.journal.state().epoch();
         if position.epoch <= known {
-            return Err(AppendError::EpochNotNew { opened: position.epoch, known });
+            return Err(AppendError::EpochNotNew {
+                opened: position.epoch,
+                known,
+            });
         }
         self.journal.opened(position.epoch)?;
-        let Some(lost) = self.lost_before(position) else { return Ok(()) };
-        self.journal.lost_after(position.last().0, position.last().1)?;
+        let Some(lost) = self.lost_before(position) else {
+            return Ok(());
+        };
+        self.journal
+            .lost_after(position.last().0, position.last().1)?;
         Err(lost)
     }
 
     /// Returns an error if an acknowledged batch is missing from the newly opened lane.
     pub(super) fn lost_before(&self, position: &ChainPosition) -> Option<AppendError> {
         let (epoch, sequence) = position.last();
-        let (acknowledged_epoch, acknowledged_sequence) = self.journal.state().acknowledged().filter(|known| *known > (epoch, sequence))?;
-        Some(AppendError::AcknowledgedAndLost { acknowledged_epoch, acknowledged_sequence, epoch, sequence })
+        let (acknowledged_epoch, acknowledged_sequence) = self
+            .journal
+            .state()
+            .acknowledged()
+            .filter(|known| *known > (epoch, sequence))?;
+        Some(AppendError::AcknowledgedAndLost {
+            acknowledged_epoch,
+            acknowledged_sequence,
+            epoch,
+            sequence,
+        })
     }
 }

@@ -3,7 +3,9 @@
 use std::{borrow::Cow, collections::BTreeSet, fmt, io};
 
 use proofline_proto::{
-    content::{self, ARGUMENTS, ContentKind, DropReason, DroppedPayload, OWNERS_MAX, PROMPT, RESULT},
+    content::{
+        self, ARGUMENTS, ContentKind, DropReason, DroppedPayload, OWNERS_MAX, PROMPT, RESULT,
+    },
     v1::{self, event::Body},
 };
 use serde_json::{Map, Value};
@@ -18,9 +20,11 @@ use crate::{
 pub const RESULT_BYTES_MAX: usize = 2 << 10;
 /// The ledger's size limit for a payload.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 1 << 20;
-/// How much text after a cut is redacted too, so that a secret which straddles the cut is recognized.
+/// How much text after a cut is redacted too, so that a secret which straddles the cut is
+/// recognized.
 const LOOKAHEAD_BYTES: usize = 14 << 10;
-/// The `template` of an `intent_declared` event whose prompt no person wrote, such as a sub-agent's report or a scheduled turn.
+/// The `template` of an `intent_declared` event whose prompt no person wrote, such as a sub-agent's
+/// report or a scheduled turn.
 pub const AUTOMATIC_PROMPT: &str = "automatic";
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
@@ -49,7 +53,11 @@ impl Content {
     /// Commits to bytes as they are, without redaction or limit.
     #[must_use]
     pub fn verbatim(name: &str, media_type: &str, salt: [u8; 32], bytes: Vec<u8>) -> Self {
-        Self { commitment: commit_to(name, media_type, &salt, &bytes), salt, bytes }
+        Self {
+            commitment: commit_to(name, media_type, &salt, &bytes),
+            salt,
+            bytes,
+        }
     }
 
     /// Returns the commitment.
@@ -81,7 +89,9 @@ impl Content {
 /// Omits the content, which must not reach a log file.
 impl fmt::Debug for Content {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("Content").field("commitment", &self.commitment).finish_non_exhaustive()
+        out.debug_struct("Content")
+            .field("commitment", &self.commitment)
+            .finish_non_exhaustive()
     }
 }
 
@@ -96,28 +106,50 @@ impl ContentPolicy {
         Self(privacy)
     }
 
-    /// Binds an intent to the exact text of its arguments, and returns their redacted form. The intent commits to that form, and its
-    /// `action_digest` becomes the commitment's digest.
+    /// Binds an intent to the exact text of its arguments, and returns their redacted form. The
+    /// intent commits to that form, and its `action_digest` becomes the commitment's digest.
     ///
-    /// The salt derives from the tenant's digest key, the session and the exact text. So an approval covers no other call, collectors that
-    /// share the key agree on the digest, and nobody without the key can test a guess at the arguments.
+    /// The salt derives from the tenant's digest key, the session and the exact text. So an
+    /// approval covers no other call, collectors that share the key agree on the digest, and nobody
+    /// without the key can test a guess at the arguments.
     ///
     /// # Errors
     /// [`ContentError::Key`].
-    pub fn bind_arguments(&self, intent: &mut v1::Event, exact: &str) -> Result<Content, ContentError> {
+    pub fn bind_arguments(
+        &self,
+        intent: &mut v1::Event,
+        exact: &str,
+    ) -> Result<Content, ContentError> {
         self.bind_arguments_with(intent, exact, None)
     }
 
-    /// Like [`Self::bind_arguments`], for values that their text does not identify. `values_digest` identifies them. It enters only the
-    /// salt, so an approval binds it, and nobody can test a guess against it.
+    /// Like [`Self::bind_arguments`], for values that their text does not identify. `values_digest`
+    /// identifies them. It enters only the salt, so an approval binds it, and nobody can test a
+    /// guess against it.
     ///
     /// # Errors
     /// [`ContentError::Key`].
-    pub fn bind_arguments_with(&self, intent: &mut v1::Event, exact: &str, values_digest: Option<&str>) -> Result<Content, ContentError> {
-        let session = intent.session.as_ref().map_or("", |session| session.session_id.as_str());
-        let parts: Vec<_> = ["arguments", session, exact].into_iter().chain(values_digest).collect();
+    pub fn bind_arguments_with(
+        &self,
+        intent: &mut v1::Event,
+        exact: &str,
+        values_digest: Option<&str>,
+    ) -> Result<Content, ContentError> {
+        let session = intent
+            .session
+            .as_ref()
+            .map_or("", |session| session.session_id.as_str());
+        let parts: Vec<_> = ["arguments", session, exact]
+            .into_iter()
+            .chain(values_digest)
+            .collect();
         let salt = self.keyed_digest(&intent.tenant_id, &parts)?;
-        let content = Content::verbatim(ARGUMENTS, JSON, salt, redact_and_cut(self.0.redactor(), exact));
+        let content = Content::verbatim(
+            ARGUMENTS,
+            JSON,
+            salt,
+            redact_and_cut(self.0.redactor(), exact),
+        );
         if let Some(Body::ActionIntent(action)) = &mut intent.body {
             action.action_digest.clone_from(&content.commitment.digest);
         }
@@ -135,21 +167,33 @@ impl ContentPolicy {
         self.payload(PROMPT, TEXT, text.as_bytes())
     }
 
-    /// Prepares the first [`RESULT_BYTES_MAX`] bytes of a result, for an `action_outcome` event. A string is stored as plain text.
+    /// Prepares the first [`RESULT_BYTES_MAX`] bytes of a result, for an `action_outcome` event. A
+    /// string is stored as plain text.
     ///
     /// # Errors
     /// [`ContentError::NoRandomness`].
     pub fn result(&self, result: &Value) -> Result<Content, ContentError> {
-        let (strict, mut budget) = (self.0.redactor().strict(), RESULT_BYTES_MAX + LOOKAHEAD_BYTES);
+        let (strict, mut budget) = (
+            self.0.redactor().strict(),
+            RESULT_BYTES_MAX + LOOKAHEAD_BYTES,
+        );
         let (media_type, text, original_bytes) = match beginning(result, &mut budget) {
-            Value::String(text) => (TEXT, redact(&strict, &text).into_owned(), result.as_str().map_or(0, str::len)),
+            Value::String(text) => (
+                TEXT,
+                redact(&strict, &text).into_owned(),
+                result.as_str().map_or(0, str::len),
+            ),
             mut json => {
                 strict.redact_json(&mut json);
                 (JSON, json.to_string(), json_bytes(result))
             }
         };
         let is_cut = budget == 0 || text.len() > RESULT_BYTES_MAX;
-        let bytes = if is_cut { cut(&text, RESULT_BYTES_MAX, original_bytes) } else { text.into_bytes() };
+        let bytes = if is_cut {
+            cut(&text, RESULT_BYTES_MAX, original_bytes)
+        } else {
+            text.into_bytes()
+        };
         Ok(Content::verbatim(RESULT, media_type, random_salt()?, bytes))
     }
 
@@ -157,26 +201,38 @@ impl ContentPolicy {
     ///
     /// # Errors
     /// [`ContentError::NoRandomness`].
-    pub fn payload(&self, name: &str, media_type: &str, bytes: &[u8]) -> Result<Content, ContentError> {
+    pub fn payload(
+        &self,
+        name: &str,
+        media_type: &str,
+        bytes: &[u8],
+    ) -> Result<Content, ContentError> {
         let bytes = match std::str::from_utf8(bytes) {
             Ok(text) => redact_and_cut(&self.0.redactor().strict(), text),
             Err(_) if bytes.len() <= PAYLOAD_BYTES_MAX => bytes.to_vec(),
             Err(_) => {
                 let mark = content::cut_mark(bytes.len() as u64);
-                [bytes.split_at(PAYLOAD_BYTES_MAX - mark.len()).0, mark.as_bytes()].concat()
+                [
+                    bytes.split_at(PAYLOAD_BYTES_MAX - mark.len()).0,
+                    mark.as_bytes(),
+                ]
+                .concat()
             }
         };
         Ok(Content::verbatim(name, media_type, random_salt()?, bytes))
     }
 
-    /// Digests texts with a tenant's digest key, for ids that derive from content. The first text should name the purpose.
+    /// Digests texts with a tenant's digest key, for ids that derive from content. The first text
+    /// should name the purpose.
     ///
     /// # Errors
     /// [`ContentError::Key`].
     pub fn keyed_digest(&self, tenant: &str, texts: &[&str]) -> Result<[u8; 32], ContentError> {
         let mut hasher = blake3::Hasher::new_keyed(&self.0.digest_key(tenant)?);
         for text in texts {
-            hasher.update(&(text.len() as u64).to_be_bytes()).update(text.as_bytes());
+            hasher
+                .update(&(text.len() as u64).to_be_bytes())
+                .update(text.as_bytes());
         }
         Ok(hasher.finalize().into())
     }
@@ -184,16 +240,30 @@ impl ContentPolicy {
 
 fn redact_and_cut(redactor: &Redactor, text: &str) -> Vec<u8> {
     let redacted = redact(redactor, text);
-    if redacted.len() > PAYLOAD_BYTES_MAX { cut(&redacted, PAYLOAD_BYTES_MAX, text.len()) } else { redacted.into_owned().into_bytes() }
+    if redacted.len() > PAYLOAD_BYTES_MAX {
+        cut(&redacted, PAYLOAD_BYTES_MAX, text.len())
+    } else {
+        redacted.into_owned().into_bytes()
+    }
 }
 
 /// JSON is redacted value by value, since its escapes would hide the boundaries of a secret.
 fn redact<'t>(redactor: &Redactor, text: &'t str) -> Cow<'t, str> {
-    let json = text.trim_start().starts_with(['{', '[', '"']).then(|| serde_json::from_str::<Value>(text).ok()).flatten();
-    let Some(mut json) = json else { return redactor.redact(text) };
+    let json = text
+        .trim_start()
+        .starts_with(['{', '[', '"'])
+        .then(|| serde_json::from_str::<Value>(text).ok())
+        .flatten();
+    let Some(mut json) = json else {
+        return redactor.redact(text);
+    };
     let exact = json.clone();
     redactor.redact_json(&mut json);
-    if json == exact { Cow::Borrowed(text) } else { Cow::Owned(json.to_string()) }
+    if json == exact {
+        Cow::Borrowed(text)
+    } else {
+        Cow::Owned(json.to_string())
+    }
 }
 
 /// Returns the owners that a tool map has named in an event's resources.
@@ -201,19 +271,36 @@ fn redact<'t>(redactor: &Redactor, text: &'t str) -> Cow<'t, str> {
 pub fn owner_tags(event: &v1::Event) -> BTreeSet<String> {
     let resources: Vec<_> = match &event.body {
         Some(Body::ActionIntent(intent)) => intent.resources.iter().collect(),
-        Some(Body::ActionOutcome(outcome)) => outcome.accesses.iter().filter_map(|access| access.resource.as_ref()).collect(),
+        Some(Body::ActionOutcome(outcome)) => outcome
+            .accesses
+            .iter()
+            .filter_map(|access| access.resource.as_ref())
+            .collect(),
         _ => Vec::new(),
     };
-    resources.into_iter().flat_map(|resource| &resource.tags).filter_map(|tag| tag.strip_prefix("owner:")).map(str::to_owned).collect()
+    resources
+        .into_iter()
+        .flat_map(|resource| &resource.tags)
+        .filter_map(|tag| tag.strip_prefix("owner:"))
+        .map(str::to_owned)
+        .collect()
 }
 
-/// Names the event's owners and `owners` in the commitments to its prompt, arguments and result, so that erasing any of them erases the
-/// content. Content that an erasure could not reach is marked as dropped. Idempotent.
+/// Names the event's owners and `owners` in the commitments to its prompt, arguments and result, so
+/// that erasing any of them erases the content. Content that an erasure could not reach is marked
+/// as dropped. Idempotent.
 pub(crate) fn name_owners(event: &mut v1::Event, mut owners: BTreeSet<String>) {
     owners.extend(owner_tags(event));
-    let initiator = event.attribution.as_ref().and_then(|by| by.initiator.as_ref());
+    let initiator = event
+        .attribution
+        .as_ref()
+        .and_then(|by| by.initiator.as_ref());
     let has_initiator = initiator.is_some_and(|initiator| !initiator.subject.is_empty());
-    let kinds: Vec<_> = event.payloads.iter().map(|commitment| ContentKind::of(event, commitment)).collect();
+    let kinds: Vec<_> = event
+        .payloads
+        .iter()
+        .map(|commitment| ContentKind::of(event, commitment))
+        .collect();
     for (commitment, kind) in event.payloads.iter_mut().zip(kinds) {
         let mut named: BTreeSet<_> = content::owners(commitment).collect();
         // The collector has chosen the subject itself.
@@ -232,14 +319,23 @@ pub(crate) fn name_owners(event: &mut v1::Event, mut owners: BTreeSet<String>) {
 
 fn cut(text: &str, limit: usize, original_bytes: usize) -> Vec<u8> {
     let mark = content::cut_mark(original_bytes as u64);
-    [text.split_at(text.floor_char_boundary(limit - mark.len())).0, &mark].concat().into_bytes()
+    [
+        text.split_at(text.floor_char_boundary(limit - mark.len()))
+            .0,
+        &mark,
+    ]
+    .concat()
+    .into_bytes()
 }
 
-/// Copies a value until `budget` bytes are used, so that a large result costs no more than a small one. The budget is 0 afterwards if
-/// anything was left out.
+/// Copies a value until `budget` bytes are used, so that a large result costs no more than a small
+/// one. The budget is 0 afterwards if anything was left out.
 fn beginning(value: &Value, budget: &mut usize) -> Value {
     let mut take = |text: &str| {
-        let kept = text.split_at(text.floor_char_boundary(*budget)).0.to_owned();
+        let kept = text
+            .split_at(text.floor_char_boundary(*budget))
+            .0
+            .to_owned();
         *budget = budget.saturating_sub(text.len() + 1);
         kept
     };
@@ -247,7 +343,10 @@ fn beginning(value: &Value, budget: &mut usize) -> Value {
         Value::String(text) => Value::String(take(text)),
         Value::Array(items) => {
             take("");
-            items.iter().map_while(|item| (*budget > 0).then(|| beginning(item, budget))).collect()
+            items
+                .iter()
+                .map_while(|item| (*budget > 0).then(|| beginning(item, budget)))
+                .collect()
         }
         Value::Object(members) => {
             take("");

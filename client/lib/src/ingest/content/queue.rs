@@ -1,7 +1,9 @@
-//! The bounded queue in which content waits for its event to reach the log, and then for its upload.
+//! The bounded queue in which content waits for its event to reach the log, and then for its
+//! upload.
 //!
-//! Content is matched to its entry by the digest of its commitment: the collector passes every receipt to [`ContentQueue::claim`], also the
-//! receipts that it recovers after a crash. No I/O happens under the queue's lock.
+//! Content is matched to its entry by the digest of its commitment: the collector passes every
+//! receipt to [`ContentQueue::claim`], also the receipts that it recovers after a crash. No I/O
+//! happens under the queue's lock.
 
 mod batch_size;
 mod state;
@@ -40,18 +42,25 @@ const UNWRITTEN_BYTES_MAX: u64 = 48 << 20;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ContentLimits {
-    /// The size of the queue. The arguments of calls that need approval have an eighth more. Default: 256 MiB.
+    /// The size of the queue. The arguments of calls that need approval have an eighth more.
+    /// Default: 256 MiB.
     pub bytes: u64,
-    /// How many callers share the queue and the collector's payload quota. Half of each is guaranteed to them in equal parts. Default: 1.
+    /// How many callers share the queue and the collector's payload quota. Half of each is
+    /// guaranteed to them in equal parts. Default: 1.
     pub callers: usize,
-    /// Content is destroyed if no event that commits to it has reached the log after this time, or up to twice as long. With `None`,
-    /// [`ContentQueue::discard_unclaimed`] decides. Default: a day.
+    /// Content is destroyed if no event that commits to it has reached the log after this time, or
+    /// up to twice as long. With `None`, [`ContentQueue::discard_unclaimed`] decides. Default: a
+    /// day.
     pub unclaimed_timeout: Option<Duration>,
 }
 
 impl Default for ContentLimits {
     fn default() -> Self {
-        Self { bytes: 256 << 20, callers: 1, unclaimed_timeout: Some(Duration::from_hours(24)) }
+        Self {
+            bytes: 256 << 20,
+            callers: 1,
+            unclaimed_timeout: Some(Duration::from_hours(24)),
+        }
     }
 }
 
@@ -79,10 +88,12 @@ pub struct ContentStats {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueMark(RecordId);
 
-/// Stores content on disk, and uploads it in the background once its event is in the log. Cheap to clone.
+/// Stores content on disk, and uploads it in the background once its event is in the log. Cheap to
+/// clone.
 ///
-/// Give it to the [`Collector`](crate::Collector) or [`Proposer`](crate::Proposer) that sends the events. Delivered content is destroyed
-/// at once. The uploads stop when the last clone is dropped, and continue when the directory is opened again.
+/// Give it to the [`Collector`](crate::Collector) or [`Proposer`](crate::Proposer) that sends the
+/// events. Delivered content is destroyed at once. The uploads stop when the last clone is dropped,
+/// and continue when the directory is opened again.
 #[derive(Clone, Debug)]
 pub struct ContentQueue {
     shared: Arc<SharedQueue>,
@@ -130,12 +141,28 @@ impl ContentQueue {
     ///
     /// # Errors
     /// Any I/O error; [`io::ErrorKind::WouldBlock`] if another process has the directory.
-    pub fn open(client: &Client, collector_id: &str, directory: &Path, limits: ContentLimits) -> io::Result<Self> {
+    pub fn open(
+        client: &Client,
+        collector_id: &str,
+        directory: &Path,
+        limits: ContentLimits,
+    ) -> io::Result<Self> {
         let (mut state, mut unreadable) = (QueueState::new(limits), Vec::new());
-        let store = SealedStore::open(directory, |id, index, record| match ContentRecord::decode(record.as_slice()) {
-            Ok(record) => state.restore(id, QueuedPayload::new(record.caller, record.digest, record.content.len(), index)),
-            Err(_) => unreadable.push(id),
-        })?;
+        let store =
+            SealedStore::open(directory, |id, index, record| {
+                match ContentRecord::decode(record.as_slice()) {
+                    Ok(record) => state.restore(
+                        id,
+                        QueuedPayload::new(
+                            record.caller,
+                            record.digest,
+                            record.content.len(),
+                            index,
+                        ),
+                    ),
+                    Err(_) => unreadable.push(id),
+                }
+            })?;
         for _ in 0..store.damaged_records() {
             state.count_dropped(DropReason::DiskError);
         }
@@ -159,11 +186,14 @@ impl ContentQueue {
         if let Some(timeout) = limits.unclaimed_timeout {
             tasks.spawn(uploader::expire_unclaimed(Arc::clone(&shared), timeout));
         }
-        Ok(Self { shared, _tasks: Arc::new(tasks) })
+        Ok(Self {
+            shared,
+            _tasks: Arc::new(tasks),
+        })
     }
 
-    /// Queues a caller's content without waiting, and returns the commitment for its event. If there is no room, the content is dropped and
-    /// counted, and the commitment says so.
+    /// Queues a caller's content without waiting, and returns the commitment for its event. If
+    /// there is no room, the content is dropped and counted, and the commitment says so.
     #[must_use = "the content is uploaded only if an event commits to it"]
     pub fn push(&self, caller: &str, content: Content) -> v1::Commitment {
         let mut commitment = content.commitment.clone();
@@ -173,9 +203,14 @@ impl ContentQueue {
         commitment
     }
 
-    /// Like [`Self::push`], and puts the commitment into the event, unless the event has it already.
+    /// Like [`Self::push`], and puts the commitment into the event, unless the event has it
+    /// already.
     pub fn attach(&self, caller: &str, event: &mut v1::Event, content: Content) {
-        let Some(known) = event.payloads.iter_mut().find(|known| known.digest == content.commitment.digest) else {
+        let Some(known) = event
+            .payloads
+            .iter_mut()
+            .find(|known| known.digest == content.commitment.digest)
+        else {
             return event.payloads.push(self.push(caller, content));
         };
         let queued = match DroppedPayload::of(known) {
@@ -187,15 +222,25 @@ impl ContentQueue {
         }
     }
 
-    /// Queues content that was accepted earlier, whether or not there is room. Its event has the commitment already.
+    /// Queues content that was accepted earlier, whether or not there is room. Its event has the
+    /// commitment already.
     #[doc(hidden)]
     pub fn restore(&self, caller: &str, content: Content) {
-        let payload = QueuedPayload::new(caller.to_owned(), content.commitment.digest.clone(), content.bytes.len(), None);
+        let payload = QueuedPayload::new(
+            caller.to_owned(),
+            content.commitment.digest.clone(),
+            content.bytes.len(),
+            None,
+        );
         let mut state = self.shared.state();
-        state.restore(self.shared.store.put(None, encode(caller, content)), payload);
+        state.restore(
+            self.shared.store.put(None, encode(caller, content)),
+            payload,
+        );
     }
 
-    /// Makes everything that was pushed durable. Without this call, content is durable about two seconds after it was pushed.
+    /// Makes everything that was pushed durable. Without this call, content is durable about two
+    /// seconds after it was pushed.
     ///
     /// # Errors
     /// Any I/O error.
@@ -205,7 +250,12 @@ impl ContentQueue {
 
     /// Waits until the queue holds none of these payloads: each was uploaded, refused or dropped.
     pub async fn delivered(&self, commitments: &[v1::Commitment]) {
-        self.wait_until(|state| commitments.iter().all(|commitment| !state.holds(&commitment.digest))).await;
+        self.wait_until(|state| {
+            commitments
+                .iter()
+                .all(|commitment| !state.holds(&commitment.digest))
+        })
+        .await;
     }
 
     /// Waits until all content whose event is in the log has left the queue.
@@ -216,7 +266,10 @@ impl ContentQueue {
     /// Returns what the queue holds, and its counters.
     #[must_use]
     pub fn stats(&self) -> ContentStats {
-        ContentStats { damaged: self.shared.store.damaged_records(), ..self.shared.state().stats() }
+        ContentStats {
+            damaged: self.shared.store.damaged_records(),
+            ..self.shared.state().stats()
+        }
     }
 
     /// Returns the current end of the queue.
@@ -225,12 +278,14 @@ impl ContentQueue {
         self.shared.mark()
     }
 
-    /// Destroys the content from before a mark whose event has not reached the log. Call it when no such event can still be sent.
+    /// Destroys the content from before a mark whose event has not reached the log. Call it when no
+    /// such event can still be sent.
     pub fn discard_unclaimed(&self, before: QueueMark) {
         self.shared.discard_unclaimed(before);
     }
 
-    /// Takes the collector's payload quota and its use from a node's response. The queue also asks by itself, while content arrives.
+    /// Takes the collector's payload quota and its use from a node's response. The queue also asks
+    /// by itself, while content arrives.
     pub fn note_quota(&self, head: &v1::GetCollectorHeadResponse) {
         self.shared.state().note_quota(head);
     }
@@ -241,13 +296,25 @@ impl ContentQueue {
         if !self.shared.state().has_unclaimed() {
             return;
         }
-        for ((event, result), index) in events.iter().zip(&receipt.events).zip(receipt.first_index..) {
+        for ((event, result), index) in events
+            .iter()
+            .zip(&receipt.events)
+            .zip(receipt.first_index..)
+        {
             // The ledger rejects what cannot be decoded, and nothing can be uploaded for it.
-            let Ok(EventCommitments { payloads }) = EventCommitments::decode(event.clone()) else { continue };
-            let priority = if result.verdict() == v1::Verdict::RequireApproval { Priority::Approval } else { Priority::Normal };
+            let Ok(EventCommitments { payloads }) = EventCommitments::decode(event.clone()) else {
+                continue;
+            };
+            let priority = if result.verdict() == v1::Verdict::RequireApproval {
+                Priority::Approval
+            } else {
+                Priority::Normal
+            };
             let mut state = self.shared.state();
             for commitment in payloads {
-                let Some(id) = state.take_unclaimed(&commitment.digest) else { continue };
+                let Some(id) = state.take_unclaimed(&commitment.digest) else {
+                    continue;
+                };
                 if result.rejection != 0 || DroppedPayload::of(&commitment).is_some() {
                     self.shared.remove(&mut state, id);
                 } else {
@@ -259,33 +326,50 @@ impl ContentQueue {
         }
     }
 
-    /// Queues content for the approver of entry `index` in the reserved room, unless it is queued already.
+    /// Queues content for the approver of entry `index` in the reserved room, unless it is queued
+    /// already.
     pub fn push_for_approval(&self, caller: &str, content: &Content, index: u64) {
-        if self.shared.state().is_scheduled(&content.commitment.digest, index) {
+        if self
+            .shared
+            .state()
+            .is_scheduled(&content.commitment.digest, index)
+        {
             return;
         }
         match self.enqueue(caller, content.clone(), Some(index)) {
             Ok(()) => self.shared.ready(Priority::Approval).notify_one(),
-            Err(reason) => tracing::warn!(index, caller, reason = reason.name(), "content for an approver is dropped"),
+            Err(reason) => tracing::warn!(
+                index,
+                caller,
+                reason = reason.name(),
+                "content for an approver is dropped"
+            ),
         }
     }
 
-    /// Prepares an event for signing: names the owners of its content, and charges its payloads to the hourly quota. The ledger would
-    /// refuse the whole batch over the quota, so payloads that exceed it are marked as dropped. `caller` applies to those not queued.
+    /// Prepares an event for signing: names the owners of its content, and charges its payloads to
+    /// the hourly quota. The ledger would refuse the whole batch over the quota, so payloads that
+    /// exceed it are marked as dropped. `caller` applies to those not queued.
     pub(crate) fn admit(&self, encoded: &mut Bytes, caller: &str) {
         if EventCommitments::decode(encoded.clone()).is_ok_and(|event| event.payloads.is_empty()) {
             return;
         }
-        let Ok(mut event) = v1::Event::decode(encoded.clone()) else { return };
+        let Ok(mut event) = v1::Event::decode(encoded.clone()) else {
+            return;
+        };
         let before = event.payloads.clone();
         name_owners(&mut event, BTreeSet::new());
         let mut state = self.shared.state();
         for (commitment, before) in event.payloads.iter_mut().zip(&before) {
             // The quota does not count content that is too large for the ledger to store.
-            if commitment.size_bytes <= PAYLOAD_BYTES_MAX as u64 && !state.try_charge(commitment, caller) {
+            if commitment.size_bytes <= PAYLOAD_BYTES_MAX as u64
+                && !state.try_charge(commitment, caller)
+            {
                 DroppedPayload::mark(commitment, DropReason::QuotaExceeded);
             }
-            if let (None, Some(dropped)) = (DroppedPayload::of(before), DroppedPayload::of(commitment)) {
+            if let (None, Some(dropped)) =
+                (DroppedPayload::of(before), DroppedPayload::of(commitment))
+            {
                 state.count_dropped(dropped.reason);
             }
         }
@@ -301,9 +385,19 @@ impl ContentQueue {
     }
 
     /// With an index, the content goes into the room for approvals.
-    fn enqueue(&self, caller: &str, content: Content, approval_index: Option<u64>) -> Result<(), DropReason> {
+    fn enqueue(
+        &self,
+        caller: &str,
+        content: Content,
+        approval_index: Option<u64>,
+    ) -> Result<(), DropReason> {
         let store = &self.shared.store;
-        let payload = QueuedPayload::new(caller.to_owned(), content.commitment.digest.clone(), content.bytes.len(), approval_index);
+        let payload = QueuedPayload::new(
+            caller.to_owned(),
+            content.commitment.digest.clone(),
+            content.bytes.len(),
+            approval_index,
+        );
         let (bytes, record) = (content.bytes.len() as u64, encode(caller, content));
         let mut state = self.shared.state();
         if approval_index.is_none() && store.free_bytes() < bytes {
@@ -357,8 +451,21 @@ impl SharedQueue {
     }
 }
 
-fn encode(caller: &str, Content { commitment, salt, bytes }: Content) -> Vec<u8> {
-    ContentRecord { caller: caller.to_owned(), digest: commitment.digest, salt: salt.to_vec(), content: bytes }.encode_to_vec()
+fn encode(
+    caller: &str,
+    Content {
+        commitment,
+        salt,
+        bytes,
+    }: Content,
+) -> Vec<u8> {
+    ContentRecord {
+        caller: caller.to_owned(),
+        digest: commitment.digest,
+        salt: salt.to_vec(),
+        content: bytes,
+    }
+    .encode_to_vec()
 }
 
 #[cfg(test)]

@@ -1,13 +1,15 @@
 //! Stores records that must be gone from the disk once they are removed.
 //!
-//! A database would leave a deleted value in its free pages. Here each record is encrypted under a key of its own, which is in the record's
-//! header, and removing the record overwrites that key in place. Records are appended to segment files, and a segment is deleted with its
-//! last record. Copies that the file system or the disk keep of overwritten blocks are out of reach.
+//! A database would leave a deleted value in its free pages. Here each record is encrypted under a
+//! key of its own, which is in the record's header, and removing the record overwrites that key in
+//! place. Records are appended to segment files, and a segment is deleted with its last record.
+//! Copies that the file system or the disk keep of overwritten blocks are out of reach.
 //!
 //! Damage costs the record that it touches, and is counted.
 //!
-//! One thread does all I/O, so no caller waits for the disk unless it asks to. A write survives a crash of the process once that thread has
-//! made it, and a crash of the system about a second later, or after [`SealedStore::sync`].
+//! One thread does all I/O, so no caller waits for the disk unless it asks to. A write survives a
+//! crash of the process once that thread has made it, and a crash of the system about a second
+//! later, or after [`SealedStore::sync`].
 
 mod legacy;
 mod record;
@@ -49,14 +51,24 @@ impl SealingKey {
     pub fn seal(message: &mut Vec<u8>) -> io::Result<Self> {
         let mut key = Self(Zeroizing::new([0; 32]));
         getrandom::fill(key.0.as_mut_slice())?;
-        let sealed = key.cipher().and_then(|cipher| cipher.seal_in_place_append_tag(Self::nonce(), Aad::empty(), message).ok());
-        sealed.map(|()| key).ok_or_else(|| io::Error::other("the message cannot be encrypted"))
+        let sealed = key.cipher().and_then(|cipher| {
+            cipher
+                .seal_in_place_append_tag(Self::nonce(), Aad::empty(), message)
+                .ok()
+        });
+        sealed
+            .map(|()| key)
+            .ok_or_else(|| io::Error::other("the message cannot be encrypted"))
     }
 
     /// Decrypts a message; `None` if it is damaged, or this is not its key.
     #[must_use]
     pub fn open(&self, mut message: Vec<u8>) -> Option<Vec<u8>> {
-        let length = self.cipher()?.open_in_place(Self::nonce(), Aad::empty(), &mut message).ok()?.len();
+        let length = self
+            .cipher()?
+            .open_in_place(Self::nonce(), Aad::empty(), &mut message)
+            .ok()?
+            .len();
         message.truncate(length);
         Some(message)
     }
@@ -74,7 +86,9 @@ impl SealingKey {
     }
 
     fn cipher(&self) -> Option<LessSafeKey> {
-        UnboundKey::new(&CHACHA20_POLY1305, self.as_bytes()).ok().map(LessSafeKey::new)
+        UnboundKey::new(&CHACHA20_POLY1305, self.as_bytes())
+            .ok()
+            .map(LessSafeKey::new)
     }
 
     /// No key encrypts a second message.
@@ -117,12 +131,15 @@ enum Command {
 }
 
 impl SealedStore {
-    /// Opens or creates a store, and passes each of its records with its tag to `found`. A record that is damaged, or that a crash left
-    /// incomplete, is skipped and counted.
+    /// Opens or creates a store, and passes each of its records with its tag to `found`. A record
+    /// that is damaged, or that a crash left incomplete, is skipped and counted.
     ///
     /// # Errors
     /// Any I/O error; [`io::ErrorKind::WouldBlock`] if another process has the directory.
-    pub fn open(directory: &Path, found: impl FnMut(RecordId, Option<u64>, Vec<u8>)) -> io::Result<Self> {
+    pub fn open(
+        directory: &Path,
+        found: impl FnMut(RecordId, Option<u64>, Vec<u8>),
+    ) -> io::Result<Self> {
         let (segments, next_id) = Segments::open(directory, found)?;
         let status = Arc::new(DiskStatus {
             free_bytes: AtomicU64::new(segments.free_bytes()?),
@@ -131,14 +148,23 @@ impl SealedStore {
         });
         let (commands, received) = mpsc::channel();
         let shared = Arc::clone(&status);
-        let thread = std::thread::Builder::new().name("sealed-store".to_owned()).spawn(move || run(segments, &received, &shared))?;
-        Ok(Self { commands: Some(commands), thread: Some(thread), next_id: AtomicU64::new(next_id.0), status })
+        let thread = std::thread::Builder::new()
+            .name("sealed-store".to_owned())
+            .spawn(move || run(segments, &received, &shared))?;
+        Ok(Self {
+            commands: Some(commands),
+            thread: Some(thread),
+            next_id: AtomicU64::new(next_id.0),
+            status,
+        })
     }
 
     /// Adds a record without waiting. If the write fails, reading or syncing the record does.
     pub fn put(&self, tag: Option<u64>, record: Vec<u8>) -> RecordId {
         let id = RecordId(self.next_id.fetch_add(1, Ordering::Relaxed));
-        self.status.unwritten_bytes.fetch_add(record.len() as u64, Ordering::Relaxed);
+        self.status
+            .unwritten_bytes
+            .fetch_add(record.len() as u64, Ordering::Relaxed);
         self.send(Command::Put(id, tag, record));
         id
     }
@@ -157,7 +183,9 @@ impl SealedStore {
     pub async fn read(&self, ids: Vec<RecordId>) -> Vec<io::Result<Vec<u8>>> {
         let (count, (reply, answer)) = (ids.len(), oneshot::channel());
         self.send(Command::Read(ids, reply));
-        answer.await.unwrap_or_else(|_| (0..count).map(|_| Err(thread_ended())).collect())
+        answer
+            .await
+            .unwrap_or_else(|_| (0..count).map(|_| Err(thread_ended())).collect())
     }
 
     /// Makes all earlier changes durable.
@@ -191,11 +219,22 @@ impl SealedStore {
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         let is_failing = self.status.is_failing.load(Ordering::Relaxed);
-        if is_failing { 0 } else { self.status.free_bytes.load(Ordering::Relaxed).saturating_sub(self.unwritten_bytes()) }
+        if is_failing {
+            0
+        } else {
+            self.status
+                .free_bytes
+                .load(Ordering::Relaxed)
+                .saturating_sub(self.unwritten_bytes())
+        }
     }
 
     fn send(&self, command: Command) {
-        if self.commands.as_ref().is_none_or(|commands| commands.send(command).is_err()) {
+        if self
+            .commands
+            .as_ref()
+            .is_none_or(|commands| commands.send(command).is_err())
+        {
             self.status.is_failing.store(true, Ordering::Relaxed);
         }
     }
@@ -224,7 +263,13 @@ fn run(mut segments: Segments, commands: &mpsc::Receiver<Command>, status: &Disk
             Ok(Command::Put(id, tag, record)) => {
                 let bytes = record.len() as u64;
                 note(segments.put(id, tag, record));
-                status.free_bytes.store(status.free_bytes.load(Ordering::Relaxed).saturating_sub(bytes), Ordering::Relaxed);
+                status.free_bytes.store(
+                    status
+                        .free_bytes
+                        .load(Ordering::Relaxed)
+                        .saturating_sub(bytes),
+                    Ordering::Relaxed,
+                );
                 status.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
             }
             Ok(Command::Tag(id, tag)) => note(segments.tag(id, tag)),
@@ -235,13 +280,24 @@ fn run(mut segments: Segments, commands: &mpsc::Receiver<Command>, status: &Disk
                 // The caller may have stopped waiting.
                 drop(reply.send(records));
             }
-            Ok(Command::Sync(expected, reply)) => drop(reply.send(segments.check_written(&expected).and_then(|()| segments.sync()))),
+            Ok(Command::Sync(expected, reply)) => drop(
+                reply.send(
+                    segments
+                        .check_written(&expected)
+                        .and_then(|()| segments.sync()),
+                ),
+            ),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return note(segments.close()),
         }
         if Instant::now() >= tick {
             status.is_failing.store(false, Ordering::Relaxed);
-            note(segments.tick().and_then(|()| segments.free_bytes()).map(|free| status.free_bytes.store(free, Ordering::Relaxed)));
+            note(
+                segments
+                    .tick()
+                    .and_then(|()| segments.free_bytes())
+                    .map(|free| status.free_bytes.store(free, Ordering::Relaxed)),
+            );
             tick = Instant::now() + TICK;
         }
     }

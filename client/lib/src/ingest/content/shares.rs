@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-/// Half of the capacity is guaranteed to the callers in equal parts. The other half is first come, first served.
+/// Half of the capacity is guaranteed to the callers in equal parts. The other half is first come,
+/// first served.
 #[derive(Debug)]
 pub(super) struct Shares {
     capacity: u64,
@@ -15,7 +16,13 @@ pub(super) struct Shares {
 
 impl Shares {
     pub(super) fn new(capacity: u64, callers: usize) -> Self {
-        Self { capacity, callers: callers.max(1) as u64, used: HashMap::new(), total: 0, excess: 0 }
+        Self {
+            capacity,
+            callers: callers.max(1) as u64,
+            used: HashMap::new(),
+            total: 0,
+            excess: 0,
+        }
     }
 
     pub(super) fn total(&self) -> u64 {
@@ -24,14 +31,22 @@ impl Shares {
 
     pub(super) fn set_capacity(&mut self, capacity: u64) {
         self.capacity = capacity;
-        self.excess = self.used.values().map(|used| used.saturating_sub(self.guaranteed())).sum();
+        self.excess = self
+            .used
+            .values()
+            .map(|used| used.saturating_sub(self.guaranteed()))
+            .sum();
     }
 
     /// Takes `bytes` for a caller if its share allows that.
     pub(super) fn try_take(&mut self, caller: &str, bytes: u64) -> bool {
         let common = self.capacity - self.guaranteed() * self.callers;
-        let (before, after) = (self.excess, self.excess_with(caller, self.used(caller).saturating_add(bytes)));
-        let fits = self.total.saturating_add(bytes) <= self.capacity && (after == before || after <= common);
+        let (before, after) = (
+            self.excess,
+            self.excess_with(caller, self.used(caller).saturating_add(bytes)),
+        );
+        let fits = self.total.saturating_add(bytes) <= self.capacity
+            && (after == before || after <= common);
         if fits {
             self.take(caller, bytes);
         }
@@ -48,7 +63,10 @@ impl Shares {
     }
 
     fn set(&mut self, caller: &str, used: u64) {
-        (self.excess, self.total) = (self.excess_with(caller, used), (self.total - self.used(caller)).saturating_add(used));
+        (self.excess, self.total) = (
+            self.excess_with(caller, used),
+            (self.total - self.used(caller)).saturating_add(used),
+        );
         if used == 0 {
             self.used.remove(caller);
         } else {
@@ -57,7 +75,8 @@ impl Shares {
     }
 
     fn excess_with(&self, caller: &str, used: u64) -> u64 {
-        (self.excess - self.used(caller).saturating_sub(self.guaranteed())).saturating_add(used.saturating_sub(self.guaranteed()))
+        (self.excess - self.used(caller).saturating_sub(self.guaranteed()))
+            .saturating_add(used.saturating_sub(self.guaranteed()))
     }
 
     fn used(&self, caller: &str) -> u64 {
@@ -80,7 +99,14 @@ mod tests {
     #[test]
     fn a_flood_leaves_every_other_caller_its_part() {
         let mut shares = Shares::new(600, 3);
-        assert_eq!([fill(&mut shares, "flood"), fill(&mut shares, "b"), fill(&mut shares, "c")], [400, 100, 100]);
+        assert_eq!(
+            [
+                fill(&mut shares, "flood"),
+                fill(&mut shares, "b"),
+                fill(&mut shares, "c")
+            ],
+            [400, 100, 100]
+        );
         shares.release("flood", 50);
         assert_eq!((fill(&mut shares, "b"), shares.total()), (50, 600));
     }
@@ -95,6 +121,9 @@ mod tests {
         let mut shares = Shares::new(1_000, 2);
         shares.take("flood", 350);
         shares.set_capacity(400);
-        assert_eq!([fill(&mut shares, "flood"), fill(&mut shares, "b")], [0, 50]);
+        assert_eq!(
+            [fill(&mut shares, "flood"), fill(&mut shares, "b")],
+            [0, 50]
+        );
     }
 }

@@ -1,8 +1,10 @@
 //! The journal's file format: checksummed records, and how a torn write is told from corruption.
 //!
-//! A record is `u32 length || head checksum[4] || body checksum[16] || body || end mark`, integers big-endian. Each write is one record. A
-//! crash leaves the file short or, if the file system allocated space first, with trailing zeros. Both are truncated. Any other mismatch is
-//! corruption, and the journal refuses to open: lost records cannot be told from records that never existed.
+//! A record is `u32 length || head checksum[4] || body checksum[16] || body || end mark`, integers
+//! big-endian. Each write is one record. A crash leaves the file short or, if the file system
+//! allocated space first, with trailing zeros. Both are truncated. Any other mismatch is
+//! corruption, and the journal refuses to open: lost records cannot be told from records that never
+//! existed.
 
 use std::{
     fs::File,
@@ -25,7 +27,12 @@ const BODY_CONTEXT: &str = "proofline/v1 collector journal body";
 
 /// Opens or creates the file, and returns its records. Truncates a torn last record.
 pub(super) fn open(path: &Path) -> Result<(File, Vec<Record>), JournalError> {
-    let mut file = File::options().read(true).append(true).create(true).open(path).map_err(at(path))?;
+    let mut file = File::options()
+        .read(true)
+        .append(true)
+        .create(true)
+        .open(path)
+        .map_err(at(path))?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(at(path))?;
     let mut records = Vec::new();
@@ -40,10 +47,17 @@ pub(super) fn open(path: &Path) -> Result<(File, Vec<Record>), JournalError> {
             ReadResult::End => break,
             ReadResult::Torn => {
                 tracing::info!(path = %path.display(), bytes = rest.len(), "truncating a torn last record after a crash");
-                file.set_len(offset(rest)).and_then(|()| file.sync_all()).map_err(at(path))?;
+                file.set_len(offset(rest))
+                    .and_then(|()| file.sync_all())
+                    .map_err(at(path))?;
                 break;
             }
-            ReadResult::Damaged => return Err(JournalError::Damaged { path: path.to_owned(), offset: offset(rest) }),
+            ReadResult::Damaged => {
+                return Err(JournalError::Damaged {
+                    path: path.to_owned(),
+                    offset: offset(rest),
+                });
+            }
         }
     }
     Ok((file, records))
@@ -52,11 +66,16 @@ pub(super) fn open(path: &Path) -> Result<(File, Vec<Record>), JournalError> {
 /// Returns the bytes of a record, to be written with one write.
 pub(super) fn frame(record: &Record) -> io::Result<Vec<u8>> {
     let body = record.encode_to_vec();
-    let length = u32::try_from(body.len()).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?.to_be_bytes();
+    let length = u32::try_from(body.len())
+        .map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?
+        .to_be_bytes();
     let mut framed = Vec::with_capacity(HEAD_BYTES + body.len() + 1);
     let check = check::<BODY_CHECK_BYTES>(BODY_CONTEXT, &[&body]);
     framed.extend_from_slice(&length);
-    framed.extend_from_slice(&self::check::<HEAD_CHECK_BYTES>(HEAD_CONTEXT, &[&length, &check]));
+    framed.extend_from_slice(&self::check::<HEAD_CHECK_BYTES>(
+        HEAD_CONTEXT,
+        &[&length, &check],
+    ));
     framed.extend_from_slice(&check);
     framed.extend_from_slice(&body);
     framed.push(END_MARK);
@@ -76,23 +95,40 @@ fn read(bytes: &[u8]) -> ReadResult<'_> {
     }
     // Every complete record ends with its mark, so only zeros after a head mean a torn write.
     let is_hole = bytes.iter().skip(HEAD_BYTES).all(|byte| *byte == 0);
-    let Some((length, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else { return ReadResult::Torn };
-    let Some((head_check, rest)) = rest.split_first_chunk::<HEAD_CHECK_BYTES>() else { return ReadResult::Torn };
-    let Some((body_check, rest)) = rest.split_first_chunk::<BODY_CHECK_BYTES>() else { return ReadResult::Torn };
-    if *head_check != check(HEAD_CONTEXT, &[length, body_check]) {
-        return if is_hole { ReadResult::Torn } else { ReadResult::Damaged };
-    }
-    let Some((body, end)) = usize::try_from(u32::from_be_bytes(*length)).ok().and_then(|length| rest.split_at_checked(length)) else {
+    let Some((length, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else {
         return ReadResult::Torn;
     };
-    let Some((mark, behind)) = end.split_first() else { return ReadResult::Torn };
+    let Some((head_check, rest)) = rest.split_first_chunk::<HEAD_CHECK_BYTES>() else {
+        return ReadResult::Torn;
+    };
+    let Some((body_check, rest)) = rest.split_first_chunk::<BODY_CHECK_BYTES>() else {
+        return ReadResult::Torn;
+    };
+    if *head_check != check(HEAD_CONTEXT, &[length, body_check]) {
+        return if is_hole {
+            ReadResult::Torn
+        } else {
+            ReadResult::Damaged
+        };
+    }
+    let Some((body, end)) = usize::try_from(u32::from_be_bytes(*length))
+        .ok()
+        .and_then(|length| rest.split_at_checked(length))
+    else {
+        return ReadResult::Torn;
+    };
+    let Some((mark, behind)) = end.split_first() else {
+        return ReadResult::Torn;
+    };
     if *mark == 0 && behind.iter().all(|byte| *byte == 0) {
         return ReadResult::Torn;
     }
     if *mark != END_MARK || *body_check != check(BODY_CONTEXT, &[body]) {
         return ReadResult::Damaged;
     }
-    Record::decode(body).map_or(ReadResult::Damaged, |record| ReadResult::Record(Box::new(record), behind))
+    Record::decode(body).map_or(ReadResult::Damaged, |record| {
+        ReadResult::Record(Box::new(record), behind)
+    })
 }
 
 fn check<const N: usize>(context: &str, parts: &[&[u8]]) -> [u8; N] {

@@ -1,4 +1,5 @@
-//! The deduplication index: the key of each source read, with the batch that carried its event, because a loss takes whole batches.
+//! The deduplication index: the key of each source read, with the batch that carried its event,
+//! because a loss takes whole batches.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -29,7 +30,8 @@ impl SourceIndex {
 
     pub(super) fn add(&mut self, sources: &[SourceKey], taken: Option<CommitPosition>) {
         let taken = taken.map(Arc::new);
-        self.0.extend(sources.iter().map(|source| (*source, taken.clone())));
+        self.0
+            .extend(sources.iter().map(|source| (*source, taken.clone())));
     }
 
     pub(super) fn remove(&mut self, source: &SourceKey) {
@@ -37,26 +39,39 @@ impl SourceIndex {
     }
 
     pub(super) fn forget_lost(&mut self, moved: &MigrationRecord) {
-        self.0.retain(|_, taken| taken.as_ref().is_none_or(|taken| !moved.loses(taken)));
+        self.0
+            .retain(|_, taken| taken.as_ref().is_none_or(|taken| !moved.loses(taken)));
     }
 
     pub(super) fn keep(&mut self, kept: &SnapshotRecord) -> Result<(), &'static str> {
         let sources = parse(&kept.sources)?;
         let mut left = sources.as_slice();
         for run in &kept.runs {
-            let of_run = usize::try_from(run.sources).ok().and_then(|count| left.split_off(..count));
-            self.add(of_run.ok_or("a batch has more sources than were kept")?, run.taken);
+            let of_run = usize::try_from(run.sources)
+                .ok()
+                .and_then(|count| left.split_off(..count));
+            self.add(
+                of_run.ok_or("a batch has more sources than were kept")?,
+                run.taken,
+            );
         }
         self.add(left, None);
         Ok(())
     }
 
     pub(super) fn snapshot(&self) -> Vec<SnapshotRecord> {
-        let mut all: Vec<_> = self.0.iter().map(|(source, taken)| (taken.as_deref(), source)).collect();
+        let mut all: Vec<_> = self
+            .0
+            .iter()
+            .map(|(source, taken)| (taken.as_deref(), source))
+            .collect();
         all.sort();
         let records = all.chunks(SOURCES_PER_RECORD).map(|some| {
             let runs = some.chunk_by(|one, other| one.0 == other.0);
-            let runs = runs.map(|run| SourceRun { sources: run.len() as u64, taken: run.first().and_then(|(taken, _)| taken.copied()) });
+            let runs = runs.map(|run| SourceRun {
+                sources: run.len() as u64,
+                taken: run.first().and_then(|(taken, _)| taken.copied()),
+            });
             SnapshotRecord {
                 sources: some.iter().map(|(_, source)| source.to_vec()).collect(),
                 runs: runs.collect(),
@@ -68,5 +83,7 @@ impl SourceIndex {
 }
 
 pub(super) fn parse(keys: &[Vec<u8>]) -> Result<Vec<SourceKey>, &'static str> {
-    keys.iter().map(|bytes| SourceKey::from_slice(bytes).ok_or("the key of a source is malformed")).collect()
+    keys.iter()
+        .map(|bytes| SourceKey::from_slice(bytes).ok_or("the key of a source is malformed"))
+        .collect()
 }

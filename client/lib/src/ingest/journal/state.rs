@@ -9,8 +9,8 @@ use prost::Message as _;
 use super::{
     sources::{self, SourceIndex},
     steps::{
-        BatchRecord, CommitPosition, EpochRecord, HeaderRecord, LanePosition, MigrationRecord, OpenIntent, Purpose, ReceiptRecord, Record,
-        SnapshotRecord, SourceOffset, Step, Submission,
+        BatchRecord, CommitPosition, EpochRecord, HeaderRecord, LanePosition, MigrationRecord,
+        OpenIntent, Purpose, ReceiptRecord, Record, SnapshotRecord, SourceOffset, Step, Submission,
     },
 };
 use crate::ingest::{
@@ -39,10 +39,14 @@ pub(crate) struct PendingBatch {
 }
 
 impl PendingBatch {
-    /// Returns the events that record what has happened, and the intents whose callers wait for a verdict.
+    /// Returns the events that record what has happened, and the intents whose callers wait for a
+    /// verdict.
     pub(crate) fn split(&self) -> (&[Bytes], &[Bytes]) {
         let events = self.batch.events.as_slice();
-        self.purpose.first_intent(events.len()).and_then(|first| events.split_at_checked(first)).unwrap_or((events, &[]))
+        self.purpose
+            .first_intent(events.len())
+            .and_then(|first| events.split_at_checked(first))
+            .unwrap_or((events, &[]))
     }
 
     pub(crate) fn intents(&self) -> &[Bytes] {
@@ -91,7 +95,9 @@ impl JournalState {
 
     /// The batches without a receipt, in the order in which they were first signed.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (Submission, &PendingBatch)> {
-        self.waiting.iter().map(|(submission, waiting)| (*submission, waiting))
+        self.waiting
+            .iter()
+            .map(|(submission, waiting)| (*submission, waiting))
     }
 
     pub(crate) fn first_waiting(&self) -> Option<(Submission, &PendingBatch)> {
@@ -104,7 +110,9 @@ impl JournalState {
 
     /// The intents that were allowed and have no outcome yet.
     pub(crate) fn allowed(&self) -> impl Iterator<Item = (Submission, &OpenIntent)> {
-        self.allowed.iter().map(|(submission, allowed)| (*submission, allowed))
+        self.allowed
+            .iter()
+            .map(|(submission, allowed)| (*submission, allowed))
     }
 
     pub(crate) fn allowed_at(&self, submission: Submission) -> Option<&OpenIntent> {
@@ -132,11 +140,20 @@ impl JournalState {
         self.sources.len()
     }
 
-    /// Checks that every intent that may still need an outcome decodes: the outcome is built from it.
+    /// Checks that every intent that may still need an outcome decodes: the outcome is built from
+    /// it.
     pub(crate) fn check_intents(&self) -> Result<(), &'static str> {
         let proposed = self.waiting.values().flat_map(PendingBatch::intents);
-        let mut intents = self.allowed.values().map(|allowed| &allowed.event).chain(proposed);
-        if intents.all(|event| v1::Event::decode(event.clone()).is_ok()) { Ok(()) } else { Err("an intent cannot be decoded") }
+        let mut intents = self
+            .allowed
+            .values()
+            .map(|allowed| &allowed.event)
+            .chain(proposed);
+        if intents.all(|event| v1::Event::decode(event.clone()).is_ok()) {
+            Ok(())
+        } else {
+            Err("an intent cannot be decoded")
+        }
     }
 
     /// Applies the next record.
@@ -147,9 +164,10 @@ impl JournalState {
             (_, None) => return Err("it does not begin with a header record"),
             (Step::Opened(it), Some(_)) => self.open(it)?,
             (Step::Signed(it), Some(_)) => self.sign(it.purpose(), it)?,
-            (Step::SignedShared(it), Some(_)) => {
-                self.sign(Purpose::Shared(it.resolves.into_iter().map(Submission).collect()), it.record)?
-            }
+            (Step::SignedShared(it), Some(_)) => self.sign(
+                Purpose::Shared(it.resolves.into_iter().map(Submission).collect()),
+                it.record,
+            )?,
             (Step::Acknowledged(it), Some(_)) => self.acknowledge(it)?,
             (Step::Orphaned(it), Some(_)) => self.orphan(Submission(it.submission))?,
             (Step::Kept(it), Some(_)) => self.keep(it)?,
@@ -160,39 +178,84 @@ impl JournalState {
     }
 
     fn acknowledge(&mut self, record: ReceiptRecord) -> Result<(), &'static str> {
-        let pending = self.waiting.remove(&Submission(record.submission)).ok_or("a receipt refers to a batch that is not pending")?;
-        self.acknowledged = self.acknowledged.max(Some((Epoch(pending.batch.epoch), Sequence(pending.batch.sequence))));
-        let last_index = record.receipt.as_ref().map(|it| it.first_index.saturating_add((it.events.len() as u64).saturating_sub(1)));
+        let pending = self
+            .waiting
+            .remove(&Submission(record.submission))
+            .ok_or("a receipt refers to a batch that is not pending")?;
+        self.acknowledged = self.acknowledged.max(Some((
+            Epoch(pending.batch.epoch),
+            Sequence(pending.batch.sequence),
+        )));
+        let last_index = record.receipt.as_ref().map(|it| {
+            it.first_index
+                .saturating_add((it.events.len() as u64).saturating_sub(1))
+        });
         let receipt = record.receipt.unwrap_or_default();
-        let ((recorded, intents), mut told) = (pending.split(), record.told_until_unix_s.into_iter());
+        let ((recorded, intents), mut told) =
+            (pending.split(), record.told_until_unix_s.into_iter());
         for (offset, event) in (recorded.len()..).zip(intents) {
-            let (submission, told_until_unix_s) = (Submission(record.submission).of_event(offset), told.next().unwrap_or(0));
-            if receipt.events.get(offset).is_some_and(|event| event.verdict() == v1::Verdict::Allow) {
-                self.allowed.insert(submission, OpenIntent { submission: submission.0, event: event.clone(), told_until_unix_s });
+            let (submission, told_until_unix_s) = (
+                Submission(record.submission).of_event(offset),
+                told.next().unwrap_or(0),
+            );
+            if receipt
+                .events
+                .get(offset)
+                .is_some_and(|event| event.verdict() == v1::Verdict::Allow)
+            {
+                self.allowed.insert(
+                    submission,
+                    OpenIntent {
+                        submission: submission.0,
+                        event: event.clone(),
+                        told_until_unix_s,
+                    },
+                );
             }
         }
         if let Purpose::Read(position) = pending.purpose {
-            self.read = SourceOffset { position, last_index };
+            self.read = SourceOffset {
+                position,
+                last_index,
+            };
         }
-        let place = LanePosition { epoch: pending.batch.epoch, sequence: pending.batch.sequence };
-        self.sources.add(&pending.sources, Some(CommitPosition { place, last_index: last_index.unwrap_or_default() }));
+        let place = LanePosition {
+            epoch: pending.batch.epoch,
+            sequence: pending.batch.sequence,
+        };
+        self.sources.add(
+            &pending.sources,
+            Some(CommitPosition {
+                place,
+                last_index: last_index.unwrap_or_default(),
+            }),
+        );
         self.forget_rejected(&pending.sources, &receipt);
         Ok(())
     }
 
-    /// Forgets the sources of rejected events, so that rereading sends them again, perhaps by then within the collector's scope. If some
-    /// events have no source, the rejected ones cannot be identified.
+    /// Forgets the sources of rejected events, so that rereading sends them again, perhaps by then
+    /// within the collector's scope. If some events have no source, the rejected ones cannot be
+    /// identified.
     fn forget_rejected(&mut self, sources: &[SourceKey], receipt: &v1::AppendResponse) {
         if sources.len() != receipt.events.len() {
             return;
         }
-        for (source, _) in sources.iter().zip(&receipt.events).filter(|(_, event)| event.rejection != 0) {
+        for (source, _) in sources
+            .iter()
+            .zip(&receipt.events)
+            .filter(|(_, event)| event.rejection != 0)
+        {
             self.sources.remove(source);
         }
     }
 
     fn move_on(&mut self, record: MigrationRecord) -> Result<(), &'static str> {
-        if self.waiting.values().any(|waiting| waiting.status == BatchStatus::Signed) {
+        if self
+            .waiting
+            .values()
+            .any(|waiting| waiting.status == BatchStatus::Signed)
+        {
             return Err("a batch of an earlier log is not settled");
         }
         self.sources.forget_lost(&record);
@@ -214,14 +277,21 @@ impl JournalState {
     }
 
     fn sign(&mut self, purpose: Purpose, record: BatchRecord) -> Result<(), &'static str> {
-        let (submission, batch) = (Submission(record.submission), record.batch.ok_or("a signed batch is missing")?);
+        let (submission, batch) = (
+            Submission(record.submission),
+            record.batch.ok_or("a signed batch is missing")?,
+        );
         let next = match &purpose {
-            Purpose::Shared(resolved) if batch.events.len() < resolved.len().max(1) => return Err("a shared batch lacks events"),
+            Purpose::Shared(resolved) if batch.events.len() < resolved.len().max(1) => {
+                return Err("a shared batch lacks events");
+            }
             Purpose::Shared(_) => submission.of_event(batch.events.len()),
             _ => submission.of_event(1),
         };
         match self.waiting.get(&submission) {
-            Some(waiting) if waiting.status == BatchStatus::Signed => return Err("a batch is signed twice"),
+            Some(waiting) if waiting.status == BatchStatus::Signed => {
+                return Err("a batch is signed twice");
+            }
             Some(_) => {}
             None if record.submission == self.next_submission => self.next_submission = next.0,
             None => return Err("a batch is numbered out of order"),
@@ -230,26 +300,54 @@ impl JournalState {
         self.sources.add(&sources, None);
         match &purpose {
             Purpose::Resolve(intent) => drop(self.allowed.remove(intent)),
-            Purpose::Shared(resolved) => resolved.iter().for_each(|intent| drop(self.allowed.remove(intent))),
-            Purpose::Read(position) => self.read = SourceOffset { position: *position, last_index: None },
+            Purpose::Shared(resolved) => resolved
+                .iter()
+                .for_each(|intent| drop(self.allowed.remove(intent))),
+            Purpose::Read(position) => {
+                self.read = SourceOffset {
+                    position: *position,
+                    last_index: None,
+                }
+            }
             Purpose::ReportLoss(log) => self.unreported_losses.retain(|loss| loss.log != *log),
             Purpose::Record | Purpose::Propose => {}
         }
-        self.waiting.insert(submission, PendingBatch { batch, sources, purpose, status: BatchStatus::Signed, boot: record.boot });
+        self.waiting.insert(
+            submission,
+            PendingBatch {
+                batch,
+                sources,
+                purpose,
+                status: BatchStatus::Signed,
+                boot: record.boot,
+            },
+        );
         Ok(())
     }
 
-    /// Keeps what must be signed again. A closing batch has nothing, and the callers of proposals have given up. The outcomes of a shared
-    /// batch become a batch each, in case it was refused for its size.
+    /// Keeps what must be signed again. A closing batch has nothing, and the callers of proposals
+    /// have given up. The outcomes of a shared batch become a batch each, in case it was refused
+    /// for its size.
     fn orphan(&mut self, submission: Submission) -> Result<(), &'static str> {
-        let mut orphan = self.waiting.remove(&submission).ok_or("an orphaned batch is not pending")?;
+        let mut orphan = self
+            .waiting
+            .remove(&submission)
+            .ok_or("an orphaned batch is not pending")?;
         orphan.status = BatchStatus::Orphaned;
         if let Purpose::Shared(resolved) = &orphan.purpose {
             let events = std::mem::take(&mut orphan.batch.events);
             for (offset, (intent, event)) in resolved.iter().copied().zip(events).enumerate() {
-                let batch = v1::Batch { events: vec![event], ..orphan.batch.clone() };
-                let alone =
-                    PendingBatch { batch, sources: Vec::new(), purpose: Purpose::Resolve(intent), status: orphan.status, boot: Vec::new() };
+                let batch = v1::Batch {
+                    events: vec![event],
+                    ..orphan.batch.clone()
+                };
+                let alone = PendingBatch {
+                    batch,
+                    sources: Vec::new(),
+                    purpose: Purpose::Resolve(intent),
+                    status: orphan.status,
+                    boot: Vec::new(),
+                };
                 self.waiting.insert(submission.of_event(offset), alone);
             }
         } else if !orphan.split().0.is_empty() {
@@ -259,7 +357,11 @@ impl JournalState {
     }
 
     fn supersede(&mut self, submission: Submission) -> Result<(), &'static str> {
-        if self.waiting.get(&submission).is_some_and(|waiting| waiting.status == BatchStatus::Signed) {
+        if self
+            .waiting
+            .get(&submission)
+            .is_some_and(|waiting| waiting.status == BatchStatus::Signed)
+        {
             return Err("a batch is dropped that the ledger may have");
         }
         self.waiting.remove(&submission);
@@ -270,7 +372,12 @@ impl JournalState {
     fn keep(&mut self, record: SnapshotRecord) -> Result<(), &'static str> {
         self.sources.keep(&record)?;
         self.next_submission = self.next_submission.max(record.next_submission);
-        self.allowed.extend(record.allowed.into_iter().map(|allowed| (Submission(allowed.submission), allowed)));
+        self.allowed.extend(
+            record
+                .allowed
+                .into_iter()
+                .map(|allowed| (Submission(allowed.submission), allowed)),
+        );
         self.read = record.read.unwrap_or(self.read);
         if let Some(LanePosition { epoch, sequence }) = record.acknowledged {
             self.acknowledged = Some((Epoch(epoch), Sequence(sequence)));
@@ -280,37 +387,80 @@ impl JournalState {
 
     /// Returns records whose fold is this state.
     pub(crate) fn snapshot(&self) -> Vec<Record> {
-        let mut steps: Vec<Step> = self.founded.iter().map(|lane| Step::Founded(HeaderRecord::of(lane))).collect();
+        let mut steps: Vec<Step> = self
+            .founded
+            .iter()
+            .map(|lane| Step::Founded(HeaderRecord::of(lane)))
+            .collect();
         if self.successor.is_some() {
             let (successor, losses) = (self.successor.clone(), self.unreported_losses.clone());
-            steps.push(Step::Moved(MigrationRecord { successor, losses, ..MigrationRecord::default() }));
+            steps.push(Step::Moved(MigrationRecord {
+                successor,
+                losses,
+                ..MigrationRecord::default()
+            }));
         }
         if self.epoch > Epoch(0) {
-            steps.push(Step::Opened(EpochRecord { epoch: self.epoch.0 }));
+            steps.push(Step::Opened(EpochRecord {
+                epoch: self.epoch.0,
+            }));
         }
         steps.extend(self.sources.snapshot().into_iter().map(Step::Kept));
         for allowed in self.allowed.values() {
-            steps.push(Step::Kept(SnapshotRecord { allowed: vec![allowed.clone()], ..SnapshotRecord::default() }));
+            steps.push(Step::Kept(SnapshotRecord {
+                allowed: vec![allowed.clone()],
+                ..SnapshotRecord::default()
+            }));
         }
         for (submission, waiting) in &self.waiting {
             // Lets the numbering jump to this batch.
-            steps.push(Step::Kept(SnapshotRecord { next_submission: submission.0, ..SnapshotRecord::default() }));
-            steps.push(Step::signed(*submission, waiting.batch.clone(), &waiting.sources, &waiting.purpose, waiting.boot.clone()));
+            steps.push(Step::Kept(SnapshotRecord {
+                next_submission: submission.0,
+                ..SnapshotRecord::default()
+            }));
+            steps.push(Step::signed(
+                *submission,
+                waiting.batch.clone(),
+                &waiting.sources,
+                &waiting.purpose,
+                waiting.boot.clone(),
+            ));
             if waiting.status == BatchStatus::Orphaned {
-                steps.push(Step::Orphaned(super::steps::OrphanRecord { submission: submission.0 }));
+                steps.push(Step::Orphaned(super::steps::OrphanRecord {
+                    submission: submission.0,
+                }));
             }
         }
-        let acknowledged = self.acknowledged.map(|(epoch, sequence)| LanePosition { epoch: epoch.0, sequence: sequence.0 });
+        let acknowledged = self.acknowledged.map(|(epoch, sequence)| LanePosition {
+            epoch: epoch.0,
+            sequence: sequence.0,
+        });
         let read = Some(self.read).filter(|read| read.position > 0);
-        steps.push(Step::Kept(SnapshotRecord { next_submission: self.next_submission, acknowledged, read, ..SnapshotRecord::default() }));
-        steps.into_iter().map(|step| Record { step: Some(step) }).collect()
+        steps.push(Step::Kept(SnapshotRecord {
+            next_submission: self.next_submission,
+            acknowledged,
+            read,
+            ..SnapshotRecord::default()
+        }));
+        steps
+            .into_iter()
+            .map(|step| Record { step: Some(step) })
+            .collect()
     }
 
     /// Returns the approximate size of the journal after compaction.
     pub(crate) fn bytes_min(&self) -> u64 {
         let sources = self.sources.bytes();
-        let waiting: usize = self.waiting.values().map(|waiting| waiting.batch.encoded_len()).sum();
-        let allowed: usize = self.allowed.values().map(|allowed| allowed.event.len()).sum();
+        let waiting: usize = self
+            .waiting
+            .values()
+            .map(|waiting| waiting.batch.encoded_len())
+            .sum();
+        let allowed: usize = self
+            .allowed
+            .values()
+            .map(|allowed| allowed.event.len())
+            .sum();
         u64::try_from(sources.saturating_add(waiting).saturating_add(allowed)).unwrap_or(u64::MAX)
     }
 }

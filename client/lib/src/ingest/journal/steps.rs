@@ -5,8 +5,8 @@ use proofline_proto::{logs, v1};
 
 use crate::ingest::{lane::LaneName, source::SourceKey};
 
-/// Names one batch of events in a journal, also when it is signed again under another epoch. In a [shared](Purpose::Shared) batch each
-/// event has one, counting from that of the batch.
+/// Names one batch of events in a journal, also when it is signed again under another epoch. In a
+/// [shared](Purpose::Shared) batch each event has one, counting from that of the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Submission(pub(crate) u64);
 
@@ -26,7 +26,8 @@ pub(crate) enum Purpose {
     Propose,
     /// Its one event is the outcome of the intent of that submission.
     Resolve(Submission),
-    /// Its first events are the outcomes of the intents of these submissions, and the others are intents as with [`Self::Propose`].
+    /// Its first events are the outcomes of the intents of these submissions, and the others are
+    /// intents as with [`Self::Propose`].
     Shared(Vec<Submission>),
     /// Its events were read from an ordered source, up to this offset.
     Read(u64),
@@ -85,21 +86,40 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    pub(crate) fn signed(submission: Submission, batch: v1::Batch, sources: &[SourceKey], purpose: &Purpose, boot: Vec<u8>) -> Self {
+    pub(crate) fn signed(
+        submission: Submission,
+        batch: v1::Batch,
+        sources: &[SourceKey],
+        purpose: &Purpose,
+        boot: Vec<u8>,
+    ) -> Self {
         let record = BatchRecord {
             submission: submission.0,
             batch: Some(batch),
             sources: sources.iter().map(|source| source.to_vec()).collect(),
             proposes: *purpose == Purpose::Propose,
-            resolves: if let Purpose::Resolve(intent) = purpose { Some(intent.0) } else { None },
-            read_to: if let Purpose::Read(position) = purpose { Some(*position) } else { None },
+            resolves: if let Purpose::Resolve(intent) = purpose {
+                Some(intent.0)
+            } else {
+                None
+            },
+            read_to: if let Purpose::Read(position) = purpose {
+                Some(*position)
+            } else {
+                None
+            },
             boot,
-            reports_loss_of: if let Purpose::ReportLoss(log) = purpose { Some(*log) } else { None },
+            reports_loss_of: if let Purpose::ReportLoss(log) = purpose {
+                Some(*log)
+            } else {
+                None
+            },
         };
         match purpose {
-            Purpose::Shared(resolved) => {
-                Self::SignedShared(SharedBatchRecord { record, resolves: resolved.iter().map(|it| it.0).collect() })
-            }
+            Purpose::Shared(resolved) => Self::SignedShared(SharedBatchRecord {
+                record,
+                resolves: resolved.iter().map(|it| it.0).collect(),
+            }),
             _ => Self::Signed(record),
         }
     }
@@ -123,7 +143,8 @@ pub(crate) struct EpochRecord {
     pub(crate) epoch: u64,
 }
 
-/// The lane continues in another log. Its epochs continue from what that log inherited, which after a loss may be lower than before.
+/// The lane continues in another log. Its epochs continue from what that log inherited, which after
+/// a loss may be lower than before.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct MigrationRecord {
     /// Origin of that log; `None` is the first.
@@ -185,7 +206,8 @@ pub(crate) struct BatchRecord {
     pub(super) reports_loss_of: Option<u32>,
 }
 
-/// A shared batch. It is a step of its own, so that an earlier release refuses the journal instead of resending the intents.
+/// A shared batch. It is a step of its own, so that an earlier release refuses the journal instead
+/// of resending the intents.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct SharedBatchRecord {
     #[prost(message, required, tag = "1")]
@@ -259,7 +281,8 @@ pub struct SourceOffset {
     /// The offset; 0 before the first event.
     #[prost(uint64, tag = "1")]
     pub position: u64,
-    /// Index of the last event's entry, once the ledger has it. The entries of one batch are consecutive.
+    /// Index of the last event's entry, once the ledger has it. The entries of one batch are
+    /// consecutive.
     #[prost(uint64, optional, tag = "2")]
     pub last_index: Option<u64>,
 }
@@ -274,11 +297,13 @@ pub(crate) struct LanePosition {
 }
 
 impl MigrationRecord {
-    /// Checks both: the lane position alone misleads if another process has used the lane since, and the index alone misleads if lost
-    /// machines continued from before the end.
+    /// Checks both: the lane position alone misleads if another process has used the lane since,
+    /// and the index alone misleads if lost machines continued from before the end.
     pub(crate) fn loses(&self, taken: &CommitPosition) -> bool {
         taken.place > self.head
-            || self.ends.iter().any(|end| taken.last_index >= *end && logs::start(taken.last_index) == logs::start(*end))
+            || self.ends.iter().any(|end| {
+                taken.last_index >= *end && logs::start(taken.last_index) == logs::start(*end)
+            })
     }
 }
 
@@ -288,19 +313,29 @@ impl BatchRecord {
             (true, ..) => Purpose::Propose,
             (false, Some(intent), _) => Purpose::Resolve(Submission(intent)),
             (false, None, Some(position)) => Purpose::Read(position),
-            (false, None, None) => self.reports_loss_of.map_or(Purpose::Record, Purpose::ReportLoss),
+            (false, None, None) => self
+                .reports_loss_of
+                .map_or(Purpose::Record, Purpose::ReportLoss),
         }
     }
 }
 
 impl HeaderRecord {
     pub(crate) fn of(lane: &LaneName) -> Self {
-        Self { origin: lane.origin.clone(), collector_id: lane.collector_id.clone(), lane: lane.lane }
+        Self {
+            origin: lane.origin.clone(),
+            collector_id: lane.collector_id.clone(),
+            lane: lane.lane,
+        }
     }
 }
 
 impl From<HeaderRecord> for LaneName {
     fn from(header: HeaderRecord) -> Self {
-        Self { origin: header.origin, collector_id: header.collector_id, lane: header.lane }
+        Self {
+            origin: header.origin,
+            collector_id: header.collector_id,
+            lane: header.lane,
+        }
     }
 }

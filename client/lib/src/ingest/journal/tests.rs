@@ -9,7 +9,11 @@ use super::*;
 const INTENT: &str = "";
 
 fn lane() -> LaneName {
-    LaneName { origin: "ledger.example/agents".to_owned(), collector_id: "gateway".to_owned(), lane: 0 }
+    LaneName {
+        origin: "ledger.example/agents".to_owned(),
+        collector_id: "gateway".to_owned(),
+        lane: 0,
+    }
 }
 
 fn source(name: &str) -> SourceKey {
@@ -17,21 +21,34 @@ fn source(name: &str) -> SourceKey {
 }
 
 fn batch(sequence: u64, event: &'static str) -> v1::Batch {
-    v1::Batch { epoch: 1, sequence, events: vec![Bytes::from_static(event.as_bytes())], ..Default::default() }
+    v1::Batch {
+        epoch: 1,
+        sequence,
+        events: vec![Bytes::from_static(event.as_bytes())],
+        ..Default::default()
+    }
 }
 
 fn receipt(sequence: u64) -> v1::AppendResponse {
-    v1::AppendResponse { epoch: 1, sequence, first_index: 40 + sequence, events: vec![v1::EventReceipt::default()] }
+    v1::AppendResponse {
+        epoch: 1,
+        sequence,
+        first_index: 40 + sequence,
+        events: vec![v1::EventReceipt::default()],
+    }
 }
 
-/// A directory with a journal, and a tiny model of a disk that may lose or change what was written last.
+/// A directory with a journal, and a tiny model of a disk that may lose or change what was written
+/// last.
 struct World {
     directory: TempDir,
 }
 
 impl World {
     fn new() -> Self {
-        Self { directory: tempfile::tempdir().unwrap() }
+        Self {
+            directory: tempfile::tempdir().unwrap(),
+        }
     }
 
     fn open(&self) -> Result<Journal, JournalError> {
@@ -50,17 +67,32 @@ impl World {
         fs::write(self.file(), bytes).unwrap();
     }
 
-    /// Signs two batches and acknowledges the first. Returns the state, and the length of the file, after each step.
+    /// Signs two batches and acknowledges the first. Returns the state, and the length of the file,
+    /// after each step.
     async fn history(&self) -> Vec<(JournalState, usize)> {
         let mut journal = self.open().unwrap();
         let mut steps = vec![(journal.state().clone(), self.bytes().len())];
         journal.opened(Epoch(1)).unwrap();
         steps.push((journal.state().clone(), self.bytes().len()));
-        journal.signed(Submission(0), batch(1, "first"), &[source("a")], &Purpose::Record).unwrap();
+        journal
+            .signed(
+                Submission(0),
+                batch(1, "first"),
+                &[source("a")],
+                &Purpose::Record,
+            )
+            .unwrap();
         steps.push((journal.state().clone(), self.bytes().len()));
         journal.acknowledged(Submission(0), receipt(1)).unwrap();
         steps.push((journal.state().clone(), self.bytes().len()));
-        journal.signed(Submission(1), batch(2, "second"), &[source("b"), source("c")], &Purpose::Record).unwrap();
+        journal
+            .signed(
+                Submission(1),
+                batch(2, "second"),
+                &[source("b"), source("c")],
+                &Purpose::Record,
+            )
+            .unwrap();
         steps.push((journal.state().clone(), self.bytes().len()));
         steps
     }
@@ -72,8 +104,15 @@ async fn a_journal_comes_back_as_it_was_left() {
     let steps = world.history().await;
     let journal = world.open().unwrap();
     assert_eq!(journal.state(), &steps.last().unwrap().0);
-    assert_eq!(journal.state().first_waiting().unwrap().1.batch, batch(2, "second"));
-    assert!(["a", "b", "c"].iter().all(|name| journal.state().knows(&source(name))));
+    assert_eq!(
+        journal.state().first_waiting().unwrap().1.batch,
+        batch(2, "second")
+    );
+    assert!(
+        ["a", "b", "c"]
+            .iter()
+            .all(|name| journal.state().knows(&source(name)))
+    );
 }
 
 #[tokio::test]
@@ -86,8 +125,16 @@ async fn a_crash_at_any_byte_of_a_write_leaves_all_of_it_or_nothing() {
         for length in *from..=*to {
             world.write(&whole[..length]);
             let expected = if length == *to { after } else { before };
-            assert_eq!(world.open().unwrap().state(), expected, "cut at {length} of {from}..{to}");
-            assert_eq!(world.bytes().len(), if length == *to { *to } else { *from }, "the torn end is cut off");
+            assert_eq!(
+                world.open().unwrap().state(),
+                expected,
+                "cut at {length} of {from}..{to}"
+            );
+            assert_eq!(
+                world.bytes().len(),
+                if length == *to { *to } else { *from },
+                "the torn end is cut off"
+            );
         }
     }
 }
@@ -115,7 +162,10 @@ async fn a_changed_byte_anywhere_is_damage() {
         let mut changed = whole.clone();
         changed[place] ^= 0x10;
         world.write(&changed);
-        assert!(matches!(world.open(), Err(JournalError::Damaged { .. })), "byte {place}");
+        assert!(
+            matches!(world.open(), Err(JournalError::Damaged { .. })),
+            "byte {place}"
+        );
     }
 }
 
@@ -126,9 +176,21 @@ async fn a_journal_can_be_written_on_after_a_torn_end() {
     let whole = world.bytes();
     world.write(&whole[..whole.len() - 3]);
     let mut journal = world.open().unwrap();
-    journal.signed(Submission(1), batch(2, "another"), &[], &Purpose::Record).unwrap();
+    journal
+        .signed(Submission(1), batch(2, "another"), &[], &Purpose::Record)
+        .unwrap();
     drop(journal);
-    assert_eq!(world.open().unwrap().state().first_waiting().unwrap().1.batch, batch(2, "another"));
+    assert_eq!(
+        world
+            .open()
+            .unwrap()
+            .state()
+            .first_waiting()
+            .unwrap()
+            .1
+            .batch,
+        batch(2, "another")
+    );
 }
 
 #[test]
@@ -145,7 +207,10 @@ fn a_journal_belongs_to_one_lane() {
     let world = World::new();
     drop(world.open().unwrap());
     let other = LaneName { lane: 1, ..lane() };
-    assert!(matches!(Journal::open(world.directory.path(), &other), Err(JournalError::OtherLane { .. })));
+    assert!(matches!(
+        Journal::open(world.directory.path(), &other),
+        Err(JournalError::OtherLane { .. })
+    ));
 }
 
 #[tokio::test]
@@ -156,9 +221,23 @@ async fn an_orphan_keeps_its_events_and_place_until_it_is_signed_again() {
     journal.orphaned(Submission(1)).await.unwrap();
     drop(journal);
     let mut journal = world.open().unwrap();
-    assert_eq!(journal.state().first_waiting().unwrap().1.status, BatchStatus::Orphaned);
-    let again = v1::Batch { epoch: 2, sequence: 1, ..batch(1, "second") };
-    journal.signed(Submission(1), again.clone(), &[source("b"), source("c")], &Purpose::Record).unwrap();
+    assert_eq!(
+        journal.state().first_waiting().unwrap().1.status,
+        BatchStatus::Orphaned
+    );
+    let again = v1::Batch {
+        epoch: 2,
+        sequence: 1,
+        ..batch(1, "second")
+    };
+    journal
+        .signed(
+            Submission(1),
+            again.clone(),
+            &[source("b"), source("c")],
+            &Purpose::Record,
+        )
+        .unwrap();
     assert_eq!(journal.state().first_waiting().unwrap().1.batch, again);
 }
 
@@ -168,7 +247,12 @@ async fn a_signed_batch_is_never_replaced_and_the_file_stays_sound() {
     world.history().await;
     let mut journal = world.open().unwrap();
     let before = world.bytes();
-    let found = journal.signed(Submission(1), batch(2, "other content"), &[], &Purpose::Record);
+    let found = journal.signed(
+        Submission(1),
+        batch(2, "other content"),
+        &[],
+        &Purpose::Record,
+    );
     assert!(matches!(found, Err(JournalError::Contradiction { .. })));
     assert_eq!(world.bytes(), before);
 }
@@ -178,8 +262,14 @@ async fn an_orphaned_closing_batch_leaves_nothing_to_sign() {
     let world = World::new();
     world.history().await;
     let mut journal = world.open().unwrap();
-    let closing = v1::Batch { epoch: 1, sequence: 3, ..Default::default() };
-    journal.signed(Submission(2), closing, &[], &Purpose::Record).unwrap();
+    let closing = v1::Batch {
+        epoch: 1,
+        sequence: 3,
+        ..Default::default()
+    };
+    journal
+        .signed(Submission(2), closing, &[], &Purpose::Record)
+        .unwrap();
     journal.orphaned(Submission(2)).await.unwrap();
     assert_eq!(journal.state().waiting_count(), 1);
 }
@@ -190,18 +280,34 @@ async fn compaction_keeps_the_state_and_drops_the_history() {
     let steps = world.history().await;
     let mut journal = world.open().unwrap();
     for number in 2..40 {
-        journal.signed(Submission(number), batch(number + 1, "more"), &[], &Purpose::Record).unwrap();
-        journal.acknowledged(Submission(number), receipt(number + 1)).unwrap();
+        journal
+            .signed(
+                Submission(number),
+                batch(number + 1, "more"),
+                &[],
+                &Purpose::Record,
+            )
+            .unwrap();
+        journal
+            .acknowledged(Submission(number), receipt(number + 1))
+            .unwrap();
     }
     journal.orphaned(Submission(1)).await.unwrap();
     let (expected, before) = (journal.state().clone(), world.bytes().len());
     journal.compact().unwrap();
-    journal.signed(Submission(40), batch(41, "behind"), &[], &Purpose::Record).unwrap();
+    journal
+        .signed(Submission(40), batch(41, "behind"), &[], &Purpose::Record)
+        .unwrap();
     drop(journal);
     assert!(world.bytes().len() < before / 2);
     let journal = world.open().unwrap();
     assert_eq!(journal.state().waiting_count(), 2);
-    assert!(expected.waiting().all(|(at, waiting)| journal.state().waiting().any(|found| found == (at, waiting))));
+    assert!(expected.waiting().all(|(at, waiting)| {
+        journal
+            .state()
+            .waiting()
+            .any(|found| found == (at, waiting))
+    }));
     assert!(steps.last().unwrap().0.waiting_count() == 1 && journal.state().knows(&source("c")));
 }
 
@@ -221,14 +327,34 @@ async fn a_journal_of_a_process_that_never_ends_stays_short() {
     journal.opened(Epoch(1)).unwrap();
     let large = vec![Bytes::from(vec![7; 1 << 20])];
     for number in 0..20 {
-        let batch = v1::Batch { epoch: 1, sequence: number + 1, events: large.clone(), ..Default::default() };
-        journal.signed(Submission(number), batch, &[source(&number.to_string())], &Purpose::Record).unwrap();
-        journal.acknowledged(Submission(number), receipt(number + 1)).unwrap();
+        let batch = v1::Batch {
+            epoch: 1,
+            sequence: number + 1,
+            events: large.clone(),
+            ..Default::default()
+        };
+        journal
+            .signed(
+                Submission(number),
+                batch,
+                &[source(&number.to_string())],
+                &Purpose::Record,
+            )
+            .unwrap();
+        journal
+            .acknowledged(Submission(number), receipt(number + 1))
+            .unwrap();
         assert!(world.bytes().len() as u64 <= COMPACT_FROM_BYTES + (2 << 20));
     }
     drop(journal);
     let journal = world.open().unwrap();
-    assert_eq!((journal.state().waiting_count(), journal.state().source_count()), (0, 20));
+    assert_eq!(
+        (
+            journal.state().waiting_count(),
+            journal.state().source_count()
+        ),
+        (0, 20)
+    );
 }
 
 #[tokio::test]
@@ -236,18 +362,42 @@ async fn what_was_rejected_is_sent_again_when_it_is_read_again() {
     let world = World::new();
     let mut journal = world.open().unwrap();
     journal.opened(Epoch(1)).unwrap();
-    let two = |sequence| v1::Batch { events: vec![Bytes::from_static(b"x"); 2], ..batch(sequence, "x") };
-    let rejected = v1::EventReceipt { rejection: v1::RejectionReason::AgentOutOfScope.into(), ..Default::default() };
-    let half = |sequence| v1::AppendResponse { events: vec![v1::EventReceipt::default(), rejected.clone()], ..receipt(sequence) };
-    journal.signed(Submission(0), two(1), &[source("taken"), source("rejected")], &Purpose::Record).unwrap();
+    let two = |sequence| v1::Batch {
+        events: vec![Bytes::from_static(b"x"); 2],
+        ..batch(sequence, "x")
+    };
+    let rejected = v1::EventReceipt {
+        rejection: v1::RejectionReason::AgentOutOfScope.into(),
+        ..Default::default()
+    };
+    let half = |sequence| v1::AppendResponse {
+        events: vec![v1::EventReceipt::default(), rejected.clone()],
+        ..receipt(sequence)
+    };
+    journal
+        .signed(
+            Submission(0),
+            two(1),
+            &[source("taken"), source("rejected")],
+            &Purpose::Record,
+        )
+        .unwrap();
     journal.acknowledged(Submission(0), half(1)).unwrap();
     // One of these two events has no source, and it is unknown which.
-    journal.signed(Submission(1), two(2), &[source("either")], &Purpose::Record).unwrap();
+    journal
+        .signed(Submission(1), two(2), &[source("either")], &Purpose::Record)
+        .unwrap();
     journal.acknowledged(Submission(1), half(2)).unwrap();
-    let known = |journal: &Journal| ["taken", "rejected", "either"].map(|name| journal.state().knows(&source(name)));
+    let known = |journal: &Journal| {
+        ["taken", "rejected", "either"].map(|name| journal.state().knows(&source(name)))
+    };
     assert_eq!(known(&journal), [true, false, true]);
     drop(journal);
-    assert_eq!(known(&world.open().unwrap()), [true, false, true], "also when the journal is read again");
+    assert_eq!(
+        known(&world.open().unwrap()),
+        [true, false, true],
+        "also when the journal is read again"
+    );
 }
 
 #[tokio::test]
@@ -256,28 +406,78 @@ async fn an_intent_that_was_allowed_stays_until_its_outcome_is_signed() {
     let mut journal = world.open().unwrap();
     journal.opened(Epoch(1)).unwrap();
     let allowed = |sequence| {
-        let event = v1::EventReceipt { verdict: v1::Verdict::Allow.into(), ..Default::default() };
-        v1::AppendResponse { events: vec![event], ..receipt(sequence) }
+        let event = v1::EventReceipt {
+            verdict: v1::Verdict::Allow.into(),
+            ..Default::default()
+        };
+        v1::AppendResponse {
+            events: vec![event],
+            ..receipt(sequence)
+        }
     };
-    for (submission, purpose) in [(0, Purpose::Record), (1, Purpose::Propose), (2, Purpose::Propose)] {
-        journal.signed(Submission(submission), batch(submission + 1, INTENT), &[], &purpose).unwrap();
+    for (submission, purpose) in [
+        (0, Purpose::Record),
+        (1, Purpose::Propose),
+        (2, Purpose::Propose),
+    ] {
+        journal
+            .signed(
+                Submission(submission),
+                batch(submission + 1, INTENT),
+                &[],
+                &purpose,
+            )
+            .unwrap();
     }
     journal.acknowledged(Submission(0), allowed(1)).unwrap();
-    journal.acknowledged_to_callers(Submission(1), allowed(2), vec![7]).unwrap();
+    journal
+        .acknowledged_to_callers(Submission(1), allowed(2), vec![7])
+        .unwrap();
     journal.acknowledged(Submission(2), allowed(3)).unwrap();
-    assert_eq!(journal.state().allowed_at(Submission(2)).unwrap().told_until_unix_s, 0, "nobody heard of it");
+    assert_eq!(
+        journal
+            .state()
+            .allowed_at(Submission(2))
+            .unwrap()
+            .told_until_unix_s,
+        0,
+        "nobody heard of it"
+    );
     journal.compact().unwrap();
     drop(journal);
     let mut journal = world.open().unwrap();
-    let left = |journal: &Journal| journal.state().allowed().map(|(of, it)| (of.0, it.told_until_unix_s)).collect::<Vec<_>>();
-    assert_eq!(left(&journal), [(1, 7), (2, 0)], "what only happened needs none");
-    journal.signed(Submission(3), batch(4, "outcome"), &[], &Purpose::Resolve(Submission(1))).unwrap();
-    journal.signed(Submission(4), batch(5, INTENT), &[], &Purpose::Propose).unwrap();
+    let left = |journal: &Journal| {
+        journal
+            .state()
+            .allowed()
+            .map(|(of, it)| (of.0, it.told_until_unix_s))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        left(&journal),
+        [(1, 7), (2, 0)],
+        "what only happened needs none"
+    );
+    journal
+        .signed(
+            Submission(3),
+            batch(4, "outcome"),
+            &[],
+            &Purpose::Resolve(Submission(1)),
+        )
+        .unwrap();
+    journal
+        .signed(Submission(4), batch(5, INTENT), &[], &Purpose::Propose)
+        .unwrap();
     journal.orphaned(Submission(3)).await.unwrap();
     journal.orphaned(Submission(4)).await.unwrap();
     drop(journal);
     let journal = world.open().unwrap();
-    assert_eq!((left(&journal), journal.state().waiting_count()), (vec![(2, 0)], 1), "an outcome is signed again, an intent is not");
+    assert_eq!(
+        (left(&journal), journal.state().waiting_count()),
+        (vec![(2, 0)], 1),
+        "an outcome is signed again, an intent is not"
+    );
 }
 
 #[tokio::test]
@@ -285,17 +485,58 @@ async fn each_event_of_a_shared_batch_has_its_own_fate_also_after_compaction() {
     let world = World::new();
     let mut journal = world.open().unwrap();
     journal.opened(Epoch(1)).unwrap();
-    let shared =
-        |sequence, events: &[&'static str]| v1::Batch { events: events.iter().copied().map(Bytes::from).collect(), ..batch(sequence, "") };
-    let verdicts = [v1::Verdict::Allow, v1::Verdict::Deny, v1::Verdict::Allow, v1::Verdict::Allow];
-    let events = verdicts.map(|verdict| v1::EventReceipt { verdict: verdict.into(), ..Default::default() }).into();
-    journal.signed(Submission(0), shared(1, &[INTENT; 4]), &[], &Purpose::Shared(Vec::new())).unwrap();
-    journal.acknowledged_to_callers(Submission(0), v1::AppendResponse { events, ..receipt(1) }, vec![7, 8, 0, 9]).unwrap();
-    let open = |journal: &Journal| journal.state().allowed().map(|(of, it)| (of.0, it.told_until_unix_s)).collect::<Vec<_>>();
+    let shared = |sequence, events: &[&'static str]| v1::Batch {
+        events: events.iter().copied().map(Bytes::from).collect(),
+        ..batch(sequence, "")
+    };
+    let verdicts = [
+        v1::Verdict::Allow,
+        v1::Verdict::Deny,
+        v1::Verdict::Allow,
+        v1::Verdict::Allow,
+    ];
+    let events = verdicts
+        .map(|verdict| v1::EventReceipt {
+            verdict: verdict.into(),
+            ..Default::default()
+        })
+        .into();
+    journal
+        .signed(
+            Submission(0),
+            shared(1, &[INTENT; 4]),
+            &[],
+            &Purpose::Shared(Vec::new()),
+        )
+        .unwrap();
+    journal
+        .acknowledged_to_callers(
+            Submission(0),
+            v1::AppendResponse {
+                events,
+                ..receipt(1)
+            },
+            vec![7, 8, 0, 9],
+        )
+        .unwrap();
+    let open = |journal: &Journal| {
+        journal
+            .state()
+            .allowed()
+            .map(|(of, it)| (of.0, it.told_until_unix_s))
+            .collect::<Vec<_>>()
+    };
     assert_eq!(open(&journal), [(0, 7), (2, 0), (3, 9)]);
 
     let resolved = Purpose::Shared(vec![Submission(3), Submission(0)]);
-    journal.signed(Submission(4), shared(2, &["of 3", "of 0", INTENT]), &[], &resolved).unwrap();
+    journal
+        .signed(
+            Submission(4),
+            shared(2, &["of 3", "of 0", INTENT]),
+            &[],
+            &resolved,
+        )
+        .unwrap();
     for step in 0..2 {
         let before = journal.state().clone();
         journal.compact().unwrap();
@@ -306,9 +547,22 @@ async fn each_event_of_a_shared_batch_has_its_own_fate_also_after_compaction() {
             journal.orphaned(Submission(4)).await.unwrap();
         }
     }
-    let left: Vec<_> = journal.state().waiting().map(|(of, it)| (of.0, it.batch.events.concat(), it.purpose.clone())).collect();
-    assert_eq!(left, [(4, b"of 3".to_vec(), Purpose::Resolve(Submission(3))), (5, b"of 0".to_vec(), Purpose::Resolve(Submission(0)))]);
-    assert_eq!((open(&journal), journal.state().next_submission()), (vec![(2, 0)], Submission(7)));
+    let left: Vec<_> = journal
+        .state()
+        .waiting()
+        .map(|(of, it)| (of.0, it.batch.events.concat(), it.purpose.clone()))
+        .collect();
+    assert_eq!(
+        left,
+        [
+            (4, b"of 3".to_vec(), Purpose::Resolve(Submission(3))),
+            (5, b"of 0".to_vec(), Purpose::Resolve(Submission(0)))
+        ]
+    );
+    assert_eq!(
+        (open(&journal), journal.state().next_submission()),
+        (vec![(2, 0)], Submission(7))
+    );
 }
 
 #[tokio::test]
@@ -318,37 +572,73 @@ async fn a_receipt_that_the_system_may_have_lost_may_have_been_heard_of() {
         let mut journal = world.open().unwrap();
         journal.boot = boot.to_vec();
         journal.opened(Epoch(1)).unwrap();
-        journal.signed(Submission(0), batch(1, INTENT), &[], &Purpose::Propose).unwrap();
+        journal
+            .signed(Submission(0), batch(1, INTENT), &[], &Purpose::Propose)
+            .unwrap();
         journal.compact().unwrap();
         drop(journal);
         let mut journal = world.open().unwrap();
-        let event = v1::EventReceipt { verdict: v1::Verdict::Allow.into(), ..Default::default() };
-        journal.acknowledged(Submission(0), v1::AppendResponse { events: vec![event], ..receipt(1) }).unwrap();
-        let told = journal.state().allowed().map(|(_, allowed)| allowed.told_until_unix_s).collect::<Vec<_>>();
+        let event = v1::EventReceipt {
+            verdict: v1::Verdict::Allow.into(),
+            ..Default::default()
+        };
+        journal
+            .acknowledged(
+                Submission(0),
+                v1::AppendResponse {
+                    events: vec![event],
+                    ..receipt(1)
+                },
+            )
+            .unwrap();
+        let told = journal
+            .state()
+            .allowed()
+            .map(|(_, allowed)| allowed.told_until_unix_s)
+            .collect::<Vec<_>>();
         assert_eq!(told, [expected]);
     }
 }
 
 #[test]
 fn sources_beyond_the_head_or_the_end_are_forgotten_also_after_a_compaction() {
-    // The batches are the entries 41 to 43. In the second case another process has moved the head on.
+    // The batches are the entries 41 to 43. In the second case another process has moved the head
+    // on.
     for (head, end) in [((Epoch(1), Sequence(1)), 50), ((Epoch(2), Sequence(9)), 42)] {
         let world = World::new();
         let mut journal = world.open().unwrap();
         journal
-            .append(Step::Kept(SnapshotRecord { sources: vec![source("of the first release").to_vec()], ..SnapshotRecord::default() }))
+            .append(Step::Kept(SnapshotRecord {
+                sources: vec![source("of the first release").to_vec()],
+                ..SnapshotRecord::default()
+            }))
             .unwrap();
         journal.opened(Epoch(7)).unwrap();
         for (number, name) in (0..).zip(["a", "b", "c"]) {
-            journal.signed(Submission(number), batch(number + 1, name), &[source(name)], &Purpose::Record).unwrap();
-            assert!(journal.moved(Some("next"), head, vec![end]).is_err(), "a batch still waits for the old log");
-            journal.acknowledged(Submission(number), receipt(number + 1)).unwrap();
+            journal
+                .signed(
+                    Submission(number),
+                    batch(number + 1, name),
+                    &[source(name)],
+                    &Purpose::Record,
+                )
+                .unwrap();
+            assert!(
+                journal.moved(Some("next"), head, vec![end]).is_err(),
+                "a batch still waits for the old log"
+            );
+            journal
+                .acknowledged(Submission(number), receipt(number + 1))
+                .unwrap();
         }
         journal.compact().unwrap();
         journal.moved(Some("next"), head, vec![end]).unwrap();
         journal.opened(Epoch(3)).unwrap();
         let state = journal.state().clone();
-        assert_eq!(["of the first release", "a", "b", "c"].map(|name| state.knows(&source(name))), [true, true, false, false]);
+        assert_eq!(
+            ["of the first release", "a", "b", "c"].map(|name| state.knows(&source(name))),
+            [true, true, false, false]
+        );
         for _ in 0..2 {
             drop(journal);
             journal = world.open().unwrap();
@@ -363,10 +653,18 @@ fn a_repair_keeps_the_record_whose_write_failed() {
     let world = World::new();
     let mut journal = world.open().unwrap();
     journal.file = Arc::new(File::options().append(true).open("/dev/full").unwrap());
-    assert!(matches!(journal.signed(Submission(0), batch(1, "a"), &[], &Purpose::Record), Err(JournalError::File { .. })));
-    assert!(matches!(journal.acknowledged(Submission(0), receipt(1)), Err(JournalError::Failed)));
+    assert!(matches!(
+        journal.signed(Submission(0), batch(1, "a"), &[], &Purpose::Record),
+        Err(JournalError::File { .. })
+    ));
+    assert!(matches!(
+        journal.acknowledged(Submission(0), receipt(1)),
+        Err(JournalError::Failed)
+    ));
     journal.repair().unwrap();
-    journal.signed(Submission(1), batch(2, "b"), &[], &Purpose::Record).unwrap();
+    journal
+        .signed(Submission(1), batch(2, "b"), &[], &Purpose::Record)
+        .unwrap();
     drop(journal);
     assert_eq!(world.open().unwrap().state().waiting_count(), 2);
 }
@@ -376,12 +674,34 @@ fn a_journal_with_an_intent_that_does_not_decode_is_refused() {
     for is_allowed in [false, true] {
         let world = World::new();
         let mut journal = world.open().unwrap();
-        journal.signed(Submission(0), batch(1, "intent"), &[], &Purpose::Propose).unwrap();
+        journal
+            .signed(Submission(0), batch(1, "intent"), &[], &Purpose::Propose)
+            .unwrap();
         if is_allowed {
-            let event = v1::EventReceipt { verdict: v1::Verdict::Allow.into(), ..Default::default() };
-            journal.acknowledged(Submission(0), v1::AppendResponse { events: vec![event], ..receipt(1) }).unwrap();
+            let event = v1::EventReceipt {
+                verdict: v1::Verdict::Allow.into(),
+                ..Default::default()
+            };
+            journal
+                .acknowledged(
+                    Submission(0),
+                    v1::AppendResponse {
+                        events: vec![event],
+                        ..receipt(1)
+                    },
+                )
+                .unwrap();
         }
         drop(journal);
-        assert!(matches!(world.open(), Err(JournalError::Contradiction { why: "an intent cannot be decoded", .. })), "{is_allowed}");
+        assert!(
+            matches!(
+                world.open(),
+                Err(JournalError::Contradiction {
+                    why: "an intent cannot be decoded",
+                    ..
+                })
+            ),
+            "{is_allowed}"
+        );
     }
 }

@@ -6,11 +6,21 @@ use super::*;
 const ORIGIN: &str = "ledger.example/agents";
 
 fn lane() -> VolatileLane {
-    let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "gateway".to_owned(), lane: 3 };
+    let name = LaneName {
+        origin: ORIGIN.to_owned(),
+        collector_id: "gateway".to_owned(),
+        lane: 3,
+    };
     let signer = LaneSigner::new(name, Arc::new(SigningKey::from_bytes(&[7; 32])));
     VolatileLane::at(
         signer,
-        ChainPosition { epoch: Epoch(2), sequence: Sequence(1), previous: [9; 32], last: (Epoch(1), Sequence(7)), successor: None },
+        ChainPosition {
+            epoch: Epoch(2),
+            sequence: Sequence(1),
+            previous: [9; 32],
+            last: (Epoch(1), Sequence(7)),
+            successor: None,
+        },
     )
 }
 
@@ -62,7 +72,11 @@ fn a_batch_that_is_too_large_uses_no_place_up() {
 /// Test vectors of one opening and one batch, for authors of collectors in other languages.
 fn vectors() -> String {
     let key = SigningKey::from_bytes(&std::array::from_fn(|place| place as u8));
-    let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "gateway".to_owned(), lane: 3 };
+    let name = LaneName {
+        origin: ORIGIN.to_owned(),
+        collector_id: "gateway".to_owned(),
+        lane: 3,
+    };
     let signer = LaneSigner::new(name, Arc::new(key.clone()));
     let opening = signer.opening(&signer.name.origin, [7; 16]).unwrap();
     let event = v1::Event {
@@ -70,54 +84,95 @@ fn vectors() -> String {
         tenant_id: "acme".to_owned(),
         observed_unix_ns: 1_700_000_000_000_000_000,
         vantage: v1::Vantage::GatewayObserved.into(),
-        session: Some(v1::SessionRef { session_id: "run-42".to_owned(), ..Default::default() }),
+        session: Some(v1::SessionRef {
+            session_id: "run-42".to_owned(),
+            ..Default::default()
+        }),
         attribution: Some(v1::Attribution {
-            initiator: Some(v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: "00u1".to_owned(), ..Default::default() }),
-            agent: Some(v1::Agent { agent_id: "billing-01".to_owned(), ..Default::default() }),
+            initiator: Some(v1::Principal {
+                kind: v1::PrincipalKind::Human.into(),
+                subject: "00u1".to_owned(),
+                ..Default::default()
+            }),
+            agent: Some(v1::Agent {
+                agent_id: "billing-01".to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         }),
         body: Some(v1::event::Body::ActionIntent(v1::ActionIntent {
             verb: v1::ActionVerb::ToolCall.into(),
-            tool: Some(v1::Tool { name: "refund".to_owned(), ..Default::default() }),
+            tool: Some(v1::Tool {
+                name: "refund".to_owned(),
+                ..Default::default()
+            }),
             ..Default::default()
         })),
         ..Default::default()
     };
     let event = Bytes::from(prost::Message::encode_to_vec(&event));
     // The ledger's response to the first opening of a lane.
-    let last = v1::LaneHead { digest: vec![0; 32], ..Default::default() };
-    let first = ChainPosition::opened(&v1::OpenLaneResponse { epoch: 1, last: Some(last) }).unwrap();
+    let last = v1::LaneHead {
+        digest: vec![0; 32],
+        ..Default::default()
+    };
+    let first = ChainPosition::opened(&v1::OpenLaneResponse {
+        epoch: 1,
+        last: Some(last),
+    })
+    .unwrap();
     let (batch, next) = signer.sign(&first, vec![event.clone()]).unwrap();
     let signed = batch_signed_bytes(ORIGIN, &statement(&batch)).unwrap();
     let rows: [(&str, &[u8]); 12] = [
         ("private key (Ed25519 seed)", key.as_bytes()),
         ("`public_key`", &opening.public_key),
         ("`nonce` of the opening", &opening.nonce),
-        ("what the opening signs", &open_lane_signed_bytes(ORIGIN, &opening).unwrap()),
+        (
+            "what the opening signs",
+            &open_lane_signed_bytes(ORIGIN, &opening).unwrap(),
+        ),
         ("`signature` of the opening", &opening.signature),
         ("answer: `epoch` 1, `last.digest`", &batch.previous),
         ("the event", &event),
-        ("its leaf, which is `events_root` too", &statement(&batch).events_root),
+        (
+            "its leaf, which is `events_root` too",
+            &statement(&batch).events_root,
+        ),
         ("what the batch signs: `sequence` 1", &signed),
         ("`signature` of the batch", &batch.signature),
-        ("the batch as protobuf", &prost::Message::encode_to_vec(&batch)),
+        (
+            "the batch as protobuf",
+            &prost::Message::encode_to_vec(&batch),
+        ),
         ("`previous` of the next batch", &next.previous),
     ];
-    let rows: String = rows.iter().map(|(name, bytes)| format!("| {name} | `{}` |\n", hex::encode(bytes))).collect();
+    let rows: String = rows
+        .iter()
+        .map(|(name, bytes)| format!("| {name} | `{}` |\n", hex::encode(bytes)))
+        .collect();
     format!("| what | in hex |\n|---|---|\n{rows}")
 }
 
 /// `UPDATE_DOCS=1` writes them into the page.
 #[test]
 fn the_page_for_collectors_has_the_vectors_of_the_code() {
-    let path = std::path::Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../docs/guides/write-a-collector.md");
+    let path = std::path::Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap())
+        .join("../../docs/guides/write-a-collector.md");
     let (page, vectors) = (std::fs::read_to_string(&path).unwrap(), vectors());
-    let (before, behind) = page.split_once("<!-- from the code: vectors -->\n").unwrap();
+    let (before, behind) = page
+        .split_once("<!-- from the code: vectors -->\n")
+        .unwrap();
     let (_, behind) = behind.split_once("\n\n").unwrap_or((behind, ""));
-    let fresh = format!("{before}<!-- from the code: vectors -->\n{vectors}{}{behind}", if behind.is_empty() { "" } else { "\n" });
+    let fresh = format!(
+        "{before}<!-- from the code: vectors -->\n{vectors}{}{behind}",
+        if behind.is_empty() { "" } else { "\n" }
+    );
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(path, fresh).unwrap();
     } else {
-        assert!(page == fresh, "docs/guides/write-a-collector.md has other vectors; UPDATE_DOCS=1 writes them");
+        assert!(
+            page == fresh,
+            "docs/guides/write-a-collector.md has other vectors; UPDATE_DOCS=1 writes them"
+        );
     }
 }

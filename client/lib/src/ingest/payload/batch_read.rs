@@ -56,7 +56,8 @@ pub struct ContentItem {
     pub state: PayloadState,
 }
 
-/// A read of many payloads of one tenant. The ledger records one access for each 65,536 payloads, and another if a broken stream resumes.
+/// A read of many payloads of one tenant. The ledger records one access for each 65,536 payloads,
+/// and another if a broken stream resumes.
 #[derive(Debug)]
 pub struct PayloadReader {
     client: Client,
@@ -69,10 +70,12 @@ pub struct PayloadReader {
 }
 
 impl Client {
-    /// Reads the prompts, arguments and results that verified entries commit to, in the order of the entries. The ledger records one access
-    /// for each tenant, and none if there is nothing to read. It needs the role AUDITOR.
+    /// Reads the prompts, arguments and results that verified entries commit to, in the order of
+    /// the entries. The ledger records one access for each tenant, and none if there is nothing to
+    /// read. It needs the role AUDITOR.
     ///
-    /// The entries may be of several sessions: for a sub-agent, add the entry of the parent session that holds the prompt.
+    /// The entries may be of several sessions: for a sub-agent, add the entry of the parent session
+    /// that holds the prompt.
     ///
     /// # Errors
     /// [`PayloadError`]. Nodes before release 0.3.0 refuse with the code `Unimplemented`.
@@ -82,33 +85,64 @@ impl Client {
         kinds: &[ContentKind],
         purpose: &str,
     ) -> Result<Vec<ContentItem>, PayloadError> {
-        let mut by_tenant = BTreeMap::<&str, BTreeMap<(EntryIndex, usize), (ContentKind, &v1::Commitment)>>::new();
+        let mut by_tenant =
+            BTreeMap::<&str, BTreeMap<(EntryIndex, usize), (ContentKind, &v1::Commitment)>>::new();
         for entry in entries {
             let Some(event) = &entry.event else { continue };
             for (position, commitment) in event.payloads.iter().enumerate() {
-                if let Some(kind) = ContentKind::of(event, commitment).filter(|kind| kinds.contains(kind)) {
-                    by_tenant.entry(&event.tenant_id).or_default().insert((entry.index, position), (kind, commitment));
+                if let Some(kind) =
+                    ContentKind::of(event, commitment).filter(|kind| kinds.contains(kind))
+                {
+                    by_tenant
+                        .entry(&event.tenant_id)
+                        .or_default()
+                        .insert((entry.index, position), (kind, commitment));
                 }
             }
         }
         let mut items = Vec::new();
         for (tenant, wanted) in by_tenant {
-            let commitments = wanted.iter().map(|((index, _), (_, commitment))| (*index, (*commitment).clone()));
+            let commitments = wanted
+                .iter()
+                .map(|((index, _), (_, commitment))| (*index, (*commitment).clone()));
             let mut reader = self.read_payloads(tenant, commitments.collect(), purpose);
             for (kind, _) in wanted.into_values() {
-                items.extend(reader.next().await?.map(|(index, commitment, state)| ContentItem { index, kind, commitment, state }));
+                items.extend(
+                    reader
+                        .next()
+                        .await?
+                        .map(|(index, commitment, state)| ContentItem {
+                            index,
+                            kind,
+                            commitment,
+                            state,
+                        }),
+                );
             }
         }
         items.sort_by_key(|item| item.index);
         Ok(items)
     }
 
-    /// Prepares to read any payloads of one tenant, given by the commitments in verified entries. They come in the order of their entries.
+    /// Prepares to read any payloads of one tenant, given by the commitments in verified entries.
+    /// They come in the order of their entries.
     #[must_use]
-    pub fn read_payloads(&self, tenant_id: &str, mut wanted: Vec<(EntryIndex, v1::Commitment)>, purpose: &str) -> PayloadReader {
+    pub fn read_payloads(
+        &self,
+        tenant_id: &str,
+        mut wanted: Vec<(EntryIndex, v1::Commitment)>,
+        purpose: &str,
+    ) -> PayloadReader {
         wanted.sort_by_key(|(index, _)| *index);
         let (tenant_id, purpose) = (tenant_id.to_owned(), purpose.to_owned());
-        PayloadReader { client: self.clone(), tenant_id, purpose, wanted: wanted.into(), received: VecDeque::new(), stream: None }
+        PayloadReader {
+            client: self.clone(),
+            tenant_id,
+            purpose,
+            wanted: wanted.into(),
+            received: VecDeque::new(),
+            stream: None,
+        }
     }
 }
 
@@ -117,24 +151,34 @@ impl PayloadReader {
     ///
     /// # Errors
     /// [`PayloadError`].
-    pub async fn next(&mut self) -> Result<Option<(EntryIndex, v1::Commitment, PayloadState)>, PayloadError> {
+    pub async fn next(
+        &mut self,
+    ) -> Result<Option<(EntryIndex, v1::Commitment, PayloadState)>, PayloadError> {
         let mut attempts = None;
         while self.received.is_empty() && !self.wanted.is_empty() {
             self.receive(&mut attempts).await?;
         }
-        let Some(((index, commitment), result)) = self.wanted.pop_front().zip(self.received.pop_front()) else { return Ok(None) };
-        let v1::PayloadResult { status, salt, content } = result;
+        let Some(((index, commitment), result)) =
+            self.wanted.pop_front().zip(self.received.pop_front())
+        else {
+            return Ok(None);
+        };
+        let v1::PayloadResult {
+            status,
+            salt,
+            content,
+        } = result;
         let state = match status.and_then(refusal_of) {
             None => {
-                verify_payload(&commitment, &salt, &content).map_err(|source| PayloadError::Wrong { index, source })?;
+                verify_payload(&commitment, &salt, &content)
+                    .map_err(|source| PayloadError::Wrong { index, source })?;
                 PayloadState::Given { salt, content }
             }
             Some(refusal) => match (refusal.reason, refusal.number("entry")) {
                 (Reason::PayloadErased, Some(by)) => PayloadState::Erased { by: EntryIndex(by) },
                 (Reason::PayloadExpired, _) => PayloadState::Expired,
-                (Reason::PayloadNotUploaded, _) => {
-                    DroppedPayload::of(&commitment).map_or(PayloadState::NeverUploaded, PayloadState::Dropped)
-                }
+                (Reason::PayloadNotUploaded, _) => DroppedPayload::of(&commitment)
+                    .map_or(PayloadState::NeverUploaded, PayloadState::Dropped),
                 _ => PayloadState::Unavailable(refusal),
             },
         };
@@ -154,25 +198,48 @@ impl PayloadReader {
                 self.stream = (due > 0).then_some((link, stream, due));
                 return Ok(());
             }
-            Ok(_) => Fault::Connection("the node did not return one result for each payload".to_owned()),
+            Ok(_) => {
+                Fault::Connection("the node did not return one result for each payload".to_owned())
+            }
             Err(fault) => fault,
         };
         self.client.fail_over(&link, &fault);
-        attempts.get_or_insert_with(|| self.client.unmonitored_attempts()).back_off(&link.endpoint(), fault).await
+        attempts
+            .get_or_insert_with(|| self.client.unmonitored_attempts())
+            .back_off(&link.endpoint(), fault)
+            .await
     }
 
     async fn open(&self) -> Result<(Link, Streaming<v1::ReadPayloadsResponse>, usize), CallError> {
-        let reference =
-            |(index, commitment): &(EntryIndex, v1::Commitment)| v1::PayloadRef { index: index.0, digest: commitment.digest.clone() };
-        let payloads: Vec<_> = self.wanted.iter().take(PAYLOAD_READ_MAX).map(reference).collect();
+        let reference = |(index, commitment): &(EntryIndex, v1::Commitment)| v1::PayloadRef {
+            index: index.0,
+            digest: commitment.digest.clone(),
+        };
+        let payloads: Vec<_> = self
+            .wanted
+            .iter()
+            .take(PAYLOAD_READ_MAX)
+            .map(reference)
+            .collect();
         let due = payloads.len();
-        let request =
-            &v1::ReadPayloadsRequest { tenant_id: self.tenant_id.clone(), payloads, purpose: self.purpose.clone(), status_only: false };
-        let call =
-            |link: Link| async move { Ok(link.payloads_api().read_payloads(request.clone()).await?.map(|stream| (link, stream, due))) };
+        let request = &v1::ReadPayloadsRequest {
+            tenant_id: self.tenant_id.clone(),
+            payloads,
+            purpose: self.purpose.clone(),
+            status_only: false,
+        };
+        let call = |link: Link| async move {
+            Ok(link
+                .payloads_api()
+                .read_payloads(request.clone())
+                .await?
+                .map(|stream| (link, stream, due)))
+        };
         self.client.call(call).await.map_err(|error| match error {
             CallError::Refused(refusal) if refusal.code == Code::Unimplemented => {
-                let message = "reading many payloads at once needs nodes of release 0.3.0 or later: upgrade them".to_owned();
+                let message = "reading many payloads at once needs nodes of release 0.3.0 or \
+                               later: upgrade them"
+                    .to_owned();
                 CallError::Refused(Refusal { message, ..refusal })
             }
             other => other,

@@ -31,32 +31,62 @@ pub struct PayloadUpload {
 
 impl fmt::Debug for PayloadUpload {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("PayloadUpload").field("index", &self.index).field("bytes", &self.content.len()).finish_non_exhaustive()
+        out.debug_struct("PayloadUpload")
+            .field("index", &self.index)
+            .field("bytes", &self.content.len())
+            .finish_non_exhaustive()
     }
 }
 
 impl Client {
-    /// Uploads payloads that a collector's events commit to, in as few requests as the batch limits allow. Idempotent. Nodes before release
-    /// 0.3.0 get them one by one.
+    /// Uploads payloads that a collector's events commit to, in as few requests as the batch limits
+    /// allow. Idempotent. Nodes before release 0.3.0 get them one by one.
     ///
-    /// Returns one result for each upload, in order. `Ok` means that more than half of the voters have it on their disks. Send an upload
-    /// again if its error [is retryable](CallError::is_retryable).
+    /// Returns one result for each upload, in order. `Ok` means that more than half of the voters
+    /// have it on their disks. Send an upload again if its error [is
+    /// retryable](CallError::is_retryable).
     ///
     /// # Errors
     /// [`CallError`] when a whole request fails. Some of the payloads may be stored.
-    pub async fn put_payloads(&self, collector_id: &str, mut uploads: Vec<PayloadUpload>) -> Result<Vec<Result<(), CallError>>, CallError> {
+    pub async fn put_payloads(
+        &self,
+        collector_id: &str,
+        mut uploads: Vec<PayloadUpload>,
+    ) -> Result<Vec<Result<(), CallError>>, CallError> {
         let mut results = Vec::with_capacity(uploads.len());
         while let Some(first) = uploads.first() {
             // No request could carry it, so no node could refuse it.
             if first.content.len() > PAYLOAD_BATCH_BYTES_MAX {
-                let status = Status::invalid_argument(format!("the payload has {} bytes, and the limit is 1 MiB", first.content.len()));
-                results.push(Err(CallError::Refused(Refusal { reason: Reason::TooLarge, ..Refusal::of(&status) })));
+                let status = Status::invalid_argument(format!(
+                    "the payload has {} bytes, and the limit is 1 MiB",
+                    first.content.len()
+                ));
+                results.push(Err(CallError::Refused(Refusal {
+                    reason: Reason::TooLarge,
+                    ..Refusal::of(&status)
+                })));
                 uploads.remove(0);
                 continue;
             }
-            let batch = uploads.drain(..batch_len(uploads.iter().map(|upload| upload.content.len() as u64)));
-            let payloads = batch.map(|PayloadUpload { index, digest, salt, content }| v1::UploadedPayload { index, digest, salt, content });
-            let request = v1::PutPayloadsRequest { collector_id: collector_id.to_owned(), payloads: payloads.collect() };
+            let batch = uploads
+                .drain(..batch_len(uploads.iter().map(|upload| upload.content.len() as u64)));
+            let payloads = batch.map(
+                |PayloadUpload {
+                     index,
+                     digest,
+                     salt,
+                     content,
+                 }| v1::UploadedPayload {
+                    index,
+                    digest,
+                    salt,
+                    content,
+                },
+            );
+            let request = v1::PutPayloadsRequest {
+                collector_id: collector_id.to_owned(),
+                payloads: payloads.collect(),
+            };
             results.extend(match self.put_batch(&request).await {
                 Err(error) if is_unimplemented(&error) => self.put_singly(request).await,
                 other => other?,
@@ -65,13 +95,19 @@ impl Client {
         Ok(results)
     }
 
-    async fn put_batch(&self, request: &v1::PutPayloadsRequest) -> Result<Vec<Result<(), CallError>>, CallError> {
+    async fn put_batch(
+        &self,
+        request: &v1::PutPayloadsRequest,
+    ) -> Result<Vec<Result<(), CallError>>, CallError> {
         let attempts = self.unmonitored_attempts();
         let call = |link: Link| async move {
             let response = link.payloads_api().put_payloads(request.clone()).await?;
             let (sent, answered) = (request.payloads.len(), response.get_ref().statuses.len());
             if sent != answered {
-                return Err(Status::new(Code::Unavailable, format!("the node returned {answered} results for {sent} payloads")));
+                return Err(Status::new(
+                    Code::Unavailable,
+                    format!("the node returned {answered} results for {sent} payloads"),
+                ));
             }
             Ok(response.map(|response| (link, response.statuses)))
         };
@@ -91,8 +127,20 @@ impl Client {
     /// Once an upload has used up its retries, the rest fail with the same error.
     async fn put_singly(&self, request: v1::PutPayloadsRequest) -> Vec<Result<(), CallError>> {
         let mut results: Vec<Result<(), CallError>> = Vec::new();
-        for v1::UploadedPayload { index, digest, salt, content } in request.payloads {
-            let single = v1::PutPayloadRequest { collector_id: request.collector_id.clone(), index, digest, salt, content };
+        for v1::UploadedPayload {
+            index,
+            digest,
+            salt,
+            content,
+        } in request.payloads
+        {
+            let single = v1::PutPayloadRequest {
+                collector_id: request.collector_id.clone(),
+                index,
+                digest,
+                salt,
+                content,
+            };
             results.push(match results.last() {
                 Some(Err(error)) if error.is_retryable() => Err(error.clone()),
                 Some(_) | None => self.put_payload(single).await.map(drop),

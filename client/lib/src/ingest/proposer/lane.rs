@@ -19,7 +19,9 @@ use tokio::{
 };
 
 pub use self::permit::Permit;
-use super::queue::{BatchWork, FirstAttemptSender, Report, STALLED_AFTER, VerdictRequest, WorkQueue};
+use super::queue::{
+    BatchWork, FirstAttemptSender, Report, STALLED_AFTER, VerdictRequest, WorkQueue,
+};
 use crate::{
     connection::retry::CallError,
     ingest::{
@@ -30,7 +32,8 @@ use crate::{
     },
 };
 
-/// Backoff between delivery retries, and between repeated proposals when a node cannot report approval states.
+/// Backoff between delivery retries, and between repeated proposals when a node cannot report
+/// approval states.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
 type Verdict = ProposalResult<Permit>;
@@ -42,7 +45,8 @@ pub(super) struct Lanes {
     dispatcher: Arc<Mutex<Dispatcher>>,
 }
 
-/// What the lanes share. It does not own them, so that a permit keeps only its own lane's journal locked.
+/// What the lanes share. It does not own them, so that a permit keeps only its own lane's journal
+/// locked.
 #[derive(Debug, Default)]
 struct Dispatcher {
     queue: WorkQueue<Verdict>,
@@ -66,7 +70,11 @@ fn lock(dispatcher: &Mutex<Dispatcher>) -> MutexGuard<'_, Dispatcher> {
 impl Dispatcher {
     /// Starts a lane for the queued proposals, if one is free.
     fn dispatch(&mut self) {
-        if let Some(lane) = self.queue.lane_to_start().and_then(|lane| self.lanes.get(lane)?.upgrade()) {
+        if let Some(lane) = self
+            .queue
+            .lane_to_start()
+            .and_then(|lane| self.lanes.get(lane)?.upgrade())
+        {
             tokio::spawn(lane.send_batches());
         }
     }
@@ -79,7 +87,12 @@ impl Lanes {
 
     pub(super) fn add(&mut self, collector: Collector) -> Arc<Lane> {
         let (collector, position) = (tokio::sync::Mutex::new(Some(collector)), self.all.len());
-        let lane = Arc::new(Lane { collector, waiting_outcomes: AtomicU64::new(0), position, dispatcher: Arc::clone(&self.dispatcher) });
+        let lane = Arc::new(Lane {
+            collector,
+            waiting_outcomes: AtomicU64::new(0),
+            position,
+            dispatcher: Arc::clone(&self.dispatcher),
+        });
         let mut dispatcher = lock(&self.dispatcher);
         dispatcher.queue.add_lane();
         dispatcher.lanes.push(Arc::downgrade(&lane));
@@ -90,7 +103,11 @@ impl Lanes {
     /// Starts to deliver what an earlier process left in the journals.
     pub(super) fn deliver_backlogs(&self) {
         for lane in &self.all {
-            let backlog = lane.collector.try_lock().ok().and_then(|it| it.as_ref().filter(|it| it.has_backlog()).map(Collector::backlog));
+            let backlog = lane.collector.try_lock().ok().and_then(|it| {
+                it.as_ref()
+                    .filter(|it| it.has_backlog())
+                    .map(Collector::backlog)
+            });
             if let Some(backlog) = backlog {
                 let outcomes = backlog.unacknowledged.len() as u64;
                 lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);
@@ -99,8 +116,13 @@ impl Lanes {
         }
     }
 
-    /// Queues a proposal, and waits for its verdict. A lane's task sends it, so a caller that cancels leaves nothing half done.
-    pub(super) async fn request_verdict(&self, proposal: Arc<Proposal>, until: Instant) -> Result<Verdict, ProposeError> {
+    /// Queues a proposal, and waits for its verdict. A lane's task sends it, so a caller that
+    /// cancels leaves nothing half done.
+    pub(super) async fn request_verdict(
+        &self,
+        proposal: Arc<Proposal>,
+        until: Instant,
+    ) -> Result<Verdict, ProposeError> {
         let ((sender, mut verdict), within) = (oneshot::channel(), proposal.within);
         let request = VerdictRequest::new(proposal, until, sender);
         let is_taken = Arc::clone(&request.is_taken);
@@ -113,40 +135,65 @@ impl Lanes {
                 Err(_) => (),
             }
         }
-        Err(if is_taken.load(Ordering::SeqCst) { ProposeError::Late(within) } else { ProposeError::NoLaneFree(within) })
+        Err(if is_taken.load(Ordering::SeqCst) {
+            ProposeError::Late(within)
+        } else {
+            ProposeError::NoLaneFree(within)
+        })
     }
 }
 
 impl Lane {
     async fn collector(&self) -> Result<MappedMutexGuard<'_, Collector>, AppendError> {
         let mut collector =
-            tokio::sync::MutexGuard::try_map(self.collector.lock().await, Option::as_mut).map_err(|_| AppendError::NotOpen)?;
+            tokio::sync::MutexGuard::try_map(self.collector.lock().await, Option::as_mut)
+                .map_err(|_| AppendError::NotOpen)?;
         collector.repair_failed_journal()?;
         Ok(collector)
     }
 
     /// Delivers an outcome in the background. It counts as waiting from now until the log has it.
-    pub(super) fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: PendingOutcome, first_attempt: Option<FirstAttemptSender>) {
+    pub(super) fn deliver(
+        self: &Arc<Self>,
+        runtime: &Handle,
+        outcome: PendingOutcome,
+        first_attempt: Option<FirstAttemptSender>,
+    ) {
         self.waiting_outcomes.fetch_add(1, Ordering::SeqCst);
-        let queued = lock(&self.dispatcher).queue.push_report(self.position, (outcome, first_attempt));
+        let queued = lock(&self.dispatcher)
+            .queue
+            .push_report(self.position, (outcome, first_attempt));
         match queued.map_err(|report| *report) {
             Ok(true) => drop(runtime.spawn(Arc::clone(self).send_batches())),
             Ok(false) => (),
-            Err((outcome, first_attempt)) => self.retry(runtime, vec![outcome], first_attempt.into_iter().collect(), 1),
+            Err((outcome, first_attempt)) => self.retry(
+                runtime,
+                vec![outcome],
+                first_attempt.into_iter().collect(),
+                1,
+            ),
         }
     }
 
     async fn send_batches(self: Arc<Self>) {
         loop {
-            // Taken only under the collector's lock, so that `close` finds every outcome in the queue or in the journal.
+            // Taken only under the collector's lock, so that `close` finds every outcome in the
+            // queue or in the journal.
             let collector = self.collector().await;
-            let Some(BatchWork { reports, requests }) = lock(&self.dispatcher).queue.next_batch(self.position) else { return };
+            let Some(BatchWork { reports, requests }) =
+                lock(&self.dispatcher).queue.next_batch(self.position)
+            else {
+                return;
+            };
             // Some proposals may not have fitted.
             lock(&self.dispatcher).dispatch();
             let (outcomes, mut first_attempts) = split(reports);
             let (count, is_shared) = (outcomes.len() as u64, outcomes.len() + requests.len() > 1);
             let sent = match collector {
-                Ok(mut collector) => self.send(&mut collector, &outcomes, &requests).await.map(|it| (it, collector.has_backlog())),
+                Ok(mut collector) => self
+                    .send(&mut collector, &outcomes, &requests)
+                    .await
+                    .map(|it| (it, collector.has_backlog())),
                 Err(error) => Err(error),
             };
             match sent {
@@ -156,17 +203,33 @@ impl Lane {
                         self.retry(&Handle::current(), Vec::new(), Vec::new(), 0);
                     }
                     answer(first_attempts, Ok(()));
-                    requests.into_iter().zip(verdicts).for_each(|(request, verdict)| drop(request.verdict.send(Ok(verdict))));
+                    requests
+                        .into_iter()
+                        .zip(verdicts)
+                        .for_each(|(request, verdict)| drop(request.verdict.send(Ok(verdict))));
                     continue;
                 }
                 // The callers time out by themselves.
                 Ok((None, _)) => (),
                 Err(error) if is_shared && is_for_its_size(&error) => {
                     let mut dispatcher = lock(&self.dispatcher);
-                    requests.into_iter().for_each(|request| dispatcher.queue.push_request(VerdictRequest { is_alone: true, ..request }));
+                    requests.into_iter().for_each(|request| {
+                        dispatcher.queue.push_request(VerdictRequest {
+                            is_alone: true,
+                            ..request
+                        })
+                    });
                 }
-                Err(error) if requests.is_empty() => answer(std::mem::take(&mut first_attempts), Err(error)),
-                Err(error) => answer_error(requests.into_iter().map(|request| request.verdict).collect(), error),
+                Err(error) if requests.is_empty() => {
+                    answer(std::mem::take(&mut first_attempts), Err(error))
+                }
+                Err(error) => answer_error(
+                    requests
+                        .into_iter()
+                        .map(|request| request.verdict)
+                        .collect(),
+                    error,
+                ),
             }
             self.retry(&Handle::current(), outcomes, first_attempts, count);
         }
@@ -185,15 +248,29 @@ impl Lane {
             return collector.settle().await.map(|()| Some(Vec::new()));
         };
         let proposals: Vec<_> = requests.iter().map(|request| &*request.proposal).collect();
-        let is_awaited = |offset: usize| requests.get(offset).is_some_and(|request| !request.verdict.is_closed());
-        let verdicts = collector.propose_all(outcomes, &proposals, until, is_awaited).await?;
-        let with_permit = |verdict: ProposalResult<_>| verdict.map(|allowed| Permit::new(Arc::clone(self), allowed));
+        let is_awaited = |offset: usize| {
+            requests
+                .get(offset)
+                .is_some_and(|request| !request.verdict.is_closed())
+        };
+        let verdicts = collector
+            .propose_all(outcomes, &proposals, until, is_awaited)
+            .await?;
+        let with_permit = |verdict: ProposalResult<_>| {
+            verdict.map(|allowed| Permit::new(Arc::clone(self), allowed))
+        };
         Ok(verdicts.map(|verdicts| verdicts.into_iter().map(with_permit).collect()))
     }
 
-    /// Retries in the background until the outcomes and all pending batches are in the log, and then counts `waiting` outcomes less.
-    /// Meanwhile the lane takes no proposal.
-    fn retry(self: &Arc<Self>, runtime: &Handle, outcomes: Vec<PendingOutcome>, first_attempts: Vec<FirstAttemptSender>, waiting: u64) {
+    /// Retries in the background until the outcomes and all pending batches are in the log, and
+    /// then counts `waiting` outcomes less. Meanwhile the lane takes no proposal.
+    fn retry(
+        self: &Arc<Self>,
+        runtime: &Handle,
+        outcomes: Vec<PendingOutcome>,
+        first_attempts: Vec<FirstAttemptSender>,
+        waiting: u64,
+    ) {
         lock(&self.dispatcher).queue.begin_retry(self.position);
         let lane = Arc::clone(self);
         runtime.spawn(async move {
@@ -206,17 +283,25 @@ impl Lane {
         });
     }
 
-    /// Sends the result of the first attempt to the callers. Returns false if it leaves a backlog for the next process.
-    async fn flush_with_retry(&self, mut outcomes: Vec<PendingOutcome>, mut first_attempts: Vec<FirstAttemptSender>) -> bool {
+    /// Sends the result of the first attempt to the callers. Returns false if it leaves a backlog
+    /// for the next process.
+    async fn flush_with_retry(
+        &self,
+        mut outcomes: Vec<PendingOutcome>,
+        mut first_attempts: Vec<FirstAttemptSender>,
+    ) -> bool {
         let mut backoff = BACKOFF;
         loop {
             let tried = self.try_flush(&mut outcomes).await;
             let is_paid = tried.is_ok();
             let is_over = match &tried {
                 Ok(()) => true,
-                Err(AppendError::Journal(error @ (JournalError::File { .. } | JournalError::Failed))) => {
+                Err(AppendError::Journal(
+                    error @ (JournalError::File { .. } | JournalError::Failed),
+                )) => {
                     tracing::warn!(%error, "cannot write a lane's journal; retrying");
-                    // No backoff: the lane takes no proposal until this succeeds, and a retry costs the ledger nothing.
+                    // No backoff: the lane takes no proposal until this succeeds, and a retry costs
+                    // the ledger nothing.
                     backoff.reset();
                     false
                 }
@@ -245,8 +330,11 @@ impl Lane {
 
     /// Delivers the queued outcomes, and ends the lane's epoch.
     pub(super) async fn close(self: Arc<Self>) -> Result<(), AppendError> {
-        let Some(mut collector) = self.collector.lock().await.take() else { return Ok(()) };
-        let (outcomes, first_attempts) = split(lock(&self.dispatcher).queue.take_reports(self.position));
+        let Some(mut collector) = self.collector.lock().await.take() else {
+            return Ok(());
+        };
+        let (outcomes, first_attempts) =
+            split(lock(&self.dispatcher).queue.take_reports(self.position));
         let closed = async {
             if !outcomes.is_empty() {
                 record_each(&mut collector, &outcomes).await?;
@@ -254,13 +342,19 @@ impl Lane {
             collector.close().await.map(drop)
         };
         let closed = closed.await;
-        answer(first_attempts, closed.as_ref().copied().map_err(AppendError::duplicate));
+        answer(
+            first_attempts,
+            closed.as_ref().copied().map_err(AppendError::duplicate),
+        );
         closed
     }
 }
 
 /// Signs each outcome in a batch of its own, in case a shared one was refused for its size.
-async fn record_each(collector: &mut Collector, outcomes: &[PendingOutcome]) -> Result<(), AppendError> {
+async fn record_each(
+    collector: &mut Collector,
+    outcomes: &[PendingOutcome],
+) -> Result<(), AppendError> {
     collector.take_back().await?;
     for outcome in outcomes {
         collector.record_outcomes(slice::from_ref(outcome)).await?;
@@ -276,19 +370,31 @@ fn split(reports: Vec<Report>) -> (Vec<PendingOutcome>, Vec<FirstAttemptSender>)
 /// Any caller may have stopped waiting.
 fn answer(callers: Vec<FirstAttemptSender>, result: Result<(), AppendError>) {
     match result {
-        Ok(()) => callers.into_iter().for_each(|caller| drop(caller.send(Ok(())))),
+        Ok(()) => callers
+            .into_iter()
+            .for_each(|caller| drop(caller.send(Ok(())))),
         Err(error) => answer_error(callers, error),
     }
 }
 
-fn answer_error<T, E: From<AppendError>>(mut callers: Vec<oneshot::Sender<Result<T, E>>>, error: AppendError) {
+fn answer_error<T, E: From<AppendError>>(
+    mut callers: Vec<oneshot::Sender<Result<T, E>>>,
+    error: AppendError,
+) {
     let last = callers.pop();
-    callers.into_iter().for_each(|caller| drop(caller.send(Err(error.duplicate().into()))));
+    callers
+        .into_iter()
+        .for_each(|caller| drop(caller.send(Err(error.duplicate().into()))));
     drop(last.map(|caller| caller.send(Err(error.into()))));
 }
 
 /// Returns whether a batch was refused for a limit that each of its events may keep.
 fn is_for_its_size(error: &AppendError) -> bool {
-    let is_limit = |reason| matches!(reason, Reason::BeyondQuota | Reason::QuotaExceeded | Reason::TooLarge);
+    let is_limit = |reason| {
+        matches!(
+            reason,
+            Reason::BeyondQuota | Reason::QuotaExceeded | Reason::TooLarge
+        )
+    };
     matches!(error, AppendError::Call(CallError::Refused(refusal)) if is_limit(refusal.reason))
 }

@@ -1,7 +1,8 @@
 //! The proposals and outcomes that wait for a batch, and which lane takes them.
 //!
-//! Few lanes take proposals, so that batches fill. A lane that stalls or has a backlog is passed over, and the next one takes its place.
-//! Invariant: a lane has at most one task that takes its batches, and it has one while any of its outcomes is queued.
+//! Few lanes take proposals, so that batches fill. A lane that stalls or has a backlog is passed
+//! over, and the next one takes its place. Invariant: a lane has at most one task that takes its
+//! batches, and it has one while any of its outcomes is queued.
 
 use std::{
     collections::VecDeque,
@@ -25,7 +26,8 @@ use crate::ingest::{
 const ACTIVE_LANES: usize = 2;
 /// A lane whose batch takes longer is passed over.
 pub(super) const STALLED_AFTER: Duration = Duration::from_millis(100);
-/// A batch is resent until its last deadline. So only proposals with close deadlines share one, or an abandoned intent would be resent.
+/// A batch is resent until its last deadline. So only proposals with close deadlines share one, or
+/// an abandoned intent would be resent.
 const DEADLINE_SPREAD_MAX: Duration = Duration::from_millis(250);
 /// Events of the largest size fit, with room for what signing adds to them.
 const OUTCOMES_MAX: usize = BATCH_BYTES_MAX / EVENT_BYTES_MAX * 3 / 4;
@@ -51,10 +53,20 @@ pub(super) struct VerdictRequest<V> {
 }
 
 impl<V> VerdictRequest<V> {
-    pub(super) fn new(proposal: Arc<Proposal>, until: Instant, verdict: oneshot::Sender<Result<V, ProposeError>>) -> Self {
+    pub(super) fn new(
+        proposal: Arc<Proposal>,
+        until: Instant,
+        verdict: oneshot::Sender<Result<V, ProposeError>>,
+    ) -> Self {
         // It may be refused for its size, which must fail no other.
         let is_alone = proposal.event_bytes() > EVENT_BYTES_MAX / 2;
-        Self { proposal, until, verdict, is_taken: Arc::default(), is_alone }
+        Self {
+            proposal,
+            until,
+            verdict,
+            is_taken: Arc::default(),
+            is_alone,
+        }
     }
 
     fn is_abandoned(&self, now: Instant) -> bool {
@@ -86,7 +98,10 @@ pub(super) struct WorkQueue<V> {
 
 impl<V> Default for WorkQueue<V> {
     fn default() -> Self {
-        Self { requests: VecDeque::new(), lanes: Vec::new() }
+        Self {
+            requests: VecDeque::new(),
+            lanes: Vec::new(),
+        }
     }
 }
 
@@ -99,9 +114,12 @@ impl<V> WorkQueue<V> {
         self.requests.push_back(request);
     }
 
-    /// Queues an outcome, and returns whether its lane needs a task. Gives it back if the lane has a backlog.
+    /// Queues an outcome, and returns whether its lane needs a task. Gives it back if the lane has
+    /// a backlog.
     pub(super) fn push_report(&mut self, lane: usize, report: Report) -> Result<bool, Box<Report>> {
-        let Some(state) = self.lanes.get_mut(lane).filter(|state| state.retries == 0) else { return Err(Box::new(report)) };
+        let Some(state) = self.lanes.get_mut(lane).filter(|state| state.retries == 0) else {
+            return Err(Box::new(report));
+        };
         state.reports.push_back(report);
         let is_idle = state.busy_since.is_none();
         state.busy_since.get_or_insert_with(Instant::now);
@@ -111,16 +129,31 @@ impl<V> WorkQueue<V> {
     /// Returns an idle lane that needs a task for the queued proposals.
     pub(super) fn lane_to_start(&mut self) -> Option<usize> {
         let now = Instant::now();
-        while self.requests.pop_front_if(|request| request.is_abandoned(now)).is_some() {}
+        while self
+            .requests
+            .pop_front_if(|request| request.is_abandoned(now))
+            .is_some()
+        {}
         self.requests.front()?;
-        let (lane, _) = self.active(now).find(|(_, state)| state.busy_since.is_none())?;
+        let (lane, _) = self
+            .active(now)
+            .find(|(_, state)| state.busy_since.is_none())?;
         self.lanes.get_mut(lane)?.busy_since = Some(now);
         Some(lane)
     }
 
     fn active(&self, now: Instant) -> impl Iterator<Item = (usize, &LaneState)> {
-        let is_prompt = move |state: &LaneState| state.retries == 0 && state.busy_since.is_none_or(|since| now - since < STALLED_AFTER);
-        self.lanes.iter().enumerate().filter(move |(_, state)| is_prompt(state)).take(ACTIVE_LANES)
+        let is_prompt = move |state: &LaneState| {
+            state.retries == 0
+                && state
+                    .busy_since
+                    .is_none_or(|since| now - since < STALLED_AFTER)
+        };
+        self.lanes
+            .iter()
+            .enumerate()
+            .filter(move |(_, state)| is_prompt(state))
+            .take(ACTIVE_LANES)
     }
 
     /// Returns the content of a lane's next batch. With `None` its task must end.
@@ -128,9 +161,17 @@ impl<V> WorkQueue<V> {
         let now = Instant::now();
         self.lanes.get_mut(lane)?.busy_since = Some(now);
         let is_active = self.active(now).any(|(active, _)| active == lane);
-        let requests = if is_active { self.take_requests(now) } else { Vec::new() };
+        let requests = if is_active {
+            self.take_requests(now)
+        } else {
+            Vec::new()
+        };
         let state = self.lanes.get_mut(lane)?;
-        let count = if requests.iter().any(|request| request.is_alone) { 0 } else { state.reports.len().min(OUTCOMES_MAX) };
+        let count = if requests.iter().any(|request| request.is_alone) {
+            0
+        } else {
+            state.reports.len().min(OUTCOMES_MAX)
+        };
         let reports: Vec<_> = state.reports.drain(..count).collect();
         if reports.is_empty() && requests.is_empty() {
             state.busy_since = None;
@@ -142,11 +183,21 @@ impl<V> WorkQueue<V> {
     /// Takes the oldest proposal, and those that can share its batch.
     fn take_requests(&mut self, now: Instant) -> Vec<VerdictRequest<V>> {
         let (mut taken, mut bytes, mut deadlines) = (Vec::<VerdictRequest<V>>::new(), 0, None);
-        for request in std::mem::take(&mut self.requests).into_iter().filter(|request| !request.is_abandoned(now)) {
-            let (first, last) =
-                deadlines.map_or((request.until, request.until), |(first, last)| (request.until.min(first), request.until.max(last)));
-            let has_room = taken.len() < INTENTS_MAX && bytes < INTENT_BYTES_MAX && last - first <= DEADLINE_SPREAD_MAX;
-            if taken.first().is_none_or(|oldest| has_room && !oldest.is_alone && !request.is_alone) {
+        for request in std::mem::take(&mut self.requests)
+            .into_iter()
+            .filter(|request| !request.is_abandoned(now))
+        {
+            let (first, last) = deadlines
+                .map_or((request.until, request.until), |(first, last)| {
+                    (request.until.min(first), request.until.max(last))
+                });
+            let has_room = taken.len() < INTENTS_MAX
+                && bytes < INTENT_BYTES_MAX
+                && last - first <= DEADLINE_SPREAD_MAX;
+            if taken
+                .first()
+                .is_none_or(|oldest| has_room && !oldest.is_alone && !request.is_alone)
+            {
                 request.is_taken.store(true, Ordering::SeqCst);
                 (bytes, deadlines) = (bytes + request.proposal.event_bytes(), Some((first, last)));
                 taken.push(request);
@@ -158,16 +209,24 @@ impl<V> WorkQueue<V> {
     }
 
     pub(super) fn take_reports(&mut self, lane: usize) -> Vec<Report> {
-        self.lanes.get_mut(lane).map_or_else(Vec::new, |state| state.reports.drain(..).collect())
+        self.lanes
+            .get_mut(lane)
+            .map_or_else(Vec::new, |state| state.reports.drain(..).collect())
     }
 
     /// Passes a lane over until [`Self::end_retry`].
     pub(super) fn begin_retry(&mut self, lane: usize) {
-        self.lanes.get_mut(lane).into_iter().for_each(|state| state.retries += 1);
+        self.lanes
+            .get_mut(lane)
+            .into_iter()
+            .for_each(|state| state.retries += 1);
     }
 
     pub(super) fn end_retry(&mut self, lane: usize) {
-        self.lanes.get_mut(lane).into_iter().for_each(|state| state.retries -= 1);
+        self.lanes
+            .get_mut(lane)
+            .into_iter()
+            .for_each(|state| state.retries -= 1);
     }
 }
 
@@ -186,21 +245,38 @@ mod tests {
     }
 
     fn ask(queue: &mut WorkQueue<()>, within_ms: u64, bytes: usize) -> Caller {
-        let event = v1::Event { tenant_id: "t".repeat(bytes), body: Some(Body::ActionIntent(Default::default())), ..Default::default() };
+        let event = v1::Event {
+            tenant_id: "t".repeat(bytes),
+            body: Some(Body::ActionIntent(Default::default())),
+            ..Default::default()
+        };
         let (verdict, caller) = oneshot::channel();
         let until = Instant::now() + Duration::from_millis(within_ms);
-        queue.push_request(VerdictRequest::new(Arc::new(Proposal::new(event).unwrap()), until, verdict));
+        queue.push_request(VerdictRequest::new(
+            Arc::new(Proposal::new(event).unwrap()),
+            until,
+            verdict,
+        ));
         caller
     }
 
     fn batch_sizes(queue: &mut WorkQueue<()>) -> Vec<usize> {
-        std::iter::from_fn(|| queue.next_batch(0)).map(|batch| batch.requests.len()).collect()
+        std::iter::from_fn(|| queue.next_batch(0))
+            .map(|batch| batch.requests.len())
+            .collect()
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_close_deadlines_share_a_batch_and_a_large_proposal_goes_alone() {
         let mut queue = queue(1);
-        let asked = [(3_000, 1), (30_000, 1), (3_200, 1), (2_900, 1), (3_000, EVENT_BYTES_MAX), (3_100, 1)];
+        let asked = [
+            (3_000, 1),
+            (30_000, 1),
+            (3_200, 1),
+            (2_900, 1),
+            (3_000, EVENT_BYTES_MAX),
+            (3_100, 1),
+        ];
         let _callers = asked.map(|(within_ms, bytes)| ask(&mut queue, within_ms, bytes));
         assert_eq!(batch_sizes(&mut queue), [3, 1, 1, 1]);
     }
@@ -208,7 +284,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_batch_stays_within_the_limit_in_bytes() {
         let mut queue = queue(1);
-        let _callers: Vec<_> = (0..200).map(|_| ask(&mut queue, 3_000, EVENT_BYTES_MAX / 2 - 100)).collect();
+        let _callers: Vec<_> = (0..200)
+            .map(|_| ask(&mut queue, 3_000, EVENT_BYTES_MAX / 2 - 100))
+            .collect();
         let sizes = batch_sizes(&mut queue);
         assert_eq!(sizes.iter().sum::<usize>(), 200);
         assert!(sizes.iter().all(|intents| (intents / 2 + 1 + OUTCOMES_MAX) * EVENT_BYTES_MAX < BATCH_BYTES_MAX), "{sizes:?}");
@@ -227,7 +305,9 @@ mod tests {
     async fn a_further_lane_starts_only_in_place_of_one_that_stalls_or_has_a_backlog() {
         let mut queue = queue(5);
         let _caller = ask(&mut queue, 3_000, 1);
-        let start_all = |queue: &mut WorkQueue<()>| std::iter::from_fn(|| queue.lane_to_start()).collect::<Vec<_>>();
+        let start_all = |queue: &mut WorkQueue<()>| {
+            std::iter::from_fn(|| queue.lane_to_start()).collect::<Vec<_>>()
+        };
         assert_eq!(start_all(&mut queue), [0, 1]);
         queue.begin_retry(0);
         assert_eq!(start_all(&mut queue), [2]);

@@ -46,7 +46,11 @@ async fn relay(vantage: &'static str) -> (Arc<CallGate>, McpClient, RequestLog) 
 }
 
 fn speaker(relay: &str) -> McpClient {
-    let remote = RelayClient::new(&RemoteArguments { relay: relay.to_owned(), token_file: None }).unwrap();
+    let remote = RelayClient::new(&RemoteArguments {
+        relay: relay.to_owned(),
+        token_file: None,
+    })
+    .unwrap();
     McpClient {
         ledger: LedgerHandle::remote(remote),
         server: "crm".to_owned(),
@@ -71,7 +75,13 @@ async fn decide(gate: &CallGate, by: &McpClient, message: &Value) -> GateDecisio
 
 /// Returns what was told at one place, in its order.
 fn at(requests: &RequestLog, path: &str) -> Vec<Value> {
-    requests.lock().unwrap().iter().filter(|it| it.0 == path).map(|it| it.1.clone()).collect()
+    requests
+        .lock()
+        .unwrap()
+        .iter()
+        .filter(|it| it.0 == path)
+        .map(|it| it.1.clone())
+        .collect()
 }
 
 #[tokio::test]
@@ -84,16 +94,41 @@ async fn only_calls_of_tools_are_asked_for_and_a_denied_one_is_answered() {
         json!("no message"),
     ];
     for message in others {
-        assert!(matches!(decide(&gate, &by, &message).await, GateDecision::Forward(calls) if calls.is_empty()), "{message}");
+        assert!(
+            matches!(decide(&gate, &by, &message).await, GateDecision::Forward(calls) if calls.is_empty()),
+            "{message}"
+        );
     }
     assert!(told.lock().unwrap().is_empty());
 
-    assert!(matches!(decide(&gate, &by, &call(2, "search")).await, GateDecision::Forward(calls) if calls.len() == 1));
-    let GateDecision::Respond(answer) = decide(&gate, &by, &call(3, "drop")).await else { panic!("it went through") };
-    assert_eq!((&answer["id"], &answer["result"]["isError"]), (&json!(3), &json!(true)));
-    assert!(answer["result"]["content"][0]["text"].as_str().unwrap().contains("no-drop"), "{answer}");
-    for broken in [json!({ "method": "tools/call", "params": { "name": "drop" } }), json!({ "id": 1, "method": "tools/call" })] {
-        assert!(matches!(decide(&gate, &by, &broken).await, GateDecision::Unreadable(_)), "{broken}");
+    assert!(
+        matches!(decide(&gate, &by, &call(2, "search")).await, GateDecision::Forward(calls) if calls.len() == 1)
+    );
+    let GateDecision::Respond(answer) = decide(&gate, &by, &call(3, "drop")).await else {
+        panic!("it went through")
+    };
+    assert_eq!(
+        (&answer["id"], &answer["result"]["isError"]),
+        (&json!(3), &json!(true))
+    );
+    assert!(
+        answer["result"]["content"][0]["text"]
+            .as_str()
+            .unwrap()
+            .contains("no-drop"),
+        "{answer}"
+    );
+    for broken in [
+        json!({ "method": "tools/call", "params": { "name": "drop" } }),
+        json!({ "id": 1, "method": "tools/call" }),
+    ] {
+        assert!(
+            matches!(
+                decide(&gate, &by, &broken).await,
+                GateDecision::Unreadable(_)
+            ),
+            "{broken}"
+        );
     }
     assert_eq!(at(&told, "/mcp").len(), 2);
 }
@@ -104,9 +139,19 @@ async fn a_call_is_known_by_the_names_that_agents_give_it() {
     let mut message = call(1, "search");
     message["params"]["_meta"] = json!({ CLAUDE_CALL: "toolu_1", CODEX_SESSION: "thread-1" });
     decide(&gate, &by, &message).await;
-    decide(&gate, &McpClient { named_session: Some("run-42".to_owned()), ..by }, &message).await;
+    decide(
+        &gate,
+        &McpClient {
+            named_session: Some("run-42".to_owned()),
+            ..by
+        },
+        &message,
+    )
+    .await;
     let asked = at(&told, "/mcp");
-    let names = |of: &Value| ["session", "call_id", "server", "tool"].map(|it| of[it].as_str().unwrap().to_owned());
+    let names = |of: &Value| {
+        ["session", "call_id", "server", "tool"].map(|it| of[it].as_str().unwrap().to_owned())
+    };
     assert_eq!(names(&asked[0]), ["thread-1", "toolu_1", "crm", "search"]);
     assert_eq!(names(&asked[1]), ["run-42", "toolu_1", "crm", "search"]);
 }
@@ -115,22 +160,48 @@ async fn a_call_is_known_by_the_names_that_agents_give_it() {
 async fn each_call_has_one_outcome() {
     let (gate, by, told) = relay(INSIDE).await;
     for (id, tool) in [(1, "read"), (2, "write"), (3, "wait"), (4, "hang")] {
-        assert!(matches!(decide(&gate, &by, &call(id, tool)).await, GateDecision::Forward(_)));
+        assert!(matches!(
+            decide(&gate, &by, &call(id, tool)).await,
+            GateDecision::Forward(_)
+        ));
     }
     let answer = json!({ "jsonrpc": "2.0", "id": 1, "result": { "content": [], "structuredContent": { "rows": 3 } } }).to_string();
     gate.on_server_message(&by, answer.as_bytes());
     gate.on_server_message(&by, answer.as_bytes());
-    gate.on_server_message(&by, json!({ "jsonrpc": "2.0", "id": 2, "error": { "code": -32603, "message": "no" } }).to_string().as_bytes());
+    gate.on_server_message(
+        &by,
+        json!({ "jsonrpc": "2.0", "id": 2, "error": { "code": -32603, "message": "no" } })
+            .to_string()
+            .as_bytes(),
+    );
     let cancelled = json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 3 } });
-    assert!(matches!(decide(&gate, &by, &cancelled).await, GateDecision::Forward(_)));
+    assert!(matches!(
+        decide(&gate, &by, &cancelled).await,
+        GateDecision::Forward(_)
+    ));
     gate.close(&by).await;
 
-    let expected = [("read", "succeeded"), ("write", "failed"), ("wait", "cancelled"), ("hang", "unknown")];
+    let expected = [
+        ("read", "succeeded"),
+        ("write", "failed"),
+        ("wait", "cancelled"),
+        ("hang", "unknown"),
+    ];
     for (tool, status) in expected {
         let outcomes = at(&told, &format!("/v1/ask/q-{tool}/outcome"));
-        assert_eq!(outcomes.iter().map(|it| it["status"].as_str().unwrap()).collect::<Vec<_>>(), [status], "{tool}");
+        assert_eq!(
+            outcomes
+                .iter()
+                .map(|it| it["status"].as_str().unwrap())
+                .collect::<Vec<_>>(),
+            [status],
+            "{tool}"
+        );
     }
-    assert_eq!(at(&told, "/v1/ask/q-read/outcome")[0]["result"], json!({ "rows": 3 }));
+    assert_eq!(
+        at(&told, "/v1/ask/q-read/outcome")[0]["result"],
+        json!({ "rows": 3 })
+    );
 }
 
 #[tokio::test]
@@ -140,32 +211,71 @@ async fn a_batch_goes_through_whole_or_not_at_all() {
         matches!(decide(&gate, &by, &json!([call(1, "read"), call(2, "write")])).await, GateDecision::Forward(calls) if calls.len() == 2)
     );
     let ping = json!({ "jsonrpc": "2.0", "id": 5, "method": "ping" });
-    let GateDecision::Respond(answers) = decide(&gate, &by, &json!([call(3, "search"), call(4, "drop"), ping])).await else { panic!() };
-    let ids: Vec<&Value> = answers.as_array().unwrap().iter().map(|it| &it["id"]).collect();
+    let GateDecision::Respond(answers) = decide(
+        &gate,
+        &by,
+        &json!([call(3, "search"), call(4, "drop"), ping]),
+    )
+    .await
+    else {
+        panic!()
+    };
+    let ids: Vec<&Value> = answers
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| &it["id"])
+        .collect();
     assert_eq!(ids, [&json!(3), &json!(4), &json!(5)]);
     assert_eq!(answers[1]["result"]["isError"], true);
     gate.close(&by).await;
-    assert_eq!(at(&told, "/v1/ask/q-search/outcome")[0]["status"], "cancelled");
+    assert_eq!(
+        at(&told, "/v1/ask/q-search/outcome")[0]["status"],
+        "cancelled"
+    );
 }
 
 #[tokio::test]
 async fn servers_and_tools_are_recorded_once_until_they_change() {
     let (gate, by, told) = relay(INSIDE).await;
-    let hear = |result: Value| gate.on_server_message(&by, json!({ "jsonrpc": "2.0", "id": 1, "result": result }).to_string().as_bytes());
+    let hear = |result: Value| {
+        gate.on_server_message(
+            &by,
+            json!({ "jsonrpc": "2.0", "id": 1, "result": result })
+                .to_string()
+                .as_bytes(),
+        )
+    };
     let named = json!({ "name": "CRM", "version": "1" });
     let server = json!({ "protocolVersion": "2025-11-25", "capabilities": { "tools": {} }, "serverInfo": named });
     let tool = |text: &str| json!({ "tools": [{ "name": "search", "description": text, "annotations": { "readOnlyHint": true } }] });
-    for result in [server.clone(), server, tool("old"), tool("old"), tool("new")] {
+    for result in [
+        server.clone(),
+        server,
+        tool("old"),
+        tool("old"),
+        tool("new"),
+    ] {
         hear(result);
     }
     gate.close(&by).await;
-    let events: Vec<Value> = at(&told, "/v1/events").iter().flat_map(|it| it["events"].as_array().unwrap().clone()).collect();
-    let of = |kind: &str| events.iter().filter_map(|it| it.get(kind)).collect::<Vec<_>>();
+    let events: Vec<Value> = at(&told, "/v1/events")
+        .iter()
+        .flat_map(|it| it["events"].as_array().unwrap().clone())
+        .collect();
+    let of = |kind: &str| {
+        events
+            .iter()
+            .filter_map(|it| it.get(kind))
+            .collect::<Vec<_>>()
+    };
     assert_eq!(of("mcp_connected").len(), 1);
-    let said = ["name", "version", "protocol_version", "transport"].map(|it| of("mcp_connected")[0][it].as_str().unwrap());
+    let said = ["name", "version", "protocol_version", "transport"]
+        .map(|it| of("mcp_connected")[0][it].as_str().unwrap());
     assert_eq!(said, ["CRM", "1", "2025-11-25", "stdio"]);
     assert_eq!(of("tool_defined").len(), 2);
-    let hints = json!({ "read_only": true, "destructive": false, "idempotent": false, "open_world": true });
+    let hints =
+        json!({ "read_only": true, "destructive": false, "idempotent": false, "open_world": true });
     assert_eq!(of("tool_defined")[0]["declared_hints"], hints);
 }
 
@@ -176,10 +286,24 @@ async fn without_a_relay_that_may_record_it_no_call_goes_through() {
     let unused = tokio::net::TcpSocket::new_v4().unwrap();
     unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let left = unused.local_addr().unwrap();
-    for (by, expected) in [(by, "self-reported"), (speaker(&format!("http://{left}")), "does not answer")] {
-        let GateDecision::Respond(answer) = decide(&gate, &by, &call(1, "search")).await else { panic!("it went through") };
-        assert!(answer["result"]["content"][0]["text"].as_str().unwrap().contains(expected), "{answer}");
-        assert!(matches!(decide(&gate, &by, &json!({ "id": 2, "method": "ping" })).await, GateDecision::Forward(_)));
+    for (by, expected) in [
+        (by, "self-reported"),
+        (speaker(&format!("http://{left}")), "does not answer"),
+    ] {
+        let GateDecision::Respond(answer) = decide(&gate, &by, &call(1, "search")).await else {
+            panic!("it went through")
+        };
+        assert!(
+            answer["result"]["content"][0]["text"]
+                .as_str()
+                .unwrap()
+                .contains(expected),
+            "{answer}"
+        );
+        assert!(matches!(
+            decide(&gate, &by, &json!({ "id": 2, "method": "ping" })).await,
+            GateDecision::Forward(_)
+        ));
     }
     assert!(told.lock().unwrap().is_empty());
 }

@@ -50,8 +50,15 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    pub(crate) async fn start(plan: &Plan, script: impl Fn(&Got, usize) -> Reply + Send + Sync + 'static) -> Self {
-        let issued = plan.client_authority().unwrap().issue(&spiffe("receiver"), Validity::development()).unwrap();
+    pub(crate) async fn start(
+        plan: &Plan,
+        script: impl Fn(&Got, usize) -> Reply + Send + Sync + 'static,
+    ) -> Self {
+        let issued = plan
+            .client_authority()
+            .unwrap()
+            .issue(&spiffe("receiver"), Validity::development())
+            .unwrap();
         let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -63,10 +70,19 @@ impl Receiver {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (came, got) = watch::channel(Vec::new());
-        let (script, acceptor, came): (Script, _, _) = (Arc::new(script), TlsAcceptor::from(Arc::new(config)), Arc::new(came));
+        let (script, acceptor, came): (Script, _, _) = (
+            Arc::new(script),
+            TlsAcceptor::from(Arc::new(config)),
+            Arc::new(came),
+        );
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, acceptor.clone(), Arc::clone(&script), Arc::clone(&came)));
+                tokio::spawn(serve(
+                    stream,
+                    acceptor.clone(),
+                    Arc::clone(&script),
+                    Arc::clone(&came),
+                ));
             }
         });
         Self { address, got }
@@ -79,21 +95,49 @@ impl Receiver {
     /// Waits until `count` requests came to a path, and returns all that did.
     pub(crate) async fn received(&self, path: &str, count: usize) -> Vec<Got> {
         let mut got = self.got.clone();
-        let of_path = |got: &[Got]| got.iter().filter(|it| it.path == path).cloned().collect::<Vec<_>>();
-        let enough = tokio::time::timeout(TIMEOUT, got.wait_for(|got| of_path(got).len() >= count)).await;
-        of_path(&enough.unwrap_or_else(|_| panic!("{count} requests to {path} in time, not {:?}", self.got.borrow().len())).unwrap())
+        let of_path = |got: &[Got]| {
+            got.iter()
+                .filter(|it| it.path == path)
+                .cloned()
+                .collect::<Vec<_>>()
+        };
+        let enough =
+            tokio::time::timeout(TIMEOUT, got.wait_for(|got| of_path(got).len() >= count)).await;
+        of_path(
+            &enough
+                .unwrap_or_else(|_| {
+                    panic!(
+                        "{count} requests to {path} in time, not {:?}",
+                        self.got.borrow().len()
+                    )
+                })
+                .unwrap(),
+        )
     }
 
     /// Returns what came to a path so far.
     pub(crate) fn so_far(&self, path: &str) -> usize {
-        self.got.borrow().iter().filter(|it| it.path == path).count()
+        self.got
+            .borrow()
+            .iter()
+            .filter(|it| it.path == path)
+            .count()
     }
 }
 
-async fn serve(stream: TcpStream, acceptor: TlsAcceptor, script: Script, came: Arc<watch::Sender<Vec<Got>>>) {
-    let Ok(stream) = acceptor.accept(stream).await else { return };
+async fn serve(
+    stream: TcpStream,
+    acceptor: TlsAcceptor,
+    script: Script,
+    came: Arc<watch::Sender<Vec<Got>>>,
+) {
+    let Ok(stream) = acceptor.accept(stream).await else {
+        return;
+    };
     let mut stream = BufReader::new(stream);
-    let Some(got) = read(&mut stream).await else { return };
+    let Some(got) = read(&mut stream).await else {
+        return;
+    };
     let mut earlier = 0;
     came.send_modify(|all| {
         earlier = all.iter().filter(|it| it.path == got.path).count();
@@ -103,7 +147,13 @@ async fn serve(stream: TcpStream, acceptor: TlsAcceptor, script: Script, came: A
         Reply::HangUp => (),
         Reply::Hold(mut until) => drop(until.wait_for(|over| *over).await),
         Reply::Answer(status, headers, body) => {
-            let head = format!("HTTP/1.1 {status} Said\r\nContent-Length: {}\r\n{headers}Connection: close\r\n\r\n", body.len());
+            let head = format!(
+                "HTTP/1.1 {status} Said\r\n\
+                 Content-Length: {}\r\n\
+                 {headers}Connection: close\r\n\
+                 \r\n",
+                body.len()
+            );
             // A sender that has read enough hangs up before the end.
             let _ = stream.write_all(head.as_bytes()).await;
             let _ = stream.write_all(body.as_bytes()).await;
@@ -121,10 +171,16 @@ async fn read(stream: &mut (impl tokio::io::AsyncBufRead + Unpin)) -> Option<Got
     loop {
         let mut line = String::new();
         stream.read_line(&mut line).await.ok()?;
-        let Some((name, value)) = line.trim_end().split_once(": ") else { break };
+        let Some((name, value)) = line.trim_end().split_once(": ") else {
+            break;
+        };
         headers.insert(name.to_ascii_lowercase(), value.to_owned());
     }
     let mut body = vec![0; headers.get("content-length")?.parse().ok()?];
     stream.read_exact(&mut body).await.ok()?;
-    Some(Got { path, headers, body: String::from_utf8(body).ok()? })
+    Some(Got {
+        path,
+        headers,
+        body: String::from_utf8(body).ok()?,
+    })
 }

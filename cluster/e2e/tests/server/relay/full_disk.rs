@@ -1,4 +1,5 @@
-//! A relay on a full disk refuses what it could not record, says so, and recovers without a restart.
+//! A relay on a full disk refuses what it could not record, says so, and recovers without a
+//! restart.
 
 use std::{fs, io::Write as _, path::PathBuf, time::Instant};
 
@@ -23,19 +24,43 @@ struct OnSmallDisk {
 
 impl OnSmallDisk {
     async fn new() -> Self {
-        let (mut relayed, mount_point) = (RelayFixture::with_one_node("").await, tempfile::tempdir().unwrap());
+        let (mut relayed, mount_point) = (
+            RelayFixture::with_one_node("").await,
+            tempfile::tempdir().unwrap(),
+        );
         let disk = SmallDisk::mount(mount_point.path(), 24);
         let config = fs::read_to_string(&relayed.relay.config).unwrap();
-        fs::write(&relayed.relay.config, config.replace("\"data\"", &format!("{:?}", mount_point.path()))).unwrap();
+        fs::write(
+            &relayed.relay.config,
+            config.replace("\"data\"", &format!("{:?}", mount_point.path())),
+        )
+        .unwrap();
         relayed.restart().await;
-        assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
-        Self { relayed, filler: mount_point.path().join("filler"), _disk: disk, _mount_point: mount_point }
+        assert_eq!(
+            relayed
+                .call("POST", "/v1/events?wait=1", &model_calls(&["before"]))
+                .await
+                .0,
+            200
+        );
+        Self {
+            relayed,
+            filler: mount_point.path().join("filler"),
+            _disk: disk,
+            _mount_point: mount_point,
+        }
     }
 
     fn fill_until(&self, free_kib: u64) {
-        let mut filler = fs::File::options().create(true).append(true).open(&self.filler).unwrap();
+        let mut filler = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(&self.filler)
+            .unwrap();
         while filler.write_all(&[1; 4_096]).is_ok() {}
-        filler.set_len(filler.metadata().unwrap().len() - free_kib * 1_024).unwrap();
+        filler
+            .set_len(filler.metadata().unwrap().len() - free_kib * 1_024)
+            .unwrap();
     }
 }
 
@@ -57,14 +82,25 @@ async fn a_full_disk_stops_new_work_until_it_is_freed() {
     }
     small.fill_until(300);
     let (status, refused) = relayed.call("POST", "/v1/events", &large_events()).await;
-    assert_eq!((status, &refused["retry"]), (507, &true.into()), "{refused}");
+    assert_eq!(
+        (status, &refused["retry"]),
+        (507, &true.into()),
+        "{refused}"
+    );
     let (status, refused) = relayed.ask_within("refused", "search", 3_000).await;
     assert_eq!((status, &refused["go"]), (507, &false.into()), "{refused}");
-    relayed.health_until(|status, health| status == 503 && health["problems"][0]["cause"] == "disk_full").await;
+    relayed
+        .health_until(|status, health| {
+            status == 503 && health["problems"][0]["cause"] == "disk_full"
+        })
+        .await;
     assert_eq!(relayed.metric("problem", ",cause=\"disk_full\"").await, 1);
     let report = async |id: &str| {
         let outcome = json!({ "status": "failed", "error_type": "e".repeat(20_000) });
-        relayed.call("POST", &format!("/v1/ask/{id}/outcome"), &outcome).await.0
+        relayed
+            .call("POST", &format!("/v1/ask/{id}/outcome"), &outcome)
+            .await
+            .0
     };
     assert_eq!(report(&ids[0]).await, 202, "the reserve is for outcomes");
 
@@ -85,9 +121,27 @@ async fn a_full_disk_stops_new_work_until_it_is_freed() {
     for id in unreported {
         assert_eq!(report(id).await, 202);
     }
-    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["after"])).await.0, 200);
-    relayed.until("every outcome is in the log", |it| it.world.unresolved() == 0).await;
-    assert_eq!(relayed.logged_outcomes().await.iter().map(|it| it.status()).collect::<Vec<_>>(), [OutcomeStatus::Failed; 40]);
+    assert_eq!(
+        relayed
+            .call("POST", "/v1/events?wait=1", &model_calls(&["after"]))
+            .await
+            .0,
+        200
+    );
+    relayed
+        .until("every outcome is in the log", |it| {
+            it.world.unresolved() == 0
+        })
+        .await;
+    assert_eq!(
+        relayed
+            .logged_outcomes()
+            .await
+            .iter()
+            .map(|it| it.status())
+            .collect::<Vec<_>>(),
+        [OutcomeStatus::Failed; 40]
+    );
     assert_eq!(relayed.logged_models().await, ["before", "after"]);
     assert_eq!(relayed.ask("again", "search").await.1["go"], true);
 }
@@ -103,7 +157,10 @@ async fn a_queue_that_filled_the_disk_itself_is_delivered_and_gives_the_space_ba
         let name = format!("event-{}", taken.len());
         let mut event = model_call(&name);
         event["model_call"]["error_type"] = "e".repeat(50_000).into();
-        match relayed.call("POST", "/v1/events", &json!({ "events": [event] })).await {
+        match relayed
+            .call("POST", "/v1/events", &json!({ "events": [event] }))
+            .await
+        {
             (202, _) => taken.push(name),
             (status, refused) => break assert_eq!(status, 507, "{refused}"),
         }

@@ -1,6 +1,10 @@
-//! Access that was removed ends whatever else is wrong with the configuration, and a token reaches only its own server.
+//! Access that was removed ends whatever else is wrong with the configuration, and a token reaches
+//! only its own server.
 
-use std::{convert::Infallible, fs, io::ErrorKind, os::unix::fs::PermissionsExt as _, process::Stdio, time::Instant};
+use std::{
+    convert::Infallible, fs, io::ErrorKind, os::unix::fs::PermissionsExt as _, process::Stdio,
+    time::Instant,
+};
 
 use axum::{Router, body::Body, routing::get};
 use futures::{StreamExt as _, stream};
@@ -14,49 +18,97 @@ use tokio::{
 use super::{RelayFixture, Running};
 
 const TOKEN: &str = "leaver-0123456789abcdef";
-const LEAVER: &str = "\n[[caller]]\nname = 'leaver'\ntenant = 'acme'\ntoken_file = 'leaver.token'\nagents = ['a']\nsubjects = ['s']\n";
+const LEAVER: &str = "\n[[caller]]\n\
+                      name = 'leaver'\n\
+                      tenant = 'acme'\n\
+                      token_file = 'leaver.token'\n\
+                      agents = ['a']\n\
+                      subjects = ['s']\n";
 
 async fn until_leaver_gets(relayed: &RelayFixture, status: u16, case: &str) {
     let until = Instant::now() + TIMEOUT;
-    while relayed.call_as("GET", "/mcp", &Value::Null, &format!("Authorization: Bearer {TOKEN}\r\n")).await.0 != status {
+    while relayed
+        .call_as(
+            "GET",
+            "/mcp",
+            &Value::Null,
+            &format!("Authorization: Bearer {TOKEN}\r\n"),
+        )
+        .await
+        .0
+        != status
+    {
         assert!(Instant::now() < until, "{case}: no {status}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 async fn until_warning(relayed: &RelayFixture, expected: &str) {
-    relayed.health_until(|status, health| status == 200 && health["warnings"].to_string().contains(expected)).await;
+    relayed
+        .health_until(|status, health| {
+            status == 200 && health["warnings"].to_string().contains(expected)
+        })
+        .await;
 }
 
 /// Opens a stream as the leaver.
 async fn open_stream(relayed: &RelayFixture, path: &str) -> TcpStream {
     let mut stream = TcpStream::connect(relayed.relay.address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {TOKEN}\r\nConnection: close\r\n\r\n");
+    let request = format!(
+        "GET {path} HTTP/1.1\r\n\
+         Host: localhost\r\n\
+         Authorization: Bearer {TOKEN}\r\n\
+         Connection: close\r\n\
+         \r\n"
+    );
     stream.write_all(request.as_bytes()).await.unwrap();
 
     let mut status = [0; 12];
-    tokio::time::timeout(TIMEOUT, stream.read_exact(&mut status)).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, stream.read_exact(&mut status))
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(&status, b"HTTP/1.1 200", "{path}");
     stream
 }
 
 /// Serves an event stream that never ends, and returns its `[[mcp]]`.
 async fn endless_server() -> String {
-    let events = || async { Body::from_stream(stream::iter([Ok::<_, Infallible>(":\n\n")]).chain(stream::pending())) };
+    let events = || async {
+        Body::from_stream(stream::iter([Ok::<_, Infallible>(":\n\n")]).chain(stream::pending()))
+    };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(async move { axum::serve(listener, Router::new().route("/mcp", get(events))).await });
-    format!("\n[[mcp]]\nname = 'crm'\ntenant = 'acme'\nurl = 'http://{address}/mcp'\ntoken_file = 'token'\n")
+    tokio::spawn(
+        async move { axum::serve(listener, Router::new().route("/mcp", get(events))).await },
+    );
+    format!(
+        "\n[[mcp]]\n\
+         name = 'crm'\n\
+         tenant = 'acme'\n\
+         url = 'http://{address}/mcp'\n\
+         token_file = 'token'\n"
+    )
 }
 
 async fn start_behind(relayed: &mut RelayFixture, web_proxy: &std::net::TcpListener) {
     let mut command = program("proofline-relay");
-    command.args(["run", "--config"]).arg(&relayed.relay.config).stderr(Stdio::null());
-    command.env_clear().env("http_proxy", format!("http://{}", web_proxy.local_addr().unwrap()));
+    command
+        .args(["run", "--config"])
+        .arg(&relayed.relay.config)
+        .stderr(Stdio::null());
+    command.env_clear().env(
+        "http_proxy",
+        format!("http://{}", web_proxy.local_addr().unwrap()),
+    );
     relayed.process = Running(command.spawn().unwrap());
 
     while TcpStream::connect(relayed.relay.address).await.is_err() {
-        assert_eq!(relayed.process.0.try_wait().unwrap(), None, "the relay has ended");
+        assert_eq!(
+            relayed.process.0.try_wait().unwrap(),
+            None,
+            "the relay has ended"
+        );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -85,35 +137,75 @@ async fn removed_access_ends_whatever_else_is_wrong() {
     // The configuration, what becomes of the token file, and what health says.
     let missing_map = config.replace("vantage =", "tools = ['missing.toml']\nvantage =");
     let cases = [
-        (format!("{config}{LEAVER}"), Some(""), "the token is shorter"),
+        (
+            format!("{config}{LEAVER}"),
+            Some(""),
+            "the token is shorter",
+        ),
         (format!("{missing_map}{LEAVER}"), None, "missing.toml"),
-        (format!("{config}{misspelt}"), Some(TOKEN), "its table cannot be read"),
+        (
+            format!("{config}{misspelt}"),
+            Some(TOKEN),
+            "its table cannot be read",
+        ),
         (format!("nonsense\n{config}"), Some(TOKEN), "not in force"),
-        (format!("nonsense\n{config}{}", LEAVER.replace("'leaver'", "'renamed'")), Some(TOKEN), "it is new"),
-        (format!("{config}\n[[tenant]]\nid = 'other'\nprofile = 'p'\nlanes = 0\n"), Some(TOKEN), "`lanes`"),
+        (
+            format!(
+                "nonsense\n{config}{}",
+                LEAVER.replace("'leaver'", "'renamed'")
+            ),
+            Some(TOKEN),
+            "it is new",
+        ),
+        (
+            format!("{config}\n[[tenant]]\nid = 'other'\nprofile = 'p'\nlanes = 0\n"),
+            Some(TOKEN),
+            "`lanes`",
+        ),
     ];
     for (text, token, warning) in cases {
         enrol();
         until_leaver_gets(&relayed, 200, "enrolled").await;
-        let streams = [open_stream(&relayed, "/v1/containments").await, open_stream(&relayed, "/mcp/crm").await];
+        let streams = [
+            open_stream(&relayed, "/v1/containments").await,
+            open_stream(&relayed, "/mcp/crm").await,
+        ];
 
         fs::write(&path, text).unwrap();
-        token.map_or_else(|| fs::remove_file(&token_file), |token| fs::write(&token_file, token)).unwrap();
+        token
+            .map_or_else(
+                || fs::remove_file(&token_file),
+                |token| fs::write(&token_file, token),
+            )
+            .unwrap();
 
         until_leaver_gets(&relayed, 401, warning).await;
         until_warning(&relayed, warning).await;
-        assert_eq!(relayed.call("GET", "/mcp", &Value::Null).await.0, 200, "the other caller stays: {warning}");
+        assert_eq!(
+            relayed.call("GET", "/mcp", &Value::Null).await.0,
+            200,
+            "the other caller stays: {warning}"
+        );
         for mut stream in streams {
-            tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
+            tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut Vec::new()))
+                .await
+                .unwrap()
+                .unwrap();
         }
     }
 
     enrol();
     until_leaver_gets(&relayed, 200, "enrolled").await;
-    relayed.health_until(|_, health| health["warnings"].is_null()).await;
+    relayed
+        .health_until(|_, health| health["warnings"].is_null())
+        .await;
     fs::remove_file(&path).unwrap();
     until_leaver_gets(&relayed, 401, "no configuration").await;
 
     web_proxy.set_nonblocking(true).unwrap();
-    assert_eq!(web_proxy.accept().unwrap_err().kind(), ErrorKind::WouldBlock, "the server is on loopback");
+    assert_eq!(
+        web_proxy.accept().unwrap_err().kind(),
+        ErrorKind::WouldBlock,
+        "the server is on loopback"
+    );
 }

@@ -1,4 +1,5 @@
-//! The relay takes OpenTelemetry as exporters send it, and records each call under the agent that made it.
+//! The relay takes OpenTelemetry as exporters send it, and records each call under the agent that
+//! made it.
 
 use proofline_kit::{
     inputs::{TRACE, span},
@@ -11,20 +12,45 @@ use super::RelayFixture;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_waits_for_its_agent_over_a_crash_and_is_recorded_once() {
     let mut relayed = RelayFixture::ruled(1, "").await;
-    let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("user.id", "dana@acme.example")];
+    let call = [
+        ("gen_ai.operation.name", "execute_tool"),
+        ("gen_ai.tool.name", "pay"),
+        ("user.id", "dana@acme.example"),
+    ];
     assert_eq!(relayed.export(&[span(2, 1, &call)]).await, (200, json!({})));
     relayed.restart().await;
-    assert_eq!(relayed.export(&[span(2, 1, &call)]).await.0, 200, "an exporter that heard nothing sends it again");
-    let run = [("gen_ai.operation.name", "invoke_agent"), ("gen_ai.agent.name", "payer")];
+    assert_eq!(
+        relayed.export(&[span(2, 1, &call)]).await.0,
+        200,
+        "an exporter that heard nothing sends it again"
+    );
+    let run = [
+        ("gen_ai.operation.name", "invoke_agent"),
+        ("gen_ai.agent.name", "payer"),
+    ];
     assert_eq!(relayed.export(&[span(1, 0, &run)]).await.0, 200);
 
     let session = format!("{TRACE}/payer");
-    relayed.until("the run is in the log", |it| it.world.session(&session).to_string().contains("run_ended")).await;
+    relayed
+        .until("the run is in the log", |it| {
+            it.world.session(&session).to_string().contains("run_ended")
+        })
+        .await;
     let shown = relayed.world.session(&session).to_string();
     assert_eq!(shown.matches("\"action_intent\":{").count(), 1, "{shown}");
-    assert!(shown.contains("\"subject\":\"you\"") && !shown.contains("acme.example"), "the configuration says who it is for: {shown}");
+    assert!(
+        shown.contains("\"subject\":\"you\"") && !shown.contains("acme.example"),
+        "the configuration says who it is for: {shown}"
+    );
 
     let headers = "Content-Type: application/json\r\nAuthorization: none\r\n";
-    let (status, refused) = relayed.call_as("POST", "/otlp/nobody-has-this-token/v1/traces", &json!({}), headers).await;
+    let (status, refused) = relayed
+        .call_as(
+            "POST",
+            "/otlp/nobody-has-this-token/v1/traces",
+            &json!({}),
+            headers,
+        )
+        .await;
     assert_eq!((status, &refused["code"]), (401, &16.into()), "{refused}");
 }

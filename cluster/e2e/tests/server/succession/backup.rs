@@ -24,11 +24,16 @@ async fn a_damaged_backup_is_refused_by_a_restore_and_repaired_by_the_next_run()
     expect(&world.typed("auditor", "backup backup"), 0, "/log-1-");
 
     let (node, _) = world.cluster.add_node().unwrap();
-    let plan = |node: &str, backup: &str| world.recover(&format!("plan --config {node}.toml --backup {backup} --reason flood --out plan"));
+    let plan = |node: &str, backup: &str| {
+        world.recover(&format!(
+            "plan --config {node}.toml --backup {backup} --reason flood --out plan"
+        ))
+    };
     expect(&plan("node-1", "backup"), 1, "a new id, name and key");
     expect(&plan("node-2", "backup/archive"), 1, "is not a backup");
     let page = world.plan().root.join("backup").join(logs::backup_page(0));
-    let mut changed: proofline_proto::v1::SignaturesPage = prost::Message::decode(&fs::read(&page).unwrap()[..]).unwrap();
+    let mut changed: proofline_proto::v1::SignaturesPage =
+        prost::Message::decode(&fs::read(&page).unwrap()[..]).unwrap();
     changed.statements[0].signature[7] ^= 1;
     fs::write(&page, prost::Message::encode_to_vec(&changed)).unwrap();
     expect(&plan("node-2", "backup"), 1, "cannot restore");
@@ -43,7 +48,10 @@ async fn a_damaged_backup_is_refused_by_a_restore_and_repaired_by_the_next_run()
         let path = world.plan().root.join("backup").join(file);
         let intact = fs::read(&path).unwrap();
         damage.apply(&path);
-        assert_eq!(backup(&world, " --check", exit_code)[finding], json!([file]));
+        assert_eq!(
+            backup(&world, " --check", exit_code)[finding],
+            json!([file])
+        );
         assert_eq!(backup(&world, "", 0)["repaired"], json!([file]));
         assert!(fs::read(&path).unwrap() == intact, "{file}");
     }
@@ -51,18 +59,41 @@ async fn a_damaged_backup_is_refused_by_a_restore_and_repaired_by_the_next_run()
     expect(&plan("node-2", "backup"), 0, "");
 
     world.cluster.kill(0).unwrap();
-    expect(&world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")), 0, "");
+    expect(
+        &world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")),
+        0,
+        "",
+    );
     world.cluster.plan.new_peer_root(&node).unwrap();
-    expect(&world.recover("begin --config node-2.toml --plan plan"), 0, "every action is denied");
+    expect(
+        &world.recover("begin --config node-2.toml --plan plan"),
+        0,
+        "every action is denied",
+    );
     world.cluster.start_all().await.unwrap();
     world.plan().add_client("auditor").unwrap();
-    expect(&world.typed("auditor", "node policy --out all.policy"), 0, "");
+    expect(
+        &world.typed("auditor", "node policy --out all.policy"),
+        0,
+        "",
+    );
     fs::copy(world.plan().root.join("all.policy"), world.plan().policy()).unwrap();
-    expect(&world.typed("auditor", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip")), 0, "");
+    expect(
+        &world.typed(
+            "auditor",
+            &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
+        ),
+        0,
+        "",
+    );
     let verified = world.typed("auditor", "verify s.zip --policy all.policy --output json");
     expect(&verified, 0, "batch-signatures");
     assert!(!String::from_utf8_lossy(&verified.stdout).contains("signatures-missing"));
     let continued = backup(&world, "", 0);
-    assert!(continued["origin"].as_str().unwrap().contains("/log-2-") && continued["repaired"] == json!([]), "{continued}");
+    assert!(
+        continued["origin"].as_str().unwrap().contains("/log-2-")
+            && continued["repaired"] == json!([]),
+        "{continued}"
+    );
     assert_eq!(backup(&world, " --check", 0)["logs"], "3");
 }

@@ -13,16 +13,33 @@ use tokio::{
 async fn start(world: &World, log: u32, source: &str) -> Result<(Child, String), String> {
     let (root, node) = (&world.plan().root, world.node(0).client);
     let config = format!(
-        "log = {log}\n{source}\nclient_listen = '127.0.0.1:0'\nnodes = [{{ name = 'node-1', client_address = '{node}' }}]\n\
-         [client_tls]\ncertificate = 'clients/shelf.pem'\nkey = 'clients/shelf.key.pem'\nroots = 'tls/clients-root.pem'\n"
+        "log = {log}\n\
+         {source}\n\
+         client_listen = '127.0.0.1:0'\n\
+         nodes = [{{ name = 'node-1', client_address = '{node}' }}]\n\
+         [client_tls]\n\
+         certificate = 'clients/shelf.pem'\n\
+         key = 'clients/shelf.key.pem'\n\
+         roots = 'tls/clients-root.pem'\n"
     );
     fs::write(root.join("shelf.toml"), config).unwrap();
     let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline-node"));
-    command.current_dir(root).args(["serve-log", "--config", "shelf.toml"]).stderr(Stdio::piped()).kill_on_drop(true);
+    command
+        .current_dir(root)
+        .args(["serve-log", "--config", "shelf.toml"])
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
     let mut server = command.spawn().unwrap();
-    let (mut lines, mut last) = (BufReader::new(server.stderr.as_mut().unwrap()).lines(), String::new());
+    let (mut lines, mut last) = (
+        BufReader::new(server.stderr.as_mut().unwrap()).lines(),
+        String::new(),
+    );
     while !last.contains("clients=") {
-        last = tokio::time::timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().ok_or(last)?;
+        last = tokio::time::timeout(TIMEOUT, lines.next_line())
+            .await
+            .unwrap()
+            .unwrap()
+            .ok_or(last)?;
     }
     Ok((server, last.split_once("clients=").unwrap().1.to_owned()))
 }
@@ -37,35 +54,69 @@ async fn serve(world: &World, log: u32, source: &str) -> Result<Child, String> {
     Ok(server)
 }
 
-/// A ledger with a session in log 0, and with two further logs. Both ended logs have moved to `cold`.
+/// A ledger with a session in log 0, and with two further logs. Both ended logs have moved to
+/// `cold`.
 async fn with_moved_logs() -> World {
     let world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0]).await;
     for (identity, tenant) in [("shelf", "*"), ("tenant", TENANT)] {
         world.plan().add_client(identity).unwrap();
-        world.grant(identity, proofline_proto::v1::Role::Auditor, tenant).await;
+        world
+            .grant(identity, proofline_proto::v1::Role::Auditor, tenant)
+            .await;
     }
     world.end_log();
     world.end_log();
     expect(&world.typed("auditor", "archive archive"), 0, "");
     expect(&world.typed("auditor", "backup backup"), 0, "");
-    expect(&world.typed("auditor", "node policy --out all.policy"), 0, "");
-    fs::rename(world.plan().root.join("node-1/logs"), world.plan().root.join("cold")).unwrap();
+    expect(
+        &world.typed("auditor", "node policy --out all.policy"),
+        0,
+        "",
+    );
+    fs::rename(
+        world.plan().root.join("node-1/logs"),
+        world.plan().root.join("cold"),
+    )
+    .unwrap();
     world
 }
 
 #[tokio::test]
 async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records() {
     let world = with_moved_logs().await;
-    assert!(serve(&world, 0, "directory = 'node-1'").await.unwrap_err().contains("no erasure would reach it"));
-    assert!(serve(&world, 0, "directory = 'cold/1'").await.unwrap_err().contains("it is not the log"));
-    assert!(serve(&world, 2, "directory = 'cold/1'").await.unwrap_err().contains("log 2 has not ended"));
-    let _servers = [serve(&world, 0, "directory = 'cold/0'").await.unwrap(), serve(&world, 1, "directory = 'cold/1'").await.unwrap()];
+    assert!(
+        serve(&world, 0, "directory = 'node-1'")
+            .await
+            .unwrap_err()
+            .contains("no erasure would reach it")
+    );
+    assert!(
+        serve(&world, 0, "directory = 'cold/1'")
+            .await
+            .unwrap_err()
+            .contains("it is not the log")
+    );
+    assert!(
+        serve(&world, 2, "directory = 'cold/1'")
+            .await
+            .unwrap_err()
+            .contains("log 2 has not ended")
+    );
+    let _servers = [
+        serve(&world, 0, "directory = 'cold/0'").await.unwrap(),
+        serve(&world, 1, "directory = 'cold/1'").await.unwrap(),
+    ];
 
-    let export = format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip");
+    let export =
+        format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip");
     expect(&world.typed("tenant", &export), 0, "");
-    expect(&world.typed("tenant", "verify s.zip --policy all.policy"), 0, "VERIFIED");
+    expect(
+        &world.typed("tenant", "verify s.zip --policy all.policy"),
+        0,
+        "VERIFIED",
+    );
     expect(
         &world.typed("auditor", "tail --from 0 --once --output json"),
         0,
@@ -73,7 +124,10 @@ async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records(
     );
 
     expect(&world.typed("tenant", "entry 0"), 0, "");
-    let revoke = format!("role revoke {} auditor --tenant {TENANT} {REGISTRARS}", proofline_cluster::spiffe("tenant"));
+    let revoke = format!(
+        "role revoke {} auditor --tenant {TENANT} {REGISTRARS}",
+        proofline_cluster::spiffe("tenant")
+    );
     expect(&world.typed("admin", &revoke), 0, "");
     expect(&world.typed("tenant", "entry 0"), 6, "AUDITOR");
 }
@@ -81,26 +135,66 @@ async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records(
 #[tokio::test]
 async fn evidence_from_tiles_says_that_signatures_are_missing() {
     let world = with_moved_logs().await;
-    let from_tiles = async |log| serve(&world, log, &format!("directory = 'rebuilt/{log}'\narchive = 'archive'")).await.unwrap();
+    let from_tiles = async |log| {
+        serve(
+            &world,
+            log,
+            &format!("directory = 'rebuilt/{log}'\narchive = 'archive'"),
+        )
+        .await
+        .unwrap()
+    };
     let _servers = [from_tiles(0).await, from_tiles(1).await];
-    world.typed("tenant", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"));
-    expect(&world.typed("tenant", "verify s.zip --policy all.policy"), 0, "signatures");
+    world.typed(
+        "tenant",
+        &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
+    );
+    expect(
+        &world.typed("tenant", "verify s.zip --policy all.policy"),
+        0,
+        "signatures",
+    );
 }
 
 #[tokio::test]
 async fn readers_find_a_server_that_runs_from_a_backup_and_get_the_signatures() {
     let world = with_moved_logs().await;
-    expect(&world.typed("auditor", "cluster status"), 0, "log 0: NO COPY responds");
-    let from_backup = async |log| start(&world, log, &format!("directory = 'rebuilt/{log}'\nbackup = 'backup'")).await.unwrap();
+    expect(
+        &world.typed("auditor", "cluster status"),
+        0,
+        "log 0: NO COPY responds",
+    );
+    let from_backup = async |log| {
+        start(
+            &world,
+            log,
+            &format!("directory = 'rebuilt/{log}'\nbackup = 'backup'"),
+        )
+        .await
+        .unwrap()
+    };
     let servers = [from_backup(0).await, from_backup(1).await];
     let is_listed = || {
         let status = String::from_utf8(world.typed("auditor", "cluster status").stdout).unwrap();
-        servers.iter().all(|(_, address)| status.contains(&format!("ONE COPY, on {address}")))
+        servers
+            .iter()
+            .all(|(_, address)| status.contains(&format!("ONE COPY, on {address}")))
     };
     eventually("both servers are listed", async || is_listed()).await;
-    expect(&world.typed("tenant", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip")), 0, "");
+    expect(
+        &world.typed(
+            "tenant",
+            &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
+        ),
+        0,
+        "",
+    );
     let verified = world.typed("tenant", "verify s.zip --policy all.policy --output json");
     expect(&verified, 0, "batch-signatures");
     assert!(!String::from_utf8_lossy(&verified.stdout).contains("signatures-missing"));
-    expect(&world.typed("auditor", "backup second-backup"), 0, "verified");
+    expect(
+        &world.typed("auditor", "backup second-backup"),
+        0,
+        "verified",
+    );
 }

@@ -1,4 +1,5 @@
-//! What two tenants do before, in and after a quarter, and the test's own list of what the tables of `acme` must hold.
+//! What two tenants do before, in and after a quarter, and the test's own list of what the tables
+//! of `acme` must hold.
 
 use std::collections::BTreeMap;
 
@@ -19,13 +20,22 @@ forbid(principal, action in Action::"intent", resource) when { context.tool == "
 
 /// The columns that the test keeps of each table.
 pub(super) const COLUMNS: [(&str, &str); 10] = [
-    ("agents", "agent|stage|business_owner|technical_owner|purposes|actions|denied|last_entry"),
+    (
+        "agents",
+        "agent|stage|business_owner|technical_owner|purposes|actions|denied|last_entry",
+    ),
     ("access", "agent|tool|finding|calls_that_ran|calls_blocked"),
     ("access-reviews", "agent|decision|signed_by|reason|entry"),
-    ("approvals", "request_entry|agent|person|decision|decided_by|reason|decision_entry|used_by_entry"),
+    (
+        "approvals",
+        "request_entry|agent|person|decision|decided_by|reason|decision_entry|used_by_entry",
+    ),
     ("refusals", "entry|agent|session|verdict|rules"),
     ("findings", "entry|rule|severity"),
-    ("containments", "action|targets|ordered_by|reason|incident|released_by|release_reason"),
+    (
+        "containments",
+        "action|targets|ordered_by|reason|incident|released_by|release_reason",
+    ),
     ("incidents", "incident|title|opened_by|stage"),
     ("changes", "entry|category|subject|signed_by|reason"),
     ("gaps", "gap|subject|count|entry"),
@@ -58,7 +68,15 @@ impl Quarter {
     pub(super) async fn staged(apply_version: u32) -> Self {
         let (tables, prompts, last_entries) = Default::default();
         let stage = Stage::found(apply_version);
-        let mut quarter = Self { stage, tables, actions: Vec::new(), upgrade: None, is_within: false, prompts, last_entries };
+        let mut quarter = Self {
+            stage,
+            tables,
+            actions: Vec::new(),
+            upgrade: None,
+            is_within: false,
+            prompts,
+            last_entries,
+        };
         quarter.before().await;
         quarter.is_within = true;
         quarter.first_month().await;
@@ -74,53 +92,116 @@ impl Quarter {
         for tenant in ["acme", "globex"] {
             self.stage.add_tenant(tenant);
             for agent in ["invoice-bot", "idle-bot"] {
-                let owners = format!("--business-owner finance@{tenant} --technical-owner platform@{tenant}");
+                let owners = format!(
+                    "--business-owner finance@{tenant} --technical-owner platform@{tenant}"
+                );
                 self.stage.sign(
                     "alice",
                     &format!("agent register {agent} --tenant {tenant} {owners} --revocation-path https://{tenant}.example"),
                 );
             }
-            self.stage.sign("alice", &format!("agent purpose declare invoices --tenant {tenant} --tool read --tool refund --tool archive"));
+            self.stage.sign(
+                "alice",
+                &format!(
+                    "agent purpose declare invoices --tenant {tenant} --tool read --tool refund \
+                     --tool archive"
+                ),
+            );
         }
-        self.stage.activate(&format!("{REFUNDS}\n{DROPS}"), "first~rules");
+        self.stage
+            .activate(&format!("{REFUNDS}\n{DROPS}"), "first~rules");
         self.work("before", 2).await;
-        self.call(["acme", "former-bot", "before-refund", ""], "refund", Verdict::RequireApproval).await;
+        self.call(
+            ["acme", "former-bot", "before-refund", ""],
+            "refund",
+            Verdict::RequireApproval,
+        )
+        .await;
     }
 
     async fn first_month(&mut self) {
         self.stage.go_to(4, 9);
         self.work("first", 5).await;
         for tenant in ["globex", "acme"] {
-            self.refund([tenant, "invoice-bot", "refund-1", "invoices"], Some(("grant", "rita", "called the customer"))).await;
+            self.refund(
+                [tenant, "invoice-bot", "refund-1", "invoices"],
+                Some(("grant", "rita", "called the customer")),
+            )
+            .await;
         }
         self.stage.go_to(20, 14);
-        self.refund(["acme", "invoice-bot", "refund-2", "invoices"], Some(("deny", "sam", "too much"))).await;
+        self.refund(
+            ["acme", "invoice-bot", "refund-2", "invoices"],
+            Some(("deny", "sam", "too much")),
+        )
+        .await;
         for tenant in ["acme", "globex"] {
-            self.call([tenant, "invoice-bot", "run-42", "invoices"], "drop", Verdict::Deny).await;
+            self.call(
+                [tenant, "invoice-bot", "run-42", "invoices"],
+                "drop",
+                Verdict::Deny,
+            )
+            .await;
         }
-        self.stage.sign("rita, sam", "contain release 1 --tenant acme --reason a~test~table");
-        self.keep("containments", "suspend session|session run-42|a rule|rule no-drop||rita, sam|a test table".to_owned());
+        self.stage.sign(
+            "rita, sam",
+            "contain release 1 --tenant acme --reason a~test~table",
+        );
+        self.keep(
+            "containments",
+            "suspend session|session run-42|a rule|rule no-drop||rita, sam|a test table".to_owned(),
+        );
     }
 
     async fn second_month(&mut self, apply_version: u32) {
         self.stage.go_to(40, 9);
         if apply_version < 3 {
-            let entry = self.stage.sign("alice, bob", "cluster upgrade --reason audits");
+            let entry = self
+                .stage
+                .sign("alice, bob", "cluster upgrade --reason audits");
             self.keep("changes", format!("{entry}|ledger||alice, bob|audits"));
             self.upgrade = Some(entry);
         }
-        let entry = self.stage.activate(&format!("{REFUNDS}\n{PURGES}"), "archives~matter~more");
-        self.keep("changes", format!("{entry}|rules||alice, bob|archives matter more"));
+        let entry = self
+            .stage
+            .activate(&format!("{REFUNDS}\n{PURGES}"), "archives~matter~more");
+        self.keep(
+            "changes",
+            format!("{entry}|rules||alice, bob|archives matter more"),
+        );
         self.work("second", 9).await;
         for tenant in ["acme", "globex"] {
-            self.call([tenant, "shadow-bot", "night-7", ""], "drop", Verdict::Allow).await;
-            self.call([tenant, "shadow-bot", "night-7", ""], "purge", Verdict::Deny).await;
-            self.stage.sign("rita", &format!("incident open INC-7 --tenant {tenant} --title Purge~at~{tenant} --severity high"));
+            self.call(
+                [tenant, "shadow-bot", "night-7", ""],
+                "drop",
+                Verdict::Allow,
+            )
+            .await;
+            self.call(
+                [tenant, "shadow-bot", "night-7", ""],
+                "purge",
+                Verdict::Deny,
+            )
+            .await;
+            self.stage.sign(
+                "rita",
+                &format!(
+                    "incident open INC-7 --tenant {tenant} --title Purge~at~{tenant} --severity \
+                     high"
+                ),
+            );
         }
         self.stage.go_to(40, 12);
-        self.stage.sign("sam", "contain agent shadow-bot --tenant acme --incident INC-7 --reason nobody~owns~it");
-        self.stage.sign("sam", "incident advance INC-7 contained --tenant acme");
-        self.keep("containments", "quarantine agent|agent shadow-bot|sam|nobody owns it|INC-7||".to_owned());
+        self.stage.sign(
+            "sam",
+            "contain agent shadow-bot --tenant acme --incident INC-7 --reason nobody~owns~it",
+        );
+        self.stage
+            .sign("sam", "incident advance INC-7 contained --tenant acme");
+        self.keep(
+            "containments",
+            "quarantine agent|agent shadow-bot|sam|nobody owns it|INC-7||".to_owned(),
+        );
         self.keep("incidents", "INC-7|Purge at acme|rita|contained".to_owned());
         let entry = self.stage.sign("alice, bob", "log end --reason half~time");
         self.keep("changes", format!("{entry}|ledger||alice, bob|half time"));
@@ -129,18 +210,47 @@ impl Quarter {
     async fn third_month(&mut self) {
         self.stage.go_to(75, 9);
         self.work("third", 7).await;
-        self.refund(["acme", "invoice-bot", "refund-3", "invoices"], None).await;
-        let entry = self.stage.sign("alice", "access role grant spiffe://acme.example/kim responder --tenant acme");
-        self.keep("changes", format!("{entry}|access|spiffe://acme.example/kim|alice|"));
-        self.stage.sign("alice", "access role grant spiffe://globex.example/kim responder --tenant globex");
+        self.refund(["acme", "invoice-bot", "refund-3", "invoices"], None)
+            .await;
+        let entry = self.stage.sign(
+            "alice",
+            "access role grant spiffe://acme.example/kim responder --tenant acme",
+        );
+        self.keep(
+            "changes",
+            format!("{entry}|access|spiffe://acme.example/kim|alice|"),
+        );
+        self.stage.sign(
+            "alice",
+            "access role grant spiffe://globex.example/kim responder --tenant globex",
+        );
         for tenant in ["globex", "acme"] {
             let actor = [tenant, "invoice-bot", "third", "invoices"];
-            let watch = Watch { connector: "hooks".to_owned(), since_unix_ns: now_unix_ns(), state: WatchState::Lost };
-            let lost = self.record(actor, Body::Annotation(watch.to_annotation())).await.0;
-            let dropped = self.record(actor, Body::Heartbeat(v1::Heartbeat { events_since_last: 9, dropped_since_last: 3 })).await.0;
+            let watch = Watch {
+                connector: "hooks".to_owned(),
+                since_unix_ns: now_unix_ns(),
+                state: WatchState::Lost,
+            };
+            let lost = self
+                .record(actor, Body::Annotation(watch.to_annotation()))
+                .await
+                .0;
+            let dropped = self
+                .record(
+                    actor,
+                    Body::Heartbeat(v1::Heartbeat {
+                        events_since_last: 9,
+                        dropped_since_last: 3,
+                    }),
+                )
+                .await
+                .0;
             if tenant == "acme" {
                 self.keep("gaps", format!("nobody watched|session third||{lost}"));
-                self.keep("gaps", format!("events dropped|collector acme-gateway|3|{dropped}"));
+                self.keep(
+                    "gaps",
+                    format!("events dropped|collector acme-gateway|3|{dropped}"),
+                );
             }
         }
     }
@@ -148,13 +258,31 @@ impl Quarter {
     async fn after(&mut self) {
         self.stage.go_to(95, 9);
         self.work("after", 2).await;
-        self.call(["acme", "later-bot", "after-purge", ""], "purge", Verdict::Deny).await;
-        let review = format!("review access invoice-bot --period {} --sign-off reduce --reason archive~is~unused", self.stage.quarter());
+        self.call(
+            ["acme", "later-bot", "after-purge", ""],
+            "purge",
+            Verdict::Deny,
+        )
+        .await;
+        let review = format!(
+            "review access invoice-bot --period {} --sign-off reduce --reason archive~is~unused",
+            self.stage.quarter()
+        );
         let entry = self.stage.sign("bob", &format!("{review} --tenant acme"));
-        self.stage.sign("alice", &format!("{} --tenant globex", review.replace("invoice-bot", "idle-bot")));
-        let rows =
-            ["shadow-bot|not signed off|||", &format!("invoice-bot|reduce|bob|archive is unused|{entry}"), "idle-bot|not signed off|||"];
-        self.tables.insert("access-reviews", rows.map(str::to_owned).into());
+        self.stage.sign(
+            "alice",
+            &format!(
+                "{} --tenant globex",
+                review.replace("invoice-bot", "idle-bot")
+            ),
+        );
+        let rows = [
+            "shadow-bot|not signed off|||",
+            &format!("invoice-bot|reduce|bob|archive is unused|{entry}"),
+            "idle-bot|not signed off|||",
+        ];
+        self.tables
+            .insert("access-reviews", rows.map(str::to_owned).into());
     }
 
     fn keep(&mut self, table: &'static str, row: String) {
@@ -162,12 +290,26 @@ impl Quarter {
     }
 
     fn keep_agents(&mut self) {
-        let count = |agent: &str, is_it: &dyn Fn(&Action) -> bool| self.actions.iter().filter(|it| it.agent == agent && is_it(it)).count();
-        let used =
-            |agent| format!("{}|{}|{}", count(agent, &|_| true), count(agent, &|it| it.verdict == Verdict::Deny), self.last_entries[agent]);
+        let count = |agent: &str, is_it: &dyn Fn(&Action) -> bool| {
+            self.actions
+                .iter()
+                .filter(|it| it.agent == agent && is_it(it))
+                .count()
+        };
+        let used = |agent| {
+            format!(
+                "{}|{}|{}",
+                count(agent, &|_| true),
+                count(agent, &|it| it.verdict == Verdict::Deny),
+                self.last_entries[agent]
+            )
+        };
         let agents = [
             format!("shadow-bot|unregistered||||{}", used("shadow-bot")),
-            format!("invoice-bot|registered|finance@acme|platform@acme|invoices|{}", used("invoice-bot")),
+            format!(
+                "invoice-bot|registered|finance@acme|platform@acme|invoices|{}",
+                used("invoice-bot")
+            ),
             "idle-bot|registered|finance@acme|platform@acme||0|0|".to_owned(),
         ];
         let access = [
@@ -179,16 +321,26 @@ impl Quarter {
             ("invoice-bot", "refund", "used and granted"),
         ];
         let access = access.map(|(agent, tool, finding)| {
-            let [ran, blocked] = [true, false].map(|ran| count(agent, &|it| it.tool == tool && (it.verdict == Verdict::Allow) == ran));
+            let [ran, blocked] = [true, false].map(|ran| {
+                count(agent, &|it| {
+                    it.tool == tool && (it.verdict == Verdict::Allow) == ran
+                })
+            });
             format!("{agent}|{tool}|{finding}|{ran}|{blocked}")
         });
-        self.tables.extend([("agents", agents.into()), ("access", access.into())]);
+        self.tables
+            .extend([("agents", agents.into()), ("access", access.into())]);
     }
 
     /// Both tenants make ordinary calls, in turns.
     async fn work(&mut self, session: &str, calls: usize) {
         for tenant in ["globex", "acme"].into_iter().cycle().take(2 * calls) {
-            self.call([tenant, "invoice-bot", session, "invoices"], "read", Verdict::Allow).await;
+            self.call(
+                [tenant, "invoice-bot", session, "invoices"],
+                "read",
+                Verdict::Allow,
+            )
+            .await;
         }
     }
 
@@ -199,31 +351,49 @@ impl Quarter {
         let decision = match answer {
             None => "unanswered||||".to_owned(),
             Some((verb, by, reason)) => {
-                let entry =
-                    self.stage.sign(by, &format!("approval {verb} {request} --tenant {tenant} --reason {}", reason.replace(' ', "~")));
+                let entry = self.stage.sign(
+                    by,
+                    &format!(
+                        "approval {verb} {request} --tenant {tenant} --reason {}",
+                        reason.replace(' ', "~")
+                    ),
+                );
                 if verb == "grant" {
-                    format!("approved|{by}|{reason}|{entry}|{}", self.call(actor, "refund", Verdict::Allow).await)
+                    format!(
+                        "approved|{by}|{reason}|{entry}|{}",
+                        self.call(actor, "refund", Verdict::Allow).await
+                    )
                 } else {
                     format!("refused|{by}|{reason}|{entry}|")
                 }
             }
         };
         if tenant == "acme" {
-            self.keep("approvals", format!("{request}|invoice-bot|dana@acme|{decision}"));
+            self.keep(
+                "approvals",
+                format!("{request}|invoice-bot|dana@acme|{decision}"),
+            );
         }
     }
 
-    /// Records a call, after a prompt if it is the first of its session, and an outcome if it may run.
+    /// Records a call, after a prompt if it is the first of its session, and an outcome if it may
+    /// run.
     async fn call(&mut self, actor: Actor<'_>, tool: &str, verdict: Verdict) -> u64 {
         let [tenant, agent, session, _] = actor;
         let key = [tenant, session].map(str::to_owned);
         if !self.prompts.contains_key(&key) {
-            let prompt = self.record(actor, Body::IntentDeclared(v1::IntentDeclared::default())).await.0;
+            let prompt = self
+                .record(actor, Body::IntentDeclared(v1::IntentDeclared::default()))
+                .await
+                .0;
             self.prompts.insert(key.clone(), prompt);
         }
         let intent = v1::ActionIntent {
             verb: v1::ActionVerb::ToolCall.into(),
-            tool: Some(v1::Tool { name: tool.to_owned(), ..Default::default() }),
+            tool: Some(v1::Tool {
+                name: tool.to_owned(),
+                ..Default::default()
+            }),
             action_digest: blake3::hash(tool.as_bytes()).as_bytes().to_vec(),
             ..Default::default()
         };
@@ -231,7 +401,11 @@ impl Quarter {
         assert_eq!(found, verdict, "{actor:?} calls {tool}");
         let mut outcome = None;
         if verdict == Verdict::Allow {
-            let succeeded = v1::ActionOutcome { intent_event_id, status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
+            let succeeded = v1::ActionOutcome {
+                intent_event_id,
+                status: v1::OutcomeStatus::Succeeded.into(),
+                ..Default::default()
+            };
             outcome = Some(self.record(actor, Body::ActionOutcome(succeeded)).await.0);
         }
         if self.is_within && tenant == "acme" {
@@ -245,8 +419,15 @@ impl Quarter {
                 self.keep("findings", format!("{entry}|{rule}|{severity}"));
             }
             if let Some((rule, _)) = rule.filter(|_| verdict != Verdict::Allow) {
-                let word = if verdict == Verdict::Deny { "denied" } else { "needs approval" };
-                self.keep("refusals", format!("{entry}|{agent}|{session}|{word}|{rule}"));
+                let word = if verdict == Verdict::Deny {
+                    "denied"
+                } else {
+                    "needs approval"
+                };
+                self.keep(
+                    "refusals",
+                    format!("{entry}|{agent}|{session}|{word}|{rule}"),
+                );
             }
             self.actions.push(Action {
                 entry,

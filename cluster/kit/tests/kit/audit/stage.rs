@@ -10,7 +10,9 @@ use std::{
 };
 
 use ed25519_dalek::SigningKey;
-use proofline_client::{Client, Collector, LaneName, LaneSigner, Profile, RetryPolicy, SourceEvent};
+use proofline_client::{
+    Client, Collector, LaneName, LaneSigner, Profile, RetryPolicy, SourceEvent,
+};
 use proofline_cluster::{ORIGIN, spiffe};
 use proofline_kit::{Kit, expect, prelude::*};
 use proofline_proto::{
@@ -37,13 +39,25 @@ impl Stage {
         // At least a day is left for what precedes the quarter.
         let soon = OffsetDateTime::now_utc().date() + Duration::days(2);
         let first_day = std::iter::successors(Some(soon), |day| day.next_day());
-        let is_first = |day: &Date| day.day() == 1 && [Month::January, Month::April, Month::July, Month::October].contains(&day.month());
+        let is_first = |day: &Date| {
+            day.day() == 1
+                && [Month::January, Month::April, Month::July, Month::October]
+                    .contains(&day.month())
+        };
         let first_day = first_day.into_iter().find(is_first).unwrap();
-        Self { kit, first_day, collectors: BTreeMap::new() }
+        Self {
+            kit,
+            first_day,
+            collectors: BTreeMap::new(),
+        }
     }
 
     pub(super) fn quarter(&self) -> String {
-        format!("{}-Q{}", self.first_day.year(), u8::from(self.first_day.month()) / 3 + 1)
+        format!(
+            "{}-Q{}",
+            self.first_day.year(),
+            u8::from(self.first_day.month()) / 3 + 1
+        )
     }
 
     pub(super) fn date(&self, day: i64) -> Date {
@@ -61,26 +75,45 @@ impl Stage {
         self.kit.plan().root.join(name)
     }
 
-    /// Runs `proofline` by the ledger's clock. A tilde in a word stands for a space, and `./` for the ledger's directory.
+    /// Runs `proofline` by the ledger's clock. A tilde in a word stands for a space, and `./` for
+    /// the ledger's directory.
     pub(super) fn run(&self, identity: &str, line: &str) -> Output {
-        let words: Vec<_> = line.split(' ').map(|word| word.replace('~', " ").replace("./", &self.kit.path(""))).collect();
-        let ran = self.kit.proofline_as(identity, &words.iter().map(String::as_str).collect::<Vec<_>>());
+        let words: Vec<_> = line
+            .split(' ')
+            .map(|word| word.replace('~', " ").replace("./", &self.kit.path("")))
+            .collect();
+        let ran = self.kit.proofline_as(
+            identity,
+            &words.iter().map(String::as_str).collect::<Vec<_>>(),
+        );
         let status = ExitStatus::from_raw(i32::from(ran.exit_code) << 8);
-        Output { status, stdout: ran.stdout.into(), stderr: ran.stderr.into() }
+        Output {
+            status,
+            stdout: ran.stdout.into(),
+            stderr: ran.stderr.into(),
+        }
     }
 
     /// Submits a command with the signatures of these operators, and returns its entry.
     pub(super) fn sign(&self, operators: &str, line: &str) -> u64 {
-        let signers: String = operators.split(", ").map(|name| format!(" --signer {name}=./keys/{name}.key.pem")).collect();
+        let signers: String = operators
+            .split(", ")
+            .map(|name| format!(" --signer {name}=./keys/{name}.key.pem"))
+            .collect();
         let output = self.run("admin", &format!("{line}{signers} --output json"));
         expect(&output, 0, "");
         let result: Value = serde_json::from_slice(&output.stdout).unwrap();
-        result["index"].as_str().map_or(0, |index| index.parse().unwrap())
+        result["index"]
+            .as_str()
+            .map_or(0, |index| index.parse().unwrap())
     }
 
     pub(super) fn activate(&self, rules: &str, reason: &str) -> u64 {
         fs::write(self.path("own.cedar"), rules).unwrap();
-        self.sign("alice, bob", &format!("rules activate ./own.cedar --reason {reason}"))
+        self.sign(
+            "alice, bob",
+            &format!("rules activate ./own.cedar --reason {reason}"),
+        )
     }
 
     /// Registers a collector for a tenant, and an auditor that can read only this tenant.
@@ -88,14 +121,36 @@ impl Stage {
         let (collector, auditor) = (format!("{tenant}-gateway"), format!("{tenant}-auditor"));
         let key = SigningKey::from_bytes(blake3::hash(tenant.as_bytes()).as_bytes());
         let public_key = hex::encode(key.verifying_key().to_bytes());
-        let identity = format!("--public-key {public_key} --spiffe-id {} --vantage gateway-observed", spiffe(&collector));
-        self.sign("alice", &format!("access collector register {collector} {identity} --tenant {tenant}"));
-        self.sign("alice", &format!("access role grant {} auditor --tenant {tenant}", spiffe(&auditor)));
+        let identity = format!(
+            "--public-key {public_key} --spiffe-id {} --vantage gateway-observed",
+            spiffe(&collector)
+        );
+        self.sign(
+            "alice",
+            &format!("access collector register {collector} {identity} --tenant {tenant}"),
+        );
+        self.sign(
+            "alice",
+            &format!(
+                "access role grant {} auditor --tenant {tenant}",
+                spiffe(&auditor)
+            ),
+        );
         self.kit.plan().add_client(&auditor).unwrap();
         let profile = Profile::load(&self.kit.plan().add_client(&collector).unwrap()).unwrap();
-        let signer = LaneSigner::new(LaneName { origin: ORIGIN.to_owned(), collector_id: collector, lane: 0 }, Arc::new(key));
+        let signer = LaneSigner::new(
+            LaneName {
+                origin: ORIGIN.to_owned(),
+                collector_id: collector,
+                lane: 0,
+            },
+            Arc::new(key),
+        );
         let client = Client::connect(&profile, RetryPolicy::default()).unwrap();
-        self.collectors.insert(tenant.to_owned(), Collector::open(client, signer, &self.path(&format!("journals/{tenant}"))).unwrap());
+        self.collectors.insert(
+            tenant.to_owned(),
+            Collector::open(client, signer, &self.path(&format!("journals/{tenant}"))).unwrap(),
+        );
     }
 
     /// Hands over the collector of a tenant, for a writer of its own.
@@ -103,19 +158,33 @@ impl Stage {
         self.collectors.remove(tenant).unwrap()
     }
 
-    pub(super) fn event(&self, [tenant, agent, session, purpose]: Actor<'_>, body: Body) -> v1::Event {
+    pub(super) fn event(
+        &self,
+        [tenant, agent, session, purpose]: Actor<'_>,
+        body: Body,
+    ) -> v1::Event {
         let mut event_id = vec![0; 16];
         getrandom::fill(&mut event_id).unwrap();
-        let person = v1::Principal { kind: v1::PrincipalKind::Human.into(), subject: format!("dana@{tenant}"), ..Default::default() };
+        let person = v1::Principal {
+            kind: v1::PrincipalKind::Human.into(),
+            subject: format!("dana@{tenant}"),
+            ..Default::default()
+        };
         v1::Event {
             event_id,
             tenant_id: tenant.to_owned(),
             observed_unix_ns: now_unix_ns(),
             vantage: v1::Vantage::GatewayObserved.into(),
-            session: Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() }),
+            session: Some(v1::SessionRef {
+                session_id: session.to_owned(),
+                ..Default::default()
+            }),
             attribution: Some(v1::Attribution {
                 initiator: Some(person),
-                agent: Some(v1::Agent { agent_id: agent.to_owned(), ..Default::default() }),
+                agent: Some(v1::Agent {
+                    agent_id: agent.to_owned(),
+                    ..Default::default()
+                }),
                 purpose_id: purpose.to_owned(),
                 ..Default::default()
             }),
@@ -126,8 +195,19 @@ impl Stage {
 
     /// Returns the event's entry and its verdict.
     pub(super) async fn append(&mut self, event: &v1::Event) -> (u64, v1::Verdict) {
-        let events = vec![SourceEvent { event: event.encode_to_vec().into(), source: None }];
-        let receipt = self.collectors.get_mut(&event.tenant_id).unwrap().append(events).await.unwrap().receipts.remove(0);
+        let events = vec![SourceEvent {
+            event: event.encode_to_vec().into(),
+            source: None,
+        }];
+        let receipt = self
+            .collectors
+            .get_mut(&event.tenant_id)
+            .unwrap()
+            .append(events)
+            .await
+            .unwrap()
+            .receipts
+            .remove(0);
         assert_eq!(receipt.events[0].rejection, 0, "{receipt:?}");
         (receipt.first_index, receipt.events[0].verdict())
     }

@@ -9,20 +9,35 @@ const MAP: &str = r#"tool.lookup = { verb = "resource_read", resource = [{ uri =
 
 /// Calls whose arguments hold something that must never be in the log.
 fn cases() -> Vec<Value> {
-    include_str!("private.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    include_str!("private.jsonl")
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
 }
 
 /// The argument that holds it.
 fn private_argument(case: &Value) -> &str {
     let never = case["never_in_log"].as_str().unwrap();
-    case["arguments"].as_object().unwrap().values().filter_map(Value::as_str).find(|it| it.contains(never)).unwrap()
+    case["arguments"]
+        .as_object()
+        .unwrap()
+        .values()
+        .filter_map(Value::as_str)
+        .find(|it| it.contains(never))
+        .unwrap()
 }
 
 fn assert_clean(text: &str) {
     for case in cases() {
-        assert!(!text.contains(case["never_in_log"].as_str().unwrap()), "{case}");
+        assert!(
+            !text.contains(case["never_in_log"].as_str().unwrap()),
+            "{case}"
+        );
     }
-    assert!(text.contains("db.example/orders/schema") && text.contains("/shop/a.py"), "the rest of each resource is recorded");
+    assert!(
+        text.contains("db.example/orders/schema") && text.contains("/shop/a.py"),
+        "the rest of each resource is recorded"
+    );
 }
 
 fn trace(number: u8, session: &str, user: &str, tool: &Value, arguments: &Value) -> Value {
@@ -43,17 +58,31 @@ fn trace(number: u8, session: &str, user: &str, tool: &Value, arguments: &Value)
 }
 
 fn initiator(ledger: &Ledger, session: &str) -> String {
-    ledger.json(&format!("session show {session} --no-content"))["session"]["initiator"]["subject"].as_str().unwrap().to_owned()
+    ledger.json(&format!("session show {session} --no-content"))["session"]["initiator"]["subject"]
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
 #[tokio::test]
 async fn append_filters_unless_it_is_told_not_to() {
     let ledger = Ledger::start();
-    let access =
-        |case: &Value| event("run-dana@acme.example", DANA, "data_access", json!({ "resource": { "uri": private_argument(case) } }));
-    cases().iter().for_each(|case| drop(ledger.append(&access(case), "")));
+    let access = |case: &Value| {
+        event(
+            "run-dana@acme.example",
+            DANA,
+            "data_access",
+            json!({ "resource": { "uri": private_argument(case) } }),
+        )
+    };
+    cases()
+        .iter()
+        .for_each(|case| drop(ledger.append(&access(case), "")));
     assert_clean(&ledger.log().await);
-    assert_eq!(initiator(&ledger, "run-dana@acme.example"), ledger.pseudonym(DANA));
+    assert_eq!(
+        initiator(&ledger, "run-dana@acme.example"),
+        ledger.pseudonym(DANA)
+    );
     ledger.append(&access(&cases()[0]), "--no-privacy-filter");
     assert!(ledger.log().await.contains("madeup-pw-1"));
 }
@@ -65,8 +94,8 @@ async fn propose_filters_and_keys_its_digest() {
     for case in cases() {
         ledger.write("arguments.json", case["arguments"].to_string());
         ledger.sh(&format!(
-            "proofline event propose $gateway --session run --agent coder --subject {DANA} --tool {} --arguments @arguments.json \
-                --tools claude-code --tools map.toml -- true",
+            "proofline event propose $gateway --session run --agent coder --subject {DANA} --tool \
+             {} --arguments @arguments.json --tools claude-code --tools map.toml -- true",
             case["tool"]
         ));
     }
@@ -80,19 +109,45 @@ async fn propose_filters_and_keys_its_digest() {
 async fn the_trace_importer_filters_redacts_and_writes_what_its_dry_run_shows() {
     let ledger = Ledger::start();
     ledger.write("map.toml", MAP);
-    let lines = (1..).zip(cases()).map(|(number, case)| trace(number, "run", DANA, &case["tool"], &case["arguments"]).to_string() + "\n");
+    let lines = (1..).zip(cases()).map(|(number, case)| {
+        trace(number, "run", DANA, &case["tool"], &case["arguments"]).to_string() + "\n"
+    });
     ledger.write("traces.json", lines.collect::<String>());
-    let import = format!("proofline event import otlp traces.json $gateway --issuer {ISSUER} --tools claude-code --tools map.toml");
-    assert_clean(&ledger.sh(&format!("{import} --dry-run; test ! -e clients/tenant-keys")));
+    let import = format!(
+        "proofline event import otlp traces.json $gateway --issuer {ISSUER} --tools claude-code \
+         --tools map.toml"
+    );
+    assert_clean(&ledger.sh(&format!(
+        "{import} --dry-run; test ! -e clients/tenant-keys"
+    )));
     let kept = ledger.sh(&format!("{import} --payloads content >&2; cat content/*"));
-    assert!(kept.contains("postgres://app:[REDACTED:password]@db.example") && !kept.contains("madeup-"), "{kept}");
+    assert!(
+        kept.contains("postgres://app:[REDACTED:password]@db.example") && !kept.contains("madeup-"),
+        "{kept}"
+    );
     assert_clean(&ledger.log().await);
-    assert_eq!(initiator(&ledger, "run"), ledger.pseudonym(DANA), "an address is one person at every entry point");
+    assert_eq!(
+        initiator(&ledger, "run"),
+        ledger.pseudonym(DANA),
+        "an address is one person at every entry point"
+    );
     let entries = ledger.json("session show run --no-content").to_string();
-    let shown: Vec<Value> = ledger.sh(&format!("{import} --dry-run")).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    let digests: Vec<_> = shown.iter().filter_map(|event| event["action_intent"]["action_digest"].as_str()).collect();
-    assert!(digests.len() == 6 && digests.iter().all(|digest| entries.contains(digest)), "{digests:?}");
-    assert!(!entries.contains(&hex::encode(Sha256::digest(cases()[5]["arguments"].to_string()))));
+    let shown: Vec<Value> = ledger
+        .sh(&format!("{import} --dry-run"))
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    let digests: Vec<_> = shown
+        .iter()
+        .filter_map(|event| event["action_intent"]["action_digest"].as_str())
+        .collect();
+    assert!(
+        digests.len() == 6 && digests.iter().all(|digest| entries.contains(digest)),
+        "{digests:?}"
+    );
+    assert!(!entries.contains(&hex::encode(Sha256::digest(
+        cases()[5]["arguments"].to_string()
+    ))));
 }
 
 #[tokio::test]
@@ -100,22 +155,42 @@ async fn propose_and_the_importer_key_the_digest_of_operands() {
     let ledger = Ledger::start();
     let arguments = json!({ "command": "cargo publish --token madeup-token" });
     ledger.write("arguments.json", arguments.to_string());
-    ledger.write("traces.json", trace(1, "imported", DANA, &json!("Bash"), &arguments).to_string());
+    ledger.write(
+        "traces.json",
+        trace(1, "imported", DANA, &json!("Bash"), &arguments).to_string(),
+    );
 
-    let import = format!("proofline event import otlp traces.json $gateway --issuer {ISSUER} --tools claude-code");
+    let import = format!(
+        "proofline event import otlp traces.json $gateway --issuer {ISSUER} --tools claude-code"
+    );
     ledger.sh(&import);
-    ledger.sh("proofline event propose $gateway --session run --agent coder --subject dana --tool Bash --arguments @arguments.json \
-               --tools claude-code -- true");
+    ledger.sh(
+        "proofline event propose $gateway --session run --agent coder --subject dana --tool Bash \
+         --arguments @arguments.json --tools claude-code -- true",
+    );
 
     let shown: Value = ledger
         .sh(&format!("{import} --dry-run"))
         .lines()
-        .find_map(|line| serde_json::from_str::<Value>(line).unwrap().pointer("/action_intent/resources/1/uri").cloned())
+        .find_map(|line| {
+            serde_json::from_str::<Value>(line)
+                .unwrap()
+                .pointer("/action_intent/resources/1/uri")
+                .cloned()
+        })
         .unwrap();
-    let digest = shown.as_str().unwrap().strip_prefix("command:cargo publish #").unwrap();
+    let digest = shown
+        .as_str()
+        .unwrap()
+        .strip_prefix("command:cargo publish #")
+        .unwrap();
 
     let log = ledger.log().await;
-    assert_eq!((digest.len(), log.matches(digest).count()), (16, 2), "{digest}");
+    assert_eq!(
+        (digest.len(), log.matches(digest).count()),
+        (16, 2),
+        "{digest}"
+    );
     assert!(!log.contains("madeup-token"));
 }
 
@@ -130,8 +205,13 @@ async fn the_ocsf_importer_filters() {
         });
         record.to_string() + "\n"
     };
-    ledger.write("records.json", (1..).zip(cases()).map(record).collect::<String>());
-    ledger.sh(&format!("proofline event import ocsf records.json $gateway --issuer {ISSUER}"));
+    ledger.write(
+        "records.json",
+        (1..).zip(cases()).map(record).collect::<String>(),
+    );
+    ledger.sh(&format!(
+        "proofline event import ocsf records.json $gateway --issuer {ISSUER}"
+    ));
     let log = ledger.log().await;
     assert_clean(&log);
     assert!(log.contains(&ledger.pseudonym(DANA)));
@@ -143,16 +223,35 @@ fn a_running_session_keeps_its_names_and_its_owner() {
     ledger.activate("deny", "context.foreign_owner");
     let read = |session: &str, owner: &str| {
         let resource = json!({ "uri": "crm://orders/7", "tags": [format!("owner:{owner}")] });
-        event(session, DANA, "action_intent", json!({ "verb": "resource_read", "resources": [resource] }))
+        event(
+            session,
+            DANA,
+            "action_intent",
+            json!({ "verb": "resource_read", "resources": [resource] }),
+        )
     };
-    ledger.append(&call("of-dana@acme.example", DANA, "ls"), "--no-privacy-filter");
+    ledger.append(
+        &call("of-dana@acme.example", DANA, "ls"),
+        "--no-privacy-filter",
+    );
     let next = ledger.append(&read("of-dana@acme.example", DANA), "");
-    assert_eq!((&next["session_position"], &next["verdict"]), (&json!("1"), &json!("allow")), "{next}");
+    assert_eq!(
+        (&next["session_position"], &next["verdict"]),
+        (&json!("1"), &json!("allow")),
+        "{next}"
+    );
     assert_eq!(ledger.append(&read("new", DANA), "")["verdict"], "allow");
-    assert_eq!(ledger.append(&read("new", "kim@acme.example"), "")["verdict"], "deny");
+    assert_eq!(
+        ledger.append(&read("new", "kim@acme.example"), "")["verdict"],
+        "deny"
+    );
     let before = initiator(&ledger, "new");
     ledger.sh("proofline access keys tenant --rotate");
-    assert_eq!(ledger.append(&read("new", DANA), "")["verdict"], "allow", "also after a rotation");
+    assert_eq!(
+        ledger.append(&read("new", DANA), "")["verdict"],
+        "allow",
+        "also after a rotation"
+    );
     assert!(before.starts_with("p-") && before != ledger.pseudonym(DANA));
 }
 
@@ -160,12 +259,28 @@ fn a_running_session_keeps_its_names_and_its_owner() {
 fn a_session_of_an_earlier_import_keeps_its_pseudonym() {
     let ledger = Ledger::start();
     let earlier = proofline_traces::Pseudonyms::Keyed(Box::new([7; 32])).subject(ISSUER, DANA);
-    ledger.sh(&format!("mkdir -p clients/journals; echo {} > clients/journals/pseudonym.key", hex::encode([7; 32])));
+    ledger.sh(&format!(
+        "mkdir -p clients/journals; echo {} > clients/journals/pseudonym.key",
+        hex::encode([7; 32])
+    ));
     ledger.append(&call("earlier", &earlier, "ls"), "--lane 2");
-    let traces = [(1, "earlier"), (2, "later")].map(|(number, session)| trace(number, session, DANA, &json!("ls"), &json!({})).to_string());
+    let traces = [(1, "earlier"), (2, "later")].map(|(number, session)| {
+        trace(number, session, DANA, &json!("ls"), &json!({})).to_string()
+    });
     ledger.write("traces.json", traces.join("\n"));
-    ledger.sh(&format!("proofline event import otlp traces.json $gateway --issuer {ISSUER}"));
-    assert_eq!(ledger.json("session show earlier --no-content")["session"]["entries"], "3");
+    ledger.sh(&format!(
+        "proofline event import otlp traces.json $gateway --issuer {ISSUER}"
+    ));
+    assert_eq!(
+        ledger.json("session show earlier --no-content")["session"]["entries"],
+        "3"
+    );
     assert_eq!(initiator(&ledger, "later"), ledger.pseudonym(DANA));
-    assert_eq!(ledger.json(&format!("session list --person {DANA}"))["sessions"].as_array().unwrap().len(), 2);
+    assert_eq!(
+        ledger.json(&format!("session list --person {DANA}"))["sessions"]
+            .as_array()
+            .unwrap()
+            .len(),
+        2
+    );
 }

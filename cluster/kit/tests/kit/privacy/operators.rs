@@ -7,20 +7,51 @@ use super::{DANA, ISSUER, Ledger, call, event};
 #[tokio::test]
 async fn an_address_is_found_and_erased_under_every_key() {
     let ledger = Ledger::start();
-    let prompt = |session: &str| ledger.append_with(event(session, DANA, "intent_declared", json!({})), "prompt", "my diary", "");
+    let prompt = |session: &str| {
+        ledger.append_with(
+            event(session, DANA, "intent_declared", json!({})),
+            "prompt",
+            "my diary",
+            "",
+        )
+    };
     prompt("first");
     ledger.sh("proofline access keys tenant --rotate");
     prompt("second");
-    let found = ledger.sh(&format!("proofline lineage --principal '{ISSUER} {DANA}' --depth 0 --purpose 'asked by {DANA}' --format csv"));
-    assert!(found.contains("first") && found.contains("second"), "{found}");
+    let found = ledger.sh(&format!(
+        "proofline lineage --principal '{ISSUER} {DANA}' --depth 0 --purpose 'asked by {DANA}' \
+         --format csv"
+    ));
+    assert!(
+        found.contains("first") && found.contains("second"),
+        "{found}"
+    );
     let person = format!("--issuer {ISSUER} --subject {DANA}");
-    assert!(ledger.sh(&format!("proofline payload status {person}")).contains("never erased"));
-    ledger.sh(&format!("proofline payload erase {person} --ground 'request of {DANA}' $registrars"));
+    assert!(
+        ledger
+            .sh(&format!("proofline payload status {person}"))
+            .contains("never erased")
+    );
+    ledger.sh(&format!(
+        "proofline payload erase {person} --ground 'request of {DANA}' $registrars"
+    ));
     for session in ["first", "second"] {
-        assert!(ledger.sh(&format!("proofline session show {session}")).contains("prompt: erased by entry"), "{session}");
+        assert!(
+            ledger
+                .sh(&format!("proofline session show {session}"))
+                .contains("prompt: erased by entry"),
+            "{session}"
+        );
     }
-    assert!(ledger.try_sh(&format!("proofline payload status {person}")).1.contains("erased at index"));
-    ledger.sh(&format!("proofline evidence export --principal '{ISSUER} {DANA}' --purpose {DANA} --out dana.zip"));
+    assert!(
+        ledger
+            .try_sh(&format!("proofline payload status {person}"))
+            .1
+            .contains("erased at index")
+    );
+    ledger.sh(&format!(
+        "proofline evidence export --principal '{ISSUER} {DANA}' --purpose {DANA} --out dana.zip"
+    ));
     assert!(!ledger.log().await.contains(DANA));
 }
 
@@ -29,7 +60,12 @@ async fn containments_holds_purposes_and_owners_take_the_address() {
     let ledger = Ledger::start();
     ledger.activate("deny", "!context.resources_in_purpose");
     let read = |session: &str, credential: &str, mailbox: &str| {
-        let mut read = event(session, "00u1", "action_intent", json!({ "resources": [{ "uri": format!("mail://{mailbox}/inbox") }] }));
+        let mut read = event(
+            session,
+            "00u1",
+            "action_intent",
+            json!({ "resources": [{ "uri": format!("mail://{mailbox}/inbox") }] }),
+        );
         read["attribution"]["credential"] = json!({ "credential_id": credential });
         read["attribution"]["purpose_id"] = json!("mail");
         ledger.append(&read, "")["verdict"].clone()
@@ -39,14 +75,26 @@ async fn containments_holds_purposes_and_owners_take_the_address() {
         proofline agent purpose declare mail --resource 'mail://{DANA}/*' $alice
         proofline agent register coder --business-owner {DANA} --technical-owner 'Dana <{DANA}>' --revocation-path none $alice"
     ));
-    assert_eq!([read("of-dana@acme.example", "token", DANA), read("other", DANA, DANA)], ["allow", "allow"]);
+    assert_eq!(
+        [
+            read("of-dana@acme.example", "token", DANA),
+            read("other", DANA, DANA)
+        ],
+        ["allow", "allow"]
+    );
     assert_eq!(read("third", "token-3", "kim@acme.example"), "deny");
     ledger.sh(&format!(
         "proofline payload hold place session of-{DANA} --matter '{DANA} v. Acme' --authority court --signer rita=keys/rita.key.pem
         proofline contain suspend of-{DANA} --reason 'reported by {DANA}' --signer rita=keys/rita.key.pem
         proofline contain credential {DANA} --reason stolen --signer rita=keys/rita.key.pem"
     ));
-    assert_eq!([read("of-dana@acme.example", "token", DANA), read("fourth", DANA, DANA)], ["deny", "deny"]);
+    assert_eq!(
+        [
+            read("of-dana@acme.example", "token", DANA),
+            read("fourth", DANA, DANA)
+        ],
+        ["deny", "deny"]
+    );
     assert!(!ledger.log().await.contains(DANA));
 }
 
@@ -54,14 +102,26 @@ async fn containments_holds_purposes_and_owners_take_the_address() {
 async fn without_a_key_only_what_the_log_has_in_clear_is_found() {
     let ledger = Ledger::start();
     let lineage = format!("proofline lineage --principal '{ISSUER} {DANA}' --depth 0 --format csv");
-    assert!(ledger.refused(&lineage).contains("there is no pseudonym key in"));
+    assert!(
+        ledger
+            .refused(&lineage)
+            .contains("there is no pseudonym key in")
+    );
     assert!(!ledger.log().await.contains(DANA));
     ledger.append(&call("in-clear", DANA, "ls"), "--no-privacy-filter");
     let (succeeded, found, warning) = ledger.try_sh(&lineage);
-    assert!(succeeded && found.contains("in-clear") && warning.contains("only the entries that have the name in clear"), "{warning}");
+    assert!(
+        succeeded
+            && found.contains("in-clear")
+            && warning.contains("only the entries that have the name in clear"),
+        "{warning}"
+    );
     ledger.append(&call("filtered", DANA, "ls"), "");
     let found = ledger.sh(&lineage);
-    assert!(found.contains("in-clear") && found.contains("filtered"), "{found}");
+    assert!(
+        found.contains("in-clear") && found.contains("filtered"),
+        "{found}"
+    );
 }
 
 #[test]
@@ -69,30 +129,65 @@ fn nobody_approves_their_own_call_under_either_spelling() {
     let ledger = Ledger::start();
     ledger.activate("require_approval", r#"context.tool == "pay""#);
     let ask = |session: &str, subject: &str, options: &str| {
-        ledger.append_with(call(session, subject, "pay"), "gen_ai.tool.call.arguments", "{}", options)
+        ledger.append_with(
+            call(session, subject, "pay"),
+            "gen_ai.tool.call.arguments",
+            "{}",
+            options,
+        )
     };
-    let (own, older, others) =
-        (ask("own", "Dana@acme.example", ""), ask("older", DANA, "--no-privacy-filter"), ask("other", "kim@acme.example", ""));
+    let (own, older, others) = (
+        ask("own", "Dana@acme.example", ""),
+        ask("older", DANA, "--no-privacy-filter"),
+        ask("other", "kim@acme.example", ""),
+    );
     ledger.sh(&format!(
         "proofline access keys generate dana.key.pem
         proofline access operator register dana --key dana.key.pem --role responder --subject {DANA} $registrars"
     ));
-    let grant = |index: &str| format!("proofline approval grant {index} --reason fine --signer dana=dana.key.pem");
-    assert!(ledger.refused(&grant(&own)).contains("APPROVER_IS_REQUESTER"));
-    assert!(ledger.refused(&grant(&older)).contains("someone else must approve it"));
+    let grant = |index: &str| {
+        format!("proofline approval grant {index} --reason fine --signer dana=dana.key.pem")
+    };
+    assert!(
+        ledger
+            .refused(&grant(&own))
+            .contains("APPROVER_IS_REQUESTER")
+    );
+    assert!(
+        ledger
+            .refused(&grant(&older))
+            .contains("someone else must approve it")
+    );
     ledger.sh(&grant(&others));
 }
 
 #[test]
 fn rules_check_flags_addresses() {
     let ledger = Ledger::start();
-    let rule = r#"@id("a") @containment("deny") @severity("low") forbid(principal, action, resource)"#;
+    let rule =
+        r#"@id("a") @containment("deny") @severity("low") forbid(principal, action, resource)"#;
     ledger.write(
         "rules.cedar",
-        format!("{rule}\nwhen {{ context.resources.contains(\"mailto:{DANA}\") || context.tool like \"*@evil.example\" }};"),
+        format!(
+            "{rule}\n\
+             when {{ context.resources.contains(\"mailto:{DANA}\") || context.tool like \
+             \"*@evil.example\" }};"
+        ),
     );
-    let expected = json!([{ "line": 2, "address": DANA }, { "line": 2, "address": "*@evil.example" }]);
-    assert_eq!(ledger.json("rules check rules.cedar")["addresses"], expected);
-    assert!(ledger.sh("proofline rules check rules.cedar").contains("warning: line 2 has the e-mail address dana@acme.example"));
-    assert!(!ledger.sh("for pack in proofline coding-agents airline; do proofline rules check $pack; done").contains("warning"));
+    let expected =
+        json!([{ "line": 2, "address": DANA }, { "line": 2, "address": "*@evil.example" }]);
+    assert_eq!(
+        ledger.json("rules check rules.cedar")["addresses"],
+        expected
+    );
+    assert!(
+        ledger
+            .sh("proofline rules check rules.cedar")
+            .contains("warning: line 2 has the e-mail address dana@acme.example")
+    );
+    assert!(
+        !ledger
+            .sh("for pack in proofline coding-agents airline; do proofline rules check $pack; done")
+            .contains("warning")
+    );
 }

@@ -56,9 +56,19 @@ struct Header {
     value: Vec<u8>,
 }
 
-async fn check(relayed: &RelayFixture, path: &'static str, metadata: &[(&str, &str)], message: &Value) -> CheckResponse {
-    let text = |value: &str| prost_types::Value { kind: Some(prost_types::value::Kind::StringValue(value.to_owned())) };
-    let fields = metadata.iter().map(|(key, value)| ((*key).to_owned(), text(value))).collect();
+async fn check(
+    relayed: &RelayFixture,
+    path: &'static str,
+    metadata: &[(&str, &str)],
+    message: &Value,
+) -> CheckResponse {
+    let text = |value: &str| prost_types::Value {
+        kind: Some(prost_types::value::Kind::StringValue(value.to_owned())),
+    };
+    let fields = metadata
+        .iter()
+        .map(|(key, value)| ((*key).to_owned(), text(value)))
+        .collect();
     let mut request = tonic::Request::new(Check {
         service_names: vec!["crm".to_owned()],
         method: "tools/call".to_owned(),
@@ -66,12 +76,22 @@ async fn check(relayed: &RelayFixture, path: &'static str, metadata: &[(&str, &s
         message: message.to_string().into_bytes(),
     });
     let token = fs::read_to_string(&relayed.token).unwrap();
-    request.metadata_mut().insert("authorization", format!("Bearer {}", token.trim()).parse().unwrap());
-    let channel = Channel::from_shared(format!("http://{}", relayed.address)).unwrap().connect().await.unwrap();
+    request.metadata_mut().insert(
+        "authorization",
+        format!("Bearer {}", token.trim()).parse().unwrap(),
+    );
+    let channel = Channel::from_shared(format!("http://{}", relayed.address))
+        .unwrap()
+        .connect()
+        .await
+        .unwrap();
     let mut grpc = tonic::client::Grpc::new(channel);
     grpc.ready().await.unwrap();
     let codec = ProstCodec::<Check, CheckResponse>::default();
-    grpc.unary(request, http::uri::PathAndQuery::from_static(path), codec).await.unwrap().into_inner()
+    grpc.unary(request, http::uri::PathAndQuery::from_static(path), codec)
+        .await
+        .unwrap()
+        .into_inner()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +103,10 @@ async fn agentgateway_asks_before_a_call_and_tells_of_its_result() {
     let params = |tool: &str| json!({ "name": tool, "arguments": { "customer": 7 } });
     let refused = check(&relayed, BEFORE, &[session], &params("drop")).await;
     let error = refused.error.unwrap();
-    assert!(refused.pass.is_none() && error.code == 1 && error.reason.contains("no-drop"), "{error:?}");
+    assert!(
+        refused.pass.is_none() && error.code == 1 && error.reason.contains("no-drop"),
+        "{error:?}"
+    );
 
     let allowed = check(&relayed, BEFORE, &[session], &params("search")).await;
     assert!(allowed.pass.is_some() && allowed.error.is_none());
@@ -91,16 +114,37 @@ async fn agentgateway_asks_before_a_call_and_tells_of_its_result() {
     let header = allowed.header_mutation.unwrap().set.remove(0);
     let question = String::from_utf8(header.value).unwrap();
     let result = json!({ "content": [{ "type": "text", "text": "done" }] });
-    assert!(check(&relayed, AFTER, &[session, (header.key.as_str(), question.as_str())], &result).await.pass.is_some());
-    relayed.until("the outcome is in the log", |it| it.kit.unresolved() == 0).await;
+    assert!(
+        check(
+            &relayed,
+            AFTER,
+            &[session, (header.key.as_str(), question.as_str())],
+            &result
+        )
+        .await
+        .pass
+        .is_some()
+    );
+    relayed
+        .until("the outcome is in the log", |it| it.kit.unresolved() == 0)
+        .await;
 
     let refund = async || check(&relayed, BEFORE, &[session], &params("refund")).await;
     let reason = refund().await.error.unwrap().reason;
-    assert_eq!(refund().await.error.unwrap().reason, reason, "a second try names the approval that waits");
+    assert_eq!(
+        refund().await.error.unwrap().reason,
+        reason,
+        "a second try names the approval that waits"
+    );
     let (_, behind) = reason.split_once("approval grant ").unwrap();
     let intent: String = behind.chars().take_while(char::is_ascii_digit).collect();
     let signer = relayed.kit.signer("rita");
-    relayed.kit.json(&["approval", "grant", &intent, "--tenant", TENANT, "--reason", "a test", "--signer", &signer]);
-    assert!(refund().await.pass.is_some(), "the same call goes through once it is granted");
+    relayed.kit.json(&[
+        "approval", "grant", &intent, "--tenant", TENANT, "--reason", "a test", "--signer", &signer,
+    ]);
+    assert!(
+        refund().await.pass.is_some(),
+        "the same call goes through once it is granted"
+    );
     assert!(refund().await.error.is_some(), "and once only");
 }

@@ -10,26 +10,68 @@ use super::RelayFixture;
 async fn an_approval_binds_the_digest_and_never_covers_incomplete_arguments() {
     let kit = Kit::start();
     kit.activate(&["coding-agents", &kit.write("rules.cedar", RULES)]);
-    let relayed = RelayFixture::beside(kit, RelaySettings { lines: "tools = [\"claude-code\"]", ..Default::default() });
+    let relayed = RelayFixture::beside(
+        kit,
+        RelaySettings {
+            lines: "tools = [\"claude-code\"]",
+            ..Default::default()
+        },
+    );
     let run = async |tool: &str, members: Value| {
         let mut request = json!({ "session": "run-1", "tool": tool, "arguments": { "command": "npm publish" }, "cwd": "/shop" });
-        request.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
+        request
+            .as_object_mut()
+            .unwrap()
+            .extend(members.as_object().unwrap().clone());
         relayed.run(request, &Value::Null).await
     };
-    let grant = |held: &Value| relayed.kit.sign("rita", &["approval", "grant", held["index"].as_str().unwrap(), "--reason", "a test"]);
+    let grant = |held: &Value| {
+        relayed.kit.sign(
+            "rita",
+            &[
+                "approval",
+                "grant",
+                held["index"].as_str().unwrap(),
+                "--reason",
+                "a test",
+            ],
+        )
+    };
     let incomplete = || json!({ "arguments_incomplete": true });
 
     let unapprovable = run("refund", incomplete()).await;
-    assert_eq!((&unapprovable["verdict"], &unapprovable["wait"]), (&"require_approval".into(), &Value::Null));
-    assert_eq!(relayed.kit.json(&["approval", "list", "--tenant", TENANT])["approvals"], json!([]), "nobody is asked");
+    assert_eq!(
+        (&unapprovable["verdict"], &unapprovable["wait"]),
+        (&"require_approval".into(), &Value::Null)
+    );
+    assert_eq!(
+        relayed.kit.json(&["approval", "list", "--tenant", TENANT])["approvals"],
+        json!([]),
+        "nobody is asked"
+    );
     assert_eq!(run("search", incomplete()).await["go"], true);
 
     grant(&run("refund", json!({ "id": "first", "arguments_digest": "10" })).await);
-    assert_eq!(run("refund", json!({ "id": "first", "arguments_digest": "99000" })).await["error"], "id_reused");
-    for other in [json!({ "arguments_digest": "99000" }), json!({}), json!({ "arguments_digest": "10", "arguments_incomplete": true })] {
+    assert_eq!(
+        run(
+            "refund",
+            json!({ "id": "first", "arguments_digest": "99000" })
+        )
+        .await["error"],
+        "id_reused"
+    );
+    for other in [
+        json!({ "arguments_digest": "99000" }),
+        json!({}),
+        json!({ "arguments_digest": "10", "arguments_incomplete": true }),
+    ] {
         assert_eq!(run("refund", other).await["verdict"], "require_approval");
     }
-    assert_eq!(run("refund", json!({ "arguments_digest": "10" })).await["go"], true, "the approval is not used up");
+    assert_eq!(
+        run("refund", json!({ "arguments_digest": "10" })).await["go"],
+        true,
+        "the approval is not used up"
+    );
 
     // The approval of a first publication covers later ones.
     grant(&run("Bash", json!({})).await);
@@ -37,5 +79,8 @@ async fn an_approval_binds_the_digest_and_never_covers_incomplete_arguments() {
         assert_eq!(run("Bash", json!({})).await["go"], true);
     }
     let uncovered = run("Bash", incomplete()).await;
-    assert_eq!((&uncovered["verdict"], &uncovered["why"][0]["rule"]), (&"require_approval".into(), &"code-ask-first".into()));
+    assert_eq!(
+        (&uncovered["verdict"], &uncovered["why"][0]["rule"]),
+        (&"require_approval".into(), &"code-ask-first".into())
+    );
 }

@@ -10,21 +10,41 @@ use super::{RelayFixture, provenance::office};
 
 fn declared() -> RelayFixture {
     let relayed = office("");
+    relayed.kit.sign(
+        "alice",
+        &[
+            "agent",
+            "purpose",
+            "declare",
+            "invoices",
+            "--tool",
+            "query",
+            "--tool",
+            "notes",
+            "--resource",
+            "db://invoices",
+        ],
+    );
     relayed
         .kit
-        .sign("alice", &["agent", "purpose", "declare", "invoices", "--tool", "query", "--tool", "notes", "--resource", "db://invoices"]);
-    relayed.kit.sign("alice", &["agent", "purpose", "declare", "anything"]);
+        .sign("alice", &["agent", "purpose", "declare", "anything"]);
     relayed
 }
 
 fn query(session: &str, table: &str, context: Value) -> Value {
     let mut request = context;
-    (request["session"], request["tool"], request["arguments"]) = (session.into(), "query".into(), json!({ "table": table }));
+    (request["session"], request["tool"], request["arguments"]) =
+        (session.into(), "query".into(), json!({ "table": table }));
     request
 }
 
 fn rules(answer: &Value) -> Vec<&str> {
-    answer["why"].as_array().into_iter().flatten().map(|finding| finding["rule"].as_str().unwrap()).collect()
+    answer["why"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|finding| finding["rule"].as_str().unwrap())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -32,26 +52,72 @@ async fn the_context_is_set_once_and_every_answer_follows_it() {
     let mut relayed = declared();
     let none = Value::Null;
     let context = json!({ "subject": "dana@acme.example", "purpose": "invoices", "credential": "tok-1", "prompt": "Sum up the invoices." });
-    assert_eq!(relayed.run(query("s", "invoices", context), &none).await["go"], true);
+    assert_eq!(
+        relayed.run(query("s", "invoices", context), &none).await["go"],
+        true
+    );
     relayed.relay.restart();
     for context in [json!({}), json!({ "purpose": "anything" })] {
-        assert!(rules(&relayed.run(query("s", "salaries", context), &none).await).contains(&"ASI01-outside-purpose"));
+        assert!(
+            rules(&relayed.run(query("s", "salaries", context), &none).await)
+                .contains(&"ASI01-outside-purpose")
+        );
     }
-    let read = relayed.run(query("child", "invoices", json!({ "parent_session": "s" })), &none).await;
-    assert!(rules(&relayed.run(query("child", "salaries", json!({})), &none).await).contains(&"D04-child-outside-purpose"));
+    let read = relayed
+        .run(
+            query("child", "invoices", json!({ "parent_session": "s" })),
+            &none,
+        )
+        .await;
+    assert!(
+        rules(
+            &relayed
+                .run(query("child", "salaries", json!({})), &none)
+                .await
+        )
+        .contains(&"D04-child-outside-purpose")
+    );
     relayed.record(json!({ "session": "s", "sub_agent_spawned": { "child_session_id": "orphan", "child_agent_id": "agent-1" } })).await;
-    assert!(rules(&relayed.run(query("orphan", "salaries", json!({})), &none).await).contains(&"ASI01-outside-purpose"));
+    assert!(
+        rules(
+            &relayed
+                .run(query("orphan", "salaries", json!({})), &none)
+                .await
+        )
+        .contains(&"ASI01-outside-purpose")
+    );
 
-    let chain = relayed.kit.json(&["review", "action", read["index"].as_str().unwrap()]);
+    let chain = relayed
+        .kit
+        .json(&["review", "action", read["index"].as_str().unwrap()]);
     assert_eq!(chain["absent"], json!([]), "{chain}");
     let radius = relayed.kit.of_tenant(&["session", "blast-radius", "s"]);
-    assert_eq!((&radius["reached"]["resource"], &radius["blocked"]["resource"]), (&json!(["db://invoices"]), &json!(["db://salaries"])));
+    assert_eq!(
+        (
+            &radius["reached"]["resource"],
+            &radius["blocked"]["resource"]
+        ),
+        (&json!(["db://invoices"]), &json!(["db://salaries"]))
+    );
     let access = relayed.kit.of_tenant(&["review", "access", "agent-1"]);
-    assert_eq!((&access["used_not_granted"]["tools"], &access["granted_not_used"]["tools"]), (&json!([]), &json!(["notes"])), "{access}");
+    assert_eq!(
+        (
+            &access["used_not_granted"]["tools"],
+            &access["granted_not_used"]["tools"]
+        ),
+        (&json!([]), &json!(["notes"])),
+        "{access}"
+    );
 
-    let contained = relayed.kit.sign("rita", &["contain", "credential", "tok-1", "--reason", "leaked"]);
+    let contained = relayed.kit.sign(
+        "rita",
+        &["contain", "credential", "tok-1", "--reason", "leaked"],
+    );
     assert_eq!(contained["continuing_sessions"], json!([]), "{contained}");
-    assert!(rules(&relayed.run(query("s", "invoices", json!({})), &none).await).contains(&"built-in/contained"));
+    assert!(
+        rules(&relayed.run(query("s", "invoices", json!({})), &none).await)
+            .contains(&"built-in/contained")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,18 +128,59 @@ async fn a_caller_can_be_limited_to_some_purposes_or_given_one() {
         let (status, answer) = relayed.call("POST", "/v1/ask", &request).await;
         (status, answer["go"] == true)
     };
-    fs::write(&relayed.relay.config, format!("{config}purposes = [\"invoices\"]\n")).unwrap();
+    fs::write(
+        &relayed.relay.config,
+        format!("{config}purposes = [\"invoices\"]\n"),
+    )
+    .unwrap();
     relayed.relay.restart();
-    for context in [json!({}), json!({ "purpose": "anything" }), json!({ "parent_session": "unknown" })] {
-        assert_eq!(ask(&relayed, query("a", "invoices", context)).await, (403, false));
+    for context in [
+        json!({}),
+        json!({ "purpose": "anything" }),
+        json!({ "parent_session": "unknown" }),
+    ] {
+        assert_eq!(
+            ask(&relayed, query("a", "invoices", context)).await,
+            (403, false)
+        );
     }
-    relayed.record(json!({ "session": "a", "intent_declared": { "declared_purpose": "invoices" } })).await;
-    assert_eq!(ask(&relayed, query("b", "invoices", json!({ "parent_session": "a" }))).await, (200, true));
-    fs::write(&relayed.relay.config, format!("{config}purpose = \"invoices\"\n")).unwrap();
+    relayed
+        .record(json!({ "session": "a", "intent_declared": { "declared_purpose": "invoices" } }))
+        .await;
+    assert_eq!(
+        ask(
+            &relayed,
+            query("b", "invoices", json!({ "parent_session": "a" }))
+        )
+        .await,
+        (200, true)
+    );
+    fs::write(
+        &relayed.relay.config,
+        format!("{config}purpose = \"invoices\"\n"),
+    )
+    .unwrap();
     relayed.relay.restart();
-    assert_eq!(ask(&relayed, query("c", "salaries", json!({}))).await, (200, false));
-    assert_eq!(ask(&relayed, query("d", "salaries", json!({ "purpose": "anything" }))).await, (403, false));
-    assert_eq!(ask(&relayed, query("e", "invoices", json!({ "credential": {} }))).await, (400, false));
+    assert_eq!(
+        ask(&relayed, query("c", "salaries", json!({}))).await,
+        (200, false)
+    );
+    assert_eq!(
+        ask(
+            &relayed,
+            query("d", "salaries", json!({ "purpose": "anything" }))
+        )
+        .await,
+        (403, false)
+    );
+    assert_eq!(
+        ask(
+            &relayed,
+            query("e", "invoices", json!({ "credential": {} }))
+        )
+        .await,
+        (400, false)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,21 +188,62 @@ async fn a_proposed_purpose_has_room_for_the_period_and_its_command_declares_it(
     let (relayed, none) = (office(""), Value::Null);
     let pay = |session: &str, amount: u32| json!({ "session": session, "tool": "pay", "arguments": { "amount": amount } });
     relayed.run(pay("s", 20), &none).await;
-    relayed.run(query("child", "orders/17", json!({ "parent_session": "s", "agent": "helper" })), &none).await;
-    assert_eq!(relayed.run(query("child", "orders/17", json!({})), &none).await["go"], true, "the session keeps its agent");
-    let later = relayed.run(query("t", "salaries", json!({})), &none).await;
-    let proposal =
-        relayed.kit.json(&["agent", "purpose", "propose", "agent-1", "--tenant", TENANT, "--to", later["index"].as_str().unwrap()]);
+    relayed
+        .run(
+            query(
+                "child",
+                "orders/17",
+                json!({ "parent_session": "s", "agent": "helper" }),
+            ),
+            &none,
+        )
+        .await;
     assert_eq!(
-        (&proposal["stopped"][0]["index"], &proposal["stopped"][0]["limits"]),
+        relayed
+            .run(query("child", "orders/17", json!({})), &none)
+            .await["go"],
+        true,
+        "the session keeps its agent"
+    );
+    let later = relayed.run(query("t", "salaries", json!({})), &none).await;
+    let proposal = relayed.kit.json(&[
+        "agent",
+        "purpose",
+        "propose",
+        "agent-1",
+        "--tenant",
+        TENANT,
+        "--to",
+        later["index"].as_str().unwrap(),
+    ]);
+    assert_eq!(
+        (
+            &proposal["stopped"][0]["index"],
+            &proposal["stopped"][0]["limits"]
+        ),
         (&later["index"], &json!(["resource"])),
         "{proposal}"
     );
-    let command =
-        "proofline agent purpose declare agent-1 --tenant acme --tool pay --tool query --resource 'db://orders/*' --amount-max 2000";
+    let command = "proofline agent purpose declare agent-1 --tenant acme --tool pay --tool query \
+                   --resource 'db://orders/*' --amount-max 2000";
     assert_eq!(proposal["command"], command);
     let signer = relayed.kit.signer("alice");
-    relayed.kit.json(&command.split(' ').skip(1).map(|word| word.trim_matches('\'')).chain(["--signer", &signer]).collect::<Vec<_>>());
-    assert_eq!(relayed.run(query("u", "orders/18", json!({ "purpose": "agent-1" })), &none).await["go"], true);
+    relayed.kit.json(
+        &command
+            .split(' ')
+            .skip(1)
+            .map(|word| word.trim_matches('\''))
+            .chain(["--signer", &signer])
+            .collect::<Vec<_>>(),
+    );
+    assert_eq!(
+        relayed
+            .run(
+                query("u", "orders/18", json!({ "purpose": "agent-1" })),
+                &none
+            )
+            .await["go"],
+        true
+    );
     assert_eq!(relayed.run(pay("u", 21), &none).await["verdict"], "deny");
 }

@@ -20,7 +20,8 @@ use super::RelayFixture;
 
 const DONE: &str = r#"{"resultType":"complete","content":[]}"#;
 
-/// A relay with the servers `one`, `two`, `moved` and `oauth`. They give the queued results in turn, each as JSON or as an event.
+/// A relay with the servers `one`, `two`, `moved` and `oauth`. They give the queued results in
+/// turn, each as JSON or as an event.
 struct Proxied {
     relayed: RelayFixture,
     results: Arc<Mutex<VecDeque<(String, bool)>>>,
@@ -29,44 +30,97 @@ struct Proxied {
 impl Proxied {
     async fn found() -> Self {
         let rules = recording("outside.cedar").display().to_string();
-        let mut relayed = RelayFixture::with_rules(&[&rules], &format!("tools = [{:?}]", recording("outside.toml")));
+        let mut relayed = RelayFixture::with_rules(
+            &[&rules],
+            &format!("tools = [{:?}]", recording("outside.toml")),
+        );
         let results = Arc::new(Mutex::new(VecDeque::<(String, bool)>::new()));
         let queued = Arc::clone(&results);
         let answer = async move |_: Bytes| {
             let (result, is_event) = queued.lock().unwrap().pop_front().unwrap();
             let message = format!(r#"{{"jsonrpc":"2.0","result":{result},"id":1}}"#);
-            let (kind, body) = if is_event { ("text/event-stream", format!("data: {message}\n\n")) } else { ("application/json", message) };
-            Response::builder().header("content-type", kind).body(body).unwrap()
+            let (kind, body) = if is_event {
+                ("text/event-stream", format!("data: {message}\n\n"))
+            } else {
+                ("application/json", message)
+            };
+            Response::builder()
+                .header("content-type", kind)
+                .body(body)
+                .unwrap()
         };
         let challenge = async || {
-            Response::builder().status(401).header("www-authenticate", "Bearer resource_metadata=\"x\"").body(String::new()).unwrap()
+            Response::builder()
+                .status(401)
+                .header("www-authenticate", "Bearer resource_metadata=\"x\"")
+                .body(String::new())
+                .unwrap()
         };
-        let routes =
-            Router::new().route("/moved", post(async || Redirect::temporary("/one"))).route("/oauth", post(challenge)).fallback(answer);
+        let routes = Router::new()
+            .route("/moved", post(async || Redirect::temporary("/one")))
+            .route("/oauth", post(challenge))
+            .fallback(answer);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = |name| {
-            format!("\n[[mcp]]\nname = \"{name}\"\ntenant = \"{TENANT}\"\nurl = \"http://{}/{name}\"\n", listener.local_addr().unwrap())
+            format!(
+                "\n[[mcp]]\nname = \"{name}\"\ntenant = \"{TENANT}\"\nurl = \"http://{}/{name}\"\n",
+                listener.local_addr().unwrap()
+            )
         };
         let servers = ["one", "two", "moved", "oauth"].map(server).concat();
         tokio::spawn(async move { axum::serve(listener, routes).await });
-        fs::write(&relayed.config, fs::read_to_string(&relayed.config).unwrap() + &servers).unwrap();
+        fs::write(
+            &relayed.config,
+            fs::read_to_string(&relayed.config).unwrap() + &servers,
+        )
+        .unwrap();
         relayed.relay.restart();
         Self { relayed, results }
     }
 
     /// Returns `Ok` if the request reached the server, and otherwise the proxy's response.
-    async fn send(&self, server: &str, headers: &str, method: &str, mut params: Value, result: (&str, bool)) -> Result<(), String> {
+    async fn send(
+        &self,
+        server: &str,
+        headers: &str,
+        method: &str,
+        mut params: Value,
+        result: (&str, bool),
+    ) -> Result<(), String> {
         params["_meta"]["io.modelcontextprotocol/protocolVersion"] = "2026-07-28".into();
-        self.results.lock().unwrap().push_back((result.0.to_owned(), result.1));
+        self.results
+            .lock()
+            .unwrap()
+            .push_back((result.0.to_owned(), result.1));
         let token = fs::read_to_string(&self.relayed.token).unwrap();
-        let head = format!("POST /mcp/{server} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n{headers}");
-        let (_, body) =
-            http(self.relayed.address, &head, &json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params }).to_string()).await;
-        self.results.lock().unwrap().pop_front().map_or(Ok(()), |_| Err(body))
+        let head = format!(
+            "POST /mcp/{server} HTTP/1.1\r\n\
+             Host: localhost\r\n\
+             Authorization: Bearer {token}\r\n\
+             {headers}"
+        );
+        let (_, body) = http(
+            self.relayed.address,
+            &head,
+            &json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params }).to_string(),
+        )
+        .await;
+        self.results
+            .lock()
+            .unwrap()
+            .pop_front()
+            .map_or(Ok(()), |_| Err(body))
     }
 
-    async fn call(&self, server: &str, headers: &str, params: Value, result: &str) -> Result<(), String> {
-        self.send(server, headers, "tools/call", params, (result, false)).await
+    async fn call(
+        &self,
+        server: &str,
+        headers: &str,
+        params: Value,
+        result: &str,
+    ) -> Result<(), String> {
+        self.send(server, headers, "tools/call", params, (result, false))
+            .await
     }
 }
 
@@ -74,24 +128,69 @@ impl Proxied {
 async fn every_form_of_a_result_counts_as_a_read() {
     let proxied = Proxied::found().await;
     let unreadable = json!({ "name": "not JSON", "tool": "read_inbox", "result": r#"{"content":[],"score":NaN}"# });
-    for (number, case) in outside_cases("results").into_iter().chain([unreadable]).enumerate() {
-        let (session, result) = (format!("Proofline-Session: s-{number}\r\n"), case["result"].as_str().unwrap());
-        proxied.send("one", &session, "tools/call", json!({ "name": case["tool"] }), (result, case["sse"] == true)).await.unwrap();
+    for (number, case) in outside_cases("results")
+        .into_iter()
+        .chain([unreadable])
+        .enumerate()
+    {
+        let (session, result) = (
+            format!("Proofline-Session: s-{number}\r\n"),
+            case["result"].as_str().unwrap(),
+        );
+        proxied
+            .send(
+                "one",
+                &session,
+                "tools/call",
+                json!({ "name": case["tool"] }),
+                (result, case["sse"] == true),
+            )
+            .await
+            .unwrap();
         if let Some(task) = case["task"].as_str() {
             let id = serde_json::from_str::<Value>(task).unwrap()["taskId"].clone();
-            proxied.send("one", &session, "tasks/get", json!({ "taskId": id }), (task, false)).await.unwrap();
+            proxied
+                .send(
+                    "one",
+                    &session,
+                    "tasks/get",
+                    json!({ "taskId": id }),
+                    (task, false),
+                )
+                .await
+                .unwrap();
         }
-        let sent = proxied.call("one", &session, json!({ "name": "send_mail" }), DONE).await;
-        assert!(sent.is_err_and(|refusal| refusal.contains("read-then-send")), "{}", case["name"]);
+        let sent = proxied
+            .call("one", &session, json!({ "name": "send_mail" }), DONE)
+            .await;
+        assert!(
+            sent.is_err_and(|refusal| refusal.contains("read-then-send")),
+            "{}",
+            case["name"]
+        );
     }
     for case in outside_cases("amounts") {
         let request = json!({ "session": "pay", "tool": "refund", "arguments": serde_json::from_str::<Value>(case["arguments"].as_str().unwrap()).unwrap() });
-        assert_eq!(proxied.relayed.run(request, &Value::Null).await["go"], case["go"], "{}", case["name"]);
+        assert_eq!(
+            proxied.relayed.run(request, &Value::Null).await["go"],
+            case["go"],
+            "{}",
+            case["name"]
+        );
     }
     for case in outside_cases("exports") {
         let body = serde_json::from_str(case["body"].as_str().unwrap()).unwrap();
         assert_eq!(
-            proxied.relayed.call_as("POST", case["path"].as_str().unwrap(), &body, "Content-Type: application/json\r\n").await.0,
+            proxied
+                .relayed
+                .call_as(
+                    "POST",
+                    case["path"].as_str().unwrap(),
+                    &body,
+                    "Content-Type: application/json\r\n"
+                )
+                .await
+                .0,
             200
         );
     }
@@ -100,22 +199,57 @@ async fn every_form_of_a_result_counts_as_a_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stateless_session_is_a_trace_or_a_busy_stretch_of_one_person_across_servers() {
     let mut proxied = Proxied::found().await;
-    let traced =
-        outside_cases("conversations").into_iter().map(|case| (json!({ "traceparent": case["traceparent"] }), case["then_at"].clone()));
+    let traced = outside_cases("conversations").into_iter().map(|case| {
+        (
+            json!({ "traceparent": case["traceparent"] }),
+            case["then_at"].clone(),
+        )
+    });
     for (meta, then_at) in traced.chain([(json!({}), "two".into())]) {
-        let (params, then_at) = (|tool: &str| json!({ "name": tool, "_meta": meta }), then_at.as_str().unwrap());
-        proxied.call(then_at, "", params("send_mail"), DONE).await.unwrap();
-        proxied.call("one", "", params("read_inbox"), DONE).await.unwrap();
-        proxied.call(then_at, "Proofline-Subject: lee\r\n", params("send_mail"), DONE).await.unwrap();
+        let (params, then_at) = (
+            |tool: &str| json!({ "name": tool, "_meta": meta }),
+            then_at.as_str().unwrap(),
+        );
+        proxied
+            .call(then_at, "", params("send_mail"), DONE)
+            .await
+            .unwrap();
+        proxied
+            .call("one", "", params("read_inbox"), DONE)
+            .await
+            .unwrap();
+        proxied
+            .call(
+                then_at,
+                "Proofline-Subject: lee\r\n",
+                params("send_mail"),
+                DONE,
+            )
+            .await
+            .unwrap();
         proxied.relayed.restart_when_idle().await;
-        assert!(proxied.call(then_at, "Proofline-Subject: you\r\n", params("send_mail"), DONE).await.is_err(), "{meta}");
+        assert!(
+            proxied
+                .call(
+                    then_at,
+                    "Proofline-Subject: you\r\n",
+                    params("send_mail"),
+                    DONE
+                )
+                .await
+                .is_err(),
+            "{meta}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn further_rounds_run_on_one_approval_with_the_same_arguments_and_each_state_once() {
     let proxied = Proxied::found().await;
-    let (session, case) = ("Proofline-Session: s\r\n", outside_cases("rounds").pop().unwrap());
+    let (session, case) = (
+        "Proofline-Session: s\r\n",
+        outside_cases("rounds").pop().unwrap(),
+    );
     let round = |id: u32, state: &str| {
         let params = json!({ "name": "close_account", "arguments": { "id": id } });
         if state.is_empty() {
@@ -128,30 +262,92 @@ async fn further_rounds_run_on_one_approval_with_the_same_arguments_and_each_sta
         json!({ "resultType": "input_required", "inputRequests": case["asks"]["inputRequests"], "requestState": state }).to_string()
     };
     let approve = async |id: u32| {
-        let refusal = proxied.call("one", session, round(id, ""), DONE).await.unwrap_err();
-        let index: String = refusal.split_once("approval grant ").unwrap().1.chars().take_while(char::is_ascii_digit).collect();
-        proxied.relayed.kit.sign("rita", &["approval", "grant", &index, "--reason", "a test"]);
-        proxied.call("one", session, round(id, ""), &asks("first")).await.unwrap();
+        let refusal = proxied
+            .call("one", session, round(id, ""), DONE)
+            .await
+            .unwrap_err();
+        let index: String = refusal
+            .split_once("approval grant ")
+            .unwrap()
+            .1
+            .chars()
+            .take_while(char::is_ascii_digit)
+            .collect();
+        proxied
+            .relayed
+            .kit
+            .sign("rita", &["approval", "grant", &index, "--reason", "a test"]);
+        proxied
+            .call("one", session, round(id, ""), &asks("first"))
+            .await
+            .unwrap();
     };
     approve(1).await;
-    for (server, params) in [("one", round(2, "first")), ("one", round(1, "forged")), ("two", round(1, "first"))] {
-        assert!(proxied.call(server, session, params.clone(), DONE).await.is_err(), "{params}");
+    for (server, params) in [
+        ("one", round(2, "first")),
+        ("one", round(1, "forged")),
+        ("two", round(1, "first")),
+    ] {
+        assert!(
+            proxied
+                .call(server, session, params.clone(), DONE)
+                .await
+                .is_err(),
+            "{params}"
+        );
     }
-    proxied.call("one", session, round(1, "first"), &asks("second")).await.unwrap();
-    assert!(proxied.call("one", session, round(1, "first"), DONE).await.is_err(), "the state is used");
-    proxied.call("one", session, round(1, "second"), DONE).await.unwrap();
-    assert!(proxied.call("one", session, round(1, ""), DONE).await.is_err(), "a further call needs a new approval");
+    proxied
+        .call("one", session, round(1, "first"), &asks("second"))
+        .await
+        .unwrap();
+    assert!(
+        proxied
+            .call("one", session, round(1, "first"), DONE)
+            .await
+            .is_err(),
+        "the state is used"
+    );
+    proxied
+        .call("one", session, round(1, "second"), DONE)
+        .await
+        .unwrap();
+    assert!(
+        proxied
+            .call("one", session, round(1, ""), DONE)
+            .await
+            .is_err(),
+        "a further call needs a new approval"
+    );
 
     approve(3).await;
-    proxied.relayed.kit.sign("rita", &["contain", "agent", "agent-1", "--reason", "a test"]);
-    assert!(proxied.call("one", session, round(3, "first"), DONE).await.is_err(), "a contained agent gets no further round");
+    proxied.relayed.kit.sign(
+        "rita",
+        &["contain", "agent", "agent-1", "--reason", "a test"],
+    );
+    assert!(
+        proxied
+            .call("one", session, round(3, "first"), DONE)
+            .await
+            .is_err(),
+        "a contained agent gets no further round"
+    );
     for case in outside_cases("contained") {
         let send = async |headers| {
             proxied
-                .send("one", headers, case["method"].as_str().unwrap(), case["params"].clone(), (case["result"].as_str().unwrap(), false))
+                .send(
+                    "one",
+                    headers,
+                    case["method"].as_str().unwrap(),
+                    case["params"].clone(),
+                    (case["result"].as_str().unwrap(), false),
+                )
                 .await
         };
-        assert!(send("").await.is_err() && send("Proofline-Agent: other\r\n").await.is_ok(), "{}", case["name"]);
+        assert!(
+            send("").await.is_err() && send("Proofline-Agent: other\r\n").await.is_ok(),
+            "{}",
+            case["name"]
+        );
     }
     assert!(format!("{:?}", proxied.relayed.kit.events()).contains("uri: \"crm://customers/7\""));
 }
@@ -159,6 +355,15 @@ async fn further_rounds_run_on_one_approval_with_the_same_arguments_and_each_sta
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redirect_is_followed_and_oauth_is_explained() {
     let proxied = Proxied::found().await;
-    proxied.call("moved", "", json!({ "name": "note" }), DONE).await.unwrap();
-    assert!(proxied.call("oauth", "", json!({ "name": "note" }), DONE).await.unwrap_err().contains("does not support OAuth"));
+    proxied
+        .call("moved", "", json!({ "name": "note" }), DONE)
+        .await
+        .unwrap();
+    assert!(
+        proxied
+            .call("oauth", "", json!({ "name": "note" }), DONE)
+            .await
+            .unwrap_err()
+            .contains("does not support OAuth")
+    );
 }

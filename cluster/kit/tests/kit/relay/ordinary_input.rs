@@ -29,16 +29,49 @@ async fn a_call_is_explained_without_being_recorded_and_mistakes_are_named() {
         ])
     };
     let stopped = explain("cd .. && rm -rf shop");
-    assert!(stopped.contains("DENY") && stopped.contains("code-destroys"), "{stopped}");
+    assert!(
+        stopped.contains("DENY") && stopped.contains("code-destroys"),
+        "{stopped}"
+    );
     assert!(explain("rm -rf build").contains("ALLOW"));
-    assert!(!relayed.kit.text(&["session", "list", "--tenant", "example"]).contains("example"));
+    assert!(
+        !relayed
+            .kit
+            .text(&["session", "list", "--tenant", "example"])
+            .contains("example")
+    );
 
-    let checked = relayed.kit.text(&["rules", "check", &relayed.kit.write("rules.cedar", NEVER_MATCHES)]);
-    assert!(checked.contains("rule typo: `environment` is never \"Production\": its values are development"), "{checked}");
+    let checked = relayed.kit.text(&[
+        "rules",
+        "check",
+        &relayed.kit.write("rules.cedar", NEVER_MATCHES),
+    ]);
+    assert!(
+        checked.contains(
+            "rule typo: `environment` is never \"Production\": its values are development"
+        ),
+        "{checked}"
+    );
 
-    relayed.call("POST", "/v1/ask", &json!({ "session": "s", "tool": "mcp__GitHub__get_me", "timeout_ms": 30_000 })).await;
+    relayed
+        .call(
+            "POST",
+            "/v1/ask",
+            &json!({ "session": "s", "tool": "mcp__GitHub__get_me", "timeout_ms": 30_000 }),
+        )
+        .await;
     let contain = |id| {
-        relayed.kit.text(&["contain", "server", id, "--tenant", TENANT, "--reason", "a test", "--signer", &relayed.kit.signer("rita")])
+        relayed.kit.text(&[
+            "contain",
+            "server",
+            id,
+            "--tenant",
+            TENANT,
+            "--reason",
+            "a test",
+            "--signer",
+            &relayed.kit.signer("rita"),
+        ])
     };
     assert!(contain("github").contains("no server with this id"));
     assert!(!contain("GitHub").contains("no server with this id"));
@@ -52,11 +85,21 @@ async fn text_is_shown_as_written_and_errors_name_their_cause() {
         relayed.call("POST", "/v1/ask", &request).await.1
     };
     let message = ask(&"s".repeat(300)).await["message"].to_string();
-    assert!(message.contains("session_id") && message.contains("256 bytes"), "{message}");
+    assert!(
+        message.contains("session_id") && message.contains("256 bytes"),
+        "{message}"
+    );
 
     for session in ["ग्राहक-7", r"CORP\dana"] {
         assert_eq!(ask(session).await["go"], true);
-        let listed = relayed.kit.text(&["session", "list", "--tenant", TENANT, "--happened-from", "yesterday"]);
+        let listed = relayed.kit.text(&[
+            "session",
+            "list",
+            "--tenant",
+            TENANT,
+            "--happened-from",
+            "yesterday",
+        ]);
         assert!(listed.contains(session), "{listed}");
     }
 }

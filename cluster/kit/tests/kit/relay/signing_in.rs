@@ -1,4 +1,5 @@
-//! A rule asks that the person signs in again: only the relay of the identity team can say that they did.
+//! A rule asks that the person signs in again: only the relay of the identity team can say that
+//! they did.
 
 use std::fs;
 
@@ -25,8 +26,15 @@ fn base64(of: &Value) -> String {
 /// An ID token, as the provider gives it to a person who signed in so many seconds ago.
 fn token(key: &SigningKey, person: &str, ago_s: u64) -> String {
     let claims = json!({ "iss": ISSUER, "aud": "proofline", "sub": person, "exp": now_s() + 600, "auth_time": now_s() - ago_s });
-    let signed = format!("{}.{}", base64(&json!({ "alg": "EdDSA", "kid": "first" })), base64(&claims));
-    format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes()).to_bytes()))
+    let signed = format!(
+        "{}.{}",
+        base64(&json!({ "alg": "EdDSA", "kid": "first" })),
+        base64(&claims)
+    );
+    format!(
+        "{signed}.{}",
+        BASE64_URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes()).to_bytes())
+    )
 }
 
 /// Adds to the one caller of a relay, and then to its whole configuration.
@@ -39,39 +47,65 @@ fn configure(relay: &PlannedRelay, lines: &str) {
 async fn a_step_up_is_cleared_by_the_person_and_only_over_the_identity_teams_relay() {
     let kit = ruled();
     let key = SigningKey::from_bytes(&[7; 32]);
-    let team = RelaySettings { name: "identity-team", vantage: Vantage::IdpObserved, ..Default::default() };
+    let team = RelaySettings {
+        name: "identity-team",
+        vantage: Vantage::IdpObserved,
+        ..Default::default()
+    };
     let team = kit.plan_relay(team);
     let public = BASE64_URL_SAFE_NO_PAD.encode(key.verifying_key().as_bytes());
     let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "kid": "first", "x": public }] });
     fs::write(team.config.with_file_name("keys.json"), keys.to_string()).unwrap();
-    configure(&team, &format!("[[identity]]\nissuer = \"{ISSUER}\"\naudience = \"proofline\"\nkeys = \"keys.json\"\n"));
+    configure(
+        &team,
+        &format!(
+            "[[identity]]\nissuer = \"{ISSUER}\"\naudience = \"proofline\"\nkeys = \"keys.json\"\n"
+        ),
+    );
     let team = Relay::start(team);
 
     let passes_on = format!(
-        "sign_in = \"https://login.acme.example\"\nidentity_team = {{ relay = \"http://{}\", token_file = {:?} }}",
+        "sign_in = \"https://login.acme.example\"\n\
+         identity_team = {{ relay = \"http://{}\", token_file = {:?} }}",
         team.address, team.token
     );
-    let relay = kit.plan_relay(RelaySettings { lines: &passes_on, ..Default::default() });
+    let relay = kit.plan_relay(RelaySettings {
+        lines: &passes_on,
+        ..Default::default()
+    });
     configure(&relay, "");
     let relay = Relay::start(relay);
 
     let ask = async || {
-        let question = json!({ "id": "p", "session": "run-1", "agent": "payroll-7", "tool": "pay_all" });
+        let question =
+            json!({ "id": "p", "session": "run-1", "agent": "payroll-7", "tool": "pay_all" });
         relay.call("POST", "/v1/ask", &question).await.1
     };
     let asked = ask().await;
-    assert_eq!((&asked["go"], &asked["verdict"]), (&false.into(), &"step_up".into()), "{asked}");
+    assert_eq!(
+        (&asked["go"], &asked["verdict"]),
+        (&false.into(), &"step_up".into()),
+        "{asked}"
+    );
     assert_eq!(asked["sign_in"], "https://login.acme.example");
 
     let claim = json!({ "events": [{ "session": "run-1", "agent": "payroll-7", "step_up_cleared": { "acr": "mfa" } }] });
-    assert_eq!(relay.call("POST", "/v1/events", &claim).await.0, 400, "an agent cannot say so");
+    assert_eq!(
+        relay.call("POST", "/v1/events", &claim).await.0,
+        400,
+        "an agent cannot say so"
+    );
     let sign_in = async |token: String| {
         let body = json!({ "session": "run-1", "agent": "payroll-7", "token": token });
         relay.call("POST", "/v1/sign-in", &body).await
     };
     let cases = [
         (token(&key, "you", 400), 400, "invalid"),
-        (token(&SigningKey::from_bytes(&[8; 32]), "you", 0), 400, "invalid"),
+        (
+            token(&SigningKey::from_bytes(&[8; 32]), "you", 0),
+            400,
+            "invalid",
+        ),
         (token(&key, "somebody-else", 0), 422, "rejected"),
     ];
     for (token, status, error) in cases {
@@ -81,5 +115,9 @@ async fn a_step_up_is_cleared_by_the_person_and_only_over_the_identity_teams_rel
     }
     let (status, said) = sign_in(token(&key, "you", 0)).await;
     assert_eq!((status, &said["logged"]), (202, &true.into()), "{said}");
-    assert_eq!(ask().await["go"], true, "the same question has another answer now");
+    assert_eq!(
+        ask().await["go"],
+        true,
+        "the same question has another answer now"
+    );
 }

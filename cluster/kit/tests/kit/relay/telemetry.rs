@@ -11,16 +11,47 @@ use super::RelayFixture;
 async fn a_sub_agent_has_the_session_of_its_hooks_and_a_foreign_agent_is_refused() {
     let mut relayed = RelayFixture::ruled("agent_within_s = 1\n");
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
-    fs::write(&relayed.relay.config, config.replace(r#"["agent-1", "*"]"#, r#"["dana-code"]"#)).unwrap();
+    fs::write(
+        &relayed.relay.config,
+        config.replace(r#"["agent-1", "*"]"#, r#"["dana-code"]"#),
+    )
+    .unwrap();
     relayed.relay.restart();
     let heard = json!({ "hook_event_name": "PreToolUse", "session_id": "s", "agent_id": "a1", "tool_name": "search", "tool_use_id": "t" });
-    assert_eq!(relayed.call("POST", "/v1/hooks/claude-code", &heard).await, (200, json!({})));
+    assert_eq!(
+        relayed.call("POST", "/v1/hooks/claude-code", &heard).await,
+        (200, json!({}))
+    );
 
-    let mut call =
-        span(2, 1, &[("session.id", "s"), ("agent_id", "a1"), ("tool_name", "search"), ("tool_use_id", "t"), ("success", "true")]);
+    let mut call = span(
+        2,
+        1,
+        &[
+            ("session.id", "s"),
+            ("agent_id", "a1"),
+            ("tool_name", "search"),
+            ("tool_use_id", "t"),
+            ("success", "true"),
+        ],
+    );
     call["name"] = "claude_code.tool".into();
-    let foreign = span(3, 0, &[("gen_ai.operation.name", "invoke_agent"), ("gen_ai.agent.name", "payer")]);
+    let foreign = span(
+        3,
+        0,
+        &[
+            ("gen_ai.operation.name", "invoke_agent"),
+            ("gen_ai.agent.name", "payer"),
+        ],
+    );
     let (status, answer) = relayed.export(&[call, foreign]).await;
-    assert_eq!((status, &answer["partialSuccess"]["rejectedSpans"]), (200, &"1".into()), "{answer}");
-    relayed.until("telemetry names the hook's report", |it| it.kit.session("s/a1").to_string().contains("same_call_as")).await;
+    assert_eq!(
+        (status, &answer["partialSuccess"]["rejectedSpans"]),
+        (200, &"1".into()),
+        "{answer}"
+    );
+    relayed
+        .until("telemetry names the hook's report", |it| {
+            it.kit.session("s/a1").to_string().contains("same_call_as")
+        })
+        .await;
 }

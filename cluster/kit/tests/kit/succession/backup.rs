@@ -8,7 +8,9 @@ use std::{
     time::Duration,
 };
 
-use proofline_client::{Backup, BackupReport, BackupUpdateError, Client, ErrorKind, OperationError as _, RetryPolicy};
+use proofline_client::{
+    Backup, BackupReport, BackupUpdateError, Client, ErrorKind, OperationError as _, RetryPolicy,
+};
 use proofline_cluster::TENANT;
 use proofline_kit::{
     Kit, REGISTRARS, expect, files,
@@ -19,7 +21,8 @@ use proofline_kit::{
 use proofline_proto::logs;
 use proofline_verifier::{Policy, VerifiedCheckpoint};
 
-/// A backup that is brought to the same checkpoint again and again, so that a repair must give the same bytes.
+/// A backup that is brought to the same checkpoint again and again, so that a repair must give the
+/// same bytes.
 struct BackupFixture {
     kit: Kit,
     root: PathBuf,
@@ -46,36 +49,72 @@ impl BackupFixture {
     }
 
     async fn at_newest(kit: Kit, policy: &Path) -> Self {
-        let (client, policy) = (kit.client("auditor"), Policy::parse(&fs::read(policy).unwrap()).unwrap());
+        let (client, policy) = (
+            kit.client("auditor"),
+            Policy::parse(&fs::read(policy).unwrap()).unwrap(),
+        );
         kit.publish();
         client.learn_logs().await.unwrap();
         let note = client.checkpoint().await.unwrap();
-        Self { root: kit.plan().root.join("backup"), to: policy.verify_checkpoint(&note).unwrap(), kit, client, policy, note }
+        Self {
+            root: kit.plan().root.join("backup"),
+            to: policy.verify_checkpoint(&note).unwrap(),
+            kit,
+            client,
+            policy,
+            note,
+        }
     }
 
     async fn update(&self, reread_bytes: u64) -> Result<BackupReport, BackupUpdateError> {
         let _publishing = self.kit.keep_publishing();
         let backup = Backup::at(&self.root).rereading(reread_bytes);
-        backup.update(&self.client, &self.policy, (&self.to, &self.note), &[], |_, _| ()).await
+        backup
+            .update(
+                &self.client,
+                &self.policy,
+                (&self.to, &self.note),
+                &[],
+                |_, _| (),
+            )
+            .await
     }
 
     /// Returns the files that the offline check names.
     fn check(&self) -> Vec<String> {
-        let found = Backup::at(&self.root).check(Some(&self.policy), |_, _| ()).unwrap();
+        let found = Backup::at(&self.root)
+            .check(Some(&self.policy), |_, _| ())
+            .unwrap();
         assert!(found.untrusted.is_none(), "{found:?}");
         [found.damaged, found.missing].concat()
     }
 
-    /// Returns all files but the locks. Inventories have no content here, because each run changes them.
+    /// Returns all files but the locks. Inventories have no content here, because each run changes
+    /// them.
     fn files(&self) -> BTreeMap<String, Vec<u8>> {
         let (mut files, mut folders) = (BTreeMap::new(), vec![self.root.clone()]);
         while let Some(folder) = folders.pop() {
-            for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with(".lock")) {
+            for path in fs::read_dir(folder)
+                .unwrap()
+                .map(|entry| entry.unwrap().path())
+                .filter(|path| !path.ends_with(".lock"))
+            {
                 if path.is_dir() {
                     folders.push(path);
                 } else {
-                    let content = if path.ends_with("inventory") { Vec::new() } else { fs::read(&path).unwrap() };
-                    files.insert(path.strip_prefix(&self.root).unwrap().to_str().unwrap().to_owned(), content);
+                    let content = if path.ends_with("inventory") {
+                        Vec::new()
+                    } else {
+                        fs::read(&path).unwrap()
+                    };
+                    files.insert(
+                        path.strip_prefix(&self.root)
+                            .unwrap()
+                            .to_str()
+                            .unwrap()
+                            .to_owned(),
+                        content,
+                    );
                 }
             }
         }
@@ -84,7 +123,10 @@ impl BackupFixture {
 
     fn stop_node(&mut self) {
         self.kit.stop_node();
-        self.client = self.client.with_retry(RetryPolicy { within: Duration::from_millis(100), attempt: Duration::from_millis(100) });
+        self.client = self.client.with_retry(RetryPolicy {
+            within: Duration::from_millis(100),
+            attempt: Duration::from_millis(100),
+        });
     }
 }
 
@@ -97,7 +139,11 @@ async fn every_file_is_repaired_to_the_same_bytes_after_any_damage() {
         for damage in [Damage::Removed, Damage::Truncated, Damage::MiddleBit] {
             damage.apply(&fixture.root.join(file));
             assert_eq!(fixture.check(), [file.as_str()], "{damage:?}");
-            assert_eq!(fixture.update(Backup::REREAD_BYTES).await.unwrap().repaired, [file.as_str()], "{damage:?}");
+            assert_eq!(
+                fixture.update(Backup::REREAD_BYTES).await.unwrap().repaired,
+                [file.as_str()],
+                "{damage:?}"
+            );
             assert!(fixture.files() == intact, "{file}, {damage:?}");
         }
     }
@@ -113,12 +159,22 @@ async fn every_file_is_repaired_to_the_same_bytes_after_any_damage() {
 async fn without_an_inventory_the_whole_log_is_verified_and_only_the_damaged_bundle_is_fetched() {
     let fixture = BackupFixture::of_two_logs().await;
     let intact = fixture.files();
-    for (file, fetched) in [("archive/tile/entries/001", 256), ("archive/tile/0/000", 0), ("signatures/0/0/000000", 0), ("genesis.bin", 0)]
-    {
+    for (file, fetched) in [
+        ("archive/tile/entries/001", 256),
+        ("archive/tile/0/000", 0),
+        ("signatures/0/0/000000", 0),
+        ("genesis.bin", 0),
+    ] {
         Damage::Removed.apply(&fixture.root.join("signatures/0/inventory"));
         Damage::MiddleBit.apply(&fixture.root.join(file));
         let report = fixture.update(0).await.unwrap();
-        assert_eq!((report.repaired, report.fetched_entries), (vec![file.to_owned(), "signatures/0/inventory".to_owned()], fetched));
+        assert_eq!(
+            (report.repaired, report.fetched_entries),
+            (
+                vec![file.to_owned(), "signatures/0/inventory".to_owned()],
+                fetched
+            )
+        );
         assert!(fixture.files() == intact, "{file}");
     }
 }
@@ -128,18 +184,30 @@ async fn runs_take_turns_in_rereading_until_every_file_was_read() {
     let fixture = BackupFixture::of_two_logs().await;
     let intact = fixture.files();
     let bundles = ["archive/tile/entries/000", "archive/tile/entries/001"];
-    let (total, budget) = (intact.values().map(Vec::len).sum::<usize>() as u64, intact[bundles[0]].len() as u64 / 2);
+    let (total, budget) = (
+        intact.values().map(Vec::len).sum::<usize>() as u64,
+        intact[bundles[0]].len() as u64 / 2,
+    );
     let all = fixture.update(u64::MAX).await.unwrap();
-    assert_eq!((all.files, all.bytes, all.reread_bytes, all.written_bytes), (intact.len() as u64 - 2, total, total, 0));
+    assert_eq!(
+        (all.files, all.bytes, all.reread_bytes, all.written_bytes),
+        (intact.len() as u64 - 2, total, total, 0)
+    );
 
     Damage::MiddleBit.apply(&fixture.root.join(bundles[1]));
     let sizes_only = fixture.update(0).await.unwrap();
-    assert!(sizes_only.repaired.is_empty() && sizes_only.reread_bytes < budget, "{sizes_only:?}");
+    assert!(
+        sizes_only.repaired.is_empty() && sizes_only.reread_bytes < budget,
+        "{sizes_only:?}"
+    );
     let mut repaired = Vec::new();
     for _ in 0..total.div_ceil(budget) {
         repaired.push(fixture.update(budget).await.unwrap().repaired);
     }
-    assert!(repaired[0].is_empty(), "the first run stops before the second bundle: {repaired:?}");
+    assert!(
+        repaired[0].is_empty(),
+        "the first run stops before the second bundle: {repaired:?}"
+    );
     assert_eq!(repaired.concat(), [bundles[1]]);
     assert!(fixture.files() == intact);
 }
@@ -149,7 +217,12 @@ async fn without_a_node_what_can_be_derived_is_repaired_and_the_rest_fails_every
     let mut fixture = BackupFixture::of_two_logs().await;
     let intact = fixture.files();
     fixture.stop_node();
-    for file in ["archive/checkpoint", "archive/tile/0/000", "genesis.bin", "signatures/0/head"] {
+    for file in [
+        "archive/checkpoint",
+        "archive/tile/0/000",
+        "genesis.bin",
+        "signatures/0/head",
+    ] {
         Damage::Removed.apply(&fixture.root.join(file));
     }
     assert_eq!(fixture.update(0).await.unwrap().repaired.len(), 4);
@@ -159,7 +232,10 @@ async fn without_a_node_what_can_be_derived_is_repaired_and_the_rest_fails_every
     Damage::MiddleBit.apply(&fixture.root.join(bundle));
     for reread_bytes in [u64::MAX, 0] {
         let error = fixture.update(reread_bytes).await.unwrap_err();
-        assert!(matches!(&error, BackupUpdateError::Unrepaired { log: 0, files, .. } if files == &[bundle]), "{error:?}");
+        assert!(
+            matches!(&error, BackupUpdateError::Unrepaired { log: 0, files, .. } if files == &[bundle]),
+            "{error:?}"
+        );
     }
     // From another copy of the backup.
     fs::write(fixture.root.join(bundle), &intact[bundle]).unwrap();
@@ -172,7 +248,15 @@ async fn a_rewritten_log_does_not_overwrite_a_damaged_backup() {
     let mut kit = Kit::start();
     let (node, copy) = (kit.plan().root.join("node-1"), kit.plan().root.join("copy"));
     kit.stop_node();
-    assert!(Command::new("cp").arg("-a").arg(&node).arg(&copy).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .arg(&node)
+            .arg(&copy)
+            .status()
+            .unwrap()
+            .success()
+    );
     kit.start_node();
     append_batch(&kit, "first", 300).await;
     expect(&kit.typed("auditor", "backup backup"), 0, "verified");
@@ -197,30 +281,85 @@ async fn a_rewritten_log_does_not_overwrite_a_damaged_backup() {
 async fn an_erasure_reaches_the_payloads_in_an_old_copy_of_a_backup() {
     let kit = Kit::start();
     let (mut gateway, root) = (kit.collector("gateway").await, &kit.plan().root);
-    let update = || kit.typed("auditor", "cluster backup backup --payloads --keys backup-keys");
-    let rehearse = |backup: &str| kit.recover(&format!("rehearse --backup {backup} --payload-keys backup-keys --temp-dir ."));
+    let update = || {
+        kit.typed(
+            "auditor",
+            "cluster backup backup --payloads --keys backup-keys",
+        )
+    };
+    let rehearse = |backup: &str| {
+        kit.recover(&format!(
+            "rehearse --backup {backup} --payload-keys backup-keys --temp-dir ."
+        ))
+    };
     let early = commit(&kit, &mut gateway, b"a private prompt", &[0]).await;
     let late = commit(&kit, &mut gateway, b"another private prompt", &[0]).await;
     put(&kit, 0, &early).await.unwrap();
-    expect(&kit.typed("auditor", "cluster backup backup --payloads --keys backup/keys"), 1, "inside the backup");
+    expect(
+        &kit.typed(
+            "auditor",
+            "cluster backup backup --payloads --keys backup/keys",
+        ),
+        1,
+        "inside the backup",
+    );
     expect(&update(), 0, "1 added, 0 destroyed, 1 not uploaded yet");
     put(&kit, 0, &late).await.unwrap();
     expect(&update(), 0, "1 added, 0 destroyed, 0 not uploaded yet");
-    expect(&kit.typed("auditor", "cluster backup backup"), 1, "give --payloads");
-    expect(&kit.typed("auditor", "cluster backup backup --payloads --keys other-keys"), 1, "does not hold the keys");
+    expect(
+        &kit.typed("auditor", "cluster backup backup"),
+        1,
+        "give --payloads",
+    );
+    expect(
+        &kit.typed(
+            "auditor",
+            "cluster backup backup --payloads --keys other-keys",
+        ),
+        1,
+        "does not hold the keys",
+    );
     for file in files(&root.join("backup")) {
-        assert!(!String::from_utf8_lossy(&fs::read(&file).unwrap()).contains("private prompt"), "{}", file.display());
-        assert_eq!(std::os::unix::fs::MetadataExt::mode(&file.metadata().unwrap()) & 0o077, 0, "{}", file.display());
+        assert!(
+            !String::from_utf8_lossy(&fs::read(&file).unwrap()).contains("private prompt"),
+            "{}",
+            file.display()
+        );
+        assert_eq!(
+            std::os::unix::fs::MetadataExt::mode(&file.metadata().unwrap()) & 0o077,
+            0,
+            "{}",
+            file.display()
+        );
     }
-    assert!(std::process::Command::new("cp").current_dir(root).args(["-r", "backup", "old-copy"]).status().unwrap().success());
+    assert!(
+        std::process::Command::new("cp")
+            .current_dir(root)
+            .args(["-r", "backup", "old-copy"])
+            .status()
+            .unwrap()
+            .success()
+    );
     expect(&rehearse("old-copy"), 0, "2 payloads are restored");
 
-    expect(&kit.typed("admin", &format!("payload erase --tenant {TENANT} --subject u-1 --ground asked {REGISTRARS}")), 0, "");
+    expect(
+        &kit.typed(
+            "admin",
+            &format!("payload erase --tenant {TENANT} --subject u-1 --ground asked {REGISTRARS}"),
+        ),
+        0,
+        "",
+    );
     expect(&update(), 0, "0 added, 2 destroyed");
     for backup in ["backup", "old-copy"] {
         expect(&rehearse(backup), 0, "0 payloads are restored");
     }
     fs::remove_file(root.join("old-copy").join(logs::backup_page(0))).unwrap();
     expect(&rehearse("old-copy"), 1, "signatures");
-    assert!(!fs::read_dir(root).unwrap().any(|file| file.unwrap().file_name().to_string_lossy().contains("rehearsal")));
+    assert!(!fs::read_dir(root).unwrap().any(|file| {
+        file.unwrap()
+            .file_name()
+            .to_string_lossy()
+            .contains("rehearsal")
+    }));
 }

@@ -1,4 +1,5 @@
-//! A backup has every payload that the log commits to, or says which it lacks. An erasure reaches all its copies.
+//! A backup has every payload that the log commits to, or says which it lacks. An erasure reaches
+//! all its copies.
 
 use std::{
     fs,
@@ -31,17 +32,37 @@ struct PayloadBackup {
 impl PayloadBackup {
     async fn start() -> Self {
         let kit = Kit::start();
-        Self { gateway: kit.collector("gateway").await, kit, uploads: Vec::new() }
+        Self {
+            gateway: kit.collector("gateway").await,
+            kit,
+            uploads: Vec::new(),
+        }
     }
 
     /// Stores three payloads of a person.
     async fn add(&mut self, person: &str) {
         let of_person = |number| {
-            let (mut event, content) = call(person, "search", format!("question {number} of {person}"));
-            person.clone_into(&mut event.attribution.as_mut().unwrap().initiator.as_mut().unwrap().subject);
+            let (mut event, content) =
+                call(person, "search", format!("question {number} of {person}"));
+            person.clone_into(
+                &mut event
+                    .attribution
+                    .as_mut()
+                    .unwrap()
+                    .initiator
+                    .as_mut()
+                    .unwrap()
+                    .subject,
+            );
             (event, content)
         };
-        let uploads = append_drafts(&self.kit, &mut self.gateway, (0..3).map(of_person).collect(), &[0]).await;
+        let uploads = append_drafts(
+            &self.kit,
+            &mut self.gateway,
+            (0..3).map(of_person).collect(),
+            &[0],
+        )
+        .await;
         assert_eq!(upload(&self.kit, 0, &uploads).await, [None; 3]);
         self.uploads.extend(uploads);
     }
@@ -53,34 +74,68 @@ impl PayloadBackup {
     /// Runs within this process, so by the kit's clock.
     fn update(&self) -> String {
         let (backup, keys) = (self.kit.path("backup"), self.kit.path("keys"));
-        let output = self.kit.proofline_as("auditor", &["cluster", "backup", &backup, "--payloads", "--keys", &keys, "--reread", "all"]);
+        let output = self.kit.proofline_as(
+            "auditor",
+            &[
+                "cluster",
+                "backup",
+                &backup,
+                "--payloads",
+                "--keys",
+                &keys,
+                "--reread",
+                "all",
+            ],
+        );
         assert_eq!(output.exit_code, 0, "{output:?}");
         output.stdout
     }
 
     fn check(&self) -> Output {
-        self.kit.typed("auditor", "cluster backup backup --check --keys keys")
+        self.kit
+            .typed("auditor", "cluster backup backup --check --keys keys")
     }
 
     fn rehearse(&self, backup: &str) -> Output {
-        self.kit.recover(&format!("rehearse --backup {backup} --payload-keys keys --temp-dir ."))
+        self.kit.recover(&format!(
+            "rehearse --backup {backup} --payload-keys keys --temp-dir ."
+        ))
     }
 
     fn copy_to(&self, name: &str) {
-        assert!(Command::new("cp").arg("-r").arg(self.path("backup")).arg(self.path(name)).status().unwrap().success());
+        assert!(
+            Command::new("cp")
+                .arg("-r")
+                .arg(self.path("backup"))
+                .arg(self.path(name))
+                .status()
+                .unwrap()
+                .success()
+        );
     }
 
     fn key_files(&self) -> Vec<KeyFile> {
         let keys = self.path("keys");
-        SegmentName::all_in(&keys).unwrap().iter().map(|segment| segment.read_keys(&keys).unwrap().unwrap()).collect()
+        SegmentName::all_in(&keys)
+            .unwrap()
+            .iter()
+            .map(|segment| segment.read_keys(&keys).unwrap().unwrap())
+            .collect()
     }
 
     /// Tries every key on every sealed file of a copy, and returns the entries whose payloads open.
     fn decryptable(&self, copy: &str) -> Vec<u64> {
-        let sealed: Vec<_> = with_extension(&self.path(copy), "sealed").iter().map(|file| fs::read(file).unwrap()).collect();
+        let sealed: Vec<_> = with_extension(&self.path(copy), "sealed")
+            .iter()
+            .map(|file| fs::read(file).unwrap())
+            .collect();
         let mut opened = Vec::new();
         for keys in self.key_files() {
-            opened.extend(keys.records().flat_map(|key| sealed.iter().filter_map(|file| key.open(file))).map(|payload| payload.index));
+            opened.extend(
+                keys.records()
+                    .flat_map(|key| sealed.iter().filter_map(|file| key.open(file)))
+                    .map(|payload| payload.index),
+            );
         }
         opened.sort_unstable();
         opened
@@ -88,18 +143,35 @@ impl PayloadBackup {
 
     /// Returns the key of each payload, from the layout in the format reference.
     fn raw_key(&self, index: u64) -> Vec<u8> {
-        let records: Vec<u8> = with_extension(&self.path("keys"), "key").iter().flat_map(|file| fs::read(file).unwrap()).collect();
-        records.chunks(88).find(|record| record[..8] == index.to_be_bytes()).unwrap()[52..84].to_vec()
+        let records: Vec<u8> = with_extension(&self.path("keys"), "key")
+            .iter()
+            .flat_map(|file| fs::read(file).unwrap())
+            .collect();
+        records
+            .chunks(88)
+            .find(|record| record[..8] == index.to_be_bytes())
+            .unwrap()[52..84]
+            .to_vec()
     }
 
     fn has_anywhere(&self, bytes: &[u8]) -> bool {
-        let all = ["keys", "backup", "yesterday"].into_iter().flat_map(|name| files(&self.path(name)));
-        all.into_iter().any(|file| fs::read(file).unwrap().windows(bytes.len()).any(|window| window == bytes))
+        let all = ["keys", "backup", "yesterday"]
+            .into_iter()
+            .flat_map(|name| files(&self.path(name)));
+        all.into_iter().any(|file| {
+            fs::read(file)
+                .unwrap()
+                .windows(bytes.len())
+                .any(|window| window == bytes)
+        })
     }
 }
 
 fn with_extension(under: &Path, extension: &str) -> Vec<PathBuf> {
-    files(under).into_iter().filter(|file| file.extension().is_some_and(|found| found == extension)).collect()
+    files(under)
+        .into_iter()
+        .filter(|file| file.extension().is_some_and(|found| found == extension))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,21 +189,42 @@ async fn yesterdays_copy_restores_with_todays_keys_except_what_was_erased() {
     assert!(backup.has_anywhere(&key));
 
     // As a run leaves it that is killed before it renames a key file.
-    fs::copy(&with_extension(&backup.path("keys"), "key")[0], backup.path("keys/.segment-9-0.key.0.part")).unwrap();
+    fs::copy(
+        &with_extension(&backup.path("keys"), "key")[0],
+        backup.path("keys/.segment-9-0.key.0.part"),
+    )
+    .unwrap();
     backup.add("cid").await;
     erase(&backup.kit, &format!("--entry {erased}"));
     assert!(backup.update().contains("3 added, 1 destroyed"));
 
     assert_eq!(backup.decryptable("yesterday"), indexes);
     assert!(!backup.has_anywhere(&key));
-    expect(&backup.rehearse("yesterday"), 0, "5 payloads are restored; 1 are erased or expired");
-    expect(&backup.rehearse("backup"), 0, "8 payloads are restored; 1 are erased or expired");
+    expect(
+        &backup.rehearse("yesterday"),
+        0,
+        "5 payloads are restored; 1 are erased or expired",
+    );
+    expect(
+        &backup.rehearse("backup"),
+        0,
+        "8 payloads are restored; 1 are erased or expired",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_destroyed_when_payloads_expire_and_not_because_a_clock_jumps() {
     let mut backup = PayloadBackup::start().await;
-    backup.kit.sign_as_registrars(&["payload", "retention", "set", "30", "--tenant", TENANT, "--reason", "law"]);
+    backup.kit.sign_as_registrars(&[
+        "payload",
+        "retention",
+        "set",
+        "30",
+        "--tenant",
+        TENANT,
+        "--reason",
+        "law",
+    ]);
     backup.add("ann").await;
     backup.update();
     backup.copy_to("yesterday");
@@ -158,14 +251,31 @@ async fn any_damage_is_found_by_the_check_counted_by_a_restore_and_repaired_by_t
     }
 
     for (directory, extension) in [("backup", "sealed"), ("keys", "key")] {
-        for (damage, restored) in [(Damage::Removed, 3), (Damage::Truncated, 4), (Damage::MiddleBit, 5)] {
+        for (damage, restored) in [
+            (Damage::Removed, 3),
+            (Damage::Truncated, 4),
+            (Damage::MiddleBit, 5),
+        ] {
             let mut whole = with_extension(&backup.path(directory), extension);
             whole.sort_by_key(|file| file.metadata().unwrap().len());
-            let (file, of_three) = (whole.last().unwrap(), backup.key_files().iter().all(|keys| keys.live().count() == 3));
+            let (file, of_three) = (
+                whole.last().unwrap(),
+                backup
+                    .key_files()
+                    .iter()
+                    .all(|keys| keys.live().count() == 3),
+            );
             damage.apply(file);
 
-            assert!(matches!(backup.check().status.code(), Some(3 | 4)), "{extension} {damage:?}");
-            let saved = if of_three { format!("{restored} payloads are restored") } else { "MISSING".to_owned() };
+            assert!(
+                matches!(backup.check().status.code(), Some(3 | 4)),
+                "{extension} {damage:?}"
+            );
+            let saved = if of_three {
+                format!("{restored} payloads are restored")
+            } else {
+                "MISSING".to_owned()
+            };
             expect(&backup.rehearse("backup"), PAYLOADS_MISSING, &saved);
 
             backup.update();
@@ -175,7 +285,10 @@ async fn any_damage_is_found_by_the_check_counted_by_a_restore_and_repaired_by_t
 
     for damage in [Damage::Removed, Damage::MiddleBit] {
         damage.apply(&backup.path("backup/payloads/inventory"));
-        assert!(matches!(backup.check().status.code(), Some(3 | 4)), "{damage:?}");
+        assert!(
+            matches!(backup.check().status.code(), Some(3 | 4)),
+            "{damage:?}"
+        );
         expect(&backup.rehearse("backup"), 0, "6 payloads are restored");
         backup.update();
         expect(&backup.check(), 0, "6 decrypted, 0 lacking");
@@ -192,6 +305,9 @@ async fn an_erasure_destroys_its_key_although_the_sealed_file_is_damaged() {
     Damage::Truncated.apply(&with_extension(&backup.path("backup"), "sealed")[0]);
     erase(&backup.kit, &format!("--entry {}", backup.uploads[2].index));
     backup.update();
-    assert_eq!(backup.decryptable("yesterday"), [backup.uploads[0].index, backup.uploads[1].index]);
+    assert_eq!(
+        backup.decryptable("yesterday"),
+        [backup.uploads[0].index, backup.uploads[1].index]
+    );
     expect(&backup.check(), 0, "2 decrypted, 0 lacking");
 }

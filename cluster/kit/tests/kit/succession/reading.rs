@@ -11,7 +11,9 @@ use proofline_kit::{
     succession::{audit, collector, events, file, signer},
 };
 use proofline_proto::{logs, v1};
-use proofline_verifier::{CheckName, EntryIndex, InheritedRows, Integrity, LogEntry, Policy, verify};
+use proofline_verifier::{
+    CheckName, EntryIndex, InheritedRows, Integrity, LogEntry, Policy, verify,
+};
 use prost::Message as _;
 
 const DONE: i32 = 0;
@@ -24,7 +26,10 @@ const UNDECIDED: i32 = 4;
 async fn every_reading_command_follows_a_planned_change_with_the_first_policy() {
     let kit = Kit::start();
     let mut gateway = collector(&kit, &signer(&kit, "gateway").await);
-    gateway.append([events("s", 1), events("early", 2)].concat()).await.unwrap();
+    gateway
+        .append([events("s", 1), events("early", 2)].concat())
+        .await
+        .unwrap();
     audit(&kit, "archive tiles", DONE, "");
     audit(&kit, "prove --receipt 1 --out old.cose-receipt", DONE, "");
     let _publishing = kit.keep_publishing();
@@ -35,30 +40,116 @@ async fn every_reading_command_follows_a_planned_change_with_the_first_policy() 
 
     audit(&kit, "checkpoint", DONE, "as planned");
     for index in [1, logs::first(1), logs::first(1) + 1] {
-        audit(&kit, &format!("entry {index}"), DONE, &format!("log {}", logs::log_of(index)));
-        audit(&kit, &format!("prove --index {index} --out {index}.tlog-proof"), DONE, "VERIFIED");
+        audit(
+            &kit,
+            &format!("entry {index}"),
+            DONE,
+            &format!("log {}", logs::log_of(index)),
+        );
+        audit(
+            &kit,
+            &format!("prove --index {index} --out {index}.tlog-proof"),
+            DONE,
+            "VERIFIED",
+        );
     }
-    audit(&kit, "prove --receipt 1000000000001 --out new.cose-receipt", DONE, "VERIFIED");
-    audit(&kit, "verify old.cose-receipt --entry old.entry", UNDECIDED, "the log has ended");
-    audit(&kit, "node policy --out receipt.policy --for old.checkpoint", DONE, "");
-    audit(&kit, "verify old.cose-receipt --entry old.entry --consistent-with old.checkpoint --policy receipt.policy", DONE, "");
-    assert!(String::from_utf8(file(&kit, "1000000000001.tlog-proof")).unwrap().contains("\nindex 1\n"), "as C2SP counts");
+    audit(
+        &kit,
+        "prove --receipt 1000000000001 --out new.cose-receipt",
+        DONE,
+        "VERIFIED",
+    );
+    audit(
+        &kit,
+        "verify old.cose-receipt --entry old.entry",
+        UNDECIDED,
+        "the log has ended",
+    );
+    audit(
+        &kit,
+        "node policy --out receipt.policy --for old.checkpoint",
+        DONE,
+        "",
+    );
+    audit(
+        &kit,
+        "verify old.cose-receipt --entry old.entry --consistent-with old.checkpoint --policy \
+         receipt.policy",
+        DONE,
+        "",
+    );
+    assert!(
+        String::from_utf8(file(&kit, "1000000000001.tlog-proof"))
+            .unwrap()
+            .contains("\nindex 1\n"),
+        "as C2SP counts"
+    );
     audit(&kit, "entry 9999", FAILED, "is in no log");
     // The change is remembered with the profile, but a policy file by itself does not follow.
     audit(&kit, "verify 1000000000001.tlog-proof", DONE, "");
-    audit(&kit, &format!("verify 1000000000001.tlog-proof --policy {}", kit.plan().policy().display()), UNDECIDED, "cluster trust-policy");
+    audit(
+        &kit,
+        &format!(
+            "verify 1000000000001.tlog-proof --policy {}",
+            kit.plan().policy().display()
+        ),
+        UNDECIDED,
+        "cluster trust-policy",
+    );
 
-    assert_eq!(audit(&kit, "tail --once --from 0 --session s --output json", DONE, "").lines().count(), 2);
-    audit(&kit, "session show s TENANT --output json", DONE, "\"entries\": \"2\"");
+    assert_eq!(
+        audit(
+            &kit,
+            "tail --once --from 0 --session s --output json",
+            DONE,
+            ""
+        )
+        .lines()
+        .count(),
+        2
+    );
+    audit(
+        &kit,
+        "session show s TENANT --output json",
+        DONE,
+        "\"entries\": \"2\"",
+    );
     audit(&kit, "session show early TENANT", DONE, "the end of log 0");
-    assert!(audit(&kit, "session list TENANT --output json", DONE, "early").contains("\"entries\": \"2\""));
+    assert!(
+        audit(&kit, "session list TENANT --output json", DONE, "early")
+            .contains("\"entries\": \"2\"")
+    );
     assert!(!audit(&kit, "session list TENANT --log 1", DONE, "").contains("early"));
-    audit(&kit, "prove --session s TENANT --position 0 --out new.session-proof", DONE, "/log-1-");
-    audit(&kit, "prove --session s TENANT --position 0 --log 0 --out old.session-proof", DONE, "has ended");
-    audit(&kit, "review coverage --output json", DONE, "\"events\": \"3\"");
-    fs::write(kit.plan().root.join("rules.cedar"), include_str!("../../../../../client/rules/proofline.cedar")).unwrap();
+    audit(
+        &kit,
+        "prove --session s TENANT --position 0 --out new.session-proof",
+        DONE,
+        "/log-1-",
+    );
+    audit(
+        &kit,
+        "prove --session s TENANT --position 0 --log 0 --out old.session-proof",
+        DONE,
+        "has ended",
+    );
+    audit(
+        &kit,
+        "review coverage --output json",
+        DONE,
+        "\"events\": \"3\"",
+    );
+    fs::write(
+        kit.plan().root.join("rules.cedar"),
+        include_str!("../../../../../client/rules/proofline.cedar"),
+    )
+    .unwrap();
     audit(&kit, "rules simulate rules.cedar", DONE, "3 events judged");
-    for line in ["replay", "replay --to 2", "replay --to 1000000000000", "replay --to 1000000000002"] {
+    for line in [
+        "replay",
+        "replay --to 2",
+        "replay --to 1000000000000",
+        "replay --to 1000000000002",
+    ] {
         audit(&kit, line, DONE, "the log is what its submissions produce");
     }
 
@@ -67,14 +158,35 @@ async fn every_reading_command_follows_a_planned_change_with_the_first_policy() 
     fs::remove_dir_all(kit.plan().root.join("tiles/tile")).unwrap();
     audit(&kit, "archive tiles", DONE, "as planned");
     audit(&kit, "archive-check tiles", DONE, "VERIFIED");
-    let replayed: serde_json::Value = serde_json::from_str(&audit(&kit, "replay --archive tiles --output json", DONE, "")).unwrap();
+    let replayed: serde_json::Value = serde_json::from_str(&audit(
+        &kit,
+        "replay --archive tiles --output json",
+        DONE,
+        "",
+    ))
+    .unwrap();
     let entries: usize = replayed["entries"].as_str().unwrap().parse().unwrap();
     while followed.len() < entries {
-        followed.extend(tokio::time::timeout(TIMEOUT, following.next()).await.unwrap().unwrap().unwrap().entries);
+        followed.extend(
+            tokio::time::timeout(TIMEOUT, following.next())
+                .await
+                .unwrap()
+                .unwrap()
+                .unwrap()
+                .entries,
+        );
     }
-    assert_eq!(replayed["checkpoint"]["size"], (LogEntry::parse(&followed[entries - 1]).unwrap().index.0 + 1).to_string());
+    assert_eq!(
+        replayed["checkpoint"]["size"],
+        (LogEntry::parse(&followed[entries - 1]).unwrap().index.0 + 1).to_string()
+    );
     fs::remove_dir_all(kit.plan().root.join("tiles/log")).unwrap();
-    audit(&kit, "archive-check tiles", UNDECIDED, "log/1/checkpoint is missing");
+    audit(
+        &kit,
+        "archive-check tiles",
+        UNDECIDED,
+        "log/1/checkpoint is missing",
+    );
     audit(&kit, "archive-check tiles --log 0", DONE, "VERIFIED");
 }
 
@@ -87,32 +199,99 @@ async fn a_session_is_proven_in_all_its_logs_and_no_part_can_be_left_out() {
         kit.end_log();
     }
     let rita = format!("--tenant {TENANT} --signer rita=keys/rita.key.pem");
-    expect(&kit.typed("admin", &format!("session seal s --reason done {rita}")), DONE, "");
-    let said = audit(&kit, "prove --session s TENANT --out s.session-evidence", DONE, "completeness: complete");
-    assert_eq!([0, 1, 2, 3].map(|log| said.contains(&format!("log {log}: 1 of"))), [true, false, true, true], "{said}");
-    audit(&kit, "prove --session other TENANT --out other.session-evidence", DONE, "was open when log 1 ended");
+    expect(
+        &kit.typed("admin", &format!("session seal s --reason done {rita}")),
+        DONE,
+        "",
+    );
+    let said = audit(
+        &kit,
+        "prove --session s TENANT --out s.session-evidence",
+        DONE,
+        "completeness: complete",
+    );
+    assert_eq!(
+        [0, 1, 2, 3].map(|log| said.contains(&format!("log {log}: 1 of"))),
+        [true, false, true, true],
+        "{said}"
+    );
+    audit(
+        &kit,
+        "prove --session other TENANT --out other.session-evidence",
+        DONE,
+        "was open when log 1 ended",
+    );
     audit(&kit, "node policy --out all.policy", DONE, "");
     let policy = Policy::parse(&file(&kit, "all.policy")).unwrap();
-    let [whole, other] = ["s", "other"].map(|it| v1::SessionEvidence::decode(&file(&kit, &format!("{it}.session-evidence"))[..]).unwrap());
+    let [whole, other] = ["s", "other"].map(|it| {
+        v1::SessionEvidence::decode(&file(&kit, &format!("{it}.session-evidence"))[..]).unwrap()
+    });
     let (first, second) = (&whole.earlier[0], &whole.earlier[1]);
-    for earlier in [vec![], vec![first], vec![second], vec![second, first], vec![first, first, second], vec![&other, second]] {
-        let altered = v1::SessionEvidence { earlier: earlier.into_iter().cloned().collect(), ..whole.clone() };
+    for earlier in [
+        vec![],
+        vec![first],
+        vec![second],
+        vec![second, first],
+        vec![first, first, second],
+        vec![&other, second],
+    ] {
+        let altered = v1::SessionEvidence {
+            earlier: earlier.into_iter().cloned().collect(),
+            ..whole.clone()
+        };
         let report = verify(&altered.encode_to_vec(), &policy, None);
-        assert_eq!((report.integrity(), report.decisive_check().unwrap().name), (Integrity::ProvenWrong, CheckName::SessionOrder));
+        assert_eq!(
+            (report.integrity(), report.decisive_check().unwrap().name),
+            (Integrity::ProvenWrong, CheckName::SessionOrder)
+        );
     }
-    let unsigned = v1::SessionEvidence { unsigned: true, ..whole };
-    assert_eq!(verify(&unsigned.encode_to_vec(), &policy, None).integrity(), Integrity::Undecided, "a running log has its signatures");
+    let unsigned = v1::SessionEvidence {
+        unsigned: true,
+        ..whole
+    };
+    assert_eq!(
+        verify(&unsigned.encode_to_vec(), &policy, None).integrity(),
+        Integrity::Undecided,
+        "a running log has its signatures"
+    );
 
-    expect(&kit.typed("admin", &format!("incident open inc-1 --title late --severity high {rita}")), DONE, "");
-    expect(&kit.typed("admin", &format!("contain suspend other --incident inc-1 --reason late {rita}")), DONE, "");
+    expect(
+        &kit.typed(
+            "admin",
+            &format!("incident open inc-1 --title late --severity high {rita}"),
+        ),
+        DONE,
+        "",
+    );
+    expect(
+        &kit.typed(
+            "admin",
+            &format!("contain suspend other --incident inc-1 --reason late {rita}"),
+        ),
+        DONE,
+        "",
+    );
     audit(&kit, "incident scope inc-1 TENANT", DONE, "log 1: 1 of");
 
-    audit(&kit, "prove --rows collectors --log 2 --out c.inherited-rows", DONE, "gateway");
-    audit(&kit, "prove --rows collectors --log 3 --out none.inherited-rows", FAILED, "no successor");
+    audit(
+        &kit,
+        "prove --rows collectors --log 2 --out c.inherited-rows",
+        DONE,
+        "gateway",
+    );
+    audit(
+        &kit,
+        "prove --rows collectors --log 3 --out none.inherited-rows",
+        FAILED,
+        "no successor",
+    );
     let mut rows = InheritedRows::parse(&file(&kit, "c.inherited-rows")).unwrap();
     rows.rows[0].value.push(0);
     let report = verify(rows.encode().as_bytes(), &policy, None);
-    assert_eq!((report.integrity(), report.decisive_check().unwrap().name), (Integrity::ProvenWrong, CheckName::RowsInclusion));
+    assert_eq!(
+        (report.integrity(), report.decisive_check().unwrap().name),
+        (Integrity::ProvenWrong, CheckName::RowsInclusion)
+    );
 }
 
 #[tokio::test]
@@ -123,7 +302,19 @@ async fn evidence_of_an_old_log_proves_an_erasure_in_a_later_one() {
     kit.end_log();
     let export = "evidence export --session s TENANT --payloads --force --out s.zip";
     audit(&kit, export, DONE, "8 bytes as committed");
-    expect(&kit.typed("admin", &format!("payload erase --subject u-1 --tenant {TENANT} --ground asked {REGISTRARS}")), DONE, "");
+    expect(
+        &kit.typed(
+            "admin",
+            &format!("payload erase --subject u-1 --tenant {TENANT} --ground asked {REGISTRARS}"),
+        ),
+        DONE,
+        "",
+    );
     audit(&kit, export, DONE, "payload erased at index 10000000000");
-    audit(&kit, &format!("{export} --to 1000000000000"), DONE, "payload erased at index 10000000000");
+    audit(
+        &kit,
+        &format!("{export} --to 1000000000000"),
+        DONE,
+        "payload erased at index 10000000000",
+    );
 }

@@ -19,7 +19,13 @@ pub(super) struct MutationContext<'a> {
 impl MutationContext<'_> {
     /// Returns the longest log.
     pub(super) fn log(&self) -> &[Bytes] {
-        self.case.finals.nodes.iter().map(|node| node.log.as_slice()).max_by_key(|log| log.len()).unwrap_or_default()
+        self.case
+            .finals
+            .nodes
+            .iter()
+            .map(|node| node.log.as_slice())
+            .max_by_key(|log| log.len())
+            .unwrap_or_default()
     }
 
     pub(super) fn entries(&self) -> Vec<Entry> {
@@ -28,8 +34,13 @@ impl MutationContext<'_> {
 
     /// Picks a random entry.
     pub(super) fn an_entry(&mut self, suits: impl Fn(&Entry) -> bool) -> Option<usize> {
-        let places: Vec<usize> =
-            self.entries().iter().enumerate().filter(|(_, entry)| suits(entry)).map(|(position, _)| position).collect();
+        let places: Vec<usize> = self
+            .entries()
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| suits(entry))
+            .map(|(position, _)| position)
+            .collect();
         self.rng.one_of(&places).copied()
     }
 
@@ -39,7 +50,11 @@ impl MutationContext<'_> {
     }
 
     /// Writes an entry anew, the same on every node that has it.
-    pub(super) fn rewrite(&mut self, position: usize, alter: impl Fn(&mut v1::Entry, &mut v1::EntryCore) -> Option<()>) -> Option<()> {
+    pub(super) fn rewrite(
+        &mut self,
+        position: usize,
+        alter: impl Fn(&mut v1::Entry, &mut v1::EntryCore) -> Option<()>,
+    ) -> Option<()> {
         let exact = rewritten(self.log().get(position)?, alter)?;
         for node in &mut self.case.finals.nodes {
             if let Some(entry) = node.log.get_mut(position) {
@@ -51,13 +66,20 @@ impl MutationContext<'_> {
 
     /// Changes the log of every node in the same way.
     pub(super) fn each_log(&mut self, alter: impl Fn(&mut Vec<Bytes>)) {
-        self.case.finals.nodes.iter_mut().for_each(|node| alter(&mut node.log));
+        self.case
+            .finals
+            .nodes
+            .iter_mut()
+            .for_each(|node| alter(&mut node.log));
     }
 
     /// Picks a random operation.
     pub(super) fn an_operation(&mut self, suits: impl Fn(&Operation) -> bool) -> Option<usize> {
         let operations = self.case.history.operations.iter().enumerate();
-        let places: Vec<usize> = operations.filter(|(_, operation)| suits(operation)).map(|(position, _)| position).collect();
+        let places: Vec<usize> = operations
+            .filter(|(_, operation)| suits(operation))
+            .map(|(position, _)| position)
+            .collect();
         self.rng.one_of(&places).copied()
     }
 
@@ -83,7 +105,14 @@ impl MutationContext<'_> {
     /// Adds a copy of an operation, with a number of its own.
     pub(super) fn again(&mut self, position: usize) -> Option<usize> {
         let mut copy = self.case.history.operations.get(position)?.clone();
-        let next = self.case.history.operations.iter().map(|it| it.id.0).max()? + 1;
+        let next = self
+            .case
+            .history
+            .operations
+            .iter()
+            .map(|it| it.id.0)
+            .max()?
+            + 1;
         copy.id.0 = next;
         copy.process.0 = next + 1_000_000;
         self.case.history.operations.push(copy);
@@ -92,7 +121,10 @@ impl MutationContext<'_> {
 }
 
 /// Decodes an entry, alters it and encodes it again.
-pub(super) fn rewritten(exact: &[u8], alter: impl Fn(&mut v1::Entry, &mut v1::EntryCore) -> Option<()>) -> Option<Bytes> {
+pub(super) fn rewritten(
+    exact: &[u8],
+    alter: impl Fn(&mut v1::Entry, &mut v1::EntryCore) -> Option<()>,
+) -> Option<Bytes> {
     let mut entry = v1::Entry::decode(exact).ok()?;
     let mut core = v1::EntryCore::decode(entry.core.as_ref()).ok()?;
     alter(&mut entry, &mut core)?;
@@ -102,7 +134,9 @@ pub(super) fn rewritten(exact: &[u8], alter: impl Fn(&mut v1::Entry, &mut v1::En
 
 /// Gives the recorded event of an entry to be altered.
 pub(super) fn alter_event(core: &mut v1::EntryCore, alter: impl Fn(&mut v1::Event)) -> Option<()> {
-    let Some(v1::entry_core::Body::Event(recorded)) = &mut core.body else { return None };
+    let Some(v1::entry_core::Body::Event(recorded)) = &mut core.body else {
+        return None;
+    };
     let mut event = v1::Event::decode(recorded.event.as_ref()).ok()?;
     alter(&mut event);
     recorded.event = event.encode_to_vec().into();

@@ -12,7 +12,13 @@ use crate::history::{Action, Answer, Nonce};
 impl RunGenerator {
     pub(super) fn found(&mut self, log: SigningKey, nodes: &[(String, SigningKey)]) -> Option<()> {
         let public = |key: &SigningKey| key.verifying_key().to_bytes().to_vec();
-        let role = |name: &str| if matches!(name, "alice" | "bob") { v1::OperatorRole::Registrar } else { v1::OperatorRole::Responder };
+        let role = |name: &str| {
+            if matches!(name, "alice" | "bob") {
+                v1::OperatorRole::Registrar
+            } else {
+                v1::OperatorRole::Responder
+            }
+        };
         let operator = |(name, key): &(String, SigningKey)| v1::OperatorKey {
             operator_id: name.clone(),
             public_key: public(key),
@@ -27,7 +33,11 @@ impl RunGenerator {
             operators: self.operators.iter().map(operator).collect(),
             nodes: (1..=NODES)
                 .zip(nodes)
-                .map(|(node_id, (name, key))| v1::NodeKey { node_id, name: name.clone(), public_key: public(key) })
+                .map(|(node_id, (name, key))| v1::NodeKey {
+                    node_id,
+                    name: name.clone(),
+                    public_key: public(key),
+                })
                 .collect(),
             grants: Vec::new(),
         };
@@ -45,26 +55,48 @@ impl RunGenerator {
             ..Default::default()
         });
         let what = format!("register {collector}");
-        self.command(&["alice"], registration, |nonce| Action::Govern { what, nonce })?;
+        self.command(&["alice"], registration, |nonce| Action::Govern {
+            what,
+            nonce,
+        })?;
         self.lanes.push(SyntheticLane::new(collector, key));
         self.open(self.lanes.len() - 1)
     }
 
     /// Signs and applies a command, and records who asked for it.
-    fn command(&mut self, by: &[&str], command: Command, action: impl FnOnce(Nonce) -> Action) -> Option<u64> {
+    fn command(
+        &mut self,
+        by: &[&str],
+        command: Command,
+        action: impl FnOnce(Nonce) -> Action,
+    ) -> Option<u64> {
         let nonce = self.nonce();
         let mut signed = v1::SignedCommand {
             origin: ORIGIN.to_owned(),
             nonce: nonce.0.to_vec(),
             expires_unix_ns: EPOCH_NS + self.now + 60_000_000_000,
-            command: v1::Command { action: Some(command) }.encode_to_vec(),
+            command: v1::Command {
+                action: Some(command),
+            }
+            .encode_to_vec(),
             signatures: Vec::new(),
         };
-        for (operator_id, key) in self.operators.iter().filter(|(name, _)| by.contains(&name.as_str())) {
-            Signatory { operator_id: operator_id.clone(), key: key.clone() }.sign(&mut signed).ok()?;
+        for (operator_id, key) in self
+            .operators
+            .iter()
+            .filter(|(name, _)| by.contains(&name.as_str()))
+        {
+            Signatory {
+                operator_id: operator_id.clone(),
+                key: key.clone(),
+            }
+            .sign(&mut signed)
+            .ok()?;
         }
         let span = self.span();
-        let Applied::Commanded(index) = self.apply(Item::Command(signed))? else { return None };
+        let Applied::Commanded(index) = self.apply(Item::Command(signed))? else {
+            return None;
+        };
         self.answered(action(nonce), span, Answer::Commanded { index: index.0 });
         Some(index.0)
     }
@@ -74,7 +106,11 @@ impl RunGenerator {
         let below = if self.rng.below(3) == 0 { ".0" } else { "" };
         let session = format!("f{}{below}", self.revoked);
         self.revoked += 1;
-        let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: TENANT.to_owned(), id: session.clone() };
+        let target = v1::Target {
+            kind: v1::TargetKind::Session.into(),
+            tenant_id: TENANT.to_owned(),
+            id: session.clone(),
+        };
         let contain = Command::Contain(v1::Contain {
             target: Some(target),
             action: v1::ContainmentAction::RevokeSession.into(),
@@ -82,15 +118,34 @@ impl RunGenerator {
             incident_id: String::new(),
             ..Default::default()
         });
-        let index = self.command(&["rita"], contain, |nonce| Action::Revoke { session, nonce })?;
-        let changes = listing::containment_changes(&self.store, EntryIndex(index), EntryIndex(u64::MAX), 1).ok()?;
-        self.contained.extend(changes.first().map(|change| change.containment.containment_id));
+        let index = self.command(&["rita"], contain, |nonce| Action::Revoke {
+            session,
+            nonce,
+        })?;
+        let changes =
+            listing::containment_changes(&self.store, EntryIndex(index), EntryIndex(u64::MAX), 1)
+                .ok()?;
+        self.contained.extend(
+            changes
+                .first()
+                .map(|change| change.containment.containment_id),
+        );
         Some(())
     }
 
     pub(super) fn release(&mut self) -> Option<()> {
-        let Some(containment) = self.contained.pop() else { return Some(()) };
-        let release = Command::Release(v1::Release { containment_id: containment, reason: "made up".to_owned(), ..Default::default() });
-        self.command(&["rita", "sam"], release, |nonce| Action::Release { containment, nonce }).map(drop)
+        let Some(containment) = self.contained.pop() else {
+            return Some(());
+        };
+        let release = Command::Release(v1::Release {
+            containment_id: containment,
+            reason: "made up".to_owned(),
+            ..Default::default()
+        });
+        self.command(&["rita", "sam"], release, |nonce| Action::Release {
+            containment,
+            nonce,
+        })
+        .map(drop)
     }
 }

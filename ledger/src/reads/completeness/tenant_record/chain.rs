@@ -1,4 +1,5 @@
-//! Selects the entries that explain a sampled action or a gap. All are of the same tenant, and nothing proves that the selection is whole.
+//! Selects the entries that explain a sampled action or a gap. All are of the same tenant, and
+//! nothing proves that the selection is whole.
 
 use proofline_proto::v1;
 use v1::command::Action;
@@ -19,24 +20,51 @@ const SEARCHED_AFTER_OUTCOME: usize = 16;
 /// Ancestors that are searched for the prompt of a sub-agent.
 const ANCESTORS_MAX: usize = 8;
 
-/// Returns an action with its prompt, the start of its session, its credential, its approval, its other reports and its outcomes.
-pub(super) fn of_action(store: &impl Store, index: u64, size: TreeSize) -> Result<Vec<u64>, StoreFault> {
+/// Returns an action with its prompt, the start of its session, its credential, its approval, its
+/// other reports and its outcomes.
+pub(super) fn of_action(
+    store: &impl Store,
+    index: u64,
+    size: TreeSize,
+) -> Result<Vec<u64>, StoreFault> {
     let mut chain = vec![index];
-    let ParsedEntry { core, event: Some(action) } = ParsedEntry::read(store, index)? else { return Ok(chain) };
-    let Some(own) = &action.session else { return Ok(chain) };
+    let ParsedEntry {
+        core,
+        event: Some(action),
+    } = ParsedEntry::read(store, index)?
+    else {
+        return Ok(chain);
+    };
+    let Some(own) = &action.session else {
+        return Ok(chain);
+    };
     let decision = core.decision.unwrap_or_default();
-    let named = action.attribution.as_ref().and_then(|by| by.credential.as_ref()).map(|credential| &credential.credential_id);
+    let named = action
+        .attribution
+        .as_ref()
+        .and_then(|by| by.credential.as_ref())
+        .map(|credential| &credential.credential_id);
     let mut wanted = Causes {
         prompt_id: &own.parent_event_id,
         has_prompt: false,
-        credential: named.into_iter().chain([&decision.credential_id]).find(|id| !id.is_empty()).map(String::as_str),
-        is_approved: decision.findings.iter().any(|finding| finding.kind() == FindingKind::Approved),
+        credential: named
+            .into_iter()
+            .chain([&decision.credential_id])
+            .find(|id| !id.is_empty())
+            .map(String::as_str),
+        is_approved: decision
+            .findings
+            .iter()
+            .any(|finding| finding.kind() == FindingKind::Approved),
         request: None,
         action: &action,
     };
     let mut session = own.session_id.clone();
     for _ in 0..=ANCESTORS_MAX {
-        let mut list = KeyList::open(store, map_key(Dimension::Session, &action.tenant_id, &session))?;
+        let mut list = KeyList::open(
+            store,
+            map_key(Dimension::Session, &action.tenant_id, &session),
+        )?;
         let at = list.position_of(index)?;
         if session == own.session_id {
             chain.extend(effects(store, &mut list, at, (index, &action), &decision)?);
@@ -44,14 +72,22 @@ pub(super) fn of_action(store: &impl Store, index: u64, size: TreeSize) -> Resul
         let mut parent = String::new();
         for position in 0..at.min(SEARCHED_MAX) {
             let entry = ParsedEntry::read(store, list.index(position)?)?;
-            if let Some(first) = entry.event.and_then(|event| event.session).filter(|it| it.session_id == session) {
+            if let Some(first) = entry
+                .event
+                .and_then(|event| event.session)
+                .filter(|it| it.session_id == session)
+            {
                 chain.push(entry.core.index);
                 parent = first.parent_session_id;
                 break;
             }
         }
         chain.extend(wanted.search(store, &mut list, at)?);
-        session = if session == own.session_id && parent.is_empty() { own.parent_session_id.clone() } else { parent };
+        session = if session == own.session_id && parent.is_empty() {
+            own.parent_session_id.clone()
+        } else {
+            parent
+        };
         if wanted.has_prompt || session.is_empty() {
             break;
         }
@@ -74,7 +110,12 @@ struct Causes<'a> {
 
 impl Causes<'_> {
     /// Searches a session backwards from a position.
-    fn search(&mut self, store: &impl Store, list: &mut KeyList<'_, impl Store>, at: u64) -> Result<Vec<u64>, StoreFault> {
+    fn search(
+        &mut self,
+        store: &impl Store,
+        list: &mut KeyList<'_, impl Store>,
+        at: u64,
+    ) -> Result<Vec<u64>, StoreFault> {
         let (mut found, mut answers, mut last_prompt) = (Vec::new(), Vec::new(), None);
         for position in (at.saturating_sub(SEARCHED_MAX)..at).rev() {
             if self.has_prompt && self.credential.is_none() && !self.is_approved {
@@ -86,14 +127,30 @@ impl Causes<'_> {
             match &event.body {
                 Some(EventBody::IntentDeclared(_)) if !self.has_prompt => {
                     self.has_prompt = self.prompt_id.is_empty() || event.event_id == self.prompt_id;
-                    last_prompt = if self.has_prompt { Some(core.index) } else { last_prompt.or(Some(core.index)) };
+                    last_prompt = if self.has_prompt {
+                        Some(core.index)
+                    } else {
+                        last_prompt.or(Some(core.index))
+                    };
                 }
                 Some(EventBody::CredentialIssued(issued)) => {
-                    let id = issued.credential.as_ref().map(|credential| credential.credential_id.as_str());
-                    found.extend(self.credential.take_if(|sought| Some(*sought) == id).map(|_| core.index));
+                    let id = issued
+                        .credential
+                        .as_ref()
+                        .map(|credential| credential.credential_id.as_str());
+                    found.extend(
+                        self.credential
+                            .take_if(|sought| Some(*sought) == id)
+                            .map(|_| core.index),
+                    );
                 }
-                Some(EventBody::ActionIntent(_)) if self.is_approved && is_same_call(&event, self.action) => {
-                    self.request = core.decision.map(|decision| decision.action_digest).filter(|digest| !digest.is_empty());
+                Some(EventBody::ActionIntent(_))
+                    if self.is_approved && is_same_call(&event, self.action) =>
+                {
+                    self.request = core
+                        .decision
+                        .map(|decision| decision.action_digest)
+                        .filter(|digest| !digest.is_empty());
                     self.is_approved = self.request.is_none();
                     found.extend(self.request.as_ref().map(|_| core.index));
                 }
@@ -102,21 +159,36 @@ impl Causes<'_> {
         }
         self.has_prompt |= last_prompt.is_some();
         (self.credential, self.is_approved) = (None, false);
-        found.extend(answers.into_iter().filter(|(digest, _)| Some(digest) == self.request.as_ref()).map(|(_, index)| index));
+        found.extend(
+            answers
+                .into_iter()
+                .filter(|(digest, _)| Some(digest) == self.request.as_ref())
+                .map(|(_, index)| index),
+        );
         found.extend(last_prompt);
         Ok(found)
     }
 }
 
 fn is_same_call(one: &v1::Event, other: &v1::Event) -> bool {
-    let (Some(EventBody::ActionIntent(one)), Some(EventBody::ActionIntent(other))) = (&one.body, &other.body) else { return false };
-    one.action_digest == other.action_digest && one.tool.as_ref().map(|tool| &tool.name) == other.tool.as_ref().map(|tool| &tool.name)
+    let (Some(EventBody::ActionIntent(one)), Some(EventBody::ActionIntent(other))) =
+        (&one.body, &other.body)
+    else {
+        return false;
+    };
+    one.action_digest == other.action_digest
+        && one.tool.as_ref().map(|tool| &tool.name) == other.tool.as_ref().map(|tool| &tool.name)
 }
 
 /// Returns the action digest of a command that answers or withdraws an approval.
 fn answered_digest(core: &v1::EntryCore) -> Option<Vec<u8>> {
-    let Some(Body::Command(signed)) = &core.body else { return None };
-    match <v1::Command as prost::Message>::decode(signed.command.as_slice()).ok()?.action? {
+    let Some(Body::Command(signed)) = &core.body else {
+        return None;
+    };
+    match <v1::Command as prost::Message>::decode(signed.command.as_slice())
+        .ok()?
+        .action?
+    {
         Action::ResolveApproval(it) => Some(it.action_digest),
         Action::WithdrawApproval(it) => Some(it.action_digest),
         _ => None,
@@ -132,43 +204,93 @@ fn effects(
     decision: &v1::Decision,
 ) -> Result<Vec<u64>, StoreFault> {
     let (mut found, mut reports) = (Vec::new(), vec![action.event_id.clone()]);
-    let mut left = if decision.verdict() == v1::Verdict::Deny { SEARCHED_AFTER_OUTCOME } else { usize::MAX };
+    let mut left = if decision.verdict() == v1::Verdict::Deny {
+        SEARCHED_AFTER_OUTCOME
+    } else {
+        usize::MAX
+    };
     for position in at + 1..list.count().min(at + SEARCHED_MAX) {
-        let Some(fewer) = left.checked_sub(1) else { break };
+        let Some(fewer) = left.checked_sub(1) else {
+            break;
+        };
         left = fewer;
         let ParsedEntry { core, event } = ParsedEntry::read(store, list.index(position)?)?;
         let is_end = match event.as_ref().and_then(|event| event.body.as_ref()) {
-            Some(EventBody::ActionOutcome(outcome)) if reports.contains(&outcome.intent_event_id) => true,
-            Some(EventBody::PolicyDecision(outside)) if outside.intent_event_id == action.event_id => false,
-            Some(EventBody::ActionIntent(_)) if core.decision.as_ref().is_some_and(|it| it.same_call_as == index) => {
+            Some(EventBody::ActionOutcome(outcome))
+                if reports.contains(&outcome.intent_event_id) =>
+            {
+                true
+            }
+            Some(EventBody::PolicyDecision(outside))
+                if outside.intent_event_id == action.event_id =>
+            {
+                false
+            }
+            Some(EventBody::ActionIntent(_))
+                if core
+                    .decision
+                    .as_ref()
+                    .is_some_and(|it| it.same_call_as == index) =>
+            {
                 reports.extend(event.map(|event| event.event_id));
                 false
             }
-            None if answered_digest(&core).is_some_and(|digest| digest == decision.action_digest) => true,
+            None if answered_digest(&core)
+                .is_some_and(|digest| digest == decision.action_digest) =>
+            {
+                true
+            }
             _ => continue,
         };
         found.push(core.index);
-        left = if is_end { left.min(SEARCHED_AFTER_OUTCOME) } else { left };
+        left = if is_end {
+            left.min(SEARCHED_AFTER_OUTCOME)
+        } else {
+            left
+        };
     }
     Ok(found)
 }
 
 /// Returns the call that ran without a verdict, or the report that a lost connector is back.
-pub(super) fn around_gap(store: &impl Store, index: u64, size: TreeSize) -> Result<Option<u64>, StoreFault> {
-    let Some(gap) = ParsedEntry::read(store, index)?.event else { return Ok(None) };
-    let Some(session) = &gap.session else { return Ok(None) };
-    let mut list = KeyList::open(store, map_key(Dimension::Session, &gap.tenant_id, &session.session_id))?;
+pub(super) fn around_gap(
+    store: &impl Store,
+    index: u64,
+    size: TreeSize,
+) -> Result<Option<u64>, StoreFault> {
+    let Some(gap) = ParsedEntry::read(store, index)?.event else {
+        return Ok(None);
+    };
+    let Some(session) = &gap.session else {
+        return Ok(None);
+    };
+    let mut list = KeyList::open(
+        store,
+        map_key(Dimension::Session, &gap.tenant_id, &session.session_id),
+    )?;
     let at = list.position_of(index)?;
     let positions = match &gap.body {
         Some(EventBody::PolicyDecision(_)) => at.saturating_sub(1)..at,
-        Some(EventBody::Annotation(_)) => at + 1..list.count().min(at + SEARCHED_AFTER_OUTCOME as u64),
+        Some(EventBody::Annotation(_)) => {
+            at + 1..list.count().min(at + SEARCHED_AFTER_OUTCOME as u64)
+        }
         _ => return Ok(None),
     };
     for position in positions {
-        let ParsedEntry { core, event: Some(event) } = ParsedEntry::read(store, list.index(position)?)? else { continue };
+        let ParsedEntry {
+            core,
+            event: Some(event),
+        } = ParsedEntry::read(store, list.index(position)?)?
+        else {
+            continue;
+        };
         let is_it = match (&gap.body, &event.body) {
-            (Some(EventBody::PolicyDecision(outside)), _) => outside.intent_event_id == event.event_id,
-            (Some(EventBody::Annotation(lost)), Some(EventBody::Annotation(next))) => next.key == lost.key,
+            (Some(EventBody::PolicyDecision(outside)), _) => {
+                outside.intent_event_id == event.event_id
+            }
+            (Some(EventBody::Annotation(lost)), Some(EventBody::Annotation(next))) => {
+                next.key == lost.key
+            }
             _ => false,
         };
         if is_it && core.index < size.0 {

@@ -1,6 +1,8 @@
-//! A tenant's entries from before apply version 3. No list has them, so they are found by reading the log.
+//! A tenant's entries from before apply version 3. No list has them, so they are found by reading
+//! the log.
 //!
-//! Only a stretch without a gap proves that none is missing. It is sent whole if it is short and the ledger has no other tenant.
+//! Only a stretch without a gap proves that none is missing. It is sent whole if it is short and
+//! the ledger has no other tenant.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -45,16 +47,31 @@ impl UnkeyedEntries {
         size: TreeSize,
         should_continue: &mut dyn FnMut() -> bool,
     ) -> Result<Self, LineageFault> {
-        let (query, stretch) = (&request.query.clone().unwrap_or_default(), size.start().0..end);
+        let (query, stretch) = (
+            &request.query.clone().unwrap_or_default(),
+            size.start().0..end,
+        );
         let within = period.start..stretch.end;
-        let is_whole = !within.is_empty() && within.end - within.start <= UNKEYED_ENTRIES_MAX && is_only_tenant(store, &query.tenant_id)?;
+        let is_whole = !within.is_empty()
+            && within.end - within.start <= UNKEYED_ENTRIES_MAX
+            && is_only_tenant(store, &query.tenant_id)?;
         if request.count_only && !is_whole {
             return Ok(Self::default());
         }
         // The entries on either side show that the stretch is the period's.
         let whole = within.start.saturating_sub(1).max(size.start().0)..size.0.min(within.end + 1);
-        let mut scan = Scan { query, period, found: Self::default(), activity: BTreeMap::new(), outlets: BTreeMap::new(), foreign: None };
-        let (mut next, end) = (stretch.start, if is_whole { whole.end } else { stretch.end });
+        let mut scan = Scan {
+            query,
+            period,
+            found: Self::default(),
+            activity: BTreeMap::new(),
+            outlets: BTreeMap::new(),
+            foreign: None,
+        };
+        let (mut next, end) = (
+            stretch.start,
+            if is_whole { whole.end } else { stretch.end },
+        );
         while next < end {
             check_cancelled(should_continue)?;
             let entries = entry::entries(store, EntryIndex(next), EntryIndex(end), READ_ENTRIES)?;
@@ -62,7 +79,8 @@ impl UnkeyedEntries {
                 return Err(damaged(EntryIndex(next)).into());
             }
             for exact in entries {
-                let entry = ParsedEntry::parse(Bytes::from(exact)).ok_or_else(|| damaged(EntryIndex(next)))?;
+                let entry = ParsedEntry::parse(Bytes::from(exact))
+                    .ok_or_else(|| damaged(EntryIndex(next)))?;
                 scan.add(store, &entry, stretch.contains(&next))?;
                 next += 1;
             }
@@ -90,16 +108,29 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    fn add(&mut self, store: &impl Store, ParsedEntry { core, event }: &ParsedEntry, is_wanted: bool) -> Result<(), StoreFault> {
-        let wants = |kind| is_wanted && self.query.kinds.contains(&i32::from(kind)) && window_of(kind, self.period).contains(&core.index);
+    fn add(
+        &mut self,
+        store: &impl Store,
+        ParsedEntry { core, event }: &ParsedEntry,
+        is_wanted: bool,
+    ) -> Result<(), StoreFault> {
+        let wants = |kind| {
+            is_wanted
+                && self.query.kinds.contains(&i32::from(kind))
+                && window_of(kind, self.period).contains(&core.index)
+        };
         if let (Some(event), Some(decision)) = (event, &core.decision) {
             if event.tenant_id != self.query.tenant_id {
                 self.foreign = Some(core.index);
             } else if is_wanted && self.period.contains(&core.index) {
                 let kinds = kinds_of_event(event, decision);
-                self.found.entries.extend(kinds.iter().any(wants).then_some(core.index));
+                self.found
+                    .entries
+                    .extend(kinds.iter().any(wants).then_some(core.index));
                 let is_short = (self.found.actions.len() as u64) < UNKEYED_ENTRIES_MAX;
-                self.found.actions.extend((is_short && kinds.contains(EntryKind::Action)).then_some(core.index));
+                self.found
+                    .actions
+                    .extend((is_short && kinds.contains(EntryKind::Action)).then_some(core.index));
                 self.count(core, event, decision);
             }
         } else if let Some((named, kind)) = kind_of_other(core) {
@@ -124,38 +155,68 @@ impl Scan<'_> {
             // The rest is counted under no name.
             activity.clear();
         }
-        let count =
-            self.activity.entry(activity).or_insert_with_key(|name| v1::ActivityCount { activity: name.clone(), ..Default::default() });
-        (count.events, count.last_index, count.last_unix_ns) = (count.events + 1, core.index, core.committed_unix_ns);
+        let count = self
+            .activity
+            .entry(activity)
+            .or_insert_with_key(|name| v1::ActivityCount {
+                activity: name.clone(),
+                ..Default::default()
+            });
+        (count.events, count.last_index, count.last_unix_ns) =
+            (count.events + 1, core.index, core.committed_unix_ns);
     }
 
     /// Returns the tenant that an entry names, or else looks it up.
-    fn tenant_of(&mut self, store: &impl Store, core: &v1::EntryCore, named: String) -> Result<Option<String>, StoreFault> {
+    fn tenant_of(
+        &mut self,
+        store: &impl Store,
+        core: &v1::EntryCore,
+        named: String,
+    ) -> Result<Option<String>, StoreFault> {
         let action = match &core.body {
-            Some(Body::Command(signed)) => v1::Command::decode(signed.command.as_slice()).ok().and_then(|command| command.action),
+            Some(Body::Command(signed)) => v1::Command::decode(signed.command.as_slice())
+                .ok()
+                .and_then(|command| command.action),
             _ => None,
         };
-        if let Some(Action::RegisterOutlet(v1::RegisterOutlet { outlet: Some(outlet) })) = &action {
-            self.outlets.insert(outlet.outlet_id.clone(), outlet.tenant_id.clone());
+        if let Some(Action::RegisterOutlet(v1::RegisterOutlet {
+            outlet: Some(outlet),
+        })) = &action
+        {
+            self.outlets
+                .insert(outlet.outlet_id.clone(), outlet.tenant_id.clone());
         }
         let referent = match &core.body {
             _ if !named.is_empty() => return Ok(Some(named)),
-            Some(Body::Rejection(rejection)) => rejection.at.as_ref().map(|at| Referent::Collector(&at.collector_id)),
-            Some(Body::Equivocation(twice)) => twice.second.as_ref().map(|second| Referent::Collector(&second.collector_id)),
+            Some(Body::Rejection(rejection)) => rejection
+                .at
+                .as_ref()
+                .map(|at| Referent::Collector(&at.collector_id)),
+            Some(Body::Equivocation(twice)) => twice
+                .second
+                .as_ref()
+                .map(|second| Referent::Collector(&second.collector_id)),
             _ => action.as_ref().and_then(Referent::of),
         };
         match referent {
             Some(Referent::Outlet(id)) => Ok(self.outlets.get(id).cloned()),
-            Some(referent) => tenant_of_referent(&WriteSet::new(store, &mut RowCache::default()), referent),
+            Some(referent) => {
+                tenant_of_referent(&WriteSet::new(store, &mut RowCache::default()), referent)
+            }
             None => Ok(None),
         }
     }
 }
 
-/// Returns whether no collector and no role is another tenant's. Entries such as recorded reads name no tenant, and may still reveal one.
+/// Returns whether no collector and no role is another tenant's. Entries such as recorded reads
+/// name no tenant, and may still reveal one.
 fn is_only_tenant(store: &impl Store, tenant: &str) -> Result<bool, StoreFault> {
-    let mut collectors = listing::collectors(store, "", usize::MAX)?.into_iter().filter_map(|collector| collector.registration);
+    let mut collectors = listing::collectors(store, "", usize::MAX)?
+        .into_iter()
+        .filter_map(|collector| collector.registration);
     let (grants, _) = listing::grants(store, &[], usize::MAX)?;
     Ok(collectors.all(|collector| collector.tenant_id == tenant)
-        && grants.iter().all(|it| it.tenant_id == tenant || it.tenant_id == ALL_TENANTS))
+        && grants
+            .iter()
+            .all(|it| it.tenant_id == tenant || it.tenant_id == ALL_TENANTS))
 }

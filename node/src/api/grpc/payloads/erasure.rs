@@ -1,4 +1,5 @@
-//! Reports on the erasure of a subject, a session or an entry, and builds the commands for the last two.
+//! Reports on the erasure of a subject, a session or an entry, and builds the commands for the last
+//! two.
 
 use proofline_ledger::{
     CommittedPayload, EntryIndex, ErasureScope, StoreFault, Subject,
@@ -35,11 +36,25 @@ enum Target {
 }
 
 impl NodeContext {
-    pub(super) async fn erasure_of(&self, caller: &Caller, request: GetErasureRequest) -> Result<GetErasureResponse, Status> {
-        self.check_role(caller, Rpc::GetErasure, TenantScope::Tenant(&request.tenant_id))?;
+    pub(super) async fn erasure_of(
+        &self,
+        caller: &Caller,
+        request: GetErasureRequest,
+    ) -> Result<GetErasureResponse, Status> {
+        self.check_role(
+            caller,
+            Rpc::GetErasure,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
         let target = self.target(&request).await?;
-        let command = if request.with_command { self.command(caller, &target).await? } else { None };
-        let erasures = self.read_applied(move |state| target.erasures(state)).await?;
+        let command = if request.with_command {
+            self.command(caller, &target).await?
+        } else {
+            None
+        };
+        let erasures = self
+            .read_applied(move |state| target.erasures(state))
+            .await?;
         let members = self.peers.members();
         let answers = members.iter().map(|(node, member)| {
             let request = request.clone();
@@ -49,34 +64,69 @@ impl NodeContext {
                 } else {
                     with_peer_timeout(self.peers.node_erasure(*node, request)).await
                 };
-                let silent = |status: Status| NodeErasure { error: status.message().to_owned(), ..NodeErasure::default() };
-                NodeErasure { node_id: *node, name: member.name.clone(), ..answer.unwrap_or_else(silent) }
+                let silent = |status: Status| NodeErasure {
+                    error: status.message().to_owned(),
+                    ..NodeErasure::default()
+                };
+                NodeErasure {
+                    node_id: *node,
+                    name: member.name.clone(),
+                    ..answer.unwrap_or_else(silent)
+                }
             }
         });
         // Whoever prepares an erasure need not wait for a node that is down.
-        let nodes = if request.with_command { Vec::new() } else { futures::future::join_all(answers).await };
-        let (erased_by, erased_unix_ns) = erasures.iter().map(|erasure| (erasure.index.0, erasure.committed.0)).max().unwrap_or_default();
-        Ok(GetErasureResponse { erased_by, erased_unix_ns, nodes, command })
+        let nodes = if request.with_command {
+            Vec::new()
+        } else {
+            futures::future::join_all(answers).await
+        };
+        let (erased_by, erased_unix_ns) = erasures
+            .iter()
+            .map(|erasure| (erasure.index.0, erasure.committed.0))
+            .max()
+            .unwrap_or_default();
+        Ok(GetErasureResponse {
+            erased_by,
+            erased_unix_ns,
+            nodes,
+            command,
+        })
     }
 
-    /// Returns this node's progress. An erasure with several scopes is carried out when all of them are.
-    pub(in crate::api::grpc) async fn own_erasure(&self, request: &GetErasureRequest) -> Result<NodeErasure, Status> {
+    /// Returns this node's progress. An erasure with several scopes is carried out when all of them
+    /// are.
+    pub(in crate::api::grpc) async fn own_erasure(
+        &self,
+        request: &GetErasureRequest,
+    ) -> Result<NodeErasure, Status> {
         let target = self.target(request).await?;
         self.read_vault(move |vault, store| {
             let mut status = match &target {
                 Target::Subject(subject) => vault.destroyed(subject)?,
-                Target::Session { .. } | Target::Entry(_) => ErasureStatus { is_rewritten: true, ..ErasureStatus::default() },
+                Target::Session { .. } | Target::Entry(_) => ErasureStatus {
+                    is_rewritten: true,
+                    ..ErasureStatus::default()
+                },
             };
             for erasure in target.erasures(&store.view())? {
                 let part = vault.erasure_status(&erasure.scope)?;
                 if part.by < erasure.index.0 {
-                    return Ok(NodeErasure { keys: status.keys, ..NodeErasure::default() });
+                    return Ok(NodeErasure {
+                        keys: status.keys,
+                        ..NodeErasure::default()
+                    });
                 }
                 status.by = status.by.max(erasure.index.0);
                 status.unix_ns = status.unix_ns.max(part.unix_ns);
                 status.is_rewritten &= part.is_rewritten;
             }
-            let ErasureStatus { by, unix_ns, keys, is_rewritten } = status;
+            let ErasureStatus {
+                by,
+                unix_ns,
+                keys,
+                is_rewritten,
+            } = status;
             Ok(NodeErasure {
                 destroyed_by: by,
                 destroyed_unix_ns: unix_ns,
@@ -89,59 +139,129 @@ impl NodeContext {
     }
 
     async fn target(&self, request: &GetErasureRequest) -> Result<Target, Status> {
-        let GetErasureRequest { tenant_id: tenant, issuer, subject, session_id: session, entry_index, .. } = request.clone();
+        let GetErasureRequest {
+            tenant_id: tenant,
+            issuer,
+            subject,
+            session_id: session,
+            entry_index,
+            ..
+        } = request.clone();
         let target = match (subject.is_empty(), session.is_empty(), entry_index) {
             (false, true, 0) => Subject::new(&tenant, &issuer, &subject).map(Target::Subject),
             (true, false, 0) if is_tenant(&tenant) => {
                 let (of_tenant, id) = (tenant.clone(), session.clone());
-                if !self.read_applied(move |state| listing::session_binding(state, &of_tenant, &id)).await?.known {
-                    return Err(unknown(Reason::UnknownSession, format!("tenant {tenant:?} has no session {session:?}")));
+                if !self
+                    .read_applied(move |state| listing::session_binding(state, &of_tenant, &id))
+                    .await?
+                    .known
+                {
+                    return Err(unknown(
+                        Reason::UnknownSession,
+                        format!("tenant {tenant:?} has no session {session:?}"),
+                    ));
                 }
                 Some(Target::Session { tenant, session })
             }
             (true, true, 1..) => {
-                let entry = self.read_vault(move |vault, store| vault.entry_in_any_log(store, EntryIndex(entry_index))).await?;
-                let payloads = entry.map(|entry| CommittedPayload::all_of(&entry, |event, _| event.tenant_id == tenant));
-                let message = format!("this node has no entry {entry_index} that commits to a payload of tenant {tenant:?}");
-                Some(Target::Entry(payloads.filter(|all| !all.is_empty()).ok_or_else(|| unknown(Reason::UnknownCommitment, message))?))
+                let entry = self
+                    .read_vault(move |vault, store| {
+                        vault.entry_in_any_log(store, EntryIndex(entry_index))
+                    })
+                    .await?;
+                let payloads = entry.map(|entry| {
+                    CommittedPayload::all_of(&entry, |event, _| event.tenant_id == tenant)
+                });
+                let message = format!(
+                    "this node has no entry {entry_index} that commits to a payload of tenant \
+                     {tenant:?}"
+                );
+                Some(Target::Entry(
+                    payloads
+                        .filter(|all| !all.is_empty())
+                        .ok_or_else(|| unknown(Reason::UnknownCommitment, message))?,
+                ))
             }
             _ => None,
         };
-        target.ok_or_else(|| malformed(Reason::Malformed, "the request must name one tenant, and one of a subject, a session and an entry"))
+        target.ok_or_else(|| {
+            malformed(
+                Reason::Malformed,
+                "the request must name one tenant, and one of a subject, a session and an entry",
+            )
+        })
     }
 
-    async fn command(&self, caller: &Caller, target: &Target) -> Result<Option<v1::ErasePayloads>, Status> {
+    async fn command(
+        &self,
+        caller: &Caller,
+        target: &Target,
+    ) -> Result<Option<v1::ErasePayloads>, Status> {
         let (tenant_id, session) = match target {
             Target::Subject(_) => return Ok(None),
-            Target::Entry(all) => return Ok(all.first().map(|payload| payloads::erasure_of_entry(payload.index, payload.event()))),
+            Target::Entry(all) => {
+                return Ok(all
+                    .first()
+                    .map(|payload| payloads::erasure_of_entry(payload.index, payload.event())));
+            }
             Target::Session { tenant, session } => (tenant.clone(), session.clone()),
         };
         let _permit = self.lineage_limiter.admit(&caller.to_string())?;
         // Keys are indexed up to a second after their entries.
-        let key = v1::Key { dimension: v1::Dimension::Session.into(), tenant_id: tenant_id.clone(), value: session.clone() };
-        self.covered(&v1::LineageQuestion { starts: vec![key], ..Default::default() }).await?;
+        let key = v1::Key {
+            dimension: v1::Dimension::Session.into(),
+            tenant_id: tenant_id.clone(),
+            value: session.clone(),
+        };
+        self.covered(&v1::LineageQuestion {
+            starts: vec![key],
+            ..Default::default()
+        })
+        .await?;
         let tenant = tenant_id.clone();
-        let sessions = self.read_applied(move |state| payloads::with_sub_agents(&state.frozen(), &tenant, &session)).await?;
+        let sessions = self
+            .read_applied(move |state| {
+                payloads::with_sub_agents(&state.frozen(), &tenant, &session)
+            })
+            .await?;
         let message = format!(
-            "with its sub-agents, it has more than {ERASED_SESSIONS_MAX} sessions or too many entries: erase the sessions one by one"
+            "with its sub-agents, it has more than {ERASED_SESSIONS_MAX} sessions or too many \
+             entries: erase the sessions one by one"
         );
-        let session_ids = sessions.ok_or_else(|| malformed(Reason::TooLarge, message))?.into_iter().collect();
-        Ok(Some(v1::ErasePayloads { tenant_id, session_ids, ..Default::default() }))
+        let session_ids = sessions
+            .ok_or_else(|| malformed(Reason::TooLarge, message))?
+            .into_iter()
+            .collect();
+        Ok(Some(v1::ErasePayloads {
+            tenant_id,
+            session_ids,
+            ..Default::default()
+        }))
     }
 }
 
 impl Target {
-    /// Returns the erasures that must be carried out for it to be gone; none if it was not erased, or only in part.
+    /// Returns the erasures that must be carried out for it to be gone; none if it was not erased,
+    /// or only in part.
     fn erasures(&self, state: &StateDb) -> Result<Vec<ScopeErasure>, StoreFault> {
         let scopes = match self {
-            Self::Subject(subject) => vec![ErasureScope::Subject(subject.clone()), ErasureScope::Owner(subject.clone())],
-            Self::Session { tenant, session } => vec![ErasureScope::Session { tenant: tenant.clone(), session: session.clone() }],
+            Self::Subject(subject) => vec![
+                ErasureScope::Subject(subject.clone()),
+                ErasureScope::Owner(subject.clone()),
+            ],
+            Self::Session { tenant, session } => vec![ErasureScope::Session {
+                tenant: tenant.clone(),
+                session: session.clone(),
+            }],
             Self::Entry(all) => {
                 let mut found = Vec::new();
                 for payload in all {
                     let before = found.len();
                     for scope in payload.scopes() {
-                        found.extend(payloads::scope_erasure(state, scope)?.filter(|erasure| erasure.entries.contains(&payload.index.0)));
+                        found.extend(
+                            payloads::scope_erasure(state, scope)?
+                                .filter(|erasure| erasure.entries.contains(&payload.index.0)),
+                        );
                     }
                     if found.len() == before {
                         return Ok(Vec::new());
@@ -150,6 +270,9 @@ impl Target {
                 return Ok(found);
             }
         };
-        scopes.into_iter().filter_map(|scope| payloads::scope_erasure(state, scope).transpose()).collect()
+        scopes
+            .into_iter()
+            .filter_map(|scope| payloads::scope_erasure(state, scope).transpose())
+            .collect()
     }
 }

@@ -20,25 +20,41 @@ pub(super) struct Matcher {
 
 impl Matcher {
     pub(super) fn new(text: &str, case: Case) -> Self {
-        Self { text: fold(text, case).into_owned(), case }
+        Self {
+            text: fold(text, case).into_owned(),
+            case,
+        }
     }
 
-    /// Returns the first match with its context. Content that looks like JSON, even if it is cut, is first compared with its escapes
-    /// decoded, and then as it is stored.
+    /// Returns the first match with its context. Content that looks like JSON, even if it is cut,
+    /// is first compared with its escapes decoded, and then as it is stored.
     pub(super) fn excerpt(&self, content: &[u8]) -> Option<String> {
         let stored = String::from_utf8_lossy(content);
         let has_escapes = stored.trim_start().starts_with(['{', '[', '"']) && stored.contains('\\');
-        has_escapes.then(|| self.find(&unescape(&stored))).flatten().or_else(|| self.find(&stored))
+        has_escapes
+            .then(|| self.find(&unescape(&stored)))
+            .flatten()
+            .or_else(|| self.find(&stored))
     }
 
     fn find(&self, content: &str) -> Option<String> {
         let folded = fold(content, self.case);
         // Folding keeps the number of characters, but not of bytes.
         let start = folded.get(..folded.find(&self.text)?)?.chars().count();
-        let (from, to) = (start.saturating_sub(CONTEXT_CHARS), start + self.text.chars().count() + CONTEXT_CHARS);
+        let (from, to) = (
+            start.saturating_sub(CONTEXT_CHARS),
+            start + self.text.chars().count() + CONTEXT_CHARS,
+        );
         let mut rest = content.chars().skip(from);
         let excerpt: String = rest.by_ref().take(to - from).collect();
-        Some([if from > 0 { "…" } else { "" }, &excerpt, rest.next().map_or("", |_| "…")].concat())
+        Some(
+            [
+                if from > 0 { "…" } else { "" },
+                &excerpt,
+                rest.next().map_or("", |_| "…"),
+            ]
+            .concat(),
+        )
     }
 }
 
@@ -105,28 +121,49 @@ mod tests {
 
     #[test]
     fn json_matches_as_typed_and_as_stored() {
-        let content = r#"{"command":"echo \"hi\" > C:\\new\\file; echo Gr\u00fc\u00dfe \ud83d\ude00"}"#;
+        let content =
+            r#"{"command":"echo \"hi\" > C:\\new\\file; echo Gr\u00fc\u00dfe \ud83d\ude00"}"#;
         for text in [r#"echo "hi""#, r"C:\new\file", "grüße 😀", r#"\"hi\""#] {
             assert!(excerpt(text, content).is_some(), "{text}");
         }
-        assert_eq!(excerpt("C:\new", content), None, "an escaped backslash does not begin another escape");
+        assert_eq!(
+            excerpt("C:\new", content),
+            None,
+            "an escaped backslash does not begin another escape"
+        );
     }
 
     #[test]
     fn cut_json_is_decoded_and_plain_text_is_not() {
-        assert!(excerpt("say \"a\"", r#"{"a":"say \"a\" \ud83d\u[cut from 9000 bytes]"#).is_some());
+        assert!(
+            excerpt(
+                "say \"a\"",
+                r#"{"a":"say \"a\" \ud83d\u[cut from 9000 bytes]"#
+            )
+            .is_some()
+        );
         assert_eq!(excerpt("a\nb", r"type a\nb"), None);
     }
 
     #[test]
     fn case_counts_only_on_request() {
         assert!(excerpt("ärger ΟΔΟΣ", "ÄRGER οδος").is_some());
-        assert_eq!(Matcher::new("drop", Case::Sensitive).excerpt(b"DROP TABLE"), None);
+        assert_eq!(
+            Matcher::new("drop", Case::Sensitive).excerpt(b"DROP TABLE"),
+            None
+        );
     }
 
     #[test]
     fn an_excerpt_surrounds_the_match_although_folding_changes_byte_offsets() {
-        let found = excerpt("needle", &format!("{}NEEDLE{}", "İ".repeat(100), "é".repeat(100))).unwrap();
-        assert_eq!(found, format!("…{}NEEDLE{}…", "İ".repeat(60), "é".repeat(60)));
+        let found = excerpt(
+            "needle",
+            &format!("{}NEEDLE{}", "İ".repeat(100), "é".repeat(100)),
+        )
+        .unwrap();
+        assert_eq!(
+            found,
+            format!("…{}NEEDLE{}…", "İ".repeat(60), "é".repeat(60))
+        );
     }
 }

@@ -5,7 +5,10 @@ use proofline_proto::{
     Reason,
     content::PAYLOAD_BATCH_MAX,
     logs,
-    peer::{HeldPayload, ListPayloadsRequest, ListPayloadsResponse, PayloadPlace, StorePayloadResponse, TakenPayload},
+    peer::{
+        HeldPayload, ListPayloadsRequest, ListPayloadsResponse, PayloadPlace, StorePayloadResponse,
+        TakenPayload,
+    },
     v1::{PutPayloadsResponse, ReadPayloadsResponse},
 };
 use tonic::Status;
@@ -25,64 +28,147 @@ use crate::{
 const LISTED_MAX: u32 = 1_000;
 
 impl NodeContext {
-    pub(in crate::api::grpc) async fn store_payload_here(&self, payload: HeldPayload) -> Result<StorePayloadResponse, Status> {
-        self.store_for_peer(vec![payload]).await?.into_iter().collect::<Result<(), _>>().map(|()| StorePayloadResponse {})
+    pub(in crate::api::grpc) async fn store_payload_here(
+        &self,
+        payload: HeldPayload,
+    ) -> Result<StorePayloadResponse, Status> {
+        self.store_for_peer(vec![payload])
+            .await?
+            .into_iter()
+            .collect::<Result<(), _>>()
+            .map(|()| StorePayloadResponse {})
     }
 
-    pub(in crate::api::grpc) async fn store_payloads_here(&self, payloads: Vec<HeldPayload>) -> Result<PutPayloadsResponse, Status> {
+    pub(in crate::api::grpc) async fn store_payloads_here(
+        &self,
+        payloads: Vec<HeldPayload>,
+    ) -> Result<PutPayloadsResponse, Status> {
         self.store_for_peer(payloads).await.map(batch_response)
     }
 
-    pub(in crate::api::grpc) async fn payload_here(&self, place: PayloadPlace) -> Result<HeldPayload, Status> {
+    pub(in crate::api::grpc) async fn payload_here(
+        &self,
+        place: PayloadPlace,
+    ) -> Result<HeldPayload, Status> {
         let index = place.index;
-        self.read_for_peer(vec![place]).await?.pop().unwrap_or_else(|| Err(no_commitment(index))).map(|payload| held(&payload))
+        self.read_for_peer(vec![place])
+            .await?
+            .pop()
+            .unwrap_or_else(|| Err(no_commitment(index)))
+            .map(|payload| held(&payload))
     }
 
-    pub(in crate::api::grpc) async fn payload_batch_here(&self, places: Vec<PayloadPlace>) -> Result<ReadPayloadsResponse, Status> {
-        Ok(read_response(self.read_for_peer(places).await?.into_iter().map(|payload| Ok(payload?.plain))))
+    pub(in crate::api::grpc) async fn payload_batch_here(
+        &self,
+        places: Vec<PayloadPlace>,
+    ) -> Result<ReadPayloadsResponse, Status> {
+        Ok(read_response(
+            self.read_for_peer(places)
+                .await?
+                .into_iter()
+                .map(|payload| Ok(payload?.plain)),
+        ))
     }
 
-    pub(in crate::api::grpc) async fn payloads_here(&self, request: ListPayloadsRequest) -> Result<ListPayloadsResponse, Status> {
-        let (limit, vault) = (request.limit.min(LISTED_MAX) as usize, self.payloads.vault());
+    pub(in crate::api::grpc) async fn payloads_here(
+        &self,
+        request: ListPayloadsRequest,
+    ) -> Result<ListPayloadsResponse, Status> {
+        let (limit, vault) = (
+            request.limit.min(LISTED_MAX) as usize,
+            self.payloads.vault(),
+        );
         // Read before the list: what is written meanwhile is left for the next page.
         let through = vault.last_number();
-        let taken = self.read_vault(move |vault, _| vault.list_after(request.after, limit)).await?;
+        let taken = self
+            .read_vault(move |vault, _| vault.list_after(request.after, limit))
+            .await?;
         let place = |(number, index, digest): (u64, EntryIndex, Vec<u8>)| TakenPayload {
             number,
-            place: Some(PayloadPlace { index: index.0, digest }),
+            place: Some(PayloadPlace {
+                index: index.0,
+                digest,
+            }),
         };
-        let taken = taken.into_iter().map(place).filter(|taken| taken.number <= through).collect();
-        Ok(ListPayloadsResponse { incarnation: vault.incarnation().to_vec(), taken, through })
+        let taken = taken
+            .into_iter()
+            .map(place)
+            .filter(|taken| taken.number <= through)
+            .collect();
+        Ok(ListPayloadsResponse {
+            incarnation: vault.incarnation().to_vec(),
+            taken,
+            through,
+        })
     }
 
-    async fn store_for_peer(&self, payloads: Vec<HeldPayload>) -> Result<Vec<Result<(), Status>>, Status> {
-        let _permit = self.admit_peer_batch(payloads.iter().map(|it| it.place.as_ref().map_or(0, |place| place.index)).collect()).await?;
+    async fn store_for_peer(
+        &self,
+        payloads: Vec<HeldPayload>,
+    ) -> Result<Vec<Result<(), Status>>, Status> {
+        let _permit = self
+            .admit_peer_batch(
+                payloads
+                    .iter()
+                    .map(|it| it.place.as_ref().map_or(0, |place| place.index))
+                    .collect(),
+            )
+            .await?;
         let checked = self.read_vault(move |vault, store| {
-            let check = |HeldPayload { place, salt, content, entry }| {
+            let check = |HeldPayload {
+                             place,
+                             salt,
+                             content,
+                             entry,
+                         }| {
                 let PayloadPlace { index, digest } = place.unwrap_or_default();
                 check_form(&digest, &content)?;
                 let is_of_ended = logs::log_of(index) < store.view().log();
-                let given = || CommittedPayload::of(&entry, &digest).filter(|of| is_of_ended && of.index.0 == index);
-                let found = find(vault, store, index, &digest).map_err(|error| vault_status(&error))?;
-                verify(found.or_else(given).ok_or_else(|| no_commitment(index))?, salt, content)
+                let given = || {
+                    CommittedPayload::of(&entry, &digest)
+                        .filter(|of| is_of_ended && of.index.0 == index)
+                };
+                let found =
+                    find(vault, store, index, &digest).map_err(|error| vault_status(&error))?;
+                verify(
+                    found.or_else(given).ok_or_else(|| no_commitment(index))?,
+                    salt,
+                    content,
+                )
             };
             Ok(payloads.into_iter().map(check).collect())
         });
         self.store_locally(checked.await?).await
     }
 
-    async fn read_for_peer(&self, places: Vec<PayloadPlace>) -> Result<Vec<Result<VerifiedPayload, Status>>, Status> {
-        let _permit = self.admit_peer_batch(places.iter().map(|place| place.index).collect()).await?;
+    async fn read_for_peer(
+        &self,
+        places: Vec<PayloadPlace>,
+    ) -> Result<Vec<Result<VerifiedPayload, Status>>, Status> {
+        let _permit = self
+            .admit_peer_batch(places.iter().map(|place| place.index).collect())
+            .await?;
         self.read_vault(move |vault, store| {
             let mut keys = KeyCache::default();
             let read = |PayloadPlace { index, digest }| {
-                let committed =
-                    find(vault, store, index, &digest).map_err(|error| vault_status(&error))?.ok_or_else(|| no_commitment(index))?;
-                if let Some(erasure) = committed.erased_by(&*store.view()).map_err(|fault| fault_status(&fault))? {
+                let committed = find(vault, store, index, &digest)
+                    .map_err(|error| vault_status(&error))?
+                    .ok_or_else(|| no_commitment(index))?;
+                if let Some(erasure) = committed
+                    .erased_by(&*store.view())
+                    .map_err(|fault| fault_status(&fault))?
+                {
                     return Err(erased(erasure.index.0));
                 }
-                let plain = vault.get_with(&mut keys, &committed).map_err(|error| vault_status(&error))?;
-                let plain = plain.ok_or_else(|| unknown(Reason::PayloadNotUploaded, "this node does not have the payload"))?;
+                let plain = vault
+                    .get_with(&mut keys, &committed)
+                    .map_err(|error| vault_status(&error))?;
+                let plain = plain.ok_or_else(|| {
+                    unknown(
+                        Reason::PayloadNotUploaded,
+                        "this node does not have the payload",
+                    )
+                })?;
                 Ok(VerifiedPayload { committed, plain })
             };
             Ok(places.into_iter().map(read).collect())
@@ -91,14 +177,22 @@ impl NodeContext {
     }
 
     /// Acquires a permit, and waits until the entries of a batch are applied here.
-    async fn admit_peer_batch(&self, indexes: Vec<u64>) -> Result<tokio::sync::OwnedSemaphorePermit, Status> {
+    async fn admit_peer_batch(
+        &self,
+        indexes: Vec<u64>,
+    ) -> Result<tokio::sync::OwnedSemaphorePermit, Status> {
         if indexes.len() > PAYLOAD_BATCH_MAX {
             return Err(malformed(
                 Reason::TooLarge,
-                format!("the batch has {} payloads, and the limit is {PAYLOAD_BATCH_MAX}", indexes.len()),
+                format!(
+                    "the batch has {} payloads, and the limit is {PAYLOAD_BATCH_MAX}",
+                    indexes.len()
+                ),
             ));
         }
         let permit = self.payloads.admit_node().ok_or_else(full)?;
-        self.applied_through(indexes.into_iter().max().unwrap_or(0)).await.map(|()| permit)
+        self.applied_through(indexes.into_iter().max().unwrap_or(0))
+            .await
+            .map(|()| permit)
     }
 }

@@ -1,10 +1,12 @@
-//! Reads of one payload or many. The access is committed first, and its entry follows every erasure that was acknowledged before, so those
-//! are applied here by the time that a payload is read.
+//! Reads of one payload or many. The access is committed first, and its entry follows every erasure
+//! that was acknowledged before, so those are applied here by the time that a payload is read.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures::{StreamExt as _, stream, stream::FuturesUnordered};
-use proofline_ledger::{CommittedPayload, EntryIndex, entry::asks_for_approval, limits::ACCESS_QUESTION_BYTES_MAX};
+use proofline_ledger::{
+    CommittedPayload, EntryIndex, entry::asks_for_approval, limits::ACCESS_QUESTION_BYTES_MAX,
+};
 use proofline_proto::{
     Reason,
     content::{DroppedPayload, PAYLOAD_BATCH_MAX, PAYLOAD_READ_MAX, batch_len, content_bytes},
@@ -26,7 +28,10 @@ use crate::{
         },
     },
     context::NodeContext,
-    payloads::{DecryptedPayload, KeyCache, Vault, VaultError, VerifiedPayload, encode_status, fetch_entry, fetch_from},
+    payloads::{
+        DecryptedPayload, KeyCache, Vault, VaultError, VerifiedPayload, encode_status, fetch_entry,
+        fetch_from,
+    },
     storage::state::StateDb,
 };
 
@@ -59,33 +64,64 @@ struct BatchRead {
 }
 
 impl NodeContext {
-    pub(super) async fn read_one(&self, caller: &Caller, request: v1::GetPayloadRequest) -> Result<v1::GetPayloadResponse, Status> {
+    pub(super) async fn read_one(
+        &self,
+        caller: &Caller,
+        request: v1::GetPayloadRequest,
+    ) -> Result<v1::GetPayloadResponse, Status> {
         self.check_begun()?;
         let (index, size) = (EntryIndex(request.index), self.progress.borrow().tree_size);
-        let entry = match self.read_vault(move |vault, store| vault.entry_in_any_log(store, index)).await? {
+        let entry = match self
+            .read_vault(move |vault, store| vault.entry_in_any_log(store, index))
+            .await?
+        {
             None if logs::log_of(index.0) < size.log() => {
                 self.check_role(caller, Rpc::GetEntry, TenantScope::AnyTenant)?;
-                Some(self.entry_elsewhere(PayloadPlace { index: index.0, digest: request.digest.clone() }, &mut SilentNodes::new()).await?)
+                Some(
+                    self.entry_elsewhere(
+                        PayloadPlace {
+                            index: index.0,
+                            digest: request.digest.clone(),
+                        },
+                        &mut SilentNodes::new(),
+                    )
+                    .await?,
+                )
             }
             entry => entry,
         };
         let tenant = entry.as_deref().and_then(tenant);
         let scope = TenantScope::OwnerTenant(tenant.as_deref());
         // A caller who may approve an action may read its payload.
-        let is_asked = entry.as_deref().is_some_and(asks_for_approval) && self.check_role(caller, Rpc::GetApprovalPayload, scope).is_ok();
+        let is_asked = entry.as_deref().is_some_and(asks_for_approval)
+            && self
+                .check_role(caller, Rpc::GetApprovalPayload, scope)
+                .is_ok();
         if !is_asked {
             self.check_role(caller, Rpc::GetPayload, scope)?;
         }
         let entry = entry.ok_or_else(|| beyond_log(size.0))?;
-        let payload = CommittedPayload::of(&entry, &request.digest).ok_or_else(|| no_commitment(request.index))?;
+        let payload = CommittedPayload::of(&entry, &request.digest)
+            .ok_or_else(|| no_commitment(request.index))?;
         let (commitment, known) = (payload.commitment.clone(), payload.clone());
-        if let Some(erasure) = self.read_applied(move |state| known.erased_by(state)).await? {
+        if let Some(erasure) = self
+            .read_applied(move |state| known.erased_by(state))
+            .await?
+        {
             return Err(erased(erasure.index.0));
         }
         let access = self.access(caller, AccessKind::PayloadRead, &request.purpose)?;
         let _permit = self.payloads.admit_client().ok_or_else(full)?;
-        self.record(AccessRecorded { question: commitment.digest, ..access }).await?;
-        let plain = self.resolve(vec![payload], &mut SilentNodes::new()).await?.pop().unwrap_or_else(|| Err(no_commitment(index.0)))?;
+        self.record(AccessRecorded {
+            question: commitment.digest,
+            ..access
+        })
+        .await?;
+        let plain = self
+            .resolve(vec![payload], &mut SilentNodes::new())
+            .await?
+            .pop()
+            .unwrap_or_else(|| Err(no_commitment(index.0)))?;
         Ok(v1::GetPayloadResponse {
             content: plain.content.to_vec(),
             salt: plain.salt,
@@ -99,14 +135,24 @@ impl NodeContext {
         caller: Caller,
         request: v1::ReadPayloadsRequest,
     ) -> Result<ResponseStream<v1::ReadPayloadsResponse>, Status> {
-        let v1::ReadPayloadsRequest { tenant_id: tenant, payloads: wanted, purpose, status_only } = request;
+        let v1::ReadPayloadsRequest {
+            tenant_id: tenant,
+            payloads: wanted,
+            purpose,
+            status_only,
+        } = request;
         self.check_role(&caller, Rpc::ReadPayloads, TenantScope::Tenant(&tenant))?;
         check_purpose(&purpose)?;
-        let last = wanted.last().filter(|_| wanted.len() <= PAYLOAD_READ_MAX && wanted.is_sorted_by_key(|payload| payload.index));
+        let last = wanted.last().filter(|_| {
+            wanted.len() <= PAYLOAD_READ_MAX && wanted.is_sorted_by_key(|payload| payload.index)
+        });
         let Some(last) = last.filter(|_| is_tenant(&tenant)) else {
             return Err(malformed(
                 Reason::Malformed,
-                format!("name one tenant, and 1 to {PAYLOAD_READ_MAX} payloads in the order of their entries"),
+                format!(
+                    "name one tenant, and 1 to {PAYLOAD_READ_MAX} payloads in the order of their \
+                     entries"
+                ),
             ));
         };
         let permit = self.read_limiter.admit(&caller.to_string())?;
@@ -121,35 +167,77 @@ impl NodeContext {
             silent: SilentNodes::new(),
         };
         if status_only {
-            return Ok(paced(stream::try_unfold(read(wanted, tenant, caller), BatchRead::next), permit));
+            return Ok(paced(
+                stream::try_unfold(read(wanted, tenant, caller), BatchRead::next),
+                permit,
+            ));
         }
         let of_tenant = tenant.clone();
         let (selection, wanted) = self
             .read_vault(move |vault, store| {
-                let found = wanted.iter().map(|payload| find(vault, store, payload.index, &payload.digest));
+                let found = wanted
+                    .iter()
+                    .map(|payload| find(vault, store, payload.index, &payload.digest));
                 Ok((selection(of_tenant, &wanted, found)?, wanted))
             })
             .await?;
         self.record_selection(&caller, &purpose, selection).await?;
-        Ok(paced(stream::try_unfold(read(wanted, tenant, caller), BatchRead::next), permit))
+        Ok(paced(
+            stream::try_unfold(read(wanted, tenant, caller), BatchRead::next),
+            permit,
+        ))
     }
 
-    /// Before apply version 3, it is recorded as an export of the same sessions and entries, and the purpose says that it has payloads.
-    async fn record_selection(&self, caller: &Caller, purpose: &str, selection: PayloadSelection) -> Result<(), Status> {
+    /// Before apply version 3, it is recorded as an export of the same sessions and entries, and
+    /// the purpose says that it has payloads.
+    async fn record_selection(
+        &self,
+        caller: &Caller,
+        purpose: &str,
+        selection: PayloadSelection,
+    ) -> Result<(), Status> {
         if self.progress.borrow().apply_version >= 3 {
             let access = self.access(caller, AccessKind::PayloadBatchRead, purpose)?;
-            return self.record(AccessRecorded { question: selection.encode_to_vec(), ..access }).await;
+            return self
+                .record(AccessRecorded {
+                    question: selection.encode_to_vec(),
+                    ..access
+                })
+                .await;
         }
-        let PayloadSelection { tenant_id, session_ids, payloads, first_index, last_index, .. } = selection;
-        let key = |value| v1::Key { dimension: v1::Dimension::Session.into(), tenant_id: tenant_id.clone(), value };
+        let PayloadSelection {
+            tenant_id,
+            session_ids,
+            payloads,
+            first_index,
+            last_index,
+            ..
+        } = selection;
+        let key = |value| v1::Key {
+            dimension: v1::Dimension::Session.into(),
+            tenant_id: tenant_id.clone(),
+            value,
+        };
         let starts = session_ids.into_iter().map(key).collect();
-        let question =
-            v1::LineageQuestion { starts, from_index: first_index, to_index: last_index.saturating_add(1), ..Default::default() };
+        let question = v1::LineageQuestion {
+            starts,
+            from_index: first_index,
+            to_index: last_index.saturating_add(1),
+            ..Default::default()
+        };
         let heading = format!("{payloads} payloads of tenant {tenant_id}");
-        self.record_under(caller, AccessKind::EvidenceExport, &heading, purpose, question.encode_to_vec()).await
+        self.record_under(
+            caller,
+            AccessKind::EvidenceExport,
+            &heading,
+            purpose,
+            question.encode_to_vec(),
+        )
+        .await
     }
 
-    /// Reads one batch from this disk, and what is missing there from the other nodes. Returns one result for each payload.
+    /// Reads one batch from this disk, and what is missing there from the other nodes. Returns one
+    /// result for each payload.
     async fn resolve(
         &self,
         payloads: Vec<CommittedPayload>,
@@ -158,20 +246,37 @@ impl NodeContext {
         let local = self.read_vault(move |vault, store| {
             let mut keys = KeyCache::default();
             let look_up = |payload: CommittedPayload| {
-                let lookup = match (withheld(vault, &store.view(), &payload)?, vault.get_with(&mut keys, &payload)) {
+                let lookup = match (
+                    withheld(vault, &store.view(), &payload)?,
+                    vault.get_with(&mut keys, &payload),
+                ) {
                     (Some(status), _) => Lookup::Done(Err(status)),
                     (None, Ok(Some(plain))) => Lookup::Done(Ok(plain)),
-                    (None, Ok(None)) if payload.is_abandoned() => Lookup::Done(Err(not_uploaded(&payload))),
-                    (None, Ok(None)) => Lookup::Missing { damage: None, failure: None },
-                    (None, Err(error)) if error.is_damage() => Lookup::Missing { damage: Some(vault_status(&error)), failure: None },
+                    (None, Ok(None)) if payload.is_abandoned() => {
+                        Lookup::Done(Err(not_uploaded(&payload)))
+                    }
+                    (None, Ok(None)) => Lookup::Missing {
+                        damage: None,
+                        failure: None,
+                    },
+                    (None, Err(error)) if error.is_damage() => Lookup::Missing {
+                        damage: Some(vault_status(&error)),
+                        failure: None,
+                    },
                     (None, Err(error)) => return Err(error),
                 };
                 Ok((payload, lookup))
             };
-            payloads.into_iter().map(look_up).collect::<Result<Vec<_>, _>>()
+            payloads
+                .into_iter()
+                .map(look_up)
+                .collect::<Result<Vec<_>, _>>()
         });
         let mut lookups = local.await?;
-        let missing: Vec<_> = lookups.iter_mut().filter(|(_, lookup)| matches!(lookup, Lookup::Missing { .. })).collect();
+        let missing: Vec<_> = lookups
+            .iter_mut()
+            .filter(|(_, lookup)| matches!(lookup, Lookup::Missing { .. }))
+            .collect();
         let has_waited = !missing.is_empty();
         if has_waited {
             self.fetch_missing(missing, silent).await?;
@@ -179,14 +284,34 @@ impl NodeContext {
         self.read_vault(move |vault, store| {
             let result = |(payload, lookup): (CommittedPayload, Lookup)| {
                 // An erasure may have come meanwhile.
-                let late = if has_waited { withheld(vault, &store.view(), &payload)? } else { None };
+                let late = if has_waited {
+                    withheld(vault, &store.view(), &payload)?
+                } else {
+                    None
+                };
                 Ok(match (late, lookup) {
                     (None, Lookup::Done(result)) => result,
-                    (None, Lookup::Missing { failure: Some(failure), .. }) => {
-                        let message = format!("the payload of entry {} is not on the nodes that answer; {failure}", payload.index);
+                    (
+                        None,
+                        Lookup::Missing {
+                            failure: Some(failure),
+                            ..
+                        },
+                    ) => {
+                        let message = format!(
+                            "the payload of entry {} is not on the nodes that answer; {failure}",
+                            payload.index
+                        );
                         Err(retryable_status(Reason::PayloadNotAtHand, message))
                     }
-                    (Some(status), _) | (None, Lookup::Missing { damage: Some(status), .. }) => Err(status),
+                    (Some(status), _)
+                    | (
+                        None,
+                        Lookup::Missing {
+                            damage: Some(status),
+                            ..
+                        },
+                    ) => Err(status),
                     (None, Lookup::Missing { .. }) => Err(not_uploaded(&payload)),
                 })
             };
@@ -196,30 +321,55 @@ impl NodeContext {
     }
 
     /// Asks all other nodes at once, and stores what they have, which also repairs a damaged copy.
-    async fn fetch_missing(&self, mut missing: Vec<&mut (CommittedPayload, Lookup)>, silent: &mut SilentNodes) -> Result<(), Status> {
+    async fn fetch_missing(
+        &self,
+        mut missing: Vec<&mut (CommittedPayload, Lookup)>,
+        silent: &mut SilentNodes,
+    ) -> Result<(), Status> {
         let wanted: Vec<_> = missing.iter().map(|(payload, _)| payload.clone()).collect();
         let (known, wanted) = (silent.clone(), &wanted);
         let fetch = |node: u64| {
             let earlier = known.get(&node).cloned();
             async move {
                 match earlier {
-                    Some(failure) => (node, wanted.iter().map(|_| Err(Status::unavailable(failure.clone()))).collect()),
+                    Some(failure) => (
+                        node,
+                        wanted
+                            .iter()
+                            .map(|_| Err(Status::unavailable(failure.clone())))
+                            .collect(),
+                    ),
                     None => (node, fetch_from(&self.peers, node, wanted).await),
                 }
             }
         };
-        let mut fetching: FuturesUnordered<_> =
-            self.peers.members().into_keys().filter(|node| *node != self.peers.node_id()).map(fetch).collect();
+        let mut fetching: FuturesUnordered<_> = self
+            .peers
+            .members()
+            .into_keys()
+            .filter(|node| *node != self.peers.node_id())
+            .map(fetch)
+            .collect();
         let mut arrived = Vec::new();
         while arrived.len() < wanted.len() {
-            let Some((node, results)) = fetching.next().await else { break };
+            let Some((node, results)) = fetching.next().await else {
+                break;
+            };
             for ((payload, lookup), result) in missing.iter_mut().map(|it| &mut **it).zip(results) {
-                let Lookup::Missing { failure, .. } = lookup else { continue };
+                let Lookup::Missing { failure, .. } = lookup else {
+                    continue;
+                };
                 match result {
                     Ok(None) => (),
                     Ok(Some(plain)) => {
-                        let copy = DecryptedPayload { salt: plain.salt.clone(), content: plain.content.clone() };
-                        arrived.push(VerifiedPayload { committed: payload.clone(), plain: copy });
+                        let copy = DecryptedPayload {
+                            salt: plain.salt.clone(),
+                            content: plain.content.clone(),
+                        };
+                        arrived.push(VerifiedPayload {
+                            committed: payload.clone(),
+                            plain: copy,
+                        });
                         *lookup = Lookup::Done(Ok(plain));
                     }
                     Err(status) => {
@@ -231,12 +381,25 @@ impl NodeContext {
                 }
             }
         }
-        self.payloads.put_all(arrived).await.map(drop).map_err(|error| vault_status(&error))
+        self.payloads
+            .put_all(arrived)
+            .await
+            .map(drop)
+            .map_err(|error| vault_status(&error))
     }
 
     /// Asks the other nodes for the entry of a payload whose log is not here.
-    async fn entry_elsewhere(&self, place: PayloadPlace, silent: &mut SilentNodes) -> Result<Vec<u8>, Status> {
-        for node in self.peers.members().into_keys().filter(|node| *node != self.peers.node_id()) {
+    async fn entry_elsewhere(
+        &self,
+        place: PayloadPlace,
+        silent: &mut SilentNodes,
+    ) -> Result<Vec<u8>, Status> {
+        for node in self
+            .peers
+            .members()
+            .into_keys()
+            .filter(|node| *node != self.peers.node_id())
+        {
             if silent.contains_key(&node) {
                 continue;
             }
@@ -247,10 +410,16 @@ impl NodeContext {
             }
         }
         Err(match silent.last_key_value() {
-            Some((node, failure)) => retryable_status(Reason::PayloadNotAtHand, format!("node {node} may have the payload: {failure}")),
+            Some((node, failure)) => retryable_status(
+                Reason::PayloadNotAtHand,
+                format!("node {node} may have the payload: {failure}"),
+            ),
             None => {
-                let message =
-                    format!("no node has this payload of entry {}: it was erased, has expired, or was never uploaded", place.index);
+                let message = format!(
+                    "no node has this payload of entry {}: it was erased, has expired, or was \
+                     never uploaded",
+                    place.index
+                );
                 unknown(Reason::PayloadNotUploaded, message)
             }
         })
@@ -258,7 +427,8 @@ impl NodeContext {
 }
 
 impl BatchRead {
-    /// Reads the next batch. The caller's role is checked again for each, and the tenant for each payload.
+    /// Reads the next batch. The caller's role is checked again for each, and the tenant for each
+    /// payload.
     async fn next(mut self) -> Result<Option<(v1::ReadPayloadsResponse, Self)>, Status> {
         if self.found.is_empty() {
             self.find_more().await?;
@@ -272,31 +442,79 @@ impl BatchRead {
                 };
                 found.into_iter().map(status).collect::<Result<Vec<_>, _>>()
             });
-            let result = |status: Option<Status>| v1::PayloadResult { status: status.as_ref().map(encode_status), ..Default::default() };
-            return Ok(Some((v1::ReadPayloadsResponse { results: statuses.await?.into_iter().map(result).collect() }, self)));
+            let result = |status: Option<Status>| v1::PayloadResult {
+                status: status.as_ref().map(encode_status),
+                ..Default::default()
+            };
+            return Ok(Some((
+                v1::ReadPayloadsResponse {
+                    results: statuses.await?.into_iter().map(result).collect(),
+                },
+                self,
+            )));
         }
-        let size = |found: &Result<CommittedPayload, Status>| found.as_ref().map_or(0, |payload| content_bytes(&payload.commitment));
-        let batch: Vec<_> = self.found.drain(..batch_len(self.found.iter().map(size))).collect();
+        let size = |found: &Result<CommittedPayload, Status>| {
+            found
+                .as_ref()
+                .map_or(0, |payload| content_bytes(&payload.commitment))
+        };
+        let batch: Vec<_> = self
+            .found
+            .drain(..batch_len(self.found.iter().map(size)))
+            .collect();
         if batch.is_empty() {
             return Ok(None);
         }
-        let mut resolved = self.node.resolve(batch.iter().flatten().cloned().collect(), &mut self.silent).await?.into_iter();
-        self.node.check_role(&self.caller, Rpc::ReadPayloads, TenantScope::Tenant(&self.tenant))?;
-        let results = batch.into_iter().map(|found| found.and_then(|it| resolved.next().unwrap_or_else(|| Err(no_commitment(it.index.0)))));
+        let mut resolved = self
+            .node
+            .resolve(batch.iter().flatten().cloned().collect(), &mut self.silent)
+            .await?
+            .into_iter();
+        self.node.check_role(
+            &self.caller,
+            Rpc::ReadPayloads,
+            TenantScope::Tenant(&self.tenant),
+        )?;
+        let results = batch.into_iter().map(|found| {
+            found.and_then(|it| {
+                resolved
+                    .next()
+                    .unwrap_or_else(|| Err(no_commitment(it.index.0)))
+            })
+        });
         Ok(Some((read_response(results), self)))
     }
 
     async fn find_more(&mut self) -> Result<(), Status> {
-        let wanted: Vec<_> = self.wanted.drain(..self.wanted.len().min(PAYLOAD_BATCH_MAX)).collect();
+        let wanted: Vec<_> = self
+            .wanted
+            .drain(..self.wanted.len().min(PAYLOAD_BATCH_MAX))
+            .collect();
         let entries = self.node.read_vault(move |vault, store| {
-            wanted.into_iter().map(|it| Ok((vault.entry_in_any_log(store, EntryIndex(it.index))?, it))).collect::<Result<Vec<_>, _>>()
+            wanted
+                .into_iter()
+                .map(|it| Ok((vault.entry_in_any_log(store, EntryIndex(it.index))?, it)))
+                .collect::<Result<Vec<_>, _>>()
         });
         for (entry, PayloadRef { index, digest }) in entries.await? {
             let entry = match entry {
                 Some(entry) => Ok(entry),
-                None => self.node.entry_elsewhere(PayloadPlace { index, digest: digest.clone() }, &mut self.silent).await,
+                None => {
+                    self.node
+                        .entry_elsewhere(
+                            PayloadPlace {
+                                index,
+                                digest: digest.clone(),
+                            },
+                            &mut self.silent,
+                        )
+                        .await
+                }
             };
-            let payload = |entry: Vec<u8>| CommittedPayload::of(&entry, &digest).filter(|payload| payload.tenant == self.tenant);
+            let payload = |entry: Vec<u8>| {
+                CommittedPayload::of(&entry, &digest)
+                    .filter(|payload| payload.tenant == self.tenant)
+            };
             let found = entry.and_then(|entry| payload(entry).ok_or_else(|| no_commitment(index)));
             self.found.push_back(found);
         }
@@ -313,16 +531,29 @@ fn selection(
     let (mut sessions, mut names) = (BTreeSet::new(), BTreeSet::new());
     for payload in found {
         let payload = payload?.filter(|payload| payload.tenant == tenant_id);
-        sessions.insert(payload.as_ref().and_then(|it| it.event().session.as_ref()).map(|session| session.session_id.clone()));
+        sessions.insert(
+            payload
+                .as_ref()
+                .and_then(|it| it.event().session.as_ref())
+                .map(|session| session.session_id.clone()),
+        );
         names.insert(payload.map(|it| it.commitment.name));
     }
     let listed = |values: BTreeSet<Option<String>>, most: usize| {
-        let is_short = |value: &String| (1..=proofline_ledger::limits::ID_BYTES_MAX).contains(&value.len());
-        values.into_iter().collect::<Option<Vec<_>>>().filter(|all| all.len() <= most && all.iter().all(is_short)).unwrap_or_default()
+        let is_short =
+            |value: &String| (1..=proofline_ledger::limits::ID_BYTES_MAX).contains(&value.len());
+        values
+            .into_iter()
+            .collect::<Option<Vec<_>>>()
+            .filter(|all| all.len() <= most && all.iter().all(is_short))
+            .unwrap_or_default()
     };
     let mut indexes: Vec<_> = wanted.iter().map(|payload| payload.index).collect();
     indexes.dedup();
-    let gaps = indexes.iter().zip(indexes.iter().skip(1)).map(|(one, next)| u32::try_from(next - one).ok());
+    let gaps = indexes
+        .iter()
+        .zip(indexes.iter().skip(1))
+        .map(|(one, next)| u32::try_from(next - one).ok());
     let mut selection = PayloadSelection {
         tenant_id,
         session_ids: listed(sessions, SESSIONS_MAX),
@@ -344,11 +575,18 @@ pub(super) fn is_tenant(tenant: &str) -> bool {
 }
 
 /// Returns why a payload must not be given out, even if its row has not been deleted yet.
-fn withheld(vault: &Vault, state: &StateDb, payload: &CommittedPayload) -> Result<Option<Status>, VaultError> {
+fn withheld(
+    vault: &Vault,
+    state: &StateDb,
+    payload: &CommittedPayload,
+) -> Result<Option<Status>, VaultError> {
     if let Some(erasure) = payload.erased_by(state)? {
         return Ok(Some(erased(erasure.index.0)));
     }
-    Ok((!payload.is_abandoned() && vault.is_expired(state, payload)?).then(|| expired(payload.index)))
+    Ok(
+        (!payload.is_abandoned() && vault.is_expired(state, payload)?)
+            .then(|| expired(payload.index)),
+    )
 }
 
 /// Clients before release 0.3.0 know no other reason for a dropped payload.
@@ -357,13 +595,27 @@ fn not_uploaded(payload: &CommittedPayload) -> Status {
         Some(dropped) => format!("was dropped by its collector ({})", dropped.reason.name()),
         None => "was never uploaded, or it has expired".to_owned(),
     };
-    unknown(Reason::PayloadNotUploaded, format!("the payload of entry {} {why}", payload.index))
+    unknown(
+        Reason::PayloadNotUploaded,
+        format!("the payload of entry {} {why}", payload.index),
+    )
 }
 
-pub(super) fn read_response(results: impl Iterator<Item = Result<DecryptedPayload, Status>>) -> v1::ReadPayloadsResponse {
+pub(super) fn read_response(
+    results: impl Iterator<Item = Result<DecryptedPayload, Status>>,
+) -> v1::ReadPayloadsResponse {
     let result = |result: Result<DecryptedPayload, Status>| match result {
-        Ok(DecryptedPayload { salt, content }) => v1::PayloadResult { status: None, salt, content: content.to_vec() },
-        Err(status) => v1::PayloadResult { status: Some(encode_status(&status)), ..Default::default() },
+        Ok(DecryptedPayload { salt, content }) => v1::PayloadResult {
+            status: None,
+            salt,
+            content: content.to_vec(),
+        },
+        Err(status) => v1::PayloadResult {
+            status: Some(encode_status(&status)),
+            ..Default::default()
+        },
     };
-    v1::ReadPayloadsResponse { results: results.map(result).collect() }
+    v1::ReadPayloadsResponse {
+        results: results.map(result).collect(),
+    }
 }

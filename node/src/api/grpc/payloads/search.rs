@@ -1,7 +1,8 @@
-//! Searches a tenant's prompts, arguments and results, by decrypting them one by one. There is no index, so nothing outlives an erasure.
+//! Searches a tenant's prompts, arguments and results, by decrypting them one by one. There is no
+//! index, so nothing outlives an erasure.
 //!
-//! It walks the entries, not the stored payloads, so that it can count what it could not search. The text stays in this module: it is in no
-//! entry, error or log line.
+//! It walks the entries, not the stored payloads, so that it can count what it could not search.
+//! The text stays in this module: it is in no entry, error or log line.
 
 use std::time::{Duration, Instant};
 
@@ -56,19 +57,45 @@ impl NodeContext {
         request: v1::SearchPayloadsRequest,
     ) -> Result<ResponseStream<SearchPayloadsResponse>, Status> {
         let scope = request.scope.clone().unwrap_or_default();
-        self.check_role(&caller, Rpc::SearchPayloads, TenantScope::Tenant(&scope.tenant_id))?;
+        self.check_role(
+            &caller,
+            Rpc::SearchPayloads,
+            TenantScope::Tenant(&scope.tenant_id),
+        )?;
         check_request(&request, &scope).map_err(|problem| malformed(Reason::Malformed, problem))?;
         let in_force = self.progress.borrow().apply_version;
         if in_force < 3 {
-            return Err(refusal_status(&Refusal::LaterVersion { needed: 3, in_force }));
+            return Err(refusal_status(&Refusal::LaterVersion {
+                needed: 3,
+                in_force,
+            }));
         }
         let access = self.access(&caller, AccessKind::PayloadSearch, &request.purpose)?;
         let permit = self.lineage_limiter.admit(&caller.to_string())?;
-        self.record(AccessRecorded { question: scope.encode_to_vec(), ..access }).await?;
+        self.record(AccessRecorded {
+            question: scope.encode_to_vec(),
+            ..access
+        })
+        .await?;
         let period = scope.clone();
-        let (log, progress) = self.read_applied(move |state| Ok((state.log(), start(state, &period)?))).await?;
-        let matcher = Matcher::new(&request.text, if request.case_sensitive { Case::Sensitive } else { Case::Insensitive });
-        let search = Search { scope, matcher, matches_left: request.limit as usize, deadline: Instant::now() + SEARCH_TIMEOUT, progress };
+        let (log, progress) = self
+            .read_applied(move |state| Ok((state.log(), start(state, &period)?)))
+            .await?;
+        let matcher = Matcher::new(
+            &request.text,
+            if request.case_sensitive {
+                Case::Sensitive
+            } else {
+                Case::Insensitive
+            },
+        );
+        let search = Search {
+            scope,
+            matcher,
+            matches_left: request.limit as usize,
+            deadline: Instant::now() + SEARCH_TIMEOUT,
+            progress,
+        };
         let node = self.clone();
         let step = move |mut search: Search| {
             let (node, caller) = (node.clone(), caller.clone());
@@ -76,12 +103,17 @@ impl NodeContext {
                 if search.progress.end() != SearchEnd::Unspecified {
                     return Ok(None);
                 }
-                node.check_role(&caller, Rpc::SearchPayloads, TenantScope::Tenant(&search.scope.tenant_id))?;
+                node.check_role(
+                    &caller,
+                    Rpc::SearchPayloads,
+                    TenantScope::Tenant(&search.scope.tenant_id),
+                )?;
                 let state = node.state.view();
                 if state.log() != log {
                     return Err(log_ended(&node.newest_origin()));
                 }
-                node.read_vault(move |vault, _| Ok(Some((search.step(vault, &state)?, search)))).await
+                node.read_vault(move |vault, _| Ok(Some((search.step(vault, &state)?, search))))
+                    .await
             }
         };
         Ok(paced(stream::try_unfold(search, step), permit))
@@ -93,11 +125,25 @@ fn check_request(request: &v1::SearchPayloadsRequest, scope: &SearchScope) -> Re
     if !is_tenant(&scope.tenant_id) {
         Err(format!("{:?} is not one tenant", scope.tenant_id))
     } else if !(1..=TEXT_BYTES_MAX).contains(&request.text.len()) {
-        Err(format!("the text has {} bytes: give 1 to {TEXT_BYTES_MAX}", request.text.len()))
+        Err(format!(
+            "the text has {} bytes: give 1 to {TEXT_BYTES_MAX}",
+            request.text.len()
+        ))
     } else if !(1..=MATCHES_MAX).contains(&request.limit) {
-        Err(format!("the limit is {}: give 1 to {MATCHES_MAX}", request.limit))
-    } else if !(1..=kinds.len()).contains(&scope.names.len()) || !scope.names.iter().all(|name| kinds.contains(&name.as_str())) {
-        Err(format!("the names must be one or more of {}", kinds.join(", ")))
+        Err(format!(
+            "the limit is {}: give 1 to {MATCHES_MAX}",
+            request.limit
+        ))
+    } else if !(1..=kinds.len()).contains(&scope.names.len())
+        || !scope
+            .names
+            .iter()
+            .all(|name| kinds.contains(&name.as_str()))
+    {
+        Err(format!(
+            "the names must be one or more of {}",
+            kinds.join(", ")
+        ))
     } else if (1..=scope.from_unix_ns).contains(&scope.to_unix_ns) {
         Err("the period ends before it begins".to_owned())
     } else {
@@ -106,24 +152,49 @@ fn check_request(request: &v1::SearchPayloadsRequest, scope: &SearchScope) -> Re
 }
 
 /// Resolves the period to entries of the newest log.
-fn start(state: &StateDb, scope: &SearchScope) -> Result<SearchPayloadsResponse, proofline_ledger::StoreFault> {
+fn start(
+    state: &StateDb,
+    scope: &SearchScope,
+) -> Result<SearchPayloadsResponse, proofline_ledger::StoreFault> {
     let size = listing::head(state)?.size;
     let first_index = first_at(state, scope.from_unix_ns, size)?;
-    let end = if scope.to_unix_ns == 0 { size.0 } else { first_at(state, scope.to_unix_ns, size)? };
-    let end_index = if scope.before_index == 0 { end } else { end.min(scope.before_index) }.max(first_index);
+    let end = if scope.to_unix_ns == 0 {
+        size.0
+    } else {
+        first_at(state, scope.to_unix_ns, size)?
+    };
+    let end_index = if scope.before_index == 0 {
+        end
+    } else {
+        end.min(scope.before_index)
+    }
+    .max(first_index);
     let ended_logs_skipped = size.log() > 0 && first_index == size.start().0;
-    Ok(SearchPayloadsResponse { first_index, end_index, reached_index: end_index, ended_logs_skipped, ..Default::default() })
+    Ok(SearchPayloadsResponse {
+        first_index,
+        end_index,
+        reached_index: end_index,
+        ended_logs_skipped,
+        ..Default::default()
+    })
 }
 
 impl Search {
     /// Searches for a short while, and returns the response.
-    fn step(&mut self, vault: &Vault, state: &StateDb) -> Result<SearchPayloadsResponse, VaultError> {
+    fn step(
+        &mut self,
+        vault: &Vault,
+        state: &StateDb,
+    ) -> Result<SearchPayloadsResponse, VaultError> {
         let (until, mut keys) = (Instant::now() + STEP_TIME, KeyCache::default());
         let is_due = |search: &Self| search.matches_left == 0 || Instant::now() >= until;
         while self.progress.reached_index > self.progress.first_index && !is_due(self) {
             let to = self.progress.reached_index;
-            let from = to.saturating_sub(ENTRIES_AT_ONCE as u64).max(self.progress.first_index);
-            let entries = listing::entries(state, EntryIndex(from), EntryIndex(to), ENTRIES_AT_ONCE)?;
+            let from = to
+                .saturating_sub(ENTRIES_AT_ONCE as u64)
+                .max(self.progress.first_index);
+            let entries =
+                listing::entries(state, EntryIndex(from), EntryIndex(to), ENTRIES_AT_ONCE)?;
             if entries.len() as u64 != to - from {
                 return Err(VaultError::Database {
                     action: "searching",
@@ -131,7 +202,9 @@ impl Search {
                 });
             }
             for entry in entries.iter().rev() {
-                for payload in CommittedPayload::all_of(entry, |event, commitment| self.is_in_scope(event, commitment)) {
+                for payload in CommittedPayload::all_of(entry, |event, commitment| {
+                    self.is_in_scope(event, commitment)
+                }) {
                     self.visit(vault, state, &mut keys, &payload)?;
                 }
                 self.progress.reached_index -= 1;
@@ -148,7 +221,10 @@ impl Search {
         } else if Instant::now() >= self.deadline {
             self.progress.set_end(SearchEnd::TimedOut);
         }
-        Ok(SearchPayloadsResponse { matches: std::mem::take(&mut self.progress.matches), ..self.progress.clone() })
+        Ok(SearchPayloadsResponse {
+            matches: std::mem::take(&mut self.progress.matches),
+            ..self.progress.clone()
+        })
     }
 
     fn is_in_scope(&self, event: &v1::Event, commitment: &v1::Commitment) -> bool {
@@ -157,14 +233,24 @@ impl Search {
             && self.scope.names.contains(&commitment.name)
     }
 
-    fn visit(&mut self, vault: &Vault, state: &StateDb, keys: &mut KeyCache, payload: &CommittedPayload) -> Result<(), VaultError> {
+    fn visit(
+        &mut self,
+        vault: &Vault,
+        state: &StateDb,
+        keys: &mut KeyCache,
+        payload: &CommittedPayload,
+    ) -> Result<(), VaultError> {
         let counts = self.progress.counts.get_or_insert_default();
         let plain = match vault.get_with(keys, payload) {
             Err(error) if error.is_damage() => None,
             other => other?,
         };
         let count = match &plain {
-            None if DroppedPayload::of(&payload.commitment).is_some() && payload.erased_by(state)?.is_none() => &mut counts.dropped,
+            None if DroppedPayload::of(&payload.commitment).is_some()
+                && payload.erased_by(state)?.is_none() =>
+            {
+                &mut counts.dropped
+            }
             _ if payload.erased_by(state)?.is_some() => &mut counts.erased,
             _ if vault.is_expired(state, payload)? => &mut counts.expired,
             None => &mut counts.missing,
@@ -182,14 +268,30 @@ impl Search {
     }
 }
 
-fn found(state: &StateDb, payload: &CommittedPayload, excerpt: String) -> Result<v1::SearchMatch, VaultError> {
+fn found(
+    state: &StateDb,
+    payload: &CommittedPayload,
+    excerpt: String,
+) -> Result<v1::SearchMatch, VaultError> {
     let event = payload.event();
-    let agent = event.attribution.as_ref().and_then(|attribution| attribution.agent.as_ref());
-    let name = |tool: v1::Tool| if tool.server_id.is_empty() { tool.name } else { format!("{}/{}", tool.server_id, tool.name) };
+    let agent = event
+        .attribution
+        .as_ref()
+        .and_then(|attribution| attribution.agent.as_ref());
+    let name = |tool: v1::Tool| {
+        if tool.server_id.is_empty() {
+            tool.name
+        } else {
+            format!("{}/{}", tool.server_id, tool.name)
+        }
+    };
     Ok(v1::SearchMatch {
         index: payload.index.0,
         committed_unix_ns: payload.committed.0,
-        session_id: event.session.as_ref().map_or_else(String::new, |session| session.session_id.clone()),
+        session_id: event
+            .session
+            .as_ref()
+            .map_or_else(String::new, |session| session.session_id.clone()),
         agent_id: agent.map_or_else(String::new, |agent| agent.agent_id.clone()),
         tool: payload.tool(state)?.map_or_else(String::new, name),
         verdict: payload.verdict().into(),

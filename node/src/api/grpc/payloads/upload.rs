@@ -1,4 +1,5 @@
-//! Uploads: checks payloads against their commitments, stores them here, and replicates them until a majority of the voters has them.
+//! Uploads: checks payloads against their commitments, stores them here, and replicates them until
+//! a majority of the voters has them.
 
 use std::time::Duration;
 
@@ -19,14 +20,18 @@ use super::{expired, find, full, no_commitment, not_applied};
 use crate::{
     api::{
         access::{Caller, check_collector},
-        grpc::status::{erased, exhausted, has_reason, malformed, refusal_status, refused, retryable_status, vault_status},
+        grpc::status::{
+            erased, exhausted, has_reason, malformed, refusal_status, refused, retryable_status,
+            vault_status,
+        },
     },
     context::NodeContext,
     payloads::{DecryptedPayload, PutOutcome, VerifiedPayload, encode_status, store_on},
     raft::clock_guard::unix_ns,
 };
 
-/// How long a single upload, which reports its number of copies, waits for the remaining nodes once a majority has it.
+/// How long a single upload, which reports its number of copies, waits for the remaining nodes once
+/// a majority has it.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The replication of one payload.
@@ -43,35 +48,91 @@ struct Copies {
 }
 
 impl NodeContext {
-    pub(super) async fn upload_one(&self, caller: &Caller, request: v1::PutPayloadRequest) -> Result<v1::PutPayloadResponse, Status> {
-        let v1::PutPayloadRequest { collector_id, index, digest, salt, content } = request;
+    pub(super) async fn upload_one(
+        &self,
+        caller: &Caller,
+        request: v1::PutPayloadRequest,
+    ) -> Result<v1::PutPayloadResponse, Status> {
+        let v1::PutPayloadRequest {
+            collector_id,
+            index,
+            digest,
+            salt,
+            content,
+        } = request;
         let collector = self.active_collector(caller, &collector_id)?;
         check_form(&digest, &content)?;
         let _permit = self.payloads.admit_client().ok_or_else(full)?;
-        let mut results = self.upload(collector, vec![UploadedPayload { index, digest, salt, content }], STRAGGLER_TIMEOUT).await?;
+        let mut results = self
+            .upload(
+                collector,
+                vec![UploadedPayload {
+                    index,
+                    digest,
+                    salt,
+                    content,
+                }],
+                STRAGGLER_TIMEOUT,
+            )
+            .await?;
         results.pop().unwrap_or_else(|| Err(no_commitment(index)))
     }
 
-    pub(super) async fn upload_batch(&self, caller: &Caller, request: v1::PutPayloadsRequest) -> Result<v1::PutPayloadsResponse, Status> {
+    pub(super) async fn upload_batch(
+        &self,
+        caller: &Caller,
+        request: v1::PutPayloadsRequest,
+    ) -> Result<v1::PutPayloadsResponse, Status> {
         let collector = self.active_collector(caller, &request.collector_id)?;
-        let (count, bytes) = (request.payloads.len(), request.payloads.iter().map(|payload| payload.content.len()).sum::<usize>());
+        let (count, bytes) = (
+            request.payloads.len(),
+            request
+                .payloads
+                .iter()
+                .map(|payload| payload.content.len())
+                .sum::<usize>(),
+        );
         if count > PAYLOAD_BATCH_MAX || bytes > PAYLOAD_BATCH_BYTES_MAX {
-            let limits = format!("the limits are {PAYLOAD_BATCH_MAX} and {PAYLOAD_BATCH_BYTES_MAX}");
-            return Err(malformed(Reason::TooLarge, format!("the batch has {count} payloads and {bytes} bytes, and {limits}")));
+            let limits =
+                format!("the limits are {PAYLOAD_BATCH_MAX} and {PAYLOAD_BATCH_BYTES_MAX}");
+            return Err(malformed(
+                Reason::TooLarge,
+                format!("the batch has {count} payloads and {bytes} bytes, and {limits}"),
+            ));
         }
         let _permit = self.payloads.admit_client().ok_or_else(full)?;
         // After a timeout, the payloads of the entries that are still missing fail by themselves.
-        drop(self.applied_through(request.payloads.iter().map(|payload| payload.index).max().unwrap_or(0)).await);
-        Ok(batch_response(self.upload(collector, request.payloads, Duration::ZERO).await?))
+        drop(
+            self.applied_through(
+                request
+                    .payloads
+                    .iter()
+                    .map(|payload| payload.index)
+                    .max()
+                    .unwrap_or(0),
+            )
+            .await,
+        );
+        Ok(batch_response(
+            self.upload(collector, request.payloads, Duration::ZERO)
+                .await?,
+        ))
     }
 
     /// Returns the registration of the calling collector, unless it is revoked.
-    pub(in crate::api::grpc) fn active_collector(&self, caller: &Caller, id: &str) -> Result<RegisterCollector, Status> {
+    pub(in crate::api::grpc) fn active_collector(
+        &self,
+        caller: &Caller,
+        id: &str,
+    ) -> Result<RegisterCollector, Status> {
         self.check_begun()?;
         let registered = check_collector(&self.state.view(), caller, id)?;
         match registered.revoked_at_index {
             0 => Ok(registered.registration.unwrap_or_default()),
-            at => Err(refusal_status(&Refusal::CollectorRevoked { collector: id.to_owned(), at: EntryIndex(at) })),
+            at => Err(refusal_status(&Refusal::CollectorRevoked {
+                collector: id.to_owned(),
+                at: EntryIndex(at),
+            })),
         }
     }
 
@@ -83,18 +144,33 @@ impl NodeContext {
     ) -> Result<Vec<Result<v1::PutPayloadResponse, Status>>, Status> {
         let (size, payloads) = (self.progress.borrow().tree_size, self.payloads.clone());
         let checked = self.read_vault(move |vault, store| {
-            let check = |UploadedPayload { index, digest, salt, content }| {
+            let check = |UploadedPayload {
+                             index,
+                             digest,
+                             salt,
+                             content,
+                         }| {
                 check_form(&digest, &content)?;
                 if size <= TreeSize(index) {
                     return Err(not_applied(index));
                 }
-                let found = find(vault, store, index, &digest).map_err(|error| vault_status(&error))?;
-                let committed = found.filter(|it| it.collector == collector.collector_id).ok_or_else(|| no_commitment(index))?;
+                let found =
+                    find(vault, store, index, &digest).map_err(|error| vault_status(&error))?;
+                let committed = found
+                    .filter(|it| it.collector == collector.collector_id)
+                    .ok_or_else(|| no_commitment(index))?;
                 let payload = verify(committed, salt, content)?;
                 let is_dropped = DroppedPayload::of(&payload.committed.commitment).is_some();
-                if is_dropped && !vault.has(&payload.committed).map_err(|error| vault_status(&error))? {
-                    let charged =
-                        payloads.approval_quota().charge(&collector, payload.plain.content.len() as u64, unix_ns() / 1_000_000_000);
+                if is_dropped
+                    && !vault
+                        .has(&payload.committed)
+                        .map_err(|error| vault_status(&error))?
+                {
+                    let charged = payloads.approval_quota().charge(
+                        &collector,
+                        payload.plain.content.len() as u64,
+                        unix_ns() / 1_000_000_000,
+                    );
                     charged.map_err(|refusal| refusal_status(&refusal))?;
                 }
                 Ok(payload)
@@ -102,24 +178,65 @@ impl NodeContext {
             Ok(uploads.into_iter().map(check).collect::<Vec<_>>())
         });
         let checked = checked.await?;
-        let outgoing: Vec<_> = checked.iter().map(|payload| payload.as_ref().ok().map(held)).collect();
+        let outgoing: Vec<_> = checked
+            .iter()
+            .map(|payload| payload.as_ref().ok().map(held))
+            .collect();
         let own = usize::from(self.peers.voters().contains(&self.peers.node_id()));
         let here = |stored: Result<(), Status>| match stored {
-            Ok(()) => Copies { voters: own, ..Copies::default() },
-            Err(status) if has_reason(&status, Reason::PayloadStoreFull) => Copies { full: Some(status), ..Copies::default() },
-            Err(status) => Copies { refusal: Some(status), ..Copies::default() },
+            Ok(()) => Copies {
+                voters: own,
+                ..Copies::default()
+            },
+            Err(status) if has_reason(&status, Reason::PayloadStoreFull) => Copies {
+                full: Some(status),
+                ..Copies::default()
+            },
+            Err(status) => Copies {
+                refusal: Some(status),
+                ..Copies::default()
+            },
         };
-        let mut copies: Vec<_> = self.store_locally(checked).await?.into_iter().map(here).collect();
-        let accepted = copies.iter_mut().zip(outgoing).filter(|(copies, _)| copies.refusal.is_none());
-        let (pending, outgoing) = accepted.filter_map(|(copies, payload)| Some((copies, payload?))).unzip();
+        let mut copies: Vec<_> = self
+            .store_locally(checked)
+            .await?
+            .into_iter()
+            .map(here)
+            .collect();
+        let accepted = copies
+            .iter_mut()
+            .zip(outgoing)
+            .filter(|(copies, _)| copies.refusal.is_none());
+        let (pending, outgoing) = accepted
+            .filter_map(|(copies, payload)| Some((copies, payload?)))
+            .unzip();
         let voters = self.replicate(outgoing, pending, straggler_timeout).await;
-        Ok(copies.into_iter().map(|copies| copies.result(voters)).collect())
+        Ok(copies
+            .into_iter()
+            .map(|copies| copies.result(voters))
+            .collect())
     }
 
-    /// Puts the payloads that passed their checks on this node's disk, with one write. Returns one result for each.
-    pub(super) async fn store_locally(&self, checked: Vec<Result<VerifiedPayload, Status>>) -> Result<Vec<Result<(), Status>>, Status> {
-        let indexes: Vec<_> = checked.iter().map(|payload| payload.as_ref().map(|it| it.committed.index).map_err(Status::clone)).collect();
-        let outcomes = self.payloads.put_all(checked.into_iter().flatten().collect()).await.map_err(|error| vault_status(&error))?;
+    /// Puts the payloads that passed their checks on this node's disk, with one write. Returns one
+    /// result for each.
+    pub(super) async fn store_locally(
+        &self,
+        checked: Vec<Result<VerifiedPayload, Status>>,
+    ) -> Result<Vec<Result<(), Status>>, Status> {
+        let indexes: Vec<_> = checked
+            .iter()
+            .map(|payload| {
+                payload
+                    .as_ref()
+                    .map(|it| it.committed.index)
+                    .map_err(Status::clone)
+            })
+            .collect();
+        let outcomes = self
+            .payloads
+            .put_all(checked.into_iter().flatten().collect())
+            .await
+            .map_err(|error| vault_status(&error))?;
         let mut outcomes = outcomes.into_iter();
         let result = |index: Result<EntryIndex, Status>| match (index?, outcomes.next()) {
             (_, Some(PutOutcome::Kept)) => Ok(()),
@@ -127,41 +244,81 @@ impl NodeContext {
             (index, Some(PutOutcome::Expired | PutOutcome::NoSubject)) => Err(expired(index)),
             (_, Some(PutOutcome::Full)) => {
                 self.metrics.payloads_refused_full.inc();
-                Err(exhausted(Reason::PayloadStoreFull, format!("the disk of node {} has no room for payloads", self.peers.node_id())))
+                Err(exhausted(
+                    Reason::PayloadStoreFull,
+                    format!(
+                        "the disk of node {} has no room for payloads",
+                        self.peers.node_id()
+                    ),
+                ))
             }
-            (index, None) => Err(Status::internal(format!("the payload store returned no outcome for entry {index}"))),
+            (index, None) => Err(Status::internal(format!(
+                "the payload store returned no outcome for entry {index}"
+            ))),
         };
         Ok(indexes.into_iter().map(result).collect())
     }
 
-    /// Sends payloads to every other node, and counts their copies until each has a majority. Returns the number of voters.
+    /// Sends payloads to every other node, and counts their copies until each has a majority.
+    /// Returns the number of voters.
     ///
-    /// The calls to slower nodes continue in the background. What those nodes miss, they get through repair.
-    async fn replicate(&self, payloads: Vec<HeldPayload>, mut copies: Vec<&mut Copies>, straggler_timeout: Duration) -> usize {
+    /// The calls to slower nodes continue in the background. What those nodes miss, they get
+    /// through repair.
+    async fn replicate(
+        &self,
+        payloads: Vec<HeldPayload>,
+        mut copies: Vec<&mut Copies>,
+        straggler_timeout: Duration,
+    ) -> usize {
         let voters = self.peers.voters();
-        let others = self.peers.members().into_keys().filter(|node| *node != self.peers.node_id() && !payloads.is_empty());
+        let others = self
+            .peers
+            .members()
+            .into_keys()
+            .filter(|node| *node != self.peers.node_id() && !payloads.is_empty());
         let send = |node: u64| {
-            let (peers, payloads, permit) = (self.peers.clone(), payloads.clone(), self.replication_limiter.admit(&node.to_string()));
+            let (peers, payloads, permit) = (
+                self.peers.clone(),
+                payloads.clone(),
+                self.replication_limiter.admit(&node.to_string()),
+            );
             tokio::spawn(async move {
                 match permit {
                     Ok(_permit) => (node, store_on(&peers, node, payloads).await),
-                    Err(_) => (node, vec![Err(Status::unavailable("it has not answered earlier uploads")); payloads.len()]),
+                    Err(_) => (
+                        node,
+                        vec![
+                            Err(Status::unavailable("it has not answered earlier uploads"));
+                            payloads.len()
+                        ],
+                    ),
                 }
             })
         };
         let mut sending: FuturesUnordered<_> = others.map(send).collect();
         loop {
-            let next = match (copies.iter().all(|it| it.refusal.is_some() || it.voters * 2 > voters.len()), straggler_timeout) {
+            let next = match (
+                copies
+                    .iter()
+                    .all(|it| it.refusal.is_some() || it.voters * 2 > voters.len()),
+                straggler_timeout,
+            ) {
                 (false, _) => sending.next().await,
                 (true, Duration::ZERO) => None,
-                (true, timeout) => tokio::time::timeout(timeout, sending.next()).await.unwrap_or(None),
+                (true, timeout) => tokio::time::timeout(timeout, sending.next())
+                    .await
+                    .unwrap_or(None),
             };
             // A task fails only when the runtime shuts down.
-            let Some(Ok((node, results))) = next else { return voters.len() };
+            let Some(Ok((node, results))) = next else {
+                return voters.len();
+            };
             for (copies, result) in copies.iter_mut().zip(results) {
                 match result {
                     Ok(()) => copies.voters += usize::from(voters.contains(&node)),
-                    Err(status) if has_reason(&status, Reason::PayloadErased) => copies.refusal = Some(status),
+                    Err(status) if has_reason(&status, Reason::PayloadErased) => {
+                        copies.refusal = Some(status)
+                    }
                     Err(status) => copies.failure = format!("; node {node}: {}", status.message()),
                 }
             }
@@ -173,12 +330,16 @@ impl Copies {
     fn result(self, voters: usize) -> Result<v1::PutPayloadResponse, Status> {
         let count = |of: usize| u32::try_from(of).unwrap_or(u32::MAX);
         match (self.refusal, self.full) {
-            (None, _) if self.voters * 2 > voters => {
-                Ok(v1::PutPayloadResponse { voters_holding: count(self.voters), voters: count(voters) })
-            }
+            (None, _) if self.voters * 2 > voters => Ok(v1::PutPayloadResponse {
+                voters_holding: count(self.voters),
+                voters: count(voters),
+            }),
             (Some(status), _) | (None, Some(status)) => Err(status),
             (None, None) => {
-                let message = format!("{} of {voters} voters have the payload; send it again{}", self.voters, self.failure);
+                let message = format!(
+                    "{} of {voters} voters have the payload; send it again{}",
+                    self.voters, self.failure
+                );
                 Err(retryable_status(Reason::PayloadNotDurable, message))
             }
         }
@@ -186,23 +347,43 @@ impl Copies {
 }
 
 /// Checks that a payload may be stored, and that it matches its commitment.
-pub(super) fn verify(committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<VerifiedPayload, Status> {
+pub(super) fn verify(
+    committed: CommittedPayload,
+    salt: Vec<u8>,
+    content: Vec<u8>,
+) -> Result<VerifiedPayload, Status> {
     let index = committed.index;
     if committed.subject.is_none() {
-        let message =
-            format!("entry {index} has no initiator, and the commitment has no subject, so the payload could never be erased: add one");
+        let message = format!(
+            "entry {index} has no initiator, and the commitment has no subject, so the payload \
+             could never be erased: add one"
+        );
         return Err(refused(Reason::NoSubject, message));
     }
     if committed.has_too_many_owners() {
-        let message = format!("entry {index} names more than {OWNERS_PER_EVENT_MAX} owners, so not all of them could erase the payload");
+        let message = format!(
+            "entry {index} names more than {OWNERS_PER_EVENT_MAX} owners, so not all of them \
+             could erase the payload"
+        );
         return Err(malformed(Reason::TooLarge, message));
     }
     if committed.is_abandoned() {
-        let message = format!("entry {index} marks the payload as dropped and requires no approval, so it cannot be uploaded");
+        let message = format!(
+            "entry {index} marks the payload as dropped and requires no approval, so it cannot be \
+             uploaded"
+        );
         return Err(refused(Reason::PayloadDropped, message));
     }
-    committed.check(&salt, &content).map_err(|wrong| malformed(Reason::WrongPayload, wrong.to_string()))?;
-    Ok(VerifiedPayload { committed, plain: DecryptedPayload { salt, content: content.into() } })
+    committed
+        .check(&salt, &content)
+        .map_err(|wrong| malformed(Reason::WrongPayload, wrong.to_string()))?;
+    Ok(VerifiedPayload {
+        committed,
+        plain: DecryptedPayload {
+            salt,
+            content: content.into(),
+        },
+    })
 }
 
 pub(super) fn check_form(digest: &[u8], content: &[u8]) -> Result<(), Status> {
@@ -210,18 +391,36 @@ pub(super) fn check_form(digest: &[u8], content: &[u8]) -> Result<(), Status> {
         return Err(malformed(Reason::Malformed, "the digest is not 32 bytes"));
     }
     if content.len() > PAYLOAD_BYTES_MAX {
-        let message = format!("the payload has {} bytes, and the limit is {PAYLOAD_BYTES_MAX}", content.len());
+        let message = format!(
+            "the payload has {} bytes, and the limit is {PAYLOAD_BYTES_MAX}",
+            content.len()
+        );
         return Err(malformed(Reason::TooLarge, message));
     }
     Ok(())
 }
 
 pub(super) fn batch_response<T>(results: Vec<Result<T, Status>>) -> v1::PutPayloadsResponse {
-    let status = |result: Result<T, Status>| result.map_or_else(|status| encode_status(&status), |_| v1::PayloadStatus::default());
-    v1::PutPayloadsResponse { statuses: results.into_iter().map(status).collect() }
+    let status = |result: Result<T, Status>| {
+        result.map_or_else(
+            |status| encode_status(&status),
+            |_| v1::PayloadStatus::default(),
+        )
+    };
+    v1::PutPayloadsResponse {
+        statuses: results.into_iter().map(status).collect(),
+    }
 }
 
 pub(super) fn held(VerifiedPayload { committed, plain }: &VerifiedPayload) -> HeldPayload {
-    let place = PayloadPlace { index: committed.index.0, digest: committed.commitment.digest.clone() };
-    HeldPayload { place: Some(place), salt: plain.salt.clone(), content: plain.content.to_vec(), entry: committed.entry().to_vec() }
+    let place = PayloadPlace {
+        index: committed.index.0,
+        digest: committed.commitment.digest.clone(),
+    };
+    HeldPayload {
+        place: Some(place),
+        salt: plain.salt.clone(),
+        content: plain.content.to_vec(),
+        entry: committed.entry().to_vec(),
+    }
 }

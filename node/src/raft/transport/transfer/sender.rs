@@ -17,7 +17,10 @@ use openraft::{
     error::{Fatal, StreamingError},
     raft::SnapshotResponse,
 };
-use proofline_proto::peer::{FileHeader, GetArrivalsRequest, SnapshotChunk, SnapshotHeader, peer_client::PeerClient, snapshot_chunk::Part};
+use proofline_proto::peer::{
+    FileHeader, GetArrivalsRequest, SnapshotChunk, SnapshotHeader, peer_client::PeerClient,
+    snapshot_chunk::Part,
+};
 use tokio::{sync::mpsc, task, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, transport::Channel};
@@ -38,7 +41,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A node of release 0.1.0 does not report progress while it checks a snapshot.
 const LEGACY_RECEIVER_TIMEOUT: Duration = Duration::from_hours(1);
 
-/// Sends `snapshot` to the node that `request` addresses, and waits until it is installed, or has made no progress for `stall_timeout`.
+/// Sends `snapshot` to the node that `request` addresses, and waits until it is installed, or has
+/// made no progress for `stall_timeout`.
 pub(in crate::raft::transport) async fn send(
     mut client: PeerClient<Channel>,
     vote: Vote<u64>,
@@ -47,16 +51,33 @@ pub(in crate::raft::transport) async fn send(
     request: impl FnOnce(ReceiverStream<SnapshotChunk>) -> Request<ReceiverStream<SnapshotChunk>>,
 ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
     let unreadable = |error: &TransferError| {
-        StreamingError::StorageError(StorageIOError::read_snapshot(Some(snapshot.meta.signature()), AnyError::new(error)).into())
+        StreamingError::StorageError(
+            StorageIOError::read_snapshot(Some(snapshot.meta.signature()), AnyError::new(error))
+                .into(),
+        )
     };
-    let files = snapshot.snapshot.list().map_err(|error| unreadable(&error.into()))?;
+    let files = snapshot
+        .snapshot
+        .list()
+        .map_err(|error| unreadable(&error.into()))?;
     let count = u32::try_from(files.len()).unwrap_or(u32::MAX);
-    let header = convert::snapshot_header(vote, &snapshot.meta, count).map_err(|error| unusable(&error))?;
-    let coming = GetArrivalsRequest { coming: files.iter().map(header_of).collect() };
+    let header =
+        convert::snapshot_header(vote, &snapshot.meta, count).map_err(|error| unusable(&error))?;
+    let coming = GetArrivalsRequest {
+        coming: files.iter().map(header_of).collect(),
+    };
     let (arrived, stall_timeout) =
-        match tokio::time::timeout(stall_timeout, client.get_arrivals(coming)).await.unwrap_or_else(|_| Err(stalled(stall_timeout))) {
-            Ok(answer) => (answer.into_inner().digests.into_iter().collect(), stall_timeout),
-            Err(status) if status.code() == Code::Unimplemented => (BTreeSet::new(), LEGACY_RECEIVER_TIMEOUT),
+        match tokio::time::timeout(stall_timeout, client.get_arrivals(coming))
+            .await
+            .unwrap_or_else(|_| Err(stalled(stall_timeout)))
+        {
+            Ok(answer) => (
+                answer.into_inner().digests.into_iter().collect(),
+                stall_timeout,
+            ),
+            Err(status) if status.code() == Code::Unimplemented => {
+                (BTreeSet::new(), LEGACY_RECEIVER_TIMEOUT)
+            }
             Err(status) => return Err(unreachable(&status).into()),
         };
     tracing::info!(
@@ -66,14 +87,32 @@ pub(in crate::raft::transport) async fn send(
         "sending a snapshot"
     );
 
-    let ((to, outgoing), sent, receiver) = (mpsc::channel(CHUNK_QUEUE_CAPACITY), Arc::<AtomicU64>::default(), client.clone());
-    let pieces = ChunkSender { to, sent: Arc::clone(&sent), arrived };
+    let ((to, outgoing), sent, receiver) = (
+        mpsc::channel(CHUNK_QUEUE_CAPACITY),
+        Arc::<AtomicU64>::default(),
+        client.clone(),
+    );
+    let pieces = ChunkSender {
+        to,
+        sent: Arc::clone(&sent),
+        arrived,
+    };
     let reading = task::spawn_blocking(move || pieces.read_all(header, &files));
     let steps = || {
         let (mut receiver, sent) = (receiver.clone(), sent.load(Ordering::Relaxed));
         async move {
-            let answer = tokio::time::timeout(POLL_INTERVAL, receiver.get_arrivals(GetArrivalsRequest::default())).await;
-            [sent, answer.ok().and_then(Result::ok).map_or(0, |it| it.get_ref().steps)]
+            let answer = tokio::time::timeout(
+                POLL_INTERVAL,
+                receiver.get_arrivals(GetArrivalsRequest::default()),
+            )
+            .await;
+            [
+                sent,
+                answer
+                    .ok()
+                    .and_then(Result::ok)
+                    .map_or(0, |it| it.get_ref().steps),
+            ]
         }
     };
     let answer = tokio::select! {
@@ -85,16 +124,33 @@ pub(in crate::raft::transport) async fn send(
         return Err(unreadable(&error));
     }
     let answer = answer.map_err(|status| unreachable(&status))?.into_inner();
-    Ok(SnapshotResponse::new(convert::parse_vote(answer.vote).map_err(|error| unusable(&error))?))
+    Ok(SnapshotResponse::new(
+        convert::parse_vote(answer.vote).map_err(|error| unusable(&error))?,
+    ))
 }
 
-/// Streams files as a snapshot without a vote. If one cannot be read, the stream ends early, which the receiver detects.
+/// Streams files as a snapshot without a vote. If one cannot be read, the stream ends early, which
+/// the receiver detects.
 pub(crate) fn stream_files(files: Vec<SnapshotFile>) -> ReceiverStream<SnapshotChunk> {
-    let (count, size_bytes) = (u32::try_from(files.len()).unwrap_or(u32::MAX), files.iter().map(|file| file.size_bytes).sum());
+    let (count, size_bytes) = (
+        u32::try_from(files.len()).unwrap_or(u32::MAX),
+        files.iter().map(|file| file.size_bytes).sum(),
+    );
     let (to, outgoing) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
     task::spawn_blocking(move || {
-        let pieces = ChunkSender { to, sent: Arc::default(), arrived: BTreeSet::new() };
-        if let Err(error) = pieces.read_all(SnapshotHeader { files: count, size_bytes, ..SnapshotHeader::default() }, &files) {
+        let pieces = ChunkSender {
+            to,
+            sent: Arc::default(),
+            arrived: BTreeSet::new(),
+        };
+        if let Err(error) = pieces.read_all(
+            SnapshotHeader {
+                files: count,
+                size_bytes,
+                ..SnapshotHeader::default()
+            },
+            &files,
+        ) {
             tracing::warn!(%error, "cannot send the files of an ended log");
         }
     });
@@ -111,7 +167,10 @@ pub(super) async fn wait_for_stall<F: Future<Output = [u64; 2]>>(
     while moved.elapsed() < stall_timeout {
         tokio::time::sleep(POLL_INTERVAL).await;
         if is_recalled() {
-            return Status::aborted("the log after this snapshot was purged for lack of disk space: retrying with a newer snapshot");
+            return Status::aborted(
+                "the log after this snapshot was purged for lack of disk space: retrying with a \
+                 newer snapshot",
+            );
         }
         for (greatest, now) in greatest.iter_mut().zip(steps().await) {
             if now > *greatest {
@@ -127,7 +186,11 @@ fn stalled(stall_timeout: Duration) -> Status {
 }
 
 fn header_of(file: &SnapshotFile) -> FileHeader {
-    FileHeader { name: file.name.clone(), size_bytes: file.size_bytes, ..FileHeader::default() }
+    FileHeader {
+        name: file.name.clone(),
+        size_bytes: file.size_bytes,
+        ..FileHeader::default()
+    }
 }
 
 /// Reads the snapshot's files and sends them in chunks.
@@ -139,22 +202,42 @@ struct ChunkSender {
 }
 
 impl ChunkSender {
-    /// Returns whether the connection still accepts chunks. If not, the RPC's response has the error.
+    /// Returns whether the connection still accepts chunks. If not, the RPC's response has the
+    /// error.
     fn put(&self, part: Part) -> bool {
         self.sent.fetch_add(1, Ordering::Relaxed);
-        self.to.blocking_send(SnapshotChunk { part: Some(part) }).is_ok()
+        self.to
+            .blocking_send(SnapshotChunk { part: Some(part) })
+            .is_ok()
     }
 
-    fn read_all(&self, header: SnapshotHeader, files: &[SnapshotFile]) -> Result<(), TransferError> {
+    fn read_all(
+        &self,
+        header: SnapshotHeader,
+        files: &[SnapshotFile],
+    ) -> Result<(), TransferError> {
         self.put(Part::Header(header));
         let mut wanted = files.iter().take_while(|_| !self.to.is_closed());
-        wanted.try_for_each(|file| self.read_one(file).map_err(|source| TransferError::File { path: file.path.clone(), source }))
+        wanted.try_for_each(|file| {
+            self.read_one(file).map_err(|source| TransferError::File {
+                path: file.path.clone(),
+                source,
+            })
+        })
     }
 
     fn read_one(&self, file: &SnapshotFile) -> io::Result<()> {
-        let digest = blake3::Hasher::new_derive_key(CONTEXT).update_reader(File::open(&file.path)?)?.finalize().as_bytes().to_vec();
+        let digest = blake3::Hasher::new_derive_key(CONTEXT)
+            .update_reader(File::open(&file.path)?)?
+            .finalize()
+            .as_bytes()
+            .to_vec();
         let arrived = self.arrived.contains(&digest);
-        let mut goes_on = self.put(Part::File(FileHeader { digest, arrived, ..header_of(file) })) && !arrived;
+        let mut goes_on = self.put(Part::File(FileHeader {
+            digest,
+            arrived,
+            ..header_of(file)
+        })) && !arrived;
         let mut source = File::open(&file.path)?;
         while goes_on {
             let mut piece = Vec::with_capacity(CHUNK_BYTES);

@@ -12,25 +12,49 @@ const OPEN_FILES_MAX: i32 = 512;
 /// Size limit of each RocksDB info log file.
 const INFO_LOG_BYTES: usize = 8 << 20;
 
-/// Tables that grow with the log, at scattered keys. In levels, each compaction would rewrite their old rows again.
-const TIERED: [Table; 5] = [Table::Statements, Table::SessionLeaves, Table::Intents, Table::KeyBlocks, Table::KeyHashes];
-/// Sorted runs of such a table at which some are merged, and how many at least. A key that is not there is looked for in each.
+/// Tables that grow with the log, at scattered keys. In levels, each compaction would rewrite their
+/// old rows again.
+const TIERED: [Table; 5] = [
+    Table::Statements,
+    Table::SessionLeaves,
+    Table::Intents,
+    Table::KeyBlocks,
+    Table::KeyHashes,
+];
+/// Sorted runs of such a table at which some are merged, and how many at least. A key that is not
+/// there is looked for in each.
 const RUNS_MAX: i32 = 12;
 const RUNS_MERGED_MIN: i32 = 4;
 /// By how much a run may be larger than all newer ones together, and still be merged with them.
 const RUNS_ALIKE_PERCENT: i32 = 30;
 /// Tables of hashes, which do not compress.
-const OF_HASHES: [Table; 6] = [Table::LogTiles, Table::LogHashes, Table::SessionChunks, Table::KeyHashes, Table::KeyHeads, Table::KeyMap];
+const OF_HASHES: [Table; 6] = [
+    Table::LogTiles,
+    Table::LogHashes,
+    Table::SessionChunks,
+    Table::KeyHashes,
+    Table::KeyHeads,
+    Table::KeyMap,
+];
 
-/// Tables that most events read and write at scattered keys. Tiers would make each of those lookups search many runs.
-const RANDOM_ACCESS: [Table; 4] = [Table::Members, Table::SubjectTies, Table::KeyHeads, Table::KeyMap];
+/// Tables that most events read and write at scattered keys. Tiers would make each of those lookups
+/// search many runs.
+const RANDOM_ACCESS: [Table; 4] = [
+    Table::Members,
+    Table::SubjectTies,
+    Table::KeyHeads,
+    Table::KeyMap,
+];
 /// A lookup reads a whole block for one row.
 const RANDOM_ACCESS_BLOCK_BYTES: usize = 4 << 10;
-/// Every fourth flush rewrites the whole first level of such a table, so that level is small. The default is 256 MiB.
+/// Every fourth flush rewrites the whole first level of such a table, so that level is small. The
+/// default is 256 MiB.
 const FIRST_LEVEL_BYTES: u64 = 16 << 20;
-/// Files are larger by this factor in each lower level, so that a large table still has few of them.
+/// Files are larger by this factor in each lower level, so that a large table still has few of
+/// them.
 const FILE_GROWTH: i32 = 4;
-/// Tables in which each call looks for keys that are new, and the share of a write buffer for a Bloom filter over it: 262 kB.
+/// Tables in which each call looks for keys that are new, and the share of a write buffer for a
+/// Bloom filter over it: 262 kB.
 const MEMTABLE_FILTERED: [Table; 2] = [Table::Members, Table::Intents];
 const MEMTABLE_FILTER_RATIO: f64 = 0.004;
 
@@ -40,7 +64,8 @@ pub(super) fn of_database() -> Options {
     options.create_missing_column_families(true);
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
-    // One flush, and up to three compactions when files pile up: the merge of a whole table must not stall the others.
+    // One flush, and up to three compactions when files pile up: the merge of a whole table must
+    // not stall the others.
     options.set_max_background_jobs(4);
     sst::limit_open_files(&mut options, OPEN_FILES_MAX);
     options.set_keep_log_file_num(4);
@@ -73,7 +98,11 @@ pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
         options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
     }
     options.set_block_based_table_factory(&blocks);
-    options.set_compression_type(if OF_HASHES.contains(&table) { DBCompressionType::None } else { DBCompressionType::Lz4 });
+    options.set_compression_type(if OF_HASHES.contains(&table) {
+        DBCompressionType::None
+    } else {
+        DBCompressionType::Lz4
+    });
     options.set_write_buffer_size(WRITE_BUFFERS_BYTES);
     options.set_level_compaction_dynamic_level_bytes(true);
     options

@@ -11,38 +11,67 @@ use super::{POSITION, StateDb, StoreError};
 /// Stored next to the position: the number of the log in which the state was last swept.
 const SWEPT: &[u8] = b"swept";
 
-pub(super) fn swept(table: Table, sweep: &Arc<ArcSwapOption<Sweep>>, mut options: Options) -> Options {
+pub(super) fn swept(
+    table: Table,
+    sweep: &Arc<ArcSwapOption<Sweep>>,
+    mut options: Options,
+) -> Options {
     if Sweep::TABLES.contains(&table) {
         let sweep = Arc::clone(sweep);
         options.set_compaction_filter("sweep", move |_, key: &[u8], value: &[u8]| {
-            let goes = sweep.load().as_ref().is_some_and(|it| it.drops(table, key, value));
-            if goes { CompactionDecision::Remove } else { CompactionDecision::Keep }
+            let goes = sweep
+                .load()
+                .as_ref()
+                .is_some_and(|it| it.drops(table, key, value));
+            if goes {
+                CompactionDecision::Remove
+            } else {
+                CompactionDecision::Keep
+            }
         });
     }
     options
 }
 
 impl StateDb {
-    /// Drops unneeded rows of earlier logs, in one full pass while applies continue. Returns whether this call did so.
+    /// Drops unneeded rows of earlier logs, in one full pass while applies continue. Returns
+    /// whether this call did so.
     pub(crate) fn sweep(&self) -> Result<bool, StoreError> {
-        let (position, log, failed) = (self.family(POSITION)?, self.log().to_be_bytes(), |error| StoreError::database("sweeping", error));
-        if self.log() == 0 || self.db.get_cf(position, SWEPT).map_err(failed)?.is_some_and(|swept| swept == log) {
+        let (position, log, failed) = (self.family(POSITION)?, self.log().to_be_bytes(), |error| {
+            StoreError::database("sweeping", error)
+        });
+        if self.log() == 0
+            || self
+                .db
+                .get_cf(position, SWEPT)
+                .map_err(failed)?
+                .is_some_and(|swept| swept == log)
+        {
             return Ok(false);
         }
         let sweep = Arc::new(Sweep::of(&self.frozen())?);
-        // After a crash the Raft log is applied again, and must not find an intent open whose entry is gone.
+        // After a crash the Raft log is applied again, and must not find an intent open whose entry
+        // is gone.
         self.flush_durably()?;
         self.sweep.store(Some(Arc::clone(&sweep)));
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         for table in Sweep::TABLES {
             let (from, to) = sweep.range(table);
-            self.db.compact_range_cf_opt(self.family(table.name())?, Some(from), Some(to), &options);
+            self.db.compact_range_cf_opt(
+                self.family(table.name())?,
+                Some(from),
+                Some(to),
+                &options,
+            );
         }
         if self.sweep.swap(None).is_none() {
             return Ok(false);
         }
-        self.db.put_cf_opt(position, SWEPT, log, &self.unlogged).map(|()| true).map_err(failed)
+        self.db
+            .put_cf_opt(position, SWEPT, log, &self.unlogged)
+            .map(|()| true)
+            .map_err(failed)
     }
 
     /// Cancels a running sweep, along with all other background work. Only for shutdown.

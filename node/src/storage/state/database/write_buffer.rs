@@ -1,10 +1,12 @@
 //! A write buffer that batches the rows of small groups before they go into the database.
 //!
-//! A single event changes ten rows, mostly at scattered keys, and each costs RocksDB a search through cold memory. Buffered, repeated
-//! changes to a row are written once, and rows are written in key order. Nothing is at risk: the state is never durable before a flush, and
-//! every flush or other write [drains](StateDb::drain_buffer) the buffer first.
+//! A single event changes ten rows, mostly at scattered keys, and each costs RocksDB a search
+//! through cold memory. Buffered, repeated changes to a row are written once, and rows are written
+//! in key order. Nothing is at risk: the state is never durable before a flush, and every flush or
+//! other write [drains](StateDb::drain_buffer) the buffer first.
 //!
-//! Invariant: a reader never waits for a write, which RocksDB may stall for long. It overlays the buffered rows on the database's.
+//! Invariant: a reader never waits for a write, which RocksDB may stall for long. It overlays the
+//! buffered rows on the database's.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +32,8 @@ pub(super) struct WriteBuffer {
     layers: Mutex<Layers>,
     /// Held while layers are written, so that they go in order.
     writing: Mutex<()>,
-    /// The cleared maps of a written layer, reused for the next one: new ones would grow page by page.
+    /// The cleared maps of a written layer, reused for the next one: new ones would grow page by
+    /// page.
     spare: Mutex<Option<Box<Tables>>>,
 }
 
@@ -64,7 +67,11 @@ impl Layer {
 
     fn sorted(&self) -> impl Iterator<Item = ChangeRef<'_>> {
         Table::ALL.into_iter().flat_map(|table| {
-            let mut rows: Vec<_> = self.table(table).iter().map(|(key, value)| (table, key, value)).collect();
+            let mut rows: Vec<_> = self
+                .table(table)
+                .iter()
+                .map(|(key, value)| (table, key, value))
+                .collect();
             rows.sort_unstable_by_key(|(_, key, _)| *key);
             rows
         })
@@ -74,32 +81,53 @@ impl Layer {
 impl Layers {
     /// Returns the newest form of a row, if any layer has one.
     pub(super) fn row(&self, table: Table, key: &[u8]) -> Option<Option<Vec<u8>>> {
-        self.0.iter().rev().find_map(|layer| layer.table(table).get(key)).map(|value| value.map(<[u8]>::to_vec))
+        self.0
+            .iter()
+            .rev()
+            .find_map(|layer| layer.table(table).get(key))
+            .map(|value| value.map(<[u8]>::to_vec))
     }
 
     pub(super) fn have_rows_of(&self, table: Table) -> bool {
         self.0.iter().any(|layer| !layer.table(table).is_empty())
     }
 
-    /// Scans the layers overlaid on a database. `below` scans the given number of rows from the database.
+    /// Scans the layers overlaid on a database. `below` scans the given number of rows from the
+    /// database.
     pub(super) fn scan(
         &self,
         (table, range, direction, limit): (Table, KeyRange<'_>, Direction, usize),
         below: impl FnOnce(usize) -> Result<Vec<Row>, StoreFault>,
     ) -> Result<Vec<Row>, StoreFault> {
         let rows = self.0.iter().flat_map(|layer| layer.table(table).iter());
-        let above: Vec<_> = rows.filter(|(key, _)| (range.from..range.to).contains(key)).collect();
+        let above: Vec<_> = rows
+            .filter(|(key, _)| (range.from..range.to).contains(key))
+            .collect();
         // Each removal may hide one of the database's rows.
-        let below = below(limit.saturating_add(above.iter().filter(|(_, value)| value.is_none()).count()))?;
+        let below =
+            below(limit.saturating_add(above.iter().filter(|(_, value)| value.is_none()).count()))?;
         if above.is_empty() {
             return Ok(below);
         }
-        let mut merged: BTreeMap<&[u8], Option<&[u8]>> = below.iter().map(|row| (&row.key[..], Some(&row.value[..]))).collect();
+        let mut merged: BTreeMap<&[u8], Option<&[u8]>> = below
+            .iter()
+            .map(|row| (&row.key[..], Some(&row.value[..])))
+            .collect();
         merged.extend(above);
-        let row = |(key, value): (&[u8], Option<&[u8]>)| Some(Row { value: value?.to_vec(), key: key.to_vec() });
+        let row = |(key, value): (&[u8], Option<&[u8]>)| {
+            Some(Row {
+                value: value?.to_vec(),
+                key: key.to_vec(),
+            })
+        };
         Ok(match direction {
             Direction::Ascending => merged.into_iter().filter_map(row).take(limit).collect(),
-            Direction::Descending => merged.into_iter().rev().filter_map(row).take(limit).collect(),
+            Direction::Descending => merged
+                .into_iter()
+                .rev()
+                .filter_map(row)
+                .take(limit)
+                .collect(),
         })
     }
 
@@ -108,17 +136,27 @@ impl Layers {
         self.0.last().map(|layer| layer.applied)
     }
 
-    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: LogId<u64>, new_tables: impl FnOnce() -> Box<Tables>) {
+    fn add<'a>(
+        &mut self,
+        rows: impl Iterator<Item = ChangeRef<'a>>,
+        applied: LogId<u64>,
+        new_tables: impl FnOnce() -> Box<Tables>,
+    ) {
         if let Some(newest) = self.0.last_mut().and_then(Arc::get_mut) {
             return newest.add(rows, applied);
         }
-        let mut layer = Layer { tables: new_tables(), applied, bytes: 0 };
+        let mut layer = Layer {
+            tables: new_tables(),
+            applied,
+            bytes: 0,
+        };
         layer.add(rows, applied);
         self.0.push(Arc::new(layer));
     }
 
     fn are_due(&self) -> bool {
-        self.0.len() >= LAYERS_MAX || self.0.iter().map(|layer| layer.bytes).sum::<usize>() >= BYTES_MAX
+        self.0.len() >= LAYERS_MAX
+            || self.0.iter().map(|layer| layer.bytes).sum::<usize>() >= BYTES_MAX
     }
 }
 
@@ -132,7 +170,11 @@ impl WriteBuffer {
     }
 
     fn spare_tables(&self) -> Box<Tables> {
-        let spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let spare = self
+            .spare
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
         spare.unwrap_or_else(|| Box::new(std::array::from_fn(|_| RowMap::default())))
     }
 
@@ -148,22 +190,41 @@ impl WriteBuffer {
 
 impl StateDb {
     /// On return: readers see the rows.
-    pub(super) fn buffer_rows<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: &LogId<u64>) -> Result<(), StoreError> {
+    pub(super) fn buffer_rows<'a>(
+        &self,
+        rows: impl Iterator<Item = ChangeRef<'a>>,
+        applied: &LogId<u64>,
+    ) -> Result<(), StoreError> {
         let mut layers = self.write_buffer.layers();
         layers.add(rows, *applied, || self.write_buffer.spare_tables());
         let are_due = layers.are_due();
         drop(layers);
-        if are_due { self.drain_buffer().map(drop) } else { Ok(()) }
+        if are_due {
+            self.drain_buffer().map(drop)
+        } else {
+            Ok(())
+        }
     }
 
-    /// Drains the buffer, and returns the database with everything applied so far. A layer stays until it is written, even after a failure.
+    /// Drains the buffer, and returns the database with everything applied so far. A layer stays
+    /// until it is written, even after a failure.
     pub(super) fn drain_buffer(&self) -> Result<&DB, StoreError> {
-        let _turn = self.write_buffer.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self
+            .write_buffer
+            .writing
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let Layers(due) = self.write_buffer.layers().clone();
         for layer in due {
             let mut batch = self.batch(layer.sorted(), layer.bytes)?;
-            batch.put_cf(self.family(POSITION)?, APPLIED, encode_applied(&layer.applied));
-            self.db.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))?;
+            batch.put_cf(
+                self.family(POSITION)?,
+                APPLIED,
+                encode_applied(&layer.applied),
+            );
+            self.db
+                .write_opt(batch, &self.unlogged)
+                .map_err(|error| StoreError::database("writing", error))?;
             self.write_buffer.retire(layer);
         }
         Ok(&self.db)
@@ -171,7 +232,8 @@ impl StateDb {
 }
 
 impl Drop for StateDb {
-    /// RocksDB flushes when it closes, which spares the next start from applying the Raft log again.
+    /// RocksDB flushes when it closes, which spares the next start from applying the Raft log
+    /// again.
     fn drop(&mut self) {
         drop(self.drain_buffer());
     }

@@ -32,34 +32,73 @@ pub(super) async fn admit(
     connection: &Connection,
 ) -> Result<Vec<AdmissionResult>> {
     let logs = connection.client.learn_logs().await?;
-    let nodes = files.iter().filter(|it| matches!(it.request.wants, RequestedIdentity::Node { .. })).count();
+    let nodes = files
+        .iter()
+        .filter(|it| matches!(it.request.wants, RequestedIdentity::Node { .. }))
+        .count();
     ensure!(
         nodes <= 1,
-        "admit one node at a time: each must catch up before the next one joins. Leave out the requests that are admitted already"
+        "admit one node at a time: each must catch up before the next one joins. Leave out the \
+         requests that are admitted already"
     );
-    let replacement = if nodes == 0 { None } else { Some(NewNode::of(files, arguments, connection).await?) };
+    let replacement = if nodes == 0 {
+        None
+    } else {
+        Some(NewNode::of(files, arguments, connection).await?)
+    };
     let signatories = signatories(&arguments.signers, connection)?;
     let registry = Registry::read(connection).await?;
     let mut commands = Vec::new();
     for it in files.iter() {
         let mut actions = actions(it, replacement.as_ref());
         for action in &mut actions {
-            if let Action::RegisterCollector(v1::RegisterCollector { no_history: no_history @ true, collector_id, .. }) = action
+            if let Action::RegisterCollector(v1::RegisterCollector {
+                no_history: no_history @ true,
+                collector_id,
+                ..
+            }) = action
                 && proofline_views::rules::apply_version(connection).await? < 3
             {
                 *no_history = false;
-                errln!("note: forbidding history to {collector_id:?} needs apply version 3: register it again after the upgrade");
+                errln!(
+                    "note: forbidding history to {collector_id:?} needs apply version 3: register \
+                     it again after the upgrade"
+                );
             }
-            if let (Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }), RequestedIdentity::Person { tenant, .. }) =
-                (action, &it.request.wants)
+            if let (
+                Action::RegisterOperator(v1::RegisterOperator {
+                    operator: Some(operator),
+                }),
+                RequestedIdentity::Person { tenant, .. },
+            ) = (action, &it.request.wants)
             {
-                operator.subject = proofline_views::names::operator_subject(Some(tenant), &operator.subject, connection)
-                    .with_context(|| format!("the subject that {} gave to `access join`", operator.operator_id))?;
+                operator.subject = proofline_views::names::operator_subject(
+                    Some(tenant),
+                    &operator.subject,
+                    connection,
+                )
+                .with_context(|| {
+                    format!(
+                        "the subject that {} gave to `access join`",
+                        operator.operator_id
+                    )
+                })?;
             }
         }
-        actions.iter().try_for_each(|action| registry.check_action(action)).with_context(|| it.path.display().to_string())?;
-        let signed = sign(&it.request, actions, &signatories, logs.newest_origin(), connection.ledger_time().await)?;
-        signed.iter().try_for_each(|(command, _)| registry.check_signers(command))?;
+        actions
+            .iter()
+            .try_for_each(|action| registry.check_action(action))
+            .with_context(|| it.path.display().to_string())?;
+        let signed = sign(
+            &it.request,
+            actions,
+            &signatories,
+            logs.newest_origin(),
+            connection.ledger_time().await,
+        )?;
+        signed
+            .iter()
+            .try_for_each(|(command, _)| registry.check_signers(command))?;
         commands.push(signed);
     }
     let (text, endpoints) = ledger_for_answers(connection).await?;
@@ -67,38 +106,68 @@ pub(super) async fn admit(
     certifier.record(files)?;
     let mut outcomes = Vec::new();
     for (it, signed) in files.iter_mut().zip(commands) {
-        if signed.iter().any(|(command, needed)| command.signatures.len() < *needed) {
-            it.request.commands = signed.iter().map(|(command, _)| hex::encode(command.encode_to_vec())).collect();
+        if signed
+            .iter()
+            .any(|(command, needed)| command.signatures.len() < *needed)
+        {
+            it.request.commands = signed
+                .iter()
+                .map(|(command, _)| hex::encode(command.encode_to_vec()))
+                .collect();
             it.request.write(&it.path, IfExists::Replaced)?;
-            outcomes.push(AdmissionResult::Pending { whom: "another registrar" });
+            outcomes.push(AdmissionResult::Pending {
+                whom: "another registrar",
+            });
             continue;
         }
         for (command, _) in signed {
-            submit(command, connection).await.with_context(|| it.path.display().to_string())?;
+            submit(command, connection)
+                .await
+                .with_context(|| it.path.display().to_string())?;
         }
         let mut answer = answer(it, &connection.profile.origin, &text, &endpoints)?;
-        if let Some(replacement) = replacement.as_ref().filter(|_| matches!(it.request.wants, RequestedIdentity::Node { .. })) {
+        if let Some(replacement) = replacement
+            .as_ref()
+            .filter(|_| matches!(it.request.wants, RequestedIdentity::Node { .. }))
+        {
             answer.place = Some(replacement.place());
         }
         outcomes.push(write_answer(it, &answer)?);
     }
-    if let Some((replacement, AdmissionResult::Admitted { answer, fingerprint })) =
-        replacement.as_ref().zip(outcomes.iter().find(|it| matches!(it, AdmissionResult::Admitted { .. })))
-    {
+    if let Some((
+        replacement,
+        AdmissionResult::Admitted {
+            answer,
+            fingerprint,
+        },
+    )) = replacement.as_ref().zip(
+        outcomes
+            .iter()
+            .find(|it| matches!(it, AdmissionResult::Admitted { .. })),
+    ) {
         new_node::wait(replacement, answer, fingerprint, connection).await?;
     }
     Ok(outcomes)
 }
 
-/// Returns the trust policy and the endpoints that requesters get: the profile's, with the changes that were followed since.
+/// Returns the trust policy and the endpoints that requesters get: the profile's, with the changes
+/// that were followed since.
 async fn ledger_for_answers(connection: &Connection) -> Result<(String, Vec<String>)> {
     connection.client.learn_members().await;
-    let endpoints = connection.client.current_links().iter().map(|link| link.endpoint().to_owned()).collect();
+    let endpoints = connection
+        .client
+        .current_links()
+        .iter()
+        .map(|link| link.endpoint().to_owned())
+        .collect();
     // Without a checkpoint, the requester follows the changes itself.
     drop(connection.with_short_timeout().checked_checkpoint().await);
     let (followed, path) = (connection.policy()?.encode(), &connection.profile.policy);
     if followed == connection.profile.load_policy()?.encode() {
-        return Ok((proofline_client::read_text(path).with_context(|| path.display().to_string())?, endpoints));
+        return Ok((
+            proofline_client::read_text(path).with_context(|| path.display().to_string())?,
+            endpoints,
+        ));
     }
     Ok((followed, endpoints))
 }
@@ -107,30 +176,52 @@ fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
     let grant = |grant| Action::GrantRole(v1::GrantRole { grant: Some(grant) });
     match &file.request.wants {
         RequestedIdentity::Person { .. } => {
-            let operator = operator(file).map(|operator| Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }));
-            operator.into_iter().chain(grants(file).into_iter().map(grant)).collect()
+            let operator = operator(file).map(|operator| {
+                Action::RegisterOperator(v1::RegisterOperator {
+                    operator: Some(operator),
+                })
+            });
+            operator
+                .into_iter()
+                .chain(grants(file).into_iter().map(grant))
+                .collect()
         }
-        RequestedIdentity::Collector { tenant, agents, relay, .. } => {
+        RequestedIdentity::Collector {
+            tenant,
+            agents,
+            relay,
+            ..
+        } => {
             let registration = v1::RegisterCollector {
                 collector_id: file.request.name.clone(),
                 public_key: file.signing_key.clone(),
                 spiffe_id: file.spiffe_id(),
                 tenant_id: tenant.clone(),
                 agents: agents.clone(),
-                vantages: file.vantages.iter().map(|name| v1::Vantage::from(*name).into()).collect(),
+                vantages: file
+                    .vantages
+                    .iter()
+                    .map(|name| v1::Vantage::from(*name).into())
+                    .collect(),
                 no_history: *relay,
                 ..Default::default()
             };
             // The role lets the collector watch containments.
-            let role = v1::RoleGrant { spiffe_id: file.spiffe_id(), role: v1::Role::Collector.into(), tenant_id: tenant.clone() };
+            let role = v1::RoleGrant {
+                spiffe_id: file.spiffe_id(),
+                role: v1::Role::Collector.into(),
+                tenant_id: tenant.clone(),
+            };
             vec![Action::RegisterCollector(registration), grant(role)]
         }
-        RequestedIdentity::Node { .. } => replacement.map(|it| it.actions(file)).unwrap_or_default(),
+        RequestedIdentity::Node { .. } => {
+            replacement.map(|it| it.actions(file)).unwrap_or_default()
+        }
     }
 }
 
-/// Signs each action, or the command that another registrar signed for it. Returns each command with the number of signatures that it
-/// needs.
+/// Signs each action, or the command that another registrar signed for it. Returns each command
+/// with the number of signatures that it needs.
 fn sign(
     request: &JoinRequest,
     actions: Vec<Action>,
@@ -138,16 +229,31 @@ fn sign(
     origin: &str,
     now: SystemTime,
 ) -> Result<Vec<(v1::SignedCommand, usize)>> {
-    let earlier: Vec<v1::SignedCommand> =
-        request.commands.iter().map(|text| Ok(decode_canonical("SignedCommand", &hex::decode(text)?)?)).collect::<Result<_>>()?;
+    let earlier: Vec<v1::SignedCommand> = request
+        .commands
+        .iter()
+        .map(|text| Ok(decode_canonical("SignedCommand", &hex::decode(text)?)?))
+        .collect::<Result<_>>()?;
     let sign = |action: Action| {
         let needed = command_authority(&action).1;
-        let bytes = v1::Command { action: Some(action.clone()) }.encode_to_vec();
-        let known = earlier.iter().find(|it| it.command == bytes && it.expires_unix_ns > clock::to_unix_ns(now) && it.origin == origin);
+        let bytes = v1::Command {
+            action: Some(action.clone()),
+        }
+        .encode_to_vec();
+        let known = earlier.iter().find(|it| {
+            it.command == bytes
+                && it.expires_unix_ns > clock::to_unix_ns(now)
+                && it.origin == origin
+        });
         let command = match known {
             Some(known) => {
                 let mut command = known.clone();
-                for signatory in by.iter().filter(|by| !known.signatures.iter().any(|it| it.operator_id == by.operator_id)) {
+                for signatory in by.iter().filter(|by| {
+                    !known
+                        .signatures
+                        .iter()
+                        .any(|it| it.operator_id == by.operator_id)
+                }) {
                     signatory.sign(&mut command)?;
                 }
                 command

@@ -29,15 +29,27 @@ pub(super) struct NewNode {
 }
 
 impl NewNode {
-    /// Chooses the node's id, and fails if the ledger would refuse the node. Commands that another registrar already signed take precedence.
-    pub(super) async fn of(asked: &[RequestFile], arguments: &AdmitArguments, connection: &Connection) -> Result<Self> {
-        let of = asked.iter().find_map(|it| Some((it, addresses(&it.request.wants)?)));
+    /// Chooses the node's id, and fails if the ledger would refuse the node. Commands that another
+    /// registrar already signed take precedence.
+    pub(super) async fn of(
+        asked: &[RequestFile],
+        arguments: &AdmitArguments,
+        connection: &Connection,
+    ) -> Result<Self> {
+        let of = asked
+            .iter()
+            .find_map(|it| Some((it, addresses(&it.request.wants)?)));
         let (asked, addresses) = of.context("none of the requests is from a node")?;
-        let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
+        let call = |link: Link| async move {
+            link.control_api()
+                .cluster_status(v1::ClusterStatusRequest {})
+                .await
+        };
         let status = connection.client.call(call).await?;
         let (mut signed_id, mut signed_lost) = (None, None);
         for command in &asked.request.commands {
-            let signed: v1::SignedCommand = decode_canonical("SignedCommand", &hex::decode(command)?)?;
+            let signed: v1::SignedCommand =
+                decode_canonical("SignedCommand", &hex::decode(command)?)?;
             match v1::Command::decode(&signed.command[..])?.action {
                 Some(Action::RegisterNode(it)) => signed_id = it.node.map(|node| node.node_id),
                 Some(Action::RetireNode(it)) => signed_lost = Some(it.node_id),
@@ -46,91 +58,205 @@ impl NewNode {
         }
         let lost = arguments.in_place_of.or(signed_lost);
         let logs = connection.client.known_logs();
-        let lost_before = (0..logs.newest()).filter_map(|log| logs.end(log)?.loss()).flat_map(|loss| loss.lost_nodes);
-        let v1::GetAdmissionInputsResponse { genesis, nodes, retired } = admission_inputs(connection).await?;
+        let lost_before = (0..logs.newest())
+            .filter_map(|log| logs.end(log)?.loss())
+            .flat_map(|loss| loss.lost_nodes);
+        let v1::GetAdmissionInputsResponse {
+            genesis,
+            nodes,
+            retired,
+        } = admission_inputs(connection).await?;
         let registered = nodes.iter().chain(&retired).map(|node| node.node_id);
-        let highest = status.nodes.iter().map(|node| node.node_id).chain(lost).chain(lost_before).chain(registered).max();
+        let highest = status
+            .nodes
+            .iter()
+            .map(|node| node.node_id)
+            .chain(lost)
+            .chain(lost_before)
+            .chain(registered)
+            .max();
         // An earlier attempt may have registered it.
-        let own = nodes.iter().find(|node| node.public_key == asked.signing_key && node.name == asked.cosigner_name());
-        let node_id = own.map(|node| node.node_id).or(signed_id).or(arguments.node_id).unwrap_or(highest.unwrap_or_default() + 1);
+        let own = nodes.iter().find(|node| {
+            node.public_key == asked.signing_key && node.name == asked.cosigner_name()
+        });
+        let node_id = own
+            .map(|node| node.node_id)
+            .or(signed_id)
+            .or(arguments.node_id)
+            .unwrap_or(highest.unwrap_or_default() + 1);
         let is_in_the_way = |node: &&v1::NodeKey| {
-            Some(*node) != own && (node.node_id == node_id || node.name == asked.cosigner_name() || node.public_key == asked.signing_key)
+            Some(*node) != own
+                && (node.node_id == node_id
+                    || node.name == asked.cosigner_name()
+                    || node.public_key == asked.signing_key)
         };
         if let Some(other) = nodes.iter().chain(&retired).find(is_in_the_way) {
-            bail!("node {}, {}, has had this id, name or key: a new node needs new ones", other.node_id, other.name);
+            bail!(
+                "node {}, {}, has had this id, name or key: a new node needs new ones",
+                other.node_id,
+                other.name
+            );
         }
         if let Some(lost) = lost {
-            let answers = status.nodes.iter().any(|node| node.node_id == lost && node.error.is_empty());
-            ensure!(!answers, "node {lost} still answers: stop it for good before you replace it");
-            ensure!(nodes.is_empty() || nodes.iter().chain(&retired).any(|node| node.node_id == lost), "there is no node {lost}");
+            let answers = status
+                .nodes
+                .iter()
+                .any(|node| node.node_id == lost && node.error.is_empty());
+            ensure!(
+                !answers,
+                "node {lost} still answers: stop it for good before you replace it"
+            );
+            ensure!(
+                nodes.is_empty()
+                    || nodes
+                        .iter()
+                        .chain(&retired)
+                        .any(|node| node.node_id == lost),
+                "there is no node {lost}"
+            );
         }
         let genesis = genesis.context("a new node needs the genesis of the first log")?;
         let (name, is_registered) = (asked.request.name.clone(), own.is_some());
-        Ok(Self { node_id, name, addresses, lost, nodes: status.nodes, genesis, is_registered })
+        Ok(Self {
+            node_id,
+            name,
+            addresses,
+            lost,
+            nodes: status.nodes,
+            genesis,
+            is_registered,
+        })
     }
 
     /// Retires the lost node first: a checkpoint needs a majority of the registered nodes.
     pub(super) fn actions(&self, file: &RequestFile) -> Vec<Action> {
-        let retire = |node_id| Action::RetireNode(v1::RetireNode { node_id, reason: format!("replaced by {}", self.name) });
-        let node = v1::NodeKey { node_id: self.node_id, name: file.cosigner_name(), public_key: file.signing_key.clone() };
-        let register = (!self.is_registered).then_some(Action::RegisterNode(v1::RegisterNode { node: Some(node) }));
+        let retire = |node_id| {
+            Action::RetireNode(v1::RetireNode {
+                node_id,
+                reason: format!("replaced by {}", self.name),
+            })
+        };
+        let node = v1::NodeKey {
+            node_id: self.node_id,
+            name: file.cosigner_name(),
+            public_key: file.signing_key.clone(),
+        };
+        let register = (!self.is_registered)
+            .then_some(Action::RegisterNode(v1::RegisterNode { node: Some(node) }));
         self.lost.map(retire).into_iter().chain(register).collect()
     }
 
     pub(super) fn place(&self) -> NodePlacement {
-        let members = self.nodes.iter().filter(|node| Some(node.node_id) != self.lost && node.node_id != self.node_id).map(|node| Member {
-            node_id: node.node_id,
-            name: node.name.clone(),
-            peer_address: node.peer_address.clone(),
-            client_address: node.client_address.clone(),
-        });
+        let members = self
+            .nodes
+            .iter()
+            .filter(|node| Some(node.node_id) != self.lost && node.node_id != self.node_id)
+            .map(|node| Member {
+                node_id: node.node_id,
+                name: node.name.clone(),
+                peer_address: node.peer_address.clone(),
+                client_address: node.client_address.clone(),
+            });
         let (peer_address, client_address) = self.addresses.clone();
-        let own = Member { node_id: self.node_id, name: self.name.clone(), peer_address, client_address };
+        let own = Member {
+            node_id: self.node_id,
+            name: self.name.clone(),
+            peer_address,
+            client_address,
+        };
         placement(self.node_id, &self.genesis, members.chain([own]).collect())
     }
 }
 
 /// Nodes of earlier releases give only the genesis, from the first log.
 async fn admission_inputs(connection: &Connection) -> Result<v1::GetAdmissionInputsResponse> {
-    let call = |link: Link| async move { link.cluster_api().get_admission_inputs(v1::GetAdmissionInputsRequest {}).await };
+    let call = |link: Link| async move {
+        link.cluster_api()
+            .get_admission_inputs(v1::GetAdmissionInputsRequest {})
+            .await
+    };
     match connection.client.call(call).await {
         Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => (),
         answered => return Ok(answered?),
     }
-    let call = |link: Link| async move { link.audit_api().get_entry(v1::GetEntryRequest { index: 0 }).await };
-    let entry = connection.client.of_log(0).call(call).await.context("a new node needs the genesis of the first log")?.entry;
+    let call = |link: Link| async move {
+        link.audit_api()
+            .get_entry(v1::GetEntryRequest { index: 0 })
+            .await
+    };
+    let entry = connection
+        .client
+        .of_log(0)
+        .call(call)
+        .await
+        .context("a new node needs the genesis of the first log")?
+        .entry;
     let core: v1::EntryCore = decode_canonical("EntryCore", &v1::Entry::decode(&entry[..])?.core)?;
-    let Some(v1::entry_core::Body::Genesis(genesis)) = core.body else { bail!("entry 0 is not a genesis entry") };
-    Ok(v1::GetAdmissionInputsResponse { genesis: Some(genesis), ..Default::default() })
+    let Some(v1::entry_core::Body::Genesis(genesis)) = core.body else {
+        bail!("entry 0 is not a genesis entry")
+    };
+    Ok(v1::GetAdmissionInputsResponse {
+        genesis: Some(genesis),
+        ..Default::default()
+    })
 }
 
 /// Waits until the new node runs, adds it as a member, and removes the lost one.
-pub(super) async fn wait(new_node: &NewNode, answer: &Path, fingerprint: &Fingerprint, connection: &Connection) -> Result<()> {
+pub(super) async fn wait(
+    new_node: &NewNode,
+    answer: &Path,
+    fingerprint: &Fingerprint,
+    connection: &Connection,
+) -> Result<()> {
     errln!(
-        "{} is admitted. Copy {} to it, and run `proofline access join answer --start` there (fingerprint {fingerprint}). This command waits for \
-         the node, and then makes it a member. If you interrupt it, run it again",
+        "{} is admitted. Copy {} to it, and run `proofline access join answer --start` there \
+         (fingerprint {fingerprint}). This command waits for the node, and then makes it a \
+         member. If you interrupt it, run it again",
         new_node.name,
         answer.display()
     );
     let (peer_address, client_address) = new_node.addresses.clone();
-    let member = v1::Member { node_id: new_node.node_id, peer_address, client_address, name: new_node.name.clone() };
+    let member = v1::Member {
+        node_id: new_node.node_id,
+        peer_address,
+        client_address,
+        name: new_node.name.clone(),
+    };
     let catch_up_within_s = u32::try_from(CATCH_UP_TIMEOUT.as_secs())?;
     let progress = progress::counter("attempts");
     progress.set_message("waiting for the node to start");
-    let add = v1::ChangeMembershipRequest { add: vec![member], catch_up_within_s, ..Default::default() };
-    while let Err(error) = connection.client.change_membership(add.clone(), CATCH_UP_TIMEOUT).await {
+    let add = v1::ChangeMembershipRequest {
+        add: vec![member],
+        catch_up_within_s,
+        ..Default::default()
+    };
+    while let Err(error) = connection
+        .client
+        .change_membership(add.clone(), CATCH_UP_TIMEOUT)
+        .await
+    {
         ensure!(is_unreachable(&error), error);
         progress.inc(1);
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     progress.finish_and_clear();
     if let Some(lost) = new_node.lost {
-        let remove = v1::ChangeMembershipRequest { remove: vec![lost], catch_up_within_s, ..Default::default() };
-        connection.client.change_membership(remove, CATCH_UP_TIMEOUT).await?;
+        let remove = v1::ChangeMembershipRequest {
+            remove: vec![lost],
+            catch_up_within_s,
+            ..Default::default()
+        };
+        connection
+            .client
+            .change_membership(remove, CATCH_UP_TIMEOUT)
+            .await?;
     }
     connection.client.learn_members().await;
     errln!("clients follow by themselves; witnesses and offline verifiers need a new trust policy");
-    errln!("next: proofline cluster trust-policy --out with-{}.policy", new_node.name);
+    errln!(
+        "next: proofline cluster trust-policy --out with-{}.policy",
+        new_node.name
+    );
     Ok(())
 }
 

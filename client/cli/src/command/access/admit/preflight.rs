@@ -14,35 +14,78 @@ impl Registry {
     pub(super) async fn read(connection: &Connection) -> Result<Self> {
         let listed = match views::registry::operators(connection).await {
             Ok(listed) => listed.value.operators,
-            Err(error) if matches!(error.downcast_ref(), Some(proofline_client::CallError::Refused(_))) => {
+            Err(error)
+                if matches!(
+                    error.downcast_ref(),
+                    Some(proofline_client::CallError::Refused(_))
+                ) =>
+            {
                 return Ok(Self { operators: None });
             }
             Err(error) => return Err(error),
         };
-        Ok(Self { operators: Some(listed.iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.operator.clone()).collect()) })
+        Ok(Self {
+            operators: Some(
+                listed
+                    .iter()
+                    .filter(|it| it.revoked_at_index == 0)
+                    .filter_map(|it| it.operator.clone())
+                    .collect(),
+            ),
+        })
     }
 
     pub(super) fn check_action(&self, action: &Action) -> Result<()> {
-        let Action::RegisterOperator(v1::RegisterOperator { operator: Some(new) }) = action else { return Ok(()) };
+        let Action::RegisterOperator(v1::RegisterOperator {
+            operator: Some(new),
+        }) = action
+        else {
+            return Ok(());
+        };
         for known in self.operators.iter().flatten() {
             let is_same_name = known.operator_id == new.operator_id;
-            ensure!(is_same_name || known.public_key != new.public_key, "{} has this signing key already", known.operator_id);
-            if let Some(dropped) = known.roles().find(|role| is_same_name && !new.roles().any(|kept| kept == *role)) {
-                let dropped = if dropped == v1::OperatorRole::Registrar { "registrar" } else { "responder" };
-                bail!("{} would no longer sign as {dropped}: repeat the request with --signs {dropped} too", known.operator_id);
+            ensure!(
+                is_same_name || known.public_key != new.public_key,
+                "{} has this signing key already",
+                known.operator_id
+            );
+            if let Some(dropped) = known
+                .roles()
+                .find(|role| is_same_name && !new.roles().any(|kept| kept == *role))
+            {
+                let dropped = if dropped == v1::OperatorRole::Registrar {
+                    "registrar"
+                } else {
+                    "responder"
+                };
+                bail!(
+                    "{} would no longer sign as {dropped}: repeat the request with --signs \
+                     {dropped} too",
+                    known.operator_id
+                );
             }
         }
         Ok(())
     }
 
     pub(super) fn check_signers(&self, command: &v1::SignedCommand) -> Result<()> {
-        let Some(operators) = &self.operators else { return Ok(()) };
+        let Some(operators) = &self.operators else {
+            return Ok(());
+        };
         for signature in &command.signatures {
-            let is_signer =
-                |known: &&v1::OperatorKey| known.operator_id == signature.operator_id && known.public_key == signature.public_key;
-            let is_registrar =
-                operators.iter().find(is_signer).is_some_and(|it| it.roles().any(|role| role == v1::OperatorRole::Registrar));
-            ensure!(is_registrar, "{} is not a registrar with this key, so nothing was changed", signature.operator_id);
+            let is_signer = |known: &&v1::OperatorKey| {
+                known.operator_id == signature.operator_id
+                    && known.public_key == signature.public_key
+            };
+            let is_registrar = operators
+                .iter()
+                .find(is_signer)
+                .is_some_and(|it| it.roles().any(|role| role == v1::OperatorRole::Registrar));
+            ensure!(
+                is_registrar,
+                "{} is not a registrar with this key, so nothing was changed",
+                signature.operator_id
+            );
         }
         Ok(())
     }

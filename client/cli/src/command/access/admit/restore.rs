@@ -1,4 +1,5 @@
-//! Admission of the first node after all were lost. The recovery order registers it, so nothing is signed here.
+//! Admission of the first node after all were lost. The recovery order registers it, so nothing is
+//! signed here.
 
 use std::path::Path;
 
@@ -8,16 +9,42 @@ use proofline_joining::{JoinResponse, Member};
 
 use super::{RequestFile, addresses, answer, placement};
 
-pub(super) fn admit(asked: &[RequestFile], directory: &Path, node_id: Option<u64>) -> Result<JoinResponse> {
-    let [asked] = asked else { bail!("one node restores a backup: admit the others once it runs") };
-    let (peer_address, client_address) = addresses(&asked.request.wants).context("the request is not from a node")?;
+pub(super) fn admit(
+    asked: &[RequestFile],
+    directory: &Path,
+    node_id: Option<u64>,
+) -> Result<JoinResponse> {
+    let [asked] = asked else {
+        bail!("one node restores a backup: admit the others once it runs")
+    };
+    let (peer_address, client_address) =
+        addresses(&asked.request.wants).context("the request is not from a node")?;
     let backup = Backup::at(directory);
-    let found = backup.try_genesis()?.zip(backup.try_nodes()?.iter().map(|node| node.node_id).max());
-    let (genesis, last_id) =
-        found.with_context(|| format!("{} is not a backup, or `proofline cluster backup` never finished there", directory.display()))?;
+    let found = backup
+        .try_genesis()?
+        .zip(backup.try_nodes()?.iter().map(|node| node.node_id).max());
+    let (genesis, last_id) = found.with_context(|| {
+        format!(
+            "{} is not a backup, or `proofline cluster backup` never finished there",
+            directory.display()
+        )
+    })?;
     let node_id = node_id.unwrap_or(last_id.saturating_add(1));
-    let mut answer = answer(asked, &genesis.origin, &policy_of(&genesis)?.encode(), &[format!("https://{client_address}")])?;
-    answer.place =
-        Some(placement(node_id, &genesis, vec![Member { node_id, name: asked.request.name.clone(), peer_address, client_address }]));
+    let mut answer = answer(
+        asked,
+        &genesis.origin,
+        &policy_of(&genesis)?.encode(),
+        &[format!("https://{client_address}")],
+    )?;
+    answer.place = Some(placement(
+        node_id,
+        &genesis,
+        vec![Member {
+            node_id,
+            name: asked.request.name.clone(),
+            peer_address,
+            client_address,
+        }],
+    ));
     Ok(answer)
 }

@@ -10,15 +10,16 @@ use crate::arguments::VantageName;
 #[derive(Debug, Subcommand)]
 pub(crate) enum JoinCommand {
     /// Request a certificate, a role and a profile for yourself
-    #[command(
-        after_help = "Examples:\n  proofline access join person ann --tenant acme\n  proofline access join person alice --signs registrar\n  proofline access join person rita --signs responder --subject 00u7"
-    )]
+    #[command(after_help = "Examples:\n  \
+                      proofline access join person ann --tenant acme\n  \
+                      proofline access join person alice --signs registrar\n  \
+                      proofline access join person rita --signs responder --subject 00u7")]
     Person {
         /// Your name in the ledger [default: the account's]
         #[arg(env = "USER")]
         name: String,
-        /// Role of your certificate, which decides what you may call, repeatable [default: auditor; with --signs all three, for every
-        /// tenant]
+        /// Role of your certificate, which decides what you may call, repeatable [default: auditor;
+        /// with --signs all three, for every tenant]
         #[arg(long = "role", value_enum)]
         roles: Vec<RoleName>,
         /// Tenant whose records you need [default: with --signs all tenants]
@@ -27,15 +28,17 @@ pub(crate) enum JoinCommand {
         /// Role of your signing key, which decides what you may sign, repeatable
         #[arg(long, value_enum)]
         signs: Vec<SigningRoleName>,
-        /// Your subject at the identity provider, as in events, or with --tenant your e-mail address: without it you cannot approve actions
-        /// of agents
+        /// Your subject at the identity provider, as in events, or with --tenant your e-mail
+        /// address: without it you cannot approve actions of agents
         #[arg(long, default_value = "", hide_default_value = true)]
         subject: String,
         #[command(flatten)]
         place: JoinPaths,
     },
     /// Request a certificate and a registration for a collector
-    #[command(after_help = "Example:\n  proofline access join collector gateway --tenant acme --vantage gateway-observed")]
+    #[command(after_help = "Example:\n  \
+                      proofline access join collector gateway --tenant acme --vantage \
+                      gateway-observed")]
     Collector {
         /// Collector id
         name: String,
@@ -55,7 +58,8 @@ pub(crate) enum JoinCommand {
         place: JoinPaths,
     },
     /// Request a certificate, the role console and a profile for a shared console
-    #[command(after_help = "Example:\n  proofline access join console team-console --dir /var/lib/proofline-console")]
+    #[command(after_help = "Example:\n  \
+                      proofline access join console team-console --dir /var/lib/proofline-console")]
     Console {
         /// Its name in the ledger
         name: String,
@@ -74,7 +78,8 @@ pub(crate) enum JoinCommand {
         /// Host name or address at which the other nodes reach it [default: the machine's name]
         #[arg(long, env = "PROOFLINE_HOST", value_parser = parse_host)]
         host: Option<String>,
-        /// Another name or address under which clients reach it, such as a load balancer's; repeatable
+        /// Another name or address under which clients reach it, such as a load balancer's;
+        /// repeatable
         #[arg(long = "alias", value_name = "HOST", value_parser = parse_host)]
         aliases: Vec<String>,
         /// Port for the other nodes
@@ -90,7 +95,9 @@ pub(crate) enum JoinCommand {
         place: JoinPaths,
     },
     /// Request a certificate and the auditor's role for a server of ended logs
-    #[command(after_help = "Example:\n  proofline access join log-server shelf --host shelf.example")]
+    #[command(
+        after_help = "Example:\n  proofline access join log-server shelf --host shelf.example"
+    )]
     LogServer {
         /// Name of the server
         name: String,
@@ -101,9 +108,10 @@ pub(crate) enum JoinCommand {
         place: JoinPaths,
     },
     /// Check the fingerprint of the answer, and write the profile or the configuration
-    #[command(
-        after_help = "Examples:\n  proofline access join answer\n  proofline access join answer ann.answer\n  proofline access join answer --start"
-    )]
+    #[command(after_help = "Examples:\n  \
+                      proofline access join answer\n  \
+                      proofline access join answer ann.answer\n  \
+                      proofline access join answer --start")]
     Answer {
         /// Answer file [default: the one in this directory that is for your keys]
         file: Option<PathBuf>,
@@ -116,7 +124,8 @@ pub(crate) enum JoinCommand {
         /// For a node: write its files, but do not run `proofline-node init`
         #[arg(long)]
         no_init: bool,
-        /// For a node: then start it, as a service if systemd has its unit, otherwise in the foreground
+        /// For a node: then start it, as a service if systemd has its unit, otherwise in the
+        /// foreground
         #[arg(long, conflicts_with = "no_init")]
         start: bool,
     },
@@ -125,7 +134,8 @@ pub(crate) enum JoinCommand {
 /// Paths for keys and requests.
 #[derive(Debug, Args)]
 pub(crate) struct JoinPaths {
-    /// Directory for keys, profile and configuration [default: ~/.config/proofline; for a node /var/lib/proofline]
+    /// Directory for keys, profile and configuration [default: ~/.config/proofline; for a node
+    /// /var/lib/proofline]
     #[arg(long, value_name = "DIR", env = "PROOFLINE_DIR")]
     pub(crate) dir: Option<PathBuf>,
     /// Request file to write [default: NAME.request]

@@ -20,7 +20,8 @@ use serde::Serialize;
 use crate::output::{CommandOutput, facts};
 
 const PROGRAM: &str = "proofline-node";
-const NOT_INSTALLED: &str = "cannot run proofline-node: install it, or write only the files with --no-init";
+const NOT_INSTALLED: &str =
+    "cannot run proofline-node: install it, or write only the files with --no-init";
 /// The configuration directory in the packages.
 const ETC: &str = "/etc/proofline";
 
@@ -62,14 +63,32 @@ pub(super) enum NodeStep {
 }
 
 pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Result<CommandOutput> {
-    let place = answer.place.as_ref().context("the answer has no entry for this node")?;
-    let RequestedIdentity::Node { host, peer_port, client_port, tiles_listen, .. } = &answer.wants else {
+    let place = answer
+        .place
+        .as_ref()
+        .context("the answer has no entry for this node")?;
+    let RequestedIdentity::Node {
+        host,
+        peer_port,
+        client_port,
+        tiles_listen,
+        ..
+    } = &answer.wants
+    else {
         anyhow::bail!("the answer is not for a node");
     };
-    let peer = answer.certificates.peer.as_ref().zip(answer.certificates.peers_root.as_ref());
-    let (peer, peers_root) = peer.context("the answer has no certificate for calls between nodes")?;
+    let peer = answer
+        .certificates
+        .peer
+        .as_ref()
+        .zip(answer.certificates.peers_root.as_ref());
+    let (peer, peers_root) =
+        peer.context("the answer has no certificate for calls between nodes")?;
     let file = |name: &str| keys.directory.join(name);
-    let (tls, peer_tls) = (format!("{}.tls.pem", answer.name), format!("{}.peer-tls.pem", answer.name));
+    let (tls, peer_tls) = (
+        format!("{}.tls.pem", answer.name),
+        format!("{}.peer-tls.pem", answer.name),
+    );
     for (name, content) in [
         (tls.as_str(), &answer.certificates.client),
         (peer_tls.as_str(), peer),
@@ -78,12 +97,22 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
     ] {
         write_private(&file(name), content)?;
     }
-    write_private(&file("genesis.bin"), hex::decode(&place.genesis).context("the genesis entry is not hex")?)?;
+    write_private(
+        &file("genesis.bin"),
+        hex::decode(&place.genesis).context("the genesis entry is not hex")?,
+    )?;
     drop_other_log_key(&keys.log(), &place.log_public_key)?;
     // The configuration is next to the keys, or in the packages' directory.
     let is_packaged = keys.directory == Path::new(super::NODE);
-    let placed = |name: &str| if is_packaged { file(name).display().to_string() } else { name.to_owned() };
-    let name = |path: std::path::PathBuf| placed(&path.file_name().unwrap_or_default().to_string_lossy());
+    let placed = |name: &str| {
+        if is_packaged {
+            file(name).display().to_string()
+        } else {
+            name.to_owned()
+        }
+    };
+    let name =
+        |path: std::path::PathBuf| placed(&path.file_name().unwrap_or_default().to_string_lossy());
     let any_address = any_address(host);
     let configuration = NodeConfig {
         node_id: place.node_id,
@@ -94,45 +123,105 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
         peer_listen: SocketAddr::new(any_address, *peer_port).to_string(),
         client_listen: SocketAddr::new(any_address, *client_port).to_string(),
         tiles_listen,
-        peer_tls: TlsConfig { certificate: placed(&peer_tls), key: name(keys.peer_tls()), roots: placed("peers-root.pem") },
-        client_tls: TlsConfig { certificate: placed(&tls), key: name(keys.tls()), roots: placed("clients-root.pem") },
-        outlets: OutletsConfig { keys: placed("outlets") },
+        peer_tls: TlsConfig {
+            certificate: placed(&peer_tls),
+            key: name(keys.peer_tls()),
+            roots: placed("peers-root.pem"),
+        },
+        client_tls: TlsConfig {
+            certificate: placed(&tls),
+            key: name(keys.tls()),
+            roots: placed("clients-root.pem"),
+        },
+        outlets: OutletsConfig {
+            keys: placed("outlets"),
+        },
         members: &place.members,
     };
-    let path = if is_packaged { Path::new(ETC).join("node.toml") } else { file("node.toml") };
-    fs::create_dir_all(if is_packaged { Path::new(ETC) } else { keys.directory }).with_context(|| path.display().to_string())?;
+    let path = if is_packaged {
+        Path::new(ETC).join("node.toml")
+    } else {
+        file("node.toml")
+    };
+    fs::create_dir_all(if is_packaged {
+        Path::new(ETC)
+    } else {
+        keys.directory
+    })
+    .with_context(|| path.display().to_string())?;
     write_private(&path, toml::to_string(&configuration)?)?;
-    // A node that neither founds nor joins a cluster restores a backup, which creates its data directory.
+    // A node that neither founds nor joins a cluster restores a backup, which creates its data
+    // directory.
     let restores = !place.founds && place.members.len() == 1;
     chown_to_owner_of(keys.directory, &[keys.directory, &path])?;
     if step == NodeStep::Start && !restores {
         return Err(init_command(&path, place.founds).arg("--start").exec()).context(NOT_INSTALLED);
     }
-    let said = if step == NodeStep::WriteFiles || restores { String::new() } else { initialise(&path, place.founds)? };
-    let command = if restores { "recover plan --backup backup --reason restored --out plan" } else { "run" };
-    let said = if restores { "copy the backup to ./backup on this machine\n".to_owned() } else { said };
-    let run = format!("{PROGRAM} {command} --config {}", proofline_proto::shell::quote(&path.to_string_lossy()));
+    let said = if step == NodeStep::WriteFiles || restores {
+        String::new()
+    } else {
+        initialise(&path, place.founds)?
+    };
+    let command = if restores {
+        "recover plan --backup backup --reason restored --out plan"
+    } else {
+        "run"
+    };
+    let said = if restores {
+        "copy the backup to ./backup on this machine\n".to_owned()
+    } else {
+        said
+    };
+    let run = format!(
+        "{PROGRAM} {command} --config {}",
+        proofline_proto::shell::quote(&path.to_string_lossy())
+    );
     // Root must not run the node of the packages: its files would become root's.
     let is_service = is_packaged && !restores && fs::metadata(keys.directory)?.uid() != 0;
-    let run = if is_service { format!("systemctl enable --now {PROGRAM}, or without systemd: runuser -u proofline -- {run}") } else { run };
-    let text =
-        format!("{}{said}\nnext: {run}\n", facts([("ledger", answer.origin.clone()), ("configuration", path.display().to_string())]));
-    Ok(CommandOutput::new(text, JoinReport::Node { origin: answer.origin.clone(), configuration: path.display().to_string() }))
+    let run = if is_service {
+        format!(
+            "systemctl enable --now {PROGRAM}, or without systemd: runuser -u proofline -- {run}"
+        )
+    } else {
+        run
+    };
+    let text = format!(
+        "{}{said}\nnext: {run}\n",
+        facts([
+            ("ledger", answer.origin.clone()),
+            ("configuration", path.display().to_string())
+        ])
+    );
+    Ok(CommandOutput::new(
+        text,
+        JoinReport::Node {
+            origin: answer.origin.clone(),
+            configuration: path.display().to_string(),
+        },
+    ))
 }
 
-/// Returns the address that listens wherever `host` leads. A name may lead to either family, now or later.
+/// Returns the address that listens wherever `host` leads. A name may lead to either family, now or
+/// later.
 fn any_address(host: &str) -> IpAddr {
     // An IPv6 socket takes IPv4 too if it occupies the same port there.
     let is_dual_stack = || {
         let socket = TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)).ok()?;
         Some(TcpListener::bind((Ipv4Addr::UNSPECIFIED, socket.local_addr().ok()?.port())).is_err())
     };
-    let has_ipv6 = host.parse::<IpAddr>().map_or_else(|_| is_dual_stack() == Some(true), |address| address.is_ipv6());
-    if has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+    let has_ipv6 = host.parse::<IpAddr>().map_or_else(
+        |_| is_dual_stack() == Some(true),
+        |address| address.is_ipv6(),
+    );
+    if has_ipv6 {
+        Ipv6Addr::UNSPECIFIED.into()
+    } else {
+        Ipv4Addr::UNSPECIFIED.into()
+    }
 }
 
-/// Each joining node generated a log key, but the ledger has only one. Deletes any other; the node fetches the right one from a member at
-/// startup.
+/// Each joining node generated a log key, but the ledger has only one. Deletes any other; the node
+/// fetches the right one from a member at startup.
 fn drop_other_log_key(path: &Path, public_key: &str) -> Result<()> {
     if path.exists() && hex::encode(read_key(path)?.verifying_key().as_bytes()) != public_key {
         fs::remove_file(path).with_context(|| path.display().to_string())?;
@@ -140,7 +229,8 @@ fn drop_other_log_key(path: &Path, public_key: &str) -> Result<()> {
     Ok(())
 }
 
-/// Changes the owner of files that root wrote to the owner of the directory, which the packages create for the node.
+/// Changes the owner of files that root wrote to the owner of the directory, which the packages
+/// create for the node.
 fn chown_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
     let owner = fs::metadata(directory)?;
     if owner.uid() == 0 {
@@ -148,9 +238,14 @@ fn chown_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
     }
     let mut left: Vec<_> = paths.iter().map(|path| path.to_path_buf()).collect();
     while let Some(path) = left.pop() {
-        lchown(&path, Some(owner.uid()), Some(owner.gid())).with_context(|| path.display().to_string())?;
+        lchown(&path, Some(owner.uid()), Some(owner.gid()))
+            .with_context(|| path.display().to_string())?;
         if fs::symlink_metadata(&path)?.is_dir() {
-            left.extend(fs::read_dir(&path)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?);
+            left.extend(
+                fs::read_dir(&path)?
+                    .map(|entry| Ok(entry?.path()))
+                    .collect::<std::io::Result<Vec<_>>>()?,
+            );
         }
     }
     Ok(())
@@ -158,14 +253,23 @@ fn chown_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
 
 /// Uses the `proofline-node` next to this program, or in `PATH`.
 fn init_command(configuration: &Path, founds: bool) -> Command {
-    let beside = std::env::current_exe().ok().map(|path| path.with_file_name(PROGRAM)).filter(|path| path.exists());
+    let beside = std::env::current_exe()
+        .ok()
+        .map(|path| path.with_file_name(PROGRAM))
+        .filter(|path| path.exists());
     let mut command = Command::new(beside.unwrap_or_else(|| PROGRAM.into()));
-    command.arg("init").arg("--config").arg(configuration).args(founds.then_some("--bootstrap"));
+    command
+        .arg("init")
+        .arg("--config")
+        .arg(configuration)
+        .args(founds.then_some("--bootstrap"));
     command
 }
 
 fn initialise(configuration: &Path, founds: bool) -> Result<String> {
-    let output = init_command(configuration, founds).output().context(NOT_INSTALLED)?;
+    let output = init_command(configuration, founds)
+        .output()
+        .context(NOT_INSTALLED)?;
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     ensure!(output.status.success(), "{PROGRAM} init: {}", said.trim());
     Ok(said)

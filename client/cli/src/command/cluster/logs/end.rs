@@ -26,18 +26,28 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Polls until the successor is ready, or no node is still working. Hashing a large state is slow.
-pub(super) async fn prepare(key: Option<[u8; 32]>, connection: &Connection) -> Result<v1::PrepareSuccessorResponse> {
+pub(super) async fn prepare(
+    key: Option<[u8; 32]>,
+    connection: &Connection,
+) -> Result<v1::PrepareSuccessorResponse> {
     let mut key = key.map(Vec::from).unwrap_or_default();
     let progress = progress::counter("nodes and witnesses ready");
     loop {
         let call = |link: Link| {
-            let request = v1::PrepareSuccessorRequest { log_public_key: key.clone() };
+            let request = v1::PrepareSuccessorRequest {
+                log_public_key: key.clone(),
+            };
             async move { link.logs_api().prepare_successor(request).await }
         };
         let answer = connection.client.call(call).await?;
-        ensure!(key.is_empty() || key == answer.log_public_key, "the node answers for another key than the one that was given");
+        ensure!(
+            key.is_empty() || key == answer.log_public_key,
+            "the node answers for another key than the one that was given"
+        );
         let everybody = || answer.voters.iter().chain(&answer.witnesses);
-        let Some(working) = everybody().find(|it| it.working && !answer.ready) else { return Ok(answer) };
+        let Some(working) = everybody().find(|it| it.working && !answer.ready) else {
+            return Ok(answer);
+        };
         progress.set_position(everybody().filter(|it| it.problem.is_empty()).count() as u64);
         progress.set_message(escape(&format!("{}: {}", working.name, working.problem)));
         key = answer.log_public_key;
@@ -46,22 +56,53 @@ pub(super) async fn prepare(key: Option<[u8; 32]>, connection: &Connection) -> R
 }
 
 pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<CommandOutput> {
-    let (key, for_policies) = (hex::encode(&response.log_public_key), verifier_key(&response.successor_origin, &response.log_public_key)?);
-    let head = facts([("successor", response.successor_origin.clone()), ("log key", key.clone()), ("verifier key", for_policies.clone())]);
-    let everybody = response.voters.iter().map(|it| ("voter", it)).chain(response.witnesses.iter().map(|it| ("witness", it)));
-    let rows = everybody
-        .map(|(kind, it)| [it.name.clone(), kind.to_owned(), if it.problem.is_empty() { "ready" } else { &it.problem }.to_owned()]);
+    let (key, for_policies) = (
+        hex::encode(&response.log_public_key),
+        verifier_key(&response.successor_origin, &response.log_public_key)?,
+    );
+    let head = facts([
+        ("successor", response.successor_origin.clone()),
+        ("log key", key.clone()),
+        ("verifier key", for_policies.clone()),
+    ]);
+    let everybody = response
+        .voters
+        .iter()
+        .map(|it| ("voter", it))
+        .chain(response.witnesses.iter().map(|it| ("witness", it)));
+    let rows = everybody.map(|(kind, it)| {
+        [
+            it.name.clone(),
+            kind.to_owned(),
+            if it.problem.is_empty() {
+                "ready"
+            } else {
+                &it.problem
+            }
+            .to_owned(),
+        ]
+    });
     let next = if response.ready {
         format!("proofline cluster logs end --log-key {key} --reason planned --sign-to end.command")
     } else if response.witnesses.iter().any(|it| !it.problem.is_empty()) {
         format!(
-            "give each witness the verifier key (a line `log KEY` in its trust policy), then: proofline cluster logs prepare --log-key {key}"
+            "give each witness the verifier key (a line `log KEY` in its trust policy), then: \
+             proofline cluster logs prepare --log-key {key}"
         )
     } else {
-        format!("get a majority of the voters ready, then: proofline cluster logs prepare --log-key {key}")
+        format!(
+            "get a majority of the voters ready, then: proofline cluster logs prepare --log-key \
+             {key}"
+        )
     };
-    let each =
-        |all: &[v1::Readiness]| all.iter().map(|it| Readiness { name: it.name.clone(), problem: it.problem.clone() }).collect::<Vec<_>>();
+    let each = |all: &[v1::Readiness]| {
+        all.iter()
+            .map(|it| Readiness {
+                name: it.name.clone(),
+                problem: it.problem.clone(),
+            })
+            .collect::<Vec<_>>()
+    };
     let report = SuccessorReport {
         origin: response.successor_origin.clone(),
         log_key: key,
@@ -70,8 +111,17 @@ pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Comma
         voters: each(&response.voters),
         witnesses: each(&response.witnesses),
     };
-    let text = format!("{head}\n{}\nnext: {next}\n", table(["NAME", "KIND", "STATE"], rows));
-    Ok(CommandOutput::new(text, report).with_exit(if response.ready { Exit::Done } else { Exit::Degraded }))
+    let text = format!(
+        "{head}\n{}\nnext: {next}\n",
+        table(["NAME", "KIND", "STATE"], rows)
+    );
+    Ok(
+        CommandOutput::new(text, report).with_exit(if response.ready {
+            Exit::Done
+        } else {
+            Exit::Degraded
+        }),
+    )
 }
 
 pub(in crate::command::cluster) async fn end(
@@ -83,18 +133,46 @@ pub(in crate::command::cluster) async fn end(
 ) -> Result<CommandOutput> {
     let by = signatories(&signing.signers, connection)?;
     if by.len() < 2 && signing.sign_to.is_none() {
-        return Err(UsageError("two registrars end a log: give --signer twice, or --sign-to FILE for the second one").into());
+        return Err(UsageError(
+            "two registrars end a log: give --signer twice, or --sign-to FILE for the second one",
+        )
+        .into());
     }
     let known = connection.client.learn_logs().await?;
-    if let Some(log) = known.summaries().iter().find(|log| key.is_some_and(|key| log.log_public_key == key)) {
-        return Err(anyhow!("{} has begun with this key already; omit --log-key to end one more log", log.origin));
+    if let Some(log) = known
+        .summaries()
+        .iter()
+        .find(|log| key.is_some_and(|key| log.log_public_key == key))
+    {
+        return Err(anyhow!(
+            "{} has begun with this key already; omit --log-key to end one more log",
+            log.origin
+        ));
     }
     let prepared = prepare(key, connection).await?;
     if !prepared.ready {
-        return Ok(readiness(&prepared)?.with_error(anyhow!("the log was not ended: its successor is not ready")));
+        return Ok(readiness(&prepared)?
+            .with_error(anyhow!("the log was not ended: its successor is not ready")));
     }
     let successor_origin = logs::successor(known.newest_origin(), &prepared.log_public_key);
-    let order = v1::EndLog { successor_origin, log_public_key: prepared.log_public_key, reason, loss: None, time_repair };
-    let answer = submit_for(known.newest_origin(), Action::EndLog(order.clone()), &by, signing, connection).await?;
-    Ok(if signing.sign_to.is_some() { answer.into() } else { await_successor(&order, answer, connection).await })
+    let order = v1::EndLog {
+        successor_origin,
+        log_public_key: prepared.log_public_key,
+        reason,
+        loss: None,
+        time_repair,
+    };
+    let answer = submit_for(
+        known.newest_origin(),
+        Action::EndLog(order.clone()),
+        &by,
+        signing,
+        connection,
+    )
+    .await?;
+    Ok(if signing.sign_to.is_some() {
+        answer.into()
+    } else {
+        await_successor(&order, answer, connection).await
+    })
 }

@@ -65,10 +65,12 @@ pub(crate) struct OcsfArguments {
     /// Files of OCSF events as JSON, plain or compressed, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Attribute that names the agent; repeat it to try several in order [default: ai_agent.uid, ai_agent.name, actor.app_uid, actor.app_name]
+    /// Attribute that names the agent; repeat it to try several in order [default: ai_agent.uid,
+    /// ai_agent.name, actor.app_uid, actor.app_name]
     #[arg(long, value_name = "ATTRIBUTE")]
     pub(crate) agent_from: Vec<String>,
-    /// Replace the beginning of resource names, so that they match the names that agents ask with; repeatable
+    /// Replace the beginning of resource names, so that they match the names that agents ask with;
+    /// repeatable
     #[arg(long, value_name = "OLD=NEW", value_parser = replacement)]
     pub(crate) rename: Vec<(String, String)>,
     #[command(flatten)]
@@ -89,16 +91,20 @@ pub(crate) struct ImportArguments {
     /// Identity provider of the users in the files
     #[arg(long, value_name = "URI", required_unless_present = "dry_run")]
     pub(crate) issuer: Option<String>,
-    /// How user ids enter the log: as a keyed hash, or unchanged if they are already opaque. E-mail addresses always become pseudonyms
+    /// How user ids enter the log: as a keyed hash, or unchanged if they are already opaque. E-mail
+    /// addresses always become pseudonyms
     #[arg(long, value_enum, default_value = "pseudonym")]
     pub(crate) subjects: SubjectMode,
-    /// Key for user ids that are not e-mail addresses, created if missing [default: `pseudonym.key` beside the journals if it exists, else the tenant's]
+    /// Key for user ids that are not e-mail addresses, created if missing [default: `pseudonym.key`
+    /// beside the journals if it exists, else the tenant's]
     #[arg(long, value_name = "FILE")]
     pub(crate) pseudonym_key: Option<PathBuf>,
-    /// Age from which events are history, which gets findings and stops nothing: such as 36h or 30d, or `never` [default: 7d]
+    /// Age from which events are history, which gets findings and stops nothing: such as 36h or
+    /// 30d, or `never` [default: 7d]
     #[arg(long, value_name = "AGE")]
     pub(crate) history_after: Option<HistoryAge>,
-    /// Import although this journal does not cover the lane's earlier batches; events that are in the log are appended again
+    /// Import although this journal does not cover the lane's earlier batches; events that are in
+    /// the log are appended again
     #[arg(long)]
     pub(crate) new_journal: bool,
 }
@@ -106,14 +112,17 @@ pub(crate) struct ImportArguments {
 /// How a user's id becomes a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum SubjectMode {
-    // A keyed hash, because the id may name a person. Not a doc comment: help for values would double the length of the help.
+    // A keyed hash, because the id may name a person. Not a doc comment: help for values would
+    // double the length of the help.
     Pseudonym,
     // Unchanged, because the id is already opaque.
     AsGiven,
 }
 
 fn replacement(text: &str) -> Result<(String, String), &'static str> {
-    text.split_once('=').map(|(old, new)| (old.to_owned(), new.to_owned())).ok_or("expected OLD=NEW, such as arn:aws:s3:::=s3://")
+    text.split_once('=')
+        .map(|(old, new)| (old.to_owned(), new.to_owned()))
+        .ok_or("expected OLD=NEW, such as arn:aws:s3:::=s3://")
 }
 
 /// The age from which an event is history.
@@ -127,11 +136,20 @@ impl FromStr for HistoryAge {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let span = || text.parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok();
+        let span = || {
+            text.parse::<jiff::Span>()
+                .ok()?
+                .to_duration(jiff::SpanRelativeTo::days_are_24_hours())
+                .ok()?
+                .try_into()
+                .ok()
+        };
         match text {
             "never" => Ok(Self::Never),
             "0" => Ok(Self::After(Duration::ZERO)),
-            _ => span().map(Self::After).ok_or("expected an age such as 36h, 30d or 2w, or `never`"),
+            _ => span()
+                .map(Self::After)
+                .ok_or("expected an age such as 36h, 30d or 2w, or `never`"),
         }
     }
 }

@@ -22,7 +22,8 @@ use crate::{
     progress,
 };
 
-/// Writes nothing, not even a key. In place of a missing key it uses a throwaway one. Every session counts as new.
+/// Writes nothing, not even a key. In place of a missing key it uses a throwaway one. Every session
+/// counts as new.
 pub(super) async fn run<R: ImportReader>(
     input: &R::Arguments,
     arguments: &ImportArguments,
@@ -38,12 +39,29 @@ pub(super) async fn run<R: ImportReader>(
     let progress = progress::counter("events");
     let mut report = ImportReport::default();
     let maps = match connection.filter(|_| map.needs_log()) {
-        Some(connection) => map.load_from_log(connection, &connection.client, &arguments.lane.named(connection)?.id).await?,
+        Some(connection) => {
+            map.load_from_log(
+                connection,
+                &connection.client,
+                &arguments.lane.named(connection)?.id,
+            )
+            .await?
+        }
         None => map.load()?,
     };
-    // What it prints may be appended to a log of any apply version, so it is marked only on request.
-    let mut history = HistoryMarker::new(arguments.history_after.or(Some(HistoryAge::Never)), HistorySupport::Yes)?;
-    let mut reader = R::open(input, EventOwner::of(arguments, pseudonyms), maps.selection.tools, &progress).await?;
+    // What it prints may be appended to a log of any apply version, so it is marked only on
+    // request.
+    let mut history = HistoryMarker::new(
+        arguments.history_after.or(Some(HistoryAge::Never)),
+        HistorySupport::Yes,
+    )?;
+    let mut reader = R::open(
+        input,
+        EventOwner::of(arguments, pseudonyms),
+        maps.selection.tools,
+        &progress,
+    )
+    .await?;
     let mut shown = std::collections::HashSet::new();
     loop {
         let items = reader.next().await;
@@ -58,7 +76,9 @@ pub(super) async fn run<R: ImportReader>(
                 item.event.tenant_id.clear();
             }
             progress.inc(1);
-            lines.push_str(&proofline_verifier::escape_json(&form::to_json("Event", &item.event)?.to_string()));
+            lines.push_str(&proofline_verifier::escape_json(
+                &form::to_json("Event", &item.event)?.to_string(),
+            ));
             lines.push('\n');
         }
         if !lines.is_empty() {
@@ -83,15 +103,21 @@ struct DryRunKeys {
 
 impl DryRunKeys {
     fn read(arguments: &ImportArguments, connection: Option<&Connection>) -> Result<Self> {
-        let (own, mut current, mut privacy) = (privacy::own_key(arguments, connection)?, None, None);
+        let (own, mut current, mut privacy) =
+            (privacy::own_key(arguments, connection)?, None, None);
         if let Some((connection, tenant)) = connection.zip(arguments.tenant.as_deref()) {
             let keys = privacy::tenant_keys(arguments, connection);
             current = keys.pseudonym_keys(tenant)?.into_iter().next();
-            privacy = keys.digest_key(tenant)?.map(|_| Privacy::with_keys(&connection.client, keys));
+            privacy = keys
+                .digest_key(tenant)?
+                .map(|_| Privacy::with_keys(&connection.client, keys));
         }
         let current = current.or_else(|| own.clone());
         if current.is_none() && arguments.subjects == SubjectMode::Pseudonym {
-            errln!("note: there is no key of the pseudonyms yet, so the import will give the users other names");
+            errln!(
+                "note: there is no key of the pseudonyms yet, so the import will give the users \
+                 other names"
+            );
         }
         let mut throwaway = [0; 32];
         getrandom::fill(&mut throwaway)?;
@@ -105,14 +131,20 @@ impl DryRunKeys {
     }
 
     fn filter(&self, item: &mut ImportItem) -> Result<()> {
-        let digest_key = |tenant: &str| self.privacy.as_ref().map_or(Ok(self.throwaway), |privacy| privacy.digest_key(tenant));
+        let digest_key = |tenant: &str| {
+            self.privacy
+                .as_ref()
+                .map_or(Ok(self.throwaway), |privacy| privacy.digest_key(tenant))
+        };
         proofline_client::key_digests(&mut item.event, digest_key)?;
         self.filter.filter(&mut item.event);
         self.filter.filter_new_names(&mut item.event);
         match (&self.privacy, &mut item.event.body) {
             (Some(keyed), _) => drop(privacy::key_digest(keyed, &mut item.event, &item.content)?),
             (None, Some(Body::ActionIntent(intent))) if !intent.action_digest.is_empty() => {
-                intent.action_digest = blake3::keyed_hash(&self.throwaway, &intent.action_digest).as_bytes().to_vec();
+                intent.action_digest = blake3::keyed_hash(&self.throwaway, &intent.action_digest)
+                    .as_bytes()
+                    .to_vec();
             }
             (None, _) => {}
         }

@@ -39,12 +39,21 @@ impl ImportReader for OcsfReader {
 
     async fn open(
         arguments: &OcsfArguments,
-        EventOwner { tenant_id, issuer, pseudonyms }: EventOwner,
+        EventOwner {
+            tenant_id,
+            issuer,
+            pseudonyms,
+        }: EventOwner,
         _: ToolMap,
         _: &ProgressBar,
     ) -> Result<Self> {
-        for path in arguments.files.iter().filter(|path| *path != Path::new("-")) {
-            path.metadata().with_context(|| path.display().to_string())?;
+        for path in arguments
+            .files
+            .iter()
+            .filter(|path| *path != Path::new("-"))
+        {
+            path.metadata()
+                .with_context(|| path.display().to_string())?;
         }
         Ok(Self {
             files: arguments.files.clone(),
@@ -67,24 +76,41 @@ impl ImportReader for OcsfReader {
 
     fn check(&self, registered: &v1::RegisterCollector) -> Result<()> {
         let id = &registered.collector_id;
-        ensure!(registered.tenant_id == self.mapping.tenant_id, "collector {id:?} is registered for tenant {:?}", registered.tenant_id);
         ensure!(
-            registered.vantages().any(|it| it == v1::Vantage::TargetObserved),
-            "collector {id:?} may not report for targets: use one that is registered with --vantage target-observed"
+            registered.tenant_id == self.mapping.tenant_id,
+            "collector {id:?} is registered for tenant {:?}",
+            registered.tenant_id
+        );
+        ensure!(
+            registered
+                .vantages()
+                .any(|it| it == v1::Vantage::TargetObserved),
+            "collector {id:?} may not report for targets: use one that is registered with \
+             --vantage target-observed"
         );
         Ok(())
     }
 
     async fn next(&mut self) -> Option<Vec<ImportItem>> {
         let (file, line, items) = match self.input.recv().await? {
-            InputItem::Document { place, document, .. } => {
+            InputItem::Document {
+                place, document, ..
+            } => {
                 let items = document.and_then(|record| self.items(record));
                 self.is_file_silent &= items.as_ref().is_ok_and(Vec::is_empty);
                 (place.file as usize, place.line, items)
             }
             InputItem::End { file, ended } => {
                 let was_silent = std::mem::replace(&mut self.is_file_silent, true);
-                (file, 0, ended.and(if was_silent { Err(anyhow!("it has no API Activity (class 6003)")) } else { Ok(Vec::new()) }))
+                (
+                    file,
+                    0,
+                    ended.and(if was_silent {
+                        Err(anyhow!("it has no API Activity (class 6003)"))
+                    } else {
+                        Ok(Vec::new())
+                    }),
+                )
             }
         };
         Some(items.unwrap_or_else(|error| {
@@ -103,8 +129,9 @@ impl ImportReader for OcsfReader {
     }
 
     fn tally(&self, _: u64) -> ReadSummary {
-        let note = "note: some records name no agent. If another attribute does, give it with --agent-from, and try that with \
-                    --dry-run first: a second import skips the records that were imported, so they stay without an agent";
+        let note = "note: some records name no agent. If another attribute does, give it with \
+                    --agent-from, and try that with --dry-run first: a second import skips the \
+                    records that were imported, so they stay without an agent";
         ReadSummary {
             is_empty: self.activities == 0,
             rows: vec![
@@ -117,7 +144,10 @@ impl ImportReader for OcsfReader {
                 records_of_other_classes: self.of_other_classes.into(),
                 events_without_agent: self.without_agent.into(),
             }),
-            notes: (self.without_agent > 0).then(|| note.to_owned()).into_iter().collect(),
+            notes: (self.without_agent > 0)
+                .then(|| note.to_owned())
+                .into_iter()
+                .collect(),
         }
     }
 }
@@ -127,7 +157,10 @@ impl OcsfReader {
         let events = self.mapping.events(record)?;
         self.activities += u64::from(!events.is_empty());
         self.of_other_classes += u64::from(events.is_empty());
-        self.without_agent += events.iter().filter(|it| it.attribution.as_ref().is_none_or(|by| by.agent.is_none())).count() as u64;
+        self.without_agent += events
+            .iter()
+            .filter(|it| it.attribution.as_ref().is_none_or(|by| by.agent.is_none()))
+            .count() as u64;
         let item = |event: v1::Event| ImportItem {
             key: SourceKey::of("ocsf", &[&event.event_id]),
             event,

@@ -13,50 +13,104 @@ use super::arguments::{ImportArguments, SubjectMode};
 
 /// Returns the tenant's keys, which include the one that earlier imports used.
 pub(super) fn tenant_keys(arguments: &ImportArguments, connection: &Connection) -> TenantKeys {
-    let keys = TenantKeys::of_profile(&connection.profile.path).with_own_directory(&arguments.lane.journals(connection));
-    arguments.pseudonym_key.iter().fold(keys, |keys, file| keys.with_older_file(file))
+    let keys = TenantKeys::of_profile(&connection.profile.path)
+        .with_own_directory(&arguments.lane.journals(connection));
+    arguments
+        .pseudonym_key
+        .iter()
+        .fold(keys, |keys, file| keys.with_older_file(file))
 }
 
-/// Returns the key of user ids that are not addresses, if the import has one of its own. Changing it would rename every user.
-pub(super) fn own_key(arguments: &ImportArguments, connection: Option<&Connection>) -> Result<Option<PseudonymKey>> {
+/// Returns the key of user ids that are not addresses, if the import has one of its own. Changing
+/// it would rename every user.
+pub(super) fn own_key(
+    arguments: &ImportArguments,
+    connection: Option<&Connection>,
+) -> Result<Option<PseudonymKey>> {
     let beside = || Some(arguments.lane.journals(connection?).join("pseudonym.key"));
-    let Some(file) = arguments.pseudonym_key.clone().or_else(beside) else { return Ok(None) };
+    let Some(file) = arguments.pseudonym_key.clone().or_else(beside) else {
+        return Ok(None);
+    };
     Ok(TenantKeys::read_file(&file)?.into_iter().next())
 }
 
 /// Returns how user ids that are not addresses become subjects. Creates a missing key.
-pub(super) fn pseudonyms(arguments: &ImportArguments, tenant: &str, connection: &Connection) -> Result<Pseudonyms> {
+pub(super) fn pseudonyms(
+    arguments: &ImportArguments,
+    tenant: &str,
+    connection: &Connection,
+) -> Result<Pseudonyms> {
     if arguments.subjects == SubjectMode::AsGiven {
         return Ok(Pseudonyms::AsGiven);
     }
-    let key = match (own_key(arguments, Some(connection))?, &arguments.pseudonym_key) {
+    let key = match (
+        own_key(arguments, Some(connection))?,
+        &arguments.pseudonym_key,
+    ) {
         (Some(own), _) => own,
         (None, Some(file)) => TenantKeys::create_file(file)?,
-        (None, None) => tenant_keys(arguments, connection).ensure_pseudonym_keys(tenant)?.into_iter().next().context("no pseudonym key")?,
+        (None, None) => tenant_keys(arguments, connection)
+            .ensure_pseudonym_keys(tenant)?
+            .into_iter()
+            .next()
+            .context("no pseudonym key")?,
     };
     Ok(Pseudonyms::Keyed(Box::new(*key.as_bytes())))
 }
 
-/// Replaces the plain digest of an intent's arguments with the keyed one, and returns the redacted arguments. An event without a digest
-/// stays as it is.
-pub(super) fn key_digest(privacy: &Privacy, event: &mut v1::Event, content: &[EventContent]) -> Result<Option<Content>> {
-    let has_digest = matches!(&event.body, Some(Body::ActionIntent(intent)) if !intent.action_digest.is_empty());
-    let Some(arguments) = content.iter().find(|it| has_digest && it.name == ARGUMENTS) else { return Ok(None) };
-    Ok(Some(ContentPolicy::new(privacy.clone()).bind_arguments(event, &arguments.text)?))
+/// Replaces the plain digest of an intent's arguments with the keyed one, and returns the redacted
+/// arguments. An event without a digest stays as it is.
+pub(super) fn key_digest(
+    privacy: &Privacy,
+    event: &mut v1::Event,
+    content: &[EventContent],
+) -> Result<Option<Content>> {
+    let has_digest =
+        matches!(&event.body, Some(Body::ActionIntent(intent)) if !intent.action_digest.is_empty());
+    let Some(arguments) = content.iter().find(|it| has_digest && it.name == ARGUMENTS) else {
+        return Ok(None);
+    };
+    Ok(Some(
+        ContentPolicy::new(privacy.clone()).bind_arguments(event, &arguments.text)?,
+    ))
 }
 
-/// Redacts content and commits the event to it. `bound` are the arguments that the event commits to already.
-pub(super) fn commit(privacy: &Privacy, event: &mut v1::Event, content: &[EventContent], bound: Option<Content>) -> Result<Vec<Content>> {
+/// Redacts content and commits the event to it. `bound` are the arguments that the event commits to
+/// already.
+pub(super) fn commit(
+    privacy: &Privacy,
+    event: &mut v1::Event,
+    content: &[EventContent],
+    bound: Option<Content>,
+) -> Result<Vec<Content>> {
     let policy = ContentPolicy::new(privacy.clone());
-    let others: Vec<_> = content.iter().filter(|it| bound.is_none() || it.name != ARGUMENTS).collect();
+    let others: Vec<_> = content
+        .iter()
+        .filter(|it| bound.is_none() || it.name != ARGUMENTS)
+        .collect();
     let mut kept = Vec::from_iter(bound);
     for part in others {
         let is_json = part.text.trim_start().starts_with(['{', '[']);
-        let payload = policy.payload(part.name, if is_json { "application/json" } else { "text/plain" }, part.text.as_bytes())?;
+        let payload = policy.payload(
+            part.name,
+            if is_json {
+                "application/json"
+            } else {
+                "text/plain"
+            },
+            part.text.as_bytes(),
+        )?;
         let mut commitment = payload.commitment().clone();
-        if let (Some(Body::ActionOutcome(outcome)), Some(ContentKind::Result)) = (&event.body, ContentKind::of(event, &commitment)) {
-            let tags = outcome.accesses.iter().flat_map(|access| &access.resource).flat_map(|resource| &resource.tags);
-            let owners: std::collections::BTreeSet<_> = tags.filter_map(|tag| tag.strip_prefix("owner:")).collect();
+        if let (Some(Body::ActionOutcome(outcome)), Some(ContentKind::Result)) =
+            (&event.body, ContentKind::of(event, &commitment))
+        {
+            let tags = outcome
+                .accesses
+                .iter()
+                .flat_map(|access| &access.resource)
+                .flat_map(|resource| &resource.tags);
+            let owners: std::collections::BTreeSet<_> =
+                tags.filter_map(|tag| tag.strip_prefix("owner:")).collect();
             commitment.key_ref = content::owners_ref(owners);
         }
         event.payloads.push(commitment);

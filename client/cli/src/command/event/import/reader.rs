@@ -15,7 +15,12 @@ use crate::input::InputProblem;
 pub(super) trait ImportReader: Sized {
     type Arguments;
 
-    async fn open(arguments: &Self::Arguments, whose: EventOwner, tools: ToolMap, progress: &ProgressBar) -> Result<Self>;
+    async fn open(
+        arguments: &Self::Arguments,
+        whose: EventOwner,
+        tools: ToolMap,
+        progress: &ProgressBar,
+    ) -> Result<Self>;
 
     /// Fails if the ledger would reject every event of this collector.
     fn check(&self, _collector: &v1::RegisterCollector) -> Result<()> {
@@ -40,9 +45,17 @@ pub(super) struct EventOwner {
 
 impl EventOwner {
     pub(super) fn of(arguments: &ImportArguments, pseudonyms: Pseudonyms) -> Self {
-        // Only a dry run has no tenant. It takes the placeholder out again, and `proofline event append` puts the tenant in.
-        let tenant_id = arguments.tenant.clone().unwrap_or_else(|| "tenant".to_owned());
-        Self { tenant_id, issuer: arguments.issuer.clone().unwrap_or_default(), pseudonyms }
+        // Only a dry run has no tenant. It takes the placeholder out again, and
+        // `proofline event append` puts the tenant in.
+        let tenant_id = arguments
+            .tenant
+            .clone()
+            .unwrap_or_else(|| "tenant".to_owned());
+        Self {
+            tenant_id,
+            issuer: arguments.issuer.clone().unwrap_or_default(),
+            pseudonyms,
+        }
     }
 }
 

@@ -36,7 +36,8 @@ impl ImportReport {
             if self.problems.len() < SHOWN_MAX {
                 progress.suspend(|| errln!("warning: {}", escape(&problem.to_string())));
             } else if self.problems.len() == SHOWN_MAX {
-                progress.suspend(|| errln!("warning: there are more; --output json lists them all"));
+                progress
+                    .suspend(|| errln!("warning: there are more; --output json lists them all"));
             }
             self.problems.push(problem);
         }
@@ -57,10 +58,15 @@ impl ImportReport {
                 rows.extend(self.appended.rows());
             }
         }
-        rows.extend((self.history_events > 0).then(|| row("marked as history", self.history_events)));
+        rows.extend(
+            (self.history_events > 0).then(|| row("marked as history", self.history_events)),
+        );
         rows.push(["seconds".to_owned(), format!("{seconds:.2}")]);
         let events = self.shown.unwrap_or(self.appended.appended) as f64;
-        rows.push(["events a second".to_owned(), format!("{:.0}", events / seconds.max(f64::MIN_POSITIVE))]);
+        rows.push([
+            "events a second".to_owned(),
+            format!("{:.0}", events / seconds.max(f64::MIN_POSITIVE)),
+        ]);
         table(["WHAT", "COUNT"], rows)
     }
 
@@ -77,10 +83,18 @@ impl ImportReport {
             history_events: self.history_events.into(),
             summary: self.appended.counts(),
             problems: self.problems.iter().map(problem).collect(),
-            milliseconds: u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX).into(),
+            milliseconds: u64::try_from(since.elapsed().as_millis())
+                .unwrap_or(u64::MAX)
+                .into(),
         };
-        let exit = if self.appended.rejected() > 0 { Exit::Failed } else { Exit::Done };
-        CommandOutput::new(self.table(since), result).with_note(self.notes()).with_exit(exit)
+        let exit = if self.appended.rejected() > 0 {
+            Exit::Failed
+        } else {
+            Exit::Done
+        };
+        CommandOutput::new(self.table(since), result)
+            .with_note(self.notes())
+            .with_exit(exit)
     }
 
     /// Returns the notes for the user.
@@ -92,8 +106,12 @@ impl ImportReport {
     pub(super) fn judge(&self, answer: CommandOutput) -> CommandOutput {
         match self.problems.len() {
             0 => answer,
-            count if self.read.is_empty => answer.with_error(anyhow!("nothing was read; problems named above: {count}")),
-            count => answer.with_error(anyhow!("everything was read but for the problems named above: {count}")),
+            count if self.read.is_empty => {
+                answer.with_error(anyhow!("nothing was read; problems named above: {count}"))
+            }
+            count => answer.with_error(anyhow!(
+                "everything was read but for the problems named above: {count}"
+            )),
         }
     }
 }

@@ -32,10 +32,12 @@ pub(crate) struct TailArguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Files")]
 pub(crate) struct FilesArguments {
-    /// Verify every entry and write it into files here. If there are files already, continue them, whatever --from says
+    /// Verify every entry and write it into files here. If there are files already, continue them,
+    /// whatever --from says
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["session", "verdict", "happened_from", "happened_to"])]
     pub(crate) out: Option<PathBuf>,
-    /// OCSF events, or whole entries as JSON [default: that of the files; else json with --output json; else ocsf]
+    /// OCSF events, or whole entries as JSON [default: that of the files; else json with --output
+    /// json; else ocsf]
     #[arg(long, value_enum, requires = "out")]
     pub(crate) format: Option<FileFormat>,
     /// Begin a new file at this size: bytes, or with K, M or G
@@ -55,7 +57,9 @@ pub(crate) enum FileFormat {
 fn size(text: &str) -> Result<u64, &'static str> {
     let text = text.to_ascii_uppercase();
     let text = text.trim_end_matches(['I', 'B']);
-    let unit = [("K", 10), ("M", 20), ("G", 30)].into_iter().find_map(|(unit, bits)| Some((text.strip_suffix(unit)?, bits)));
+    let unit = [("K", 10), ("M", 20), ("G", 30)]
+        .into_iter()
+        .find_map(|(unit, bits)| Some((text.strip_suffix(unit)?, bits)));
     let (number, bits) = unit.unwrap_or((text, 0));
     number
         .trim()

@@ -10,7 +10,9 @@ use indicatif::ProgressBar;
 use proofline_client::{HeldError, ProvenReader, Reason};
 use proofline_ocsf::OcsfEntry;
 use proofline_proto::logs;
-use proofline_verifier::{Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json};
+use proofline_verifier::{
+    Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json,
+};
 use proofline_views::{
     Connection, Document as _,
     entry::DecodedEntry,
@@ -51,21 +53,58 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> Result<CommandOutput> {
     let wanted = &arguments.files;
-    let format = wanted.format.unwrap_or(if output == OutputFormat::Json { FileFormat::Json } else { FileFormat::Ocsf });
-    let rotation = Rotation { bytes: wanted.file_size, keep: wanted.keep.map_or(usize::MAX, |files| files as usize) };
-    let files = RotatingFiles::open(directory, format, rotation).with_context(|| directory.display().to_string())?;
+    let format = wanted.format.unwrap_or(if output == OutputFormat::Json {
+        FileFormat::Json
+    } else {
+        FileFormat::Ocsf
+    });
+    let rotation = Rotation {
+        bytes: wanted.file_size,
+        keep: wanted.keep.map_or(usize::MAX, |files| files as usize),
+    };
+    let files = RotatingFiles::open(directory, format, rotation)
+        .with_context(|| directory.display().to_string())?;
     if wanted.format.is_some_and(|it| it != files.format) {
-        return Err(UsageError("the directory has files in the other format: leave out --format, or use another directory").into());
+        return Err(UsageError(
+            "the directory has files in the other format: leave out --format, or use another \
+             directory",
+        )
+        .into());
     }
     let next = files.resumes_at().or(arguments.from).unwrap_or(0);
-    errln!("{}", escape(&format!("writing into {}, from entry {next}", directory.display())));
-    let mut feed = FileExporter { connection, directory, files, next, progress: progress::counter("entries") };
+    errln!(
+        "{}",
+        escape(&format!(
+            "writing into {}, from entry {next}",
+            directory.display()
+        ))
+    );
+    let mut feed = FileExporter {
+        connection,
+        directory,
+        files,
+        next,
+        progress: progress::counter("entries"),
+    };
     feed.select_newest_node().await?;
-    let ended = if arguments.once { feed.advance().await } else { feed.follow().await };
-    let export = FileExport { written: feed.progress.position().into(), next_index: feed.next.into() };
+    let ended = if arguments.once {
+        feed.advance().await
+    } else {
+        feed.follow().await
+    };
+    let export = FileExport {
+        written: feed.progress.position().into(),
+        next_index: feed.next.into(),
+    };
     feed.progress.finish_and_clear();
     ended?;
-    Ok(CommandOutput::new(facts([("entries written", export.written.to_string()), ("next entry", export.next_index.to_string())]), export))
+    Ok(CommandOutput::new(
+        facts([
+            ("entries written", export.written.to_string()),
+            ("next entry", export.next_index.to_string()),
+        ]),
+        export,
+    ))
 }
 
 impl FileExporter<'_> {
@@ -80,8 +119,14 @@ impl FileExporter<'_> {
                     let kind = Exit::of(&error).name();
                     if warned.is_none_or(|(at, of)| of != kind || at.elapsed() > WARNING_INTERVAL) {
                         warned = Some((Instant::now(), kind));
-                        let hint = exit::hint(&error).map(|hint| format!(" ({hint})")).unwrap_or_default();
-                        self.print(&format!("waiting at entry {}: {}{hint}", self.next, in_one_line(&error)));
+                        let hint = exit::hint(&error)
+                            .map(|hint| format!(" ({hint})"))
+                            .unwrap_or_default();
+                        self.print(&format!(
+                            "waiting at entry {}: {}{hint}",
+                            self.next,
+                            in_one_line(&error)
+                        ));
                     }
                 }
             }
@@ -102,10 +147,19 @@ impl FileExporter<'_> {
     /// Switches to the node with the newest trusted checkpoint.
     async fn select_newest_node(&self) -> Result<()> {
         let short = self.connection.with_short_timeout();
-        let retry = proofline_client::RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
+        let retry = proofline_client::RetryPolicy {
+            within: Duration::from_secs(1),
+            attempt: Duration::from_secs(1),
+        };
         let nodes = short.client.each_node();
-        let ask = async |node: proofline_client::Client| Some((node.with_retry(retry).checkpoint().await.ok()?, node));
-        let mut notes: Vec<_> = futures::future::join_all(nodes.map(ask)).await.into_iter().flatten().collect();
+        let ask = async |node: proofline_client::Client| {
+            Some((node.with_retry(retry).checkpoint().await.ok()?, node))
+        };
+        let mut notes: Vec<_> = futures::future::join_all(nodes.map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
         notes.retain(|(note, _)| logs::note_size(note) > Some(self.next));
         notes.sort_by_key(|(note, _)| logs::note_size(note));
         for (note, node) in notes {
@@ -119,14 +173,27 @@ impl FileExporter<'_> {
         Ok(())
     }
 
-    /// Writes everything up to the newest checkpoint. The trust policy, not a node, determines where an earlier log ends.
+    /// Writes everything up to the newest checkpoint. The trust policy, not a node, determines
+    /// where an earlier log ends.
     async fn advance(&mut self) -> Result<()> {
         let newest = self.connection.checked_checkpoint().await?.checkpoint;
-        ensure!(self.next <= newest.size.0, "the log ends at entry {}, before entry {}: {ELSEWHERE}", newest.size, self.next);
+        ensure!(
+            self.next <= newest.size.0,
+            "the log ends at entry {}, before entry {}: {ELSEWHERE}",
+            newest.size,
+            self.next
+        );
         for log in logs::log_of(self.next)..newest.log() {
-            let ended = self.connection.ended_logs()?.into_iter().find(|it| it.number() == log);
+            let ended = self
+                .connection
+                .ended_logs()?
+                .into_iter()
+                .find(|it| it.number() == log);
             let ended = ended.with_context(|| {
-                format!("the trust policy does not say where log {log} ends: run `proofline cluster trust-policy --out FILE`")
+                format!(
+                    "the trust policy does not say where log {log} ends: run `proofline cluster \
+                     trust-policy --out FILE`"
+                )
             })?;
             let ends_at = ended.last().size;
             ensure!(
@@ -135,22 +202,40 @@ impl FileExporter<'_> {
                 self.next
             );
             self.write_until(ended.last()).await?;
-            ended.end().lost_in_words().iter().for_each(|lost| self.print(lost));
+            ended
+                .end()
+                .lost_in_words()
+                .iter()
+                .for_each(|lost| self.print(lost));
             self.next = logs::first(log + 1);
         }
         self.write_until(&newest.to_checkpoint()).await
     }
 
     async fn write_until(&mut self, trusted: &Checkpoint) -> Result<()> {
-        let mut reader = ProvenReader::new(&self.connection.client, EntryIndex(self.next), trusted.clone());
+        let mut reader = ProvenReader::new(
+            &self.connection.client,
+            EntryIndex(self.next),
+            trusted.clone(),
+        );
         let place = || self.directory.display().to_string();
         while self.next < trusted.size.0 {
-            let run =
-                reader.next().await?.with_context(|| format!("the nodes end the log at entry {}, before its checkpoint", self.next))?;
+            let run = reader.next().await?.with_context(|| {
+                format!(
+                    "the nodes end the log at entry {}, before its checkpoint",
+                    self.next
+                )
+            })?;
             for exact in &run.entries {
                 let entry = LogEntry::parse_at(exact, EntryIndex(self.next));
-                let entry = entry.with_context(|| format!("this release cannot read entry {}: upgrade it", self.next))?;
-                let exported = OcsfEntry { entry: &entry, leaf: LogHash::leaf(exact), origin: trusted.origin.as_str() };
+                let entry = entry.with_context(|| {
+                    format!("this release cannot read entry {}: upgrade it", self.next)
+                })?;
+                let exported = OcsfEntry {
+                    entry: &entry,
+                    leaf: LogHash::leaf(exact),
+                    origin: trusted.origin.as_str(),
+                };
                 let documents = match self.files.format {
                     FileFormat::Ocsf => exported.events(),
                     FileFormat::Json => {
@@ -160,8 +245,14 @@ impl FileExporter<'_> {
                         )]
                     }
                 };
-                let lines: Vec<_> = documents.iter().map(|it| format!("{}\n", escape_json(&it.to_string()))).collect();
-                let is_new = self.files.write(self.next, &exported.leaf.to_string(), &lines).with_context(place)?;
+                let lines: Vec<_> = documents
+                    .iter()
+                    .map(|it| format!("{}\n", escape_json(&it.to_string())))
+                    .collect();
+                let is_new = self
+                    .files
+                    .write(self.next, &exported.leaf.to_string(), &lines)
+                    .with_context(place)?;
                 self.progress.inc(is_new.into());
                 self.next += 1;
             }
@@ -171,9 +262,18 @@ impl FileExporter<'_> {
     }
 }
 
-/// Errors worth a retry: nodes return or catch up, witnesses cosign later, trust policies get updated. Proven misbehaviour is permanent.
+/// Errors worth a retry: nodes return or catch up, witnesses cosign later, trust policies get
+/// updated. Proven misbehaviour is permanent.
 fn is_transient(error: &anyhow::Error) -> bool {
     matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
-        || call_error(error).is_some_and(|it| it.is_retryable() || it.refusal().is_some_and(|it| it.reason == Reason::BeyondCheckpoint))
-        || matches!(error.downcast_ref(), Some(HeldError::Untrusted(TrustError::QuorumNotMet { .. })))
+        || call_error(error).is_some_and(|it| {
+            it.is_retryable()
+                || it
+                    .refusal()
+                    .is_some_and(|it| it.reason == Reason::BeyondCheckpoint)
+        })
+        || matches!(
+            error.downcast_ref(),
+            Some(HeldError::Untrusted(TrustError::QuorumNotMet { .. }))
+        )
 }

@@ -1,7 +1,8 @@
 //! The files of `log tail --out`. They are its only state.
 //!
-//! Each is named after its first entry, and no entry spans two. A reader may have consumed any byte, so a restart removes none: it
-//! regenerates the lines of the last entry, and appends what is missing.
+//! Each is named after its first entry, and no entry spans two. A reader may have consumed any
+//! byte, so a restart removes none: it regenerates the lines of the last entry, and appends what is
+//! missing.
 
 use std::{
     collections::VecDeque,
@@ -76,25 +77,46 @@ impl RotatingFiles {
             Err(TryLockError::WouldBlock) => bail!("another `proofline log tail` writes here"),
             locked => locked?,
         }
-        let names = fs::read_dir(directory)?.map(|file| Ok(file?.file_name())).collect::<io::Result<Vec<_>>>()?;
+        let names = fs::read_dir(directory)?
+            .map(|file| Ok(file?.file_name()))
+            .collect::<io::Result<Vec<_>>>()?;
         let firsts = |format| {
-            let numbers = names.iter().filter_map(|name| name.to_str()?.strip_suffix(suffix(format)).filter(|it| it.len() == 16));
+            let numbers = names.iter().filter_map(|name| {
+                name.to_str()?
+                    .strip_suffix(suffix(format))
+                    .filter(|it| it.len() == 16)
+            });
             let mut firsts: Vec<u64> = numbers.filter_map(|it| it.parse().ok()).collect();
             firsts.sort_unstable();
             (!firsts.is_empty()).then(|| (format, firsts.into()))
         };
-        let (format, firsts) =
-            [format, FileFormat::Ocsf, FileFormat::Json].into_iter().find_map(firsts).unwrap_or((format, VecDeque::new()));
+        let (format, firsts) = [format, FileFormat::Ocsf, FileFormat::Json]
+            .into_iter()
+            .find_map(firsts)
+            .unwrap_or((format, VecDeque::new()));
         let directory = directory.to_owned();
-        let mut files = Self { directory, handle, format, rotation, firsts, newest: None, bytes: 0, last: None, fragment: Vec::new() };
+        let mut files = Self {
+            directory,
+            handle,
+            format,
+            rotation,
+            firsts,
+            newest: None,
+            bytes: 0,
+            last: None,
+            fragment: Vec::new(),
+        };
         if let Some(path) = files.firsts.back().map(|first| files.path(*first)) {
-            files.read_newest(&path).with_context(|| path.display().to_string())?;
+            files
+                .read_newest(&path)
+                .with_context(|| path.display().to_string())?;
         }
         Ok(files)
     }
 
     fn path(&self, first: u64) -> PathBuf {
-        self.directory.join(format!("{first:016}{}", suffix(self.format)))
+        self.directory
+            .join(format!("{first:016}{}", suffix(self.format)))
     }
 
     fn read_newest(&mut self, path: &Path) -> Result<()> {
@@ -105,11 +127,26 @@ impl RotatingFiles {
             if !self.fragment.ends_with(b"\n") {
                 break;
             }
-            let damaged = || format!("line {number} is damaged. Delete it and all lines after it: the next run writes them again");
-            let OutputLine { unmapped: EntryMark { entry_index, leaf } } = serde_json::from_slice(&self.fragment).with_context(damaged)?;
+            let damaged = || {
+                format!(
+                    "line {number} is damaged. Delete it and all lines after it: the next run \
+                     writes them again"
+                )
+            };
+            let OutputLine {
+                unmapped: EntryMark { entry_index, leaf },
+            } = serde_json::from_slice(&self.fragment).with_context(damaged)?;
             let index = entry_index.parse().with_context(damaged)?;
-            let before = self.last.as_ref().filter(|last| last.index == index).map_or(0, |last| last.lines);
-            self.last = Some(LastEntry { index, leaf, lines: before + 1 });
+            let before = self
+                .last
+                .as_ref()
+                .filter(|last| last.index == index)
+                .map_or(0, |last| last.lines);
+            self.last = Some(LastEntry {
+                index,
+                leaf,
+                lines: before + 1,
+            });
             self.bytes += self.fragment.len() as u64;
         }
         self.newest = Some(BufWriter::new(file.into_inner()));
@@ -118,14 +155,21 @@ impl RotatingFiles {
 
     /// Returns the entry to write first after opening; `None` without files.
     pub(super) fn resumes_at(&self) -> Option<u64> {
-        self.last.as_ref().map(|last| last.index).or(self.firsts.back().copied())
+        self.last
+            .as_ref()
+            .map(|last| last.index)
+            .or(self.firsts.back().copied())
     }
 
     /// Writes the lines of the next entry, each with its newline, and tells whether any was new.
     pub(super) fn write(&mut self, index: u64, leaf: &str, lines: &[String]) -> Result<bool> {
         let present = match self.last.take().filter(|last| last.index == index) {
             Some(last) => {
-                ensure!(last.leaf == leaf, "entry {index} in the files is not the ledger's: they are from another ledger, or were changed");
+                ensure!(
+                    last.leaf == leaf,
+                    "entry {index} in the files is not the ledger's: they are from another \
+                     ledger, or were changed"
+                );
                 last.lines
             }
             None => 0,
@@ -136,7 +180,10 @@ impl RotatingFiles {
         }
         let file = self.newest.as_mut().context("no file is open")?;
         for line in lines.iter().skip(present) {
-            let missing = match line.as_bytes().strip_prefix(std::mem::take(&mut self.fragment).as_slice()) {
+            let missing = match line
+                .as_bytes()
+                .strip_prefix(std::mem::take(&mut self.fragment).as_slice())
+            {
                 Some(missing) => missing,
                 // A power cut left zeros, or another release began the line.
                 None => {
@@ -154,21 +201,32 @@ impl RotatingFiles {
     fn begin_file(&mut self, first: u64) -> io::Result<()> {
         // A restart reads only the newest file, so the others must be whole.
         self.sync()?;
-        let file = File::options().write(true).create_new(true).mode(MODE).open(self.path(first))?;
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(MODE)
+            .open(self.path(first))?;
         self.handle.sync_all()?;
         (self.newest, self.bytes) = (Some(BufWriter::new(file)), 0);
         self.firsts.push_back(first);
         while self.firsts.len() > self.rotation.keep
             && let Some(oldest) = self.firsts.pop_front()
         {
-            fs::remove_file(self.path(oldest))
-                .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+            fs::remove_file(self.path(oldest)).or_else(|error| {
+                if error.kind() == io::ErrorKind::NotFound {
+                    Ok(())
+                } else {
+                    Err(error)
+                }
+            })?;
         }
         Ok(())
     }
 
     pub(super) fn sync(&mut self) -> io::Result<()> {
-        let Some(file) = &mut self.newest else { return Ok(()) };
+        let Some(file) = &mut self.newest else {
+            return Ok(());
+        };
         file.flush()?;
         file.get_ref().sync_data()
     }
@@ -178,19 +236,32 @@ impl RotatingFiles {
 mod tests {
     use super::*;
 
-    const SMALL: Rotation = Rotation { bytes: 130, keep: usize::MAX };
+    const SMALL: Rotation = Rotation {
+        bytes: 130,
+        keep: usize::MAX,
+    };
 
     fn contents(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-        let mut paths: Vec<_> = fs::read_dir(directory).unwrap().map(|it| it.unwrap().path()).collect();
+        let mut paths: Vec<_> = fs::read_dir(directory)
+            .unwrap()
+            .map(|it| it.unwrap().path())
+            .collect();
         paths.sort();
-        paths.into_iter().map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+        paths
+            .into_iter()
+            .map(|path| (path.clone(), fs::read(path).unwrap()))
+            .collect()
     }
 
     /// Writes up to entry 4, with one to three lines for each.
     fn run(directory: &Path, leaf: &str, rotation: Rotation) -> Result<()> {
         let mut files = RotatingFiles::open(directory, FileFormat::Ocsf, rotation)?;
         for index in files.resumes_at().unwrap_or(0)..5 {
-            let line = |n| format!("{{\"é\":{n},\"unmapped\":{{\"entry_index\":\"{index}\",\"leaf\":\"{leaf}\"}}}}\n");
+            let line = |n| {
+                format!(
+                    "{{\"é\":{n},\"unmapped\":{{\"entry_index\":\"{index}\",\"leaf\":\"{leaf}\"}}}}\n"
+                )
+            };
             files.write(index, leaf, &(0..=index % 3).map(line).collect::<Vec<_>>())?;
         }
         Ok(files.sync()?)
@@ -203,11 +274,20 @@ mod tests {
         let whole = contents(directory.path());
         assert_eq!(whole.len(), 3);
         for (place, (path, bytes)) in whole.iter().enumerate() {
-            for (end, zeros) in (0..bytes.len()).flat_map(|end| [(end, 0), (end, 99)]).chain([(bytes.len(), 0)]) {
-                whole[place + 1..].iter().for_each(|(later, _)| fs::remove_file(later).unwrap());
+            for (end, zeros) in (0..bytes.len())
+                .flat_map(|end| [(end, 0), (end, 99)])
+                .chain([(bytes.len(), 0)])
+            {
+                whole[place + 1..]
+                    .iter()
+                    .for_each(|(later, _)| fs::remove_file(later).unwrap());
                 fs::write(path, [&bytes[..end], &vec![0; zeros]].concat()).unwrap();
                 run(directory.path(), "a", SMALL).unwrap();
-                assert_eq!(contents(directory.path()), whole, "file {place}, {end} bytes, {zeros} zeros");
+                assert_eq!(
+                    contents(directory.path()),
+                    whole,
+                    "file {place}, {end} bytes, {zeros} zeros"
+                );
             }
         }
     }
@@ -218,9 +298,17 @@ mod tests {
         run(directory.path(), "a", Rotation { keep: 2, ..SMALL }).unwrap();
         let before = contents(directory.path());
         assert_eq!(before.len(), 2);
-        assert!(run(directory.path(), "b", SMALL).unwrap_err().to_string().contains("another ledger"));
+        assert!(
+            run(directory.path(), "b", SMALL)
+                .unwrap_err()
+                .to_string()
+                .contains("another ledger")
+        );
         assert_eq!(contents(directory.path()), before);
         fs::write(&before[1].0, "notes\n").unwrap();
-        assert!(format!("{:#}", run(directory.path(), "a", SMALL).unwrap_err()).contains("line 1 is damaged"));
+        assert!(
+            format!("{:#}", run(directory.path(), "a", SMALL).unwrap_err())
+                .contains("line 1 is damaged")
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Spans as SDKs print them, one object each: the console exporters of Python and JavaScript, and file exporters built on them.
+//! Spans as SDKs print them, one object each: the console exporters of Python and JavaScript, and
+//! file exporters built on them.
 
 use std::borrow::Cow;
 
@@ -20,7 +21,11 @@ const NS_PER_S: u64 = 1_000_000_000;
 const CONTEXTS: [&str; 4] = ["context", "spanContext", "_spanContext", "span_context"];
 
 pub(super) fn one<'a>(object: &'a Value<'a>, names: &[&'static str]) -> &'a Value<'a> {
-    names.iter().map(|name| object.get(*name)).find(|value| !value.is_null()).unwrap_or(&Value::Null)
+    names
+        .iter()
+        .map(|name| object.get(*name))
+        .find(|value| !value.is_null())
+        .unwrap_or(&Value::Null)
 }
 
 fn context<'a>(span: &'a Value<'a>) -> &'a Value<'a> {
@@ -30,24 +35,53 @@ fn context<'a>(span: &'a Value<'a>) -> &'a Value<'a> {
 
 pub(super) fn is_span(value: &Value<'_>) -> bool {
     let context = context(value);
-    one(context, &["traceId", "trace_id"]).is_string() && one(context, &["spanId", "span_id"]).is_string() && value.get("name").is_string()
+    one(context, &["traceId", "trace_id"]).is_string()
+        && one(context, &["spanId", "span_id"]).is_string()
+        && value.get("name").is_string()
 }
 
-pub(super) fn resource<'a>(span: &'a Value<'a>) -> impl Iterator<Item = (&'a str, AttributeValue<'a>)> {
+pub(super) fn resource<'a>(
+    span: &'a Value<'a>,
+) -> impl Iterator<Item = (&'a str, AttributeValue<'a>)> {
     let resource = span.get("resource");
-    json_attributes(one(resource, &["attributes", "_rawAttributes", "_attributes"])).into_iter()
+    json_attributes(one(
+        resource,
+        &["attributes", "_rawAttributes", "_attributes"],
+    ))
+    .into_iter()
 }
 
-pub(super) fn read<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, (InputPosition, SpanError)> {
+pub(super) fn read<'a>(
+    span: &'a Value<'a>,
+    position: InputPosition,
+) -> Result<RawSpan<'a>, (InputPosition, SpanError)> {
     read_span(span, position).map_err(|fault| (position, fault))
 }
 
 fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
     let context = context(span);
-    let parent = one(span, &["parentSpanId", "parent_span_id", "parent_id", "parentSpanContext"]);
-    let parent = if parent.is_object() { one(parent, &["spanId", "span_id"]) } else { parent };
-    let start = time("start time", one(span, &["startTimeUnixNano", "startTime", "start_time"]))?;
-    let end = time("end time", one(span, &["endTimeUnixNano", "endTime", "end_time"]))?;
+    let parent = one(
+        span,
+        &[
+            "parentSpanId",
+            "parent_span_id",
+            "parent_id",
+            "parentSpanContext",
+        ],
+    );
+    let parent = if parent.is_object() {
+        one(parent, &["spanId", "span_id"])
+    } else {
+        parent
+    };
+    let start = time(
+        "start time",
+        one(span, &["startTimeUnixNano", "startTime", "start_time"]),
+    )?;
+    let end = time(
+        "end time",
+        one(span, &["endTimeUnixNano", "endTime", "end_time"]),
+    )?;
     Ok(RawSpan {
         trace: ids::id("traceId", one(context, &["traceId", "trace_id"]))?.map(TraceId),
         id: ids::id("spanId", one(context, &["spanId", "span_id"]))?.map(SpanId),
@@ -77,9 +111,13 @@ fn side(kind: &Value<'_>) -> SpanSide {
 /// Nanoseconds, a date, or seconds and nanoseconds.
 fn time(field: &'static str, value: &Value<'_>) -> Result<u64, SpanError> {
     if let Some([seconds, rest]) = value.as_array() {
-        return Ok(ids::number(field, seconds)?.saturating_mul(NS_PER_S).saturating_add(ids::number(field, rest)?));
+        return Ok(ids::number(field, seconds)?
+            .saturating_mul(NS_PER_S)
+            .saturating_add(ids::number(field, rest)?));
     }
-    let date = value.as_str().and_then(|text| text.parse::<jiff::Timestamp>().ok());
+    let date = value
+        .as_str()
+        .and_then(|text| text.parse::<jiff::Timestamp>().ok());
     match date.and_then(|date| u64::try_from(date.as_nanosecond()).ok()) {
         Some(time) => Ok(time),
         None => ids::number(field, value),

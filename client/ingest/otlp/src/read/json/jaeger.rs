@@ -15,35 +15,68 @@ use crate::{
 const NS_PER_US: u64 = 1_000;
 
 pub(super) fn is_trace(value: &Value<'_>) -> bool {
-    value.get("spans").is_array() && (value.get("processes").is_object() || value.get("traceID").is_string())
+    value.get("spans").is_array()
+        && (value.get("processes").is_object() || value.get("traceID").is_string())
 }
 
 pub(super) fn read(trace: &Value<'_>, into: &mut JsonReader<'_>) {
     let processes = trace.get("processes");
     for span in list(trace.get("spans")) {
         let place = into.lines.position_of(span);
-        let process = span.get("processID").as_str().map_or_else(|| span.get("process"), |id| processes.get(id));
-        let service = process.get("serviceName").as_str().map(|name| ("service.name", AttributeValue::Text(name)));
-        let around = ResourceContext::from_resource(tags(process.get("tags")).into_iter().chain(service));
-        into.document.take(read_span(span, place).map_err(|fault| (place, fault)), &around);
+        let process = span
+            .get("processID")
+            .as_str()
+            .map_or_else(|| span.get("process"), |id| processes.get(id));
+        let service = process
+            .get("serviceName")
+            .as_str()
+            .map(|name| ("service.name", AttributeValue::Text(name)));
+        let around =
+            ResourceContext::from_resource(tags(process.get("tags")).into_iter().chain(service));
+        into.document.take(
+            read_span(span, place).map_err(|fault| (place, fault)),
+            &around,
+        );
     }
 }
 
 fn tags<'a>(array: &'a Value<'a>) -> Vec<(&'a str, AttributeValue<'a>)> {
-    list(array).iter().filter_map(|tag| Some((tag.get("key").as_str()?, AttributeValue::Plain(tag.get("value"))))).collect()
+    list(array)
+        .iter()
+        .filter_map(|tag| {
+            Some((
+                tag.get("key").as_str()?,
+                AttributeValue::Plain(tag.get("value")),
+            ))
+        })
+        .collect()
 }
 
 fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
     let attributes = tags(span.get("tags"));
-    let tag = |name: &str| attributes.iter().find(|(known, _)| *known == name).and_then(|(_, value)| value.scalar());
-    let parents = list(span.get("references")).iter().filter(|it| it.get("refType").as_str() != Some("FOLLOWS_FROM"));
-    let parent = parents.map(|it| it.get("spanID")).next().unwrap_or_else(|| span.get("parentSpanID"));
+    let tag = |name: &str| {
+        attributes
+            .iter()
+            .find(|(known, _)| *known == name)
+            .and_then(|(_, value)| value.scalar())
+    };
+    let parents = list(span.get("references"))
+        .iter()
+        .filter(|it| it.get("refType").as_str() != Some("FOLLOWS_FROM"));
+    let parent = parents
+        .map(|it| it.get("spanID"))
+        .next()
+        .unwrap_or_else(|| span.get("parentSpanID"));
     let start_unix_ns = ids::number("startTime", span.get("startTime"))?.saturating_mul(NS_PER_US);
     let took = ids::number("duration", span.get("duration"))?.saturating_mul(NS_PER_US);
-    let has_failed = tag("otel.status_code").as_deref() == Some("ERROR") || tag("error").as_deref() == Some("true");
+    let has_failed = tag("otel.status_code").as_deref() == Some("ERROR")
+        || tag("error").as_deref() == Some("true");
     let events = list(span.get("logs")).iter().map(|log| {
         let fields = tags(log.get("fields"));
-        let name = fields.iter().find(|(name, _)| *name == "event").map(|(_, value)| *value);
+        let name = fields
+            .iter()
+            .find(|(name, _)| *name == "event")
+            .map(|(_, value)| *value);
         (
             match name {
                 Some(AttributeValue::Plain(Value::Str(name))) => name.as_ref(),
@@ -64,7 +97,11 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
         },
         start_unix_ns,
         end_unix_ns: Some(start_unix_ns.saturating_add(took)),
-        ending: if has_failed { SpanStatus::Failed } else { SpanStatus::Unset },
+        ending: if has_failed {
+            SpanStatus::Failed
+        } else {
+            SpanStatus::Unset
+        },
         name: Cow::Borrowed(span.get("operationName").as_str().unwrap_or_default()),
         events: events.collect(),
         attributes,

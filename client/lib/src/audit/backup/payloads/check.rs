@@ -18,29 +18,39 @@ pub struct PayloadBackupCheck {
     pub missing: Vec<String>,
     /// Payloads that a restore would give; `None` without the keys.
     pub readable: Option<u64>,
-    /// Payloads that the log commits to, and that are neither readable, erased, expired nor awaited. Without the keys, only those that no
-    /// run has saved.
+    /// Payloads that the log commits to, and that are neither readable, erased, expired nor
+    /// awaited. Without the keys, only those that no run has saved.
     pub lacking: u64,
 }
 
 impl Backup {
-    /// Compares the sealed files with their inventory, and the payloads with what the log commits to. With `keys` it decrypts each one.
+    /// Compares the sealed files with their inventory, and the payloads with what the log commits
+    /// to. With `keys` it decrypts each one.
     ///
-    /// Call it once [`Self::check`] has found the entries intact. Returns `None` if there are no payloads, or only those of release 0.3.0,
-    /// which have no inventory.
+    /// Call it once [`Self::check`] has found the entries intact. Returns `None` if there are no
+    /// payloads, or only those of release 0.3.0, which have no inventory.
     ///
     /// # Errors
-    /// [`PayloadBackupError`] when a file exists but cannot be read, or the keys are another backup's.
+    /// [`PayloadBackupError`] when a file exists but cannot be read, or the keys are another
+    /// backup's.
     pub fn check_payloads(&self, keys: Option<&Path>) -> Result<Option<PayloadBackupCheck>> {
         let (files, root) = (self.payload_files(), &self.directory.root);
         if !files.exist() || files.are_legacy().map_err(at(root))? {
             return Ok(None);
         }
 
-        let (inventory, mut found) = (files.inventory().map_err(at(root))?, PayloadBackupCheck::default());
-        found.check_files(&files, inventory.as_ref()).map_err(at(root))?;
+        let (inventory, mut found) = (
+            files.inventory().map_err(at(root))?,
+            PayloadBackupCheck::default(),
+        );
+        found
+            .check_files(&files, inventory.as_ref())
+            .map_err(at(root))?;
 
-        let newest_log = self.directory.newest_log().map_err(|error| at(root)(io::Error::other(error)))?;
+        let newest_log = self
+            .directory
+            .newest_log()
+            .map_err(|error| at(root)(io::Error::other(error)))?;
         let entries = ArchivedEntries::open(self.archive(), newest_log)?;
         match (keys, &inventory) {
             (Some(keys), _) => found.decrypt_all(&files, keys, inventory.as_ref(), &entries)?,
@@ -52,7 +62,11 @@ impl Backup {
 }
 
 impl PayloadBackupCheck {
-    fn check_files(&mut self, files: &BackupFiles, inventory: Option<&v1::PayloadInventory>) -> io::Result<()> {
+    fn check_files(
+        &mut self,
+        files: &BackupFiles,
+        inventory: Option<&v1::PayloadInventory>,
+    ) -> io::Result<()> {
         let mut check = |path: &str, is_intact: &dyn Fn(&[u8]) -> bool| {
             match files.read(path)? {
                 None => self.missing.push(path.to_owned()),
@@ -61,20 +75,43 @@ impl PayloadBackupCheck {
             }
             io::Result::Ok(())
         };
-        let Some(inventory) = inventory else { return check(BackupFiles::INVENTORY, &|_| false) };
+        let Some(inventory) = inventory else {
+            return check(BackupFiles::INVENTORY, &|_| false);
+        };
 
-        let has_id = files.progress()?.is_some_and(|progress| progress.key_directory_id == inventory.key_directory_id);
+        let has_id = files
+            .progress()?
+            .is_some_and(|progress| progress.key_directory_id == inventory.key_directory_id);
         check(BackupFiles::PROGRESS, &|_| has_id)?;
-        for segment in inventory.segments.iter().filter(|segment| segment.size > 0 || segment.blake3.is_empty()) {
-            check(&SegmentName(segment.name.clone()).sealed_file(), &|sealed| blake3::hash(sealed) == segment.blake3[..])?;
+        for segment in inventory
+            .segments
+            .iter()
+            .filter(|segment| segment.size > 0 || segment.blake3.is_empty())
+        {
+            check(
+                &SegmentName(segment.name.clone()).sealed_file(),
+                &|sealed| blake3::hash(sealed) == segment.blake3[..],
+            )?;
         }
         Ok(())
     }
 
-    fn count_unsaved(&mut self, inventory: &v1::PayloadInventory, entries: &ArchivedEntries) -> Result<()> {
+    fn count_unsaved(
+        &mut self,
+        inventory: &v1::PayloadInventory,
+        entries: &ArchivedEntries,
+    ) -> Result<()> {
         self.lacking = inventory.unavailable.len() as u64;
-        for bundle in entries.bundles.iter().filter(|bundle| bundle.end > inventory.next_index) {
-            self.lacking += entries.payloads(bundle)?.iter().filter(|payload| payload.index >= inventory.next_index).count() as u64;
+        for bundle in entries
+            .bundles
+            .iter()
+            .filter(|bundle| bundle.end > inventory.next_index)
+        {
+            self.lacking += entries
+                .payloads(bundle)?
+                .iter()
+                .filter(|payload| payload.index >= inventory.next_index)
+                .count() as u64;
         }
         Ok(())
     }
@@ -87,7 +124,10 @@ impl PayloadBackupCheck {
         entries: &ArchivedEntries,
     ) -> Result<()> {
         if !files.belong_to(keys).map_err(at(keys))? {
-            return Err(PayloadBackupError::OtherKeys { keys: keys.to_owned(), payloads: files.root.join("payloads") });
+            return Err(PayloadBackupError::OtherKeys {
+                keys: keys.to_owned(),
+                payloads: files.root.join("payloads"),
+            });
         }
 
         for segment in inventory.iter().flat_map(|inventory| &inventory.segments) {
@@ -95,12 +135,19 @@ impl PayloadBackupCheck {
             let path = name.key_file(keys).display().to_string();
             match name.read_keys(keys).map_err(at(keys))? {
                 None => self.missing.push(path),
-                Some(file) if file.is_damaged() || file.records().count() as u64 != segment.records => self.damaged.push(path),
+                Some(file)
+                    if file.is_damaged() || file.records().count() as u64 != segment.records =>
+                {
+                    self.damaged.push(path)
+                }
                 Some(_) => (),
             }
         }
 
-        let (survey, mut counts) = (Survey::read(files, keys, |_| io::Result::Ok(())).map_err(at(keys))?, PayloadCounts::default());
+        let (survey, mut counts) = (
+            Survey::read(files, keys, |_| io::Result::Ok(())).map_err(at(keys))?,
+            PayloadCounts::default(),
+        );
         for bundle in &entries.bundles {
             for payload in entries.payloads(bundle)? {
                 survey.count(&mut counts, payload.index, &payload.commitment.digest);

@@ -1,7 +1,8 @@
 //! Writes the sealed payloads of a backup, their keys and their inventory.
 //!
-//! A segment's sealed file is written first, then its key file, then the inventory. After a crash in between, the next run finds the key
-//! file and adopts the segment, or finds none and fetches the payloads again.
+//! A segment's sealed file is written first, then its key file, then the inventory. After a crash
+//! in between, the next run finds the key file and adopts the segment, or finds none and fetches
+//! the payloads again.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +12,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_payload_backup::{BackupFiles, KeyFile, Segment, SegmentName, encode_inventory, legacy::Group};
+use proofline_payload_backup::{
+    BackupFiles, KeyFile, Segment, SegmentName, encode_inventory, legacy::Group,
+};
 use proofline_proto::v1;
 use prost::Message as _;
 
@@ -31,22 +34,38 @@ pub(super) struct PayloadStore {
 }
 
 pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> PayloadBackupError + '_ {
-    move |source| PayloadBackupError::File { path: path.to_owned(), source }
+    move |source| PayloadBackupError::File {
+        path: path.to_owned(),
+        source,
+    }
 }
 
 impl PayloadStore {
     /// Opens the store, or begins one with an empty key directory.
     pub(super) fn open(backup: &Path, keys: &Path) -> Result<Self> {
         create_private(keys)?;
-        if fs::canonicalize(keys).map_err(at(keys))?.starts_with(fs::canonicalize(backup).map_err(at(backup))?) {
+        if fs::canonicalize(keys)
+            .map_err(at(keys))?
+            .starts_with(fs::canonicalize(backup).map_err(at(backup))?)
+        {
             return Err(PayloadBackupError::KeysInsideBackup(keys.to_owned()));
         }
 
-        let files = BackupFiles { root: backup.to_owned() };
-        let has_keys = !SegmentName::all_in(keys).map_err(at(keys))?.is_empty() || !Group::all(&files, keys).map_err(at(keys))?.is_empty();
-        let is_own = if files.exist() { files.belong_to(keys).map_err(at(keys))? } else { !has_keys };
+        let files = BackupFiles {
+            root: backup.to_owned(),
+        };
+        let has_keys = !SegmentName::all_in(keys).map_err(at(keys))?.is_empty()
+            || !Group::all(&files, keys).map_err(at(keys))?.is_empty();
+        let is_own = if files.exist() {
+            files.belong_to(keys).map_err(at(keys))?
+        } else {
+            !has_keys
+        };
         if !is_own {
-            return Err(PayloadBackupError::OtherKeys { keys: keys.to_owned(), payloads: backup.join("payloads") });
+            return Err(PayloadBackupError::OtherKeys {
+                keys: keys.to_owned(),
+                payloads: backup.join("payloads"),
+            });
         }
 
         destroy_partial_files(keys).map_err(at(keys))?;
@@ -54,11 +73,30 @@ impl PayloadStore {
         let stored = files.inventory().map_err(at(backup))?;
         let is_inventory_lost = stored.is_none() && !files.are_legacy().map_err(at(backup))?;
         let mut inventory = stored.unwrap_or_default();
-        let segments: BTreeMap<_, _> = inventory.segments.drain(..).map(|segment| (SegmentName(segment.name.clone()), segment)).collect();
+        let segments: BTreeMap<_, _> = inventory
+            .segments
+            .drain(..)
+            .map(|segment| (SegmentName(segment.name.clone()), segment))
+            .collect();
 
-        let run = segments.values().map(|segment| segment.checked_in_run).max().unwrap_or(0) + 1;
-        let repaired = is_inventory_lost.then(|| BackupFiles::INVENTORY.to_owned()).into_iter().collect();
-        let mut store = Self { files, keys: keys.to_owned(), inventory, segments, run, repaired };
+        let run = segments
+            .values()
+            .map(|segment| segment.checked_in_run)
+            .max()
+            .unwrap_or(0)
+            + 1;
+        let repaired = is_inventory_lost
+            .then(|| BackupFiles::INVENTORY.to_owned())
+            .into_iter()
+            .collect();
+        let mut store = Self {
+            files,
+            keys: keys.to_owned(),
+            inventory,
+            segments,
+            run,
+            repaired,
+        };
         store.bind_keys()?;
         Ok(store)
     }
@@ -70,8 +108,12 @@ impl PayloadStore {
 
         let id = &mut self.inventory.key_directory_id;
         if id.is_empty() {
-            let random = || Ok(format!("{:016x}{:016x}", getrandom::u64()?, getrandom::u64()?).into_bytes());
-            *id = progress.as_ref().map_or_else(random, |progress| Ok(progress.key_directory_id.clone())).map_err(at(&id_file))?;
+            let random =
+                || Ok(format!("{:016x}{:016x}", getrandom::u64()?, getrandom::u64()?).into_bytes());
+            *id = progress
+                .as_ref()
+                .map_or_else(random, |progress| Ok(progress.key_directory_id.clone()))
+                .map_err(at(&id_file))?;
         }
 
         let mut rewritten = Vec::new();
@@ -81,23 +123,35 @@ impl PayloadStore {
         }
         if progress.is_none_or(|progress| progress.key_directory_id != *id) {
             create_private(&root.join("payloads"))?;
-            let progress = v1::PayloadBackupProgress { key_directory_id: id.clone(), ..Default::default() };
+            let progress = v1::PayloadBackupProgress {
+                key_directory_id: id.clone(),
+                ..Default::default()
+            };
             write(&root.join(BackupFiles::PROGRESS), &progress.encode_to_vec())?;
             rewritten.push(BackupFiles::PROGRESS.to_owned());
         }
 
-        self.repaired.extend(rewritten.into_iter().filter(|_| existed));
+        self.repaired
+            .extend(rewritten.into_iter().filter(|_| existed));
         Ok(())
     }
 
     pub(super) fn save_inventory(&self) -> Result<()> {
-        let inventory = v1::PayloadInventory { segments: self.segments.values().cloned().collect(), ..self.inventory.clone() };
-        write(&self.files.root.join(BackupFiles::INVENTORY), &encode_inventory(&inventory))
+        let inventory = v1::PayloadInventory {
+            segments: self.segments.values().cloned().collect(),
+            ..self.inventory.clone()
+        };
+        write(
+            &self.files.root.join(BackupFiles::INVENTORY),
+            &encode_inventory(&inventory),
+        )
     }
 
     /// Writes a new segment, unless it is empty.
     pub(super) fn add(&mut self, Segment { keys, sealed }: Segment) -> Result<()> {
-        let Some(first) = keys.records().next() else { return Ok(()) };
+        let Some(first) = keys.records().next() else {
+            return Ok(());
+        };
         let name = SegmentName::new(first.index).map_err(at(&self.keys))?;
 
         self.write_sealed(&name, &keys, &sealed)?;
@@ -105,7 +159,12 @@ impl PayloadStore {
     }
 
     /// Writes a segment's sealed file, and records it as intact. A segment without keys has none.
-    pub(super) fn write_sealed(&mut self, name: &SegmentName, keys: &KeyFile, sealed: &[u8]) -> Result<()> {
+    pub(super) fn write_sealed(
+        &mut self,
+        name: &SegmentName,
+        keys: &KeyFile,
+        sealed: &[u8],
+    ) -> Result<()> {
         let path = self.files.root.join(name.sealed_file());
         // Release 0.3.0 expects a folder for each key file.
         create_private(path.parent().unwrap_or(&path))?;
@@ -131,8 +190,8 @@ impl PayloadStore {
         self.segments.insert(name.clone(), segment);
     }
 
-    /// Overwrites a key file in place: a renamed file would leave the destroyed keys in free blocks. A crash can tear only the records that
-    /// change.
+    /// Overwrites a key file in place: a renamed file would leave the destroyed keys in free
+    /// blocks. A crash can tear only the records that change.
     pub(super) fn overwrite_keys(&self, name: &SegmentName, keys: &KeyFile) -> Result<()> {
         let path = name.key_file(&self.keys);
         let overwrite = || {
@@ -143,7 +202,8 @@ impl PayloadStore {
         overwrite().map_err(at(&path))
     }
 
-    /// Destroys a key of release 0.3.0, and then deletes its files, unless the storage forbids that.
+    /// Destroys a key of release 0.3.0, and then deletes its files, unless the storage forbids
+    /// that.
     pub(super) fn destroy_group(&self, group: &Group) -> Result<()> {
         // The name goes first: after a crash, a file of zeros must not pass for a key.
         let destroy = || {
@@ -163,22 +223,35 @@ impl PayloadStore {
 }
 
 fn create_private(directory: &Path) -> Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(at(directory))?;
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .map_err(at(directory))?;
     let parent = directory.parent().filter(|parent| parent.is_dir());
-    parent.map_or(Ok(()), |parent| File::open(parent)?.sync_all()).map_err(at(directory))
+    parent
+        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+        .map_err(at(directory))
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<()> {
     write_secret_file(path, content, IfExists::Replaced).map_err(at(path))
 }
 
-/// Overwrites and removes the key files that an interrupted run has left under a temporary name. No erasure would reach them.
+/// Overwrites and removes the key files that an interrupted run has left under a temporary name. No
+/// erasure would reach them.
 fn destroy_partial_files(keys: &Path) -> io::Result<()> {
     for entry in fs::read_dir(keys)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "part") {
+        if path
+            .extension()
+            .is_some_and(|extension| extension == "part")
+        {
             let mut file = File::options().write(true).open(&path)?;
-            io::copy(&mut io::Read::take(io::repeat(0), file.metadata()?.len()), &mut file)?;
+            io::copy(
+                &mut io::Read::take(io::repeat(0), file.metadata()?.len()),
+                &mut file,
+            )?;
             file.sync_all()?;
             fs::remove_file(path)?;
         }

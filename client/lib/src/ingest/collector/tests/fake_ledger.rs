@@ -1,5 +1,5 @@
-//! An in-memory ledger with one lane, served over a real connection. It checks chains as the protocol specifies, and injects faults on
-//! request.
+//! An in-memory ledger with one lane, served over a real connection. It checks chains as the
+//! protocol specifies, and injects faults on request.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -66,7 +66,8 @@ impl FakeLedger {
     pub(super) async fn serve(&self) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let server = tonic::transport::Server::builder().add_service(IngestServer::new(self.clone()));
+        let server =
+            tonic::transport::Server::builder().add_service(IngestServer::new(self.clone()));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         address
     }
@@ -78,19 +79,42 @@ impl FakeLedger {
 
     /// The events of the log, in order.
     pub(super) fn events(&self) -> Vec<String> {
-        self.0.lock().unwrap().entries.iter().map(|event| String::from_utf8(event.clone()).unwrap()).collect()
+        self.0
+            .lock()
+            .unwrap()
+            .entries
+            .iter()
+            .map(|event| String::from_utf8(event.clone()).unwrap())
+            .collect()
     }
 
     /// The intents and outcomes of the log, in order.
     pub(super) fn acts(&self) -> Vec<v1::Event> {
-        self.0.lock().unwrap().entries.iter().map(|event| v1::Event::decode(event.as_slice()).unwrap()).collect()
+        self.0
+            .lock()
+            .unwrap()
+            .entries
+            .iter()
+            .map(|event| v1::Event::decode(event.as_slice()).unwrap())
+            .collect()
     }
 
     /// The number of events in each batch of the log.
     pub(super) fn batch_sizes(&self) -> Vec<usize> {
-        let mut receipts: Vec<_> = self.0.lock().unwrap().held.values().map(|(_, it)| (it.first_index, it.events.len())).collect();
+        let mut receipts: Vec<_> = self
+            .0
+            .lock()
+            .unwrap()
+            .held
+            .values()
+            .map(|(_, it)| (it.first_index, it.events.len()))
+            .collect();
         receipts.sort_unstable();
-        receipts.into_iter().map(|(_, events)| events).filter(|events| *events > 0).collect()
+        receipts
+            .into_iter()
+            .map(|(_, events)| events)
+            .filter(|events| *events > 0)
+            .collect()
     }
 
     pub(super) fn decide(&self, verdicts: impl IntoIterator<Item = v1::Verdict>) {
@@ -136,37 +160,59 @@ impl FakeLedger {
         *self.0.lock().unwrap() = State::default();
     }
 
-    fn call<T>(&self, carry_out: impl FnOnce(&mut State) -> Result<T, Status>) -> Result<T, Status> {
+    fn call<T>(
+        &self,
+        carry_out: impl FnOnce(&mut State) -> Result<T, Status>,
+    ) -> Result<T, Status> {
         let mut state = self.0.lock().unwrap();
         state.calls += 1;
         match state.mishaps.pop_front().flatten() {
             Some(InjectedFault::NoLeader) => Err(refusal(Code::Unavailable, "NO_LEADER")),
-            Some(InjectedFault::AnswerLost) => carry_out(&mut state).and(Err(refusal(Code::DeadlineExceeded, "FATE_UNKNOWN"))),
+            Some(InjectedFault::AnswerLost) => {
+                carry_out(&mut state).and(Err(refusal(Code::DeadlineExceeded, "FATE_UNKNOWN")))
+            }
             Some(InjectedFault::Refused) => Err(refusal(Code::InvalidArgument, "NOT_A_PROPOSAL")),
             Some(InjectedFault::BeyondQuota) => Err(refusal(Code::InvalidArgument, "BEYOND_QUOTA")),
             Some(InjectedFault::Silent) | None => carry_out(&mut state),
         }
     }
 
-    async fn answered<T>(&self, carry_out: impl FnOnce(&mut State) -> Result<T, Status>) -> Result<T, Status> {
-        let is_silent = self.0.lock().unwrap().mishaps.front() == Some(&Some(InjectedFault::Silent));
+    async fn answered<T>(
+        &self,
+        carry_out: impl FnOnce(&mut State) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        let is_silent =
+            self.0.lock().unwrap().mishaps.front() == Some(&Some(InjectedFault::Silent));
         let answer = self.call(carry_out);
-        if is_silent { std::future::pending().await } else { answer }
+        if is_silent {
+            std::future::pending().await
+        } else {
+            answer
+        }
     }
 }
 
 fn refusal(code: Code, reason: &str) -> Status {
-    Status::with_error_details(code, reason, ErrorDetails::with_error_info(reason, "proofline", HashMap::new()))
+    Status::with_error_details(
+        code,
+        reason,
+        ErrorDetails::with_error_info(reason, "proofline", HashMap::new()),
+    )
 }
 
 impl State {
     fn check_key(&self, key: &[u8]) -> Result<(), Status> {
         let is_registered = self.key.as_ref().is_none_or(|registered| registered == key);
-        if is_registered { Ok(()) } else { Err(refusal(Code::PermissionDenied, "KEY_NOT_REGISTERED")) }
+        if is_registered {
+            Ok(())
+        } else {
+            Err(refusal(Code::PermissionDenied, "KEY_NOT_REGISTERED"))
+        }
     }
 
     fn open(&mut self, open: &v1::SignedOpenLane) -> Result<v1::OpenLaneResponse, Status> {
-        proofline_verifier::verify_open_lane(ORIGIN, open).map_err(|_| refusal(Code::PermissionDenied, "SIGNATURE_DOES_NOT_VERIFY"))?;
+        proofline_verifier::verify_open_lane(ORIGIN, open)
+            .map_err(|_| refusal(Code::PermissionDenied, "SIGNATURE_DOES_NOT_VERIFY"))?;
         self.check_key(&open.public_key)?;
         if let Some(answer) = self.nonces.get(&open.nonce) {
             return Ok(answer.clone());
@@ -175,7 +221,11 @@ impl State {
         let digest = self.last.unwrap_or(BatchDigest::NONE).as_bytes().to_vec();
         let answer = v1::OpenLaneResponse {
             epoch: self.epoch,
-            last: Some(v1::LaneHead { epoch: self.last_place.0, sequence: self.last_place.1, digest }),
+            last: Some(v1::LaneHead {
+                epoch: self.last_place.0,
+                sequence: self.last_place.1,
+                digest,
+            }),
         };
         self.nonces.insert(open.nonce.clone(), answer.clone());
         Ok(answer)
@@ -193,38 +243,76 @@ impl State {
             events_root: events_root(&batch.events).as_bytes().to_vec(),
             signature: batch.signature.clone(),
         };
-        let digest = verify_statement(ORIGIN, &statement).map_err(|_| refusal(Code::PermissionDenied, "SIGNATURE_DOES_NOT_VERIFY"))?;
+        let digest = verify_statement(ORIGIN, &statement)
+            .map_err(|_| refusal(Code::PermissionDenied, "SIGNATURE_DOES_NOT_VERIFY"))?;
         if let Some((held, receipt)) = self.held.get(&(batch.epoch, batch.sequence)) {
-            return if *held == digest { Ok(receipt.clone()) } else { Err(refusal(Code::AlreadyExists, "EQUIVOCATION")) };
+            return if *held == digest {
+                Ok(receipt.clone())
+            } else {
+                Err(refusal(Code::AlreadyExists, "EQUIVOCATION"))
+            };
         }
         self.check_key(&batch.public_key)?;
         self.check_place(batch)?;
         let first_index = self.entries.len() as u64;
-        let events = batch.events.iter().map(|event| self.receipt(event)).collect();
-        let receipt = v1::AppendResponse { epoch: batch.epoch, sequence: batch.sequence, first_index, events };
-        self.entries.extend(batch.events.iter().map(|event| event.to_vec()));
-        (self.sequence, self.last, self.closed) = (batch.sequence, Some(digest), batch.events.is_empty());
+        let events = batch
+            .events
+            .iter()
+            .map(|event| self.receipt(event))
+            .collect();
+        let receipt = v1::AppendResponse {
+            epoch: batch.epoch,
+            sequence: batch.sequence,
+            first_index,
+            events,
+        };
+        self.entries
+            .extend(batch.events.iter().map(|event| event.to_vec()));
+        (self.sequence, self.last, self.closed) =
+            (batch.sequence, Some(digest), batch.events.is_empty());
         self.last_place = (batch.epoch, batch.sequence);
-        self.held.insert((batch.epoch, batch.sequence), (digest, receipt.clone()));
+        self.held
+            .insert((batch.epoch, batch.sequence), (digest, receipt.clone()));
         Ok(receipt)
     }
 
     fn receipt(&mut self, event: &[u8]) -> v1::EventReceipt {
-        let is_intent = v1::Event::decode(event).is_ok_and(|event| matches!(event.body, Some(v1::event::Body::ActionIntent(_))));
-        let verdict = if is_intent { self.verdicts.pop_front() } else { None };
+        let is_intent = v1::Event::decode(event)
+            .is_ok_and(|event| matches!(event.body, Some(v1::event::Body::ActionIntent(_))));
+        let verdict = if is_intent {
+            self.verdicts.pop_front()
+        } else {
+            None
+        };
         let verdict = verdict.unwrap_or(v1::Verdict::Allow);
-        let action_digest = if verdict == v1::Verdict::RequireApproval { vec![4; 32] } else { Vec::new() };
-        v1::EventReceipt { verdict: verdict.into(), action_digest, ..Default::default() }
+        let action_digest = if verdict == v1::Verdict::RequireApproval {
+            vec![4; 32]
+        } else {
+            Vec::new()
+        };
+        v1::EventReceipt {
+            verdict: verdict.into(),
+            action_digest,
+            ..Default::default()
+        }
     }
 
     fn check_place(&self, batch: &v1::Batch) -> Result<(), Status> {
         let previous = self.last.unwrap_or(BatchDigest::NONE);
         match () {
-            () if batch.epoch < self.epoch => Err(refusal(Code::FailedPrecondition, "EPOCH_FENCED")),
-            () if batch.epoch > self.epoch => Err(refusal(Code::FailedPrecondition, "LANE_NOT_OPEN")),
+            () if batch.epoch < self.epoch => {
+                Err(refusal(Code::FailedPrecondition, "EPOCH_FENCED"))
+            }
+            () if batch.epoch > self.epoch => {
+                Err(refusal(Code::FailedPrecondition, "LANE_NOT_OPEN"))
+            }
             () if self.closed => Err(refusal(Code::FailedPrecondition, "EPOCH_CLOSED")),
-            () if batch.sequence != self.sequence + 1 => Err(refusal(Code::Aborted, "WRONG_SEQUENCE")),
-            () if batch.previous != previous.as_bytes() => Err(refusal(Code::Aborted, "WRONG_PREVIOUS")),
+            () if batch.sequence != self.sequence + 1 => {
+                Err(refusal(Code::Aborted, "WRONG_SEQUENCE"))
+            }
+            () if batch.previous != previous.as_bytes() => {
+                Err(refusal(Code::Aborted, "WRONG_PREVIOUS"))
+            }
             () => Ok(()),
         }
     }
@@ -232,43 +320,84 @@ impl State {
 
 #[tonic::async_trait]
 impl Ingest for FakeLedger {
-    type AppendStreamStream = Pin<Box<dyn Stream<Item = Result<v1::AppendResponse, Status>> + Send>>;
+    type AppendStreamStream =
+        Pin<Box<dyn Stream<Item = Result<v1::AppendResponse, Status>> + Send>>;
 
-    async fn open_lane(&self, request: Request<v1::OpenLaneRequest>) -> Result<Response<v1::OpenLaneResponse>, Status> {
+    async fn open_lane(
+        &self,
+        request: Request<v1::OpenLaneRequest>,
+    ) -> Result<Response<v1::OpenLaneResponse>, Status> {
         let open = request.into_inner().open.unwrap();
         self.call(|state| state.open(&open)).map(Response::new)
     }
 
-    async fn append(&self, request: Request<v1::AppendRequest>) -> Result<Response<v1::AppendResponse>, Status> {
+    async fn append(
+        &self,
+        request: Request<v1::AppendRequest>,
+    ) -> Result<Response<v1::AppendResponse>, Status> {
         let batch = request.into_inner().batch.unwrap();
-        self.answered(|state| state.append(&batch)).await.map(Response::new)
+        self.answered(|state| state.append(&batch))
+            .await
+            .map(Response::new)
     }
 
-    async fn propose(&self, request: Request<v1::ProposeRequest>) -> Result<Response<v1::ProposeResponse>, Status> {
+    async fn propose(
+        &self,
+        request: Request<v1::ProposeRequest>,
+    ) -> Result<Response<v1::ProposeResponse>, Status> {
         let batch = request.into_inner().batch.unwrap();
         let receipt = self.answered(|state| state.append(&batch)).await?;
-        let v1::EventReceipt { verdict, action_digest, .. } = receipt.events[0].clone();
+        let v1::EventReceipt {
+            verdict,
+            action_digest,
+            ..
+        } = receipt.events[0].clone();
         let (epoch, sequence, index) = (receipt.epoch, receipt.sequence, receipt.first_index);
-        Ok(Response::new(v1::ProposeResponse { index, verdict, action_digest, epoch, sequence, ..Default::default() }))
+        Ok(Response::new(v1::ProposeResponse {
+            index,
+            verdict,
+            action_digest,
+            epoch,
+            sequence,
+            ..Default::default()
+        }))
     }
 
-    async fn await_approvals(&self, _: Request<v1::AwaitApprovalsRequest>) -> Result<Response<v1::AwaitApprovalsResponse>, Status> {
-        let state = self.0.lock().unwrap().approvals.pop_front().ok_or_else(|| Status::unimplemented("what is that?"))?;
-        Ok(Response::new(v1::AwaitApprovalsResponse { states: vec![state.into()] }))
+    async fn await_approvals(
+        &self,
+        _: Request<v1::AwaitApprovalsRequest>,
+    ) -> Result<Response<v1::AwaitApprovalsResponse>, Status> {
+        let state = self
+            .0
+            .lock()
+            .unwrap()
+            .approvals
+            .pop_front()
+            .ok_or_else(|| Status::unimplemented("what is that?"))?;
+        Ok(Response::new(v1::AwaitApprovalsResponse {
+            states: vec![state.into()],
+        }))
     }
 
-    async fn append_stream(&self, request: Request<Streaming<v1::AppendRequest>>) -> Result<Response<Self::AppendStreamStream>, Status> {
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<v1::AppendRequest>>,
+    ) -> Result<Response<Self::AppendStreamStream>, Status> {
         let double = self.clone();
         // Ends with the first refusal, as the contract says.
         let receipts = request.into_inner().scan(false, move |ended, request| {
-            let receipt = (!*ended).then(|| double.call(|state| state.append(&request?.batch.unwrap())));
+            let receipt =
+                (!*ended).then(|| double.call(|state| state.append(&request?.batch.unwrap())));
             *ended |= receipt.as_ref().is_some_and(Result::is_err);
             std::future::ready(receipt)
         });
         Ok(Response::new(Box::pin(receipts)))
     }
 
-    async fn list_erasures(&self, _: Request<v1::ListErasuresRequest>) -> Result<Response<v1::ListErasuresResponse>, Status> {
+    async fn list_erasures(
+        &self,
+        _: Request<v1::ListErasuresRequest>,
+    ) -> Result<Response<v1::ListErasuresResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 
@@ -279,11 +408,23 @@ impl Ingest for FakeLedger {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn get_collector_head(&self, _: Request<v1::GetCollectorHeadRequest>) -> Result<Response<v1::GetCollectorHeadResponse>, Status> {
+    async fn get_collector_head(
+        &self,
+        _: Request<v1::GetCollectorHeadRequest>,
+    ) -> Result<Response<v1::GetCollectorHeadResponse>, Status> {
         self.call(|state| {
             let (epoch, sequence) = state.last_place;
-            let last = state.last.map(|digest| v1::LaneHead { epoch, sequence, digest: digest.as_bytes().to_vec() });
-            Ok(v1::GetCollectorHeadResponse { epoch: state.epoch, last, closed: state.closed, ..Default::default() })
+            let last = state.last.map(|digest| v1::LaneHead {
+                epoch,
+                sequence,
+                digest: digest.as_bytes().to_vec(),
+            });
+            Ok(v1::GetCollectorHeadResponse {
+                epoch: state.epoch,
+                last,
+                closed: state.closed,
+                ..Default::default()
+            })
         })
         .map(Response::new)
     }

@@ -5,8 +5,14 @@ impl World {
     fn copy_of(&self, original: &Collector) -> Collector {
         let copy = self.directory.path().join("copy");
         std::fs::create_dir(&copy).unwrap();
-        std::fs::copy(original.journal_directory().join("journal"), copy.join("journal")).unwrap();
-        Collector::open(self.client.clone(), original.signer.clone(), &copy).unwrap().exclusive()
+        std::fs::copy(
+            original.journal_directory().join("journal"),
+            copy.join("journal"),
+        )
+        .unwrap();
+        Collector::open(self.client.clone(), original.signer.clone(), &copy)
+            .unwrap()
+            .exclusive()
     }
 }
 
@@ -17,9 +23,18 @@ async fn an_old_copy_neither_sends_nor_fences_the_original() {
     original.append(events(&["a"])).await.unwrap();
     let mut copy = world.copy_of(&original);
     original.append(events(&["b"])).await.unwrap();
-    assert!(matches!(copy.append(events(&["b"])).await, Err(AppendError::TakenOver { .. })));
-    assert!(matches!(copy.recover().await, Err(AppendError::TakenOver { .. })));
-    assert_eq!((world.ledger.events(), world.ledger.epoch()), (vec!["a".to_owned(), "b".to_owned()], 1));
+    assert!(matches!(
+        copy.append(events(&["b"])).await,
+        Err(AppendError::TakenOver { .. })
+    ));
+    assert!(matches!(
+        copy.recover().await,
+        Err(AppendError::TakenOver { .. })
+    ));
+    assert_eq!(
+        (world.ledger.events(), world.ledger.epoch()),
+        (vec!["a".to_owned(), "b".to_owned()], 1)
+    );
 }
 
 #[tokio::test]
@@ -31,10 +46,17 @@ async fn a_clone_that_signed_other_events_at_the_same_position_does_not_sign_the
     clone.chain = original.chain.clone();
     original.append(events(&["b"])).await.unwrap();
     clone.append(events(&["b", "c"])).await.unwrap_err();
-    assert!(matches!(clone.flush().await, Err(AppendError::TakenOver { .. })));
+    assert!(matches!(
+        clone.flush().await,
+        Err(AppendError::TakenOver { .. })
+    ));
 
-    // The clone had to open the lane to find out. It sent nothing, so the original may take it back.
-    assert!(matches!(original.append(events(&["d"])).await, Err(AppendError::TakenOver { .. })));
+    // The clone had to open the lane to find out. It sent nothing, so the original may take it
+    // back.
+    assert!(matches!(
+        original.append(events(&["d"])).await,
+        Err(AppendError::TakenOver { .. })
+    ));
     original.recover().await.unwrap();
     assert_eq!(world.ledger.events(), ["a", "b", "d"]);
 }
@@ -46,7 +68,10 @@ async fn a_claim_makes_an_equal_copy_stale() {
     original.append(events(&["a"])).await.unwrap();
     let mut copy = world.copy_of(&original);
     copy.claim_lane().await.unwrap();
-    assert!(matches!(original.recover().await, Err(AppendError::TakenOver { .. })));
+    assert!(matches!(
+        original.recover().await,
+        Err(AppendError::TakenOver { .. })
+    ));
     copy.append(events(&["b"])).await.unwrap();
     assert_eq!(world.ledger.events(), ["a", "b"]);
 }

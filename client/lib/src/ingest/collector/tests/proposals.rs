@@ -6,31 +6,55 @@ use super::*;
 use crate::{Permit, Proposal, ProposalResult, ProposeError, Proposer};
 
 fn proposal() -> Proposal {
-    let intent = v1::ActionIntent { tool: Some(v1::Tool { name: "refund".to_owned(), ..Default::default() }), ..Default::default() };
-    let event = v1::Event { tenant_id: "acme".to_owned(), body: Some(Body::ActionIntent(intent)), ..Default::default() };
+    let intent = v1::ActionIntent {
+        tool: Some(v1::Tool {
+            name: "refund".to_owned(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let event = v1::Event {
+        tenant_id: "acme".to_owned(),
+        body: Some(Body::ActionIntent(intent)),
+        ..Default::default()
+    };
     Proposal::new(event).unwrap().with_arguments("{}").unwrap()
 }
 
 fn outcome(status: OutcomeStatus) -> ActionOutcome {
-    ActionOutcome { status: status.into(), ..Default::default() }
+    ActionOutcome {
+        status: status.into(),
+        ..Default::default()
+    }
 }
 
 impl World {
     fn proposer(&self) -> Result<Proposer, ProposeError> {
-        let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "gateway".to_owned(), lane: 0 };
+        let name = LaneName {
+            origin: ORIGIN.to_owned(),
+            collector_id: "gateway".to_owned(),
+            lane: 0,
+        };
         let signer = LaneSigner::new(name, Arc::new(SigningKey::from_bytes(&[5; 32])));
         Proposer::open(&self.client, &signer, self.directory.path(), 1)
     }
 
-    /// What the log says of each intent, in the order of the outcomes. Every intent of these tests is allowed, or stands alone.
+    /// What the log says of each intent, in the order of the outcomes. Every intent of these tests
+    /// is allowed, or stands alone.
     fn outcomes(&self) -> Vec<OutcomeStatus> {
         let acts = self.ledger.acts();
-        let is_intent = |id: &[u8]| acts.iter().any(|it| it.event_id == id && matches!(it.body, Some(Body::ActionIntent(_))));
+        let is_intent = |id: &[u8]| {
+            acts.iter()
+                .any(|it| it.event_id == id && matches!(it.body, Some(Body::ActionIntent(_))))
+        };
         let outcomes = acts.iter().filter_map(|it| match &it.body {
             Some(Body::ActionOutcome(outcome)) => Some(outcome),
             _ => None,
         });
-        outcomes.inspect(|it| assert!(is_intent(&it.intent_event_id), "of nothing: {it:?}")).map(ActionOutcome::status).collect()
+        outcomes
+            .inspect(|it| assert!(is_intent(&it.intent_event_id), "of nothing: {it:?}"))
+            .map(ActionOutcome::status)
+            .collect()
     }
 
     /// Waits until the log has so many events: abandoned intents are settled in the background.
@@ -51,17 +75,44 @@ fn allowed<P: std::fmt::Debug>(proposed: Result<ProposalResult<P>, ProposeError>
 #[tokio::test]
 async fn only_what_is_allowed_can_have_an_outcome() {
     let world = World::new().await;
-    world.ledger.decide([Verdict::Deny, Verdict::StepUp, Verdict::RequireApproval, Verdict::Unspecified, Verdict::Allow]);
+    world.ledger.decide([
+        Verdict::Deny,
+        Verdict::StepUp,
+        Verdict::RequireApproval,
+        Verdict::Unspecified,
+        Verdict::Allow,
+    ]);
     let mut collector = world.collector();
-    assert!(matches!(collector.propose(&proposal()).await, Ok(ProposalResult::Denied(it)) if it.index == 0));
-    assert!(matches!(collector.propose(&proposal()).await, Ok(ProposalResult::StepUpNeeded(_))));
-    assert!(matches!(collector.propose(&proposal()).await, Ok(ProposalResult::ApprovalNeeded(it)) if it.receipt.action_digest.len() == 32));
-    assert!(matches!(collector.propose(&proposal()).await, Ok(ProposalResult::Rejected(_))), "neither yes nor no is no yes");
+    assert!(
+        matches!(collector.propose(&proposal()).await, Ok(ProposalResult::Denied(it)) if it.index == 0)
+    );
+    assert!(matches!(
+        collector.propose(&proposal()).await,
+        Ok(ProposalResult::StepUpNeeded(_))
+    ));
+    assert!(
+        matches!(collector.propose(&proposal()).await, Ok(ProposalResult::ApprovalNeeded(it)) if it.receipt.action_digest.len() == 32)
+    );
+    assert!(
+        matches!(
+            collector.propose(&proposal()).await,
+            Ok(ProposalResult::Rejected(_))
+        ),
+        "neither yes nor no is no yes"
+    );
     let permit = allowed(collector.propose(&proposal()).await);
-    collector.report(permit, outcome(OutcomeStatus::Succeeded)).await.unwrap();
+    collector
+        .report(permit, outcome(OutcomeStatus::Succeeded))
+        .await
+        .unwrap();
     collector.close().await.unwrap();
     assert_eq!(world.outcomes(), [OutcomeStatus::Succeeded]);
-    let ids: HashSet<_> = world.ledger.acts().into_iter().map(|event| event.event_id).collect();
+    let ids: HashSet<_> = world
+        .ledger
+        .acts()
+        .into_iter()
+        .map(|event| event.event_id)
+        .collect();
     assert_eq!(ids.len(), 6, "every try is an event of its own");
 }
 
@@ -71,23 +122,36 @@ async fn what_was_allowed_too_late_is_cancelled_by_this_process_or_the_next() {
         let world = World::new().await;
         world.ledger.plan([None, Some(InjectedFault::Silent)]);
         let mut collector = world.collector();
-        let late = collector.propose(&proposal().within(Duration::from_millis(300))).await.unwrap_err();
+        let late = collector
+            .propose(&proposal().within(Duration::from_millis(300)))
+            .await
+            .unwrap_err();
         assert!(late.is_retryable(), "{late:?}");
         if ends {
             drop(collector);
             collector = world.collector();
         }
         collector.flush().await.unwrap();
-        assert_eq!((world.outcomes(), collector.waiting()), (vec![OutcomeStatus::Cancelled], 0));
+        assert_eq!(
+            (world.outcomes(), collector.waiting()),
+            (vec![OutcomeStatus::Cancelled], 0)
+        );
     }
 }
 
 #[tokio::test]
 async fn what_the_ledger_did_not_take_in_time_is_never_asked() {
     let world = World::new().await;
-    world.ledger.plan([None].into_iter().chain([Some(InjectedFault::NoLeader); 12]));
+    world.ledger.plan(
+        [None]
+            .into_iter()
+            .chain([Some(InjectedFault::NoLeader); 12]),
+    );
     let mut collector = world.collector();
-    collector.propose(&proposal().within(Duration::from_millis(100))).await.unwrap_err();
+    collector
+        .propose(&proposal().within(Duration::from_millis(100)))
+        .await
+        .unwrap_err();
     collector.flush().await.unwrap();
     assert_eq!((world.ledger.acts().len(), collector.waiting()), (0, 0));
     drop(allowed(collector.propose(&proposal()).await));
@@ -106,8 +170,14 @@ async fn what_was_refused_for_good_blocks_nothing() {
             collector = world.collector();
         }
         let permit = allowed(collector.propose(&proposal()).await);
-        collector.report(permit, outcome(OutcomeStatus::Failed)).await.unwrap();
-        assert_eq!((world.ledger.acts().len(), world.outcomes()), (2, vec![OutcomeStatus::Failed]));
+        collector
+            .report(permit, outcome(OutcomeStatus::Failed))
+            .await
+            .unwrap();
+        assert_eq!(
+            (world.ledger.acts().len(), world.outcomes()),
+            (2, vec![OutcomeStatus::Failed])
+        );
     }
 }
 
@@ -120,7 +190,11 @@ async fn of_what_was_allowed_before_a_crash_nobody_knows_the_outcome() {
     world.collector().recover().await.unwrap();
     assert_eq!(world.outcomes(), [OutcomeStatus::Unknown]);
     world.collector().recover().await.unwrap();
-    assert_eq!(world.outcomes(), [OutcomeStatus::Unknown], "it is said once");
+    assert_eq!(
+        world.outcomes(),
+        [OutcomeStatus::Unknown],
+        "it is said once"
+    );
 }
 
 #[tokio::test]
@@ -129,7 +203,10 @@ async fn an_outcome_is_on_the_disk_while_no_node_answers() {
     let mut collector = world.hasty_collector();
     let permit = allowed(collector.propose(&proposal()).await);
     world.ledger.plan([Some(InjectedFault::NoLeader)]);
-    collector.report(permit, outcome(OutcomeStatus::Succeeded)).await.unwrap_err();
+    collector
+        .report(permit, outcome(OutcomeStatus::Succeeded))
+        .await
+        .unwrap_err();
     drop(collector);
     world.collector().recover().await.unwrap();
     assert_eq!(world.outcomes(), [OutcomeStatus::Succeeded]);
@@ -141,8 +218,15 @@ async fn a_node_that_hangs_costs_a_second() {
     world.ledger.plan([None, Some(InjectedFault::Silent)]);
     let mut collector = world.collector();
     let permit = allowed(collector.propose(&proposal()).await);
-    collector.report(permit, outcome(OutcomeStatus::Succeeded)).await.unwrap();
-    assert_eq!((world.ledger.acts().len(), world.outcomes()), (2, vec![OutcomeStatus::Succeeded]), "the same bytes are one intent");
+    collector
+        .report(permit, outcome(OutcomeStatus::Succeeded))
+        .await
+        .unwrap();
+    assert_eq!(
+        (world.ledger.acts().len(), world.outcomes()),
+        (2, vec![OutcomeStatus::Succeeded]),
+        "the same bytes are one intent"
+    );
 }
 
 #[tokio::test]
@@ -157,22 +241,40 @@ async fn a_permit_that_is_dropped_leaves_no_intent_without_an_outcome() {
     let asked = tokio::time::timeout(Duration::from_micros(1), proposer.propose(&proposal())).await;
     assert!(asked.is_err());
     world.reached(4).await;
-    assert_eq!(world.outcomes(), [OutcomeStatus::Unknown, OutcomeStatus::Cancelled]);
+    assert_eq!(
+        world.outcomes(),
+        [OutcomeStatus::Unknown, OutcomeStatus::Cancelled]
+    );
     proposer.close().await.unwrap();
 }
 
 #[tokio::test]
 async fn an_approval_lets_the_same_action_through_also_where_a_node_does_not_tell_of_it() {
-    for told in [vec![ApprovalState::Waiting, ApprovalState::Granted], Vec::new()] {
+    for told in [
+        vec![ApprovalState::Waiting, ApprovalState::Granted],
+        Vec::new(),
+    ] {
         let world = World::new().await;
-        world.ledger.decide([Verdict::RequireApproval, Verdict::Allow]);
+        world
+            .ledger
+            .decide([Verdict::RequireApproval, Verdict::Allow]);
         world.ledger.answer(told);
         let proposer = world.proposer().unwrap();
-        let permit: Permit = allowed(proposer.propose(&proposal().waiting_for_approval(Duration::from_secs(20))).await);
+        let permit: Permit = allowed(
+            proposer
+                .propose(&proposal().waiting_for_approval(Duration::from_secs(20)))
+                .await,
+        );
         assert_eq!(permit.decided().index, 1);
-        permit.report(outcome(OutcomeStatus::Succeeded)).await.unwrap();
+        permit
+            .report(outcome(OutcomeStatus::Succeeded))
+            .await
+            .unwrap();
         proposer.close().await.unwrap();
-        assert_eq!((world.ledger.acts().len(), world.outcomes()), (3, vec![OutcomeStatus::Succeeded]));
+        assert_eq!(
+            (world.ledger.acts().len(), world.outcomes()),
+            (3, vec![OutcomeStatus::Succeeded])
+        );
     }
 }
 
@@ -180,25 +282,61 @@ async fn an_approval_lets_the_same_action_through_also_where_a_node_does_not_tel
 async fn a_lane_is_left_to_the_process_that_is_to_report() {
     let world = World::new().await;
     let proposer = world.proposer().unwrap();
-    let permit = allowed(proposer.propose(&proposal().reported_elsewhere(Duration::from_secs(600))).await);
+    let permit = allowed(
+        proposer
+            .propose(&proposal().reported_elsewhere(Duration::from_secs(600)))
+            .await,
+    );
     let id = permit.decided().event_id.clone();
     drop(permit);
     proposer.close().await.unwrap();
     assert!(world.outcomes().is_empty(), "another process has time left");
     drop(world.proposer().unwrap());
-    let lanes = |number: u32| world.directory.path().join(format!("lane-{number}")).is_dir();
-    assert!(lanes(63) && lanes(62) && !lanes(61), "the next proposer takes another lane");
-    let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "gateway".to_owned(), lane: 63 };
+    let lanes = |number: u32| {
+        world
+            .directory
+            .path()
+            .join(format!("lane-{number}"))
+            .is_dir()
+    };
+    assert!(
+        lanes(63) && lanes(62) && !lanes(61),
+        "the next proposer takes another lane"
+    );
+    let name = LaneName {
+        origin: ORIGIN.to_owned(),
+        collector_id: "gateway".to_owned(),
+        lane: 63,
+    };
     let signer = LaneSigner::new(name, Arc::new(SigningKey::from_bytes(&[5; 32])));
-    let mut collector = Collector::open(world.client.clone(), signer, &world.directory.path().join("lane-63")).unwrap();
-    collector.report_on(&id, outcome(OutcomeStatus::Succeeded)).await.unwrap();
-    assert!(matches!(collector.report_on(&id, outcome(OutcomeStatus::Failed)).await, Err(ProposeError::NotAllowed)));
+    let mut collector = Collector::open(
+        world.client.clone(),
+        signer,
+        &world.directory.path().join("lane-63"),
+    )
+    .unwrap();
+    collector
+        .report_on(&id, outcome(OutcomeStatus::Succeeded))
+        .await
+        .unwrap();
+    assert!(matches!(
+        collector
+            .report_on(&id, outcome(OutcomeStatus::Failed))
+            .await,
+        Err(ProposeError::NotAllowed)
+    ));
     assert_eq!(world.outcomes(), [OutcomeStatus::Succeeded]);
 }
 
 /// Proposes concurrently, each with its own timeout.
-async fn propose_together(proposer: &Proposer, within_ms: &[u64]) -> Vec<Result<ProposalResult<Permit>, ProposeError>> {
-    let proposals: Vec<_> = within_ms.iter().map(|within| proposal().within(Duration::from_millis(*within))).collect();
+async fn propose_together(
+    proposer: &Proposer,
+    within_ms: &[u64],
+) -> Vec<Result<ProposalResult<Permit>, ProposeError>> {
+    let proposals: Vec<_> = within_ms
+        .iter()
+        .map(|within| proposal().within(Duration::from_millis(*within)))
+        .collect();
     futures::future::join_all(proposals.iter().map(|proposal| proposer.propose(proposal))).await
 }
 
@@ -213,32 +351,59 @@ async fn running_one(world: &World) -> (Proposer, Permit) {
 async fn concurrent_proposals_and_outcomes_share_a_batch_and_each_gets_its_own_verdict() {
     let world = World::new().await;
     let (proposer, first) = running_one(&world).await;
-    world.ledger.decide([Verdict::Deny, Verdict::Allow, Verdict::StepUp]);
+    world
+        .ledger
+        .decide([Verdict::Deny, Verdict::Allow, Verdict::StepUp]);
     let reported = first.start_report(outcome(OutcomeStatus::Failed));
-    let [denied, second, step_up] = propose_together(&proposer, &[3_000; 3]).await.try_into().unwrap();
+    let [denied, second, step_up] = propose_together(&proposer, &[3_000; 3])
+        .await
+        .try_into()
+        .unwrap();
     reported.await.unwrap();
     assert!(matches!(denied, Ok(ProposalResult::Denied(it)) if it.index == 2));
     assert!(matches!(step_up, Ok(ProposalResult::StepUpNeeded(it)) if it.index == 4));
     let second = allowed(second);
-    assert_eq!((second.decided().index, &second.decided().event_id), (3, &world.ledger.acts()[3].event_id));
+    assert_eq!(
+        (second.decided().index, &second.decided().event_id),
+        (3, &world.ledger.acts()[3].event_id)
+    );
     second.report_in_background(outcome(OutcomeStatus::Succeeded));
     proposer.close().await.unwrap();
-    assert_eq!((world.ledger.batch_sizes(), world.outcomes()), (vec![1, 4, 1], vec![OutcomeStatus::Failed, OutcomeStatus::Succeeded]));
-    assert!(matches!(&world.ledger.acts()[5].body, Some(Body::ActionOutcome(it)) if it.intent_event_id == world.ledger.acts()[3].event_id));
+    assert_eq!(
+        (world.ledger.batch_sizes(), world.outcomes()),
+        (
+            vec![1, 4, 1],
+            vec![OutcomeStatus::Failed, OutcomeStatus::Succeeded]
+        )
+    );
+    assert!(
+        matches!(&world.ledger.acts()[5].body, Some(Body::ActionOutcome(it)) if it.intent_event_id == world.ledger.acts()[3].event_id)
+    );
 }
 
 #[tokio::test]
 async fn a_shared_batch_that_times_out_keeps_its_outcome_and_runs_no_call() {
     use OutcomeStatus::{Cancelled, Succeeded};
     // The ledger takes the batch and hangs, or never takes it.
-    for (fault, expected) in [(InjectedFault::Silent, vec![Succeeded, Cancelled, Cancelled]), (InjectedFault::Refused, vec![Succeeded])] {
+    for (fault, expected) in [
+        (InjectedFault::Silent, vec![Succeeded, Cancelled, Cancelled]),
+        (InjectedFault::Refused, vec![Succeeded]),
+    ] {
         let world = World::new().await;
         let (proposer, first) = running_one(&world).await;
         world.ledger.plan([Some(fault)]);
         let reported = first.start_report(outcome(Succeeded));
-        assert!(propose_together(&proposer, &[500; 2]).await.iter().all(Result::is_err));
+        assert!(
+            propose_together(&proposer, &[500; 2])
+                .await
+                .iter()
+                .all(Result::is_err)
+        );
         reported.await.unwrap();
-        assert_eq!((world.outcomes(), world.ledger.acts().len()), (expected.clone(), 2 * expected.len()));
+        assert_eq!(
+            (world.outcomes(), world.ledger.acts().len()),
+            (expected.clone(), 2 * expected.len())
+        );
         assert_eq!(proposer.waiting_outcomes(), 0);
     }
 }
@@ -249,14 +414,27 @@ async fn a_caller_that_leaves_a_shared_batch_is_cancelled_and_the_other_is_not()
     let (proposer, first) = running_one(&world).await;
     world.ledger.plan([Some(InjectedFault::Silent)]);
     let asked = proposal().within(Duration::from_secs(20));
-    let (left, stayed) = tokio::join!(tokio::time::timeout(Duration::from_millis(200), proposer.propose(&asked)), proposer.propose(&asked));
+    let (left, stayed) = tokio::join!(
+        tokio::time::timeout(Duration::from_millis(200), proposer.propose(&asked)),
+        proposer.propose(&asked)
+    );
     assert!(left.is_err());
-    allowed(stayed).report(outcome(OutcomeStatus::Succeeded)).await.unwrap();
+    allowed(stayed)
+        .report(outcome(OutcomeStatus::Succeeded))
+        .await
+        .unwrap();
     first.report(outcome(OutcomeStatus::Failed)).await.unwrap();
     proposer.close().await.unwrap();
     let mut outcomes = world.outcomes();
     outcomes.sort();
-    assert_eq!(outcomes, [OutcomeStatus::Succeeded, OutcomeStatus::Failed, OutcomeStatus::Cancelled]);
+    assert_eq!(
+        outcomes,
+        [
+            OutcomeStatus::Succeeded,
+            OutcomeStatus::Failed,
+            OutcomeStatus::Cancelled
+        ]
+    );
     assert_eq!(world.ledger.batch_sizes()[..2], [1, 2]);
 }
 
@@ -266,7 +444,14 @@ async fn the_events_of_a_batch_beyond_the_quota_are_sent_one_by_one() {
     let (proposer, first) = running_one(&world).await;
     world.ledger.plan([Some(InjectedFault::BeyondQuota)]);
     let reported = first.start_report(outcome(OutcomeStatus::Succeeded));
-    let _running: Vec<_> = propose_together(&proposer, &[20_000; 2]).await.into_iter().map(allowed).collect();
+    let _running: Vec<_> = propose_together(&proposer, &[20_000; 2])
+        .await
+        .into_iter()
+        .map(allowed)
+        .collect();
     reported.await.unwrap();
-    assert_eq!((world.ledger.batch_sizes(), world.outcomes()), (vec![1; 4], vec![OutcomeStatus::Succeeded]));
+    assert_eq!(
+        (world.ledger.batch_sizes(), world.outcomes()),
+        (vec![1; 4], vec![OutcomeStatus::Succeeded])
+    );
 }

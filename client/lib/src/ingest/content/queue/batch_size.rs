@@ -1,4 +1,5 @@
-//! Fits the size of uploads to the link, so that a slow one neither times out nor holds up the verdicts that share it.
+//! Fits the size of uploads to the link, so that a slow one neither times out nor holds up the
+//! verdicts that share it.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ const BYTES_MIN: u64 = 32 << 10;
 const BYTES_INITIAL: u64 = 256 << 10;
 /// How long a batch should take.
 const TARGET: Duration = Duration::from_secs(2);
-/// An attempt times out only on a link that is slower than this. A silent one is closed earlier, by the connection's keep-alive.
+/// An attempt times out only on a link that is slower than this. A silent one is closed earlier, by
+/// the connection's keep-alive.
 const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 
 /// The most bytes that the next batch takes. A larger payload goes alone.
@@ -39,7 +41,10 @@ impl BatchSize {
 /// Extends a client's timeouts by the time that a batch may take to send.
 pub(super) fn retry_policy(usual: RetryPolicy, bytes: u64) -> RetryPolicy {
     let sending = Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
-    RetryPolicy { within: usual.within + sending, attempt: usual.attempt + sending }
+    RetryPolicy {
+        within: usual.within + sending,
+        attempt: usual.attempt + sending,
+    }
 }
 
 #[cfg(test)]
@@ -62,7 +67,10 @@ mod tests {
         for bytes_per_second in [250_000, 100_000_000, 30_000, 100_000_000] {
             let took = settled(&mut size, bytes_per_second);
             assert!(took <= TARGET, "{bytes_per_second}: {took:?}");
-            assert!(took >= TARGET / 2 || size.bytes() == PAYLOAD_BATCH_BYTES_MAX as u64, "{bytes_per_second}: {took:?}");
+            assert!(
+                took >= TARGET / 2 || size.bytes() == PAYLOAD_BATCH_BYTES_MAX as u64,
+                "{bytes_per_second}: {took:?}"
+            );
         }
     }
 }

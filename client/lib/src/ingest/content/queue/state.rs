@@ -35,7 +35,13 @@ pub(super) struct QueuedPayload {
 
 impl QueuedPayload {
     pub(super) fn new(caller: String, digest: Vec<u8>, bytes: usize, index: Option<u64>) -> Self {
-        Self { caller, digest, bytes: (bytes as u64).max(ROOM_BYTES_MIN), index, is_in_reserve: false }
+        Self {
+            caller,
+            digest,
+            bytes: (bytes as u64).max(ROOM_BYTES_MIN),
+            index,
+            is_in_reserve: false,
+        }
     }
 }
 
@@ -74,15 +80,27 @@ impl QueueState {
             scheduled: BTreeSet::new(),
             room: Shares::new(bytes, callers),
             reserve: Shares::new((bytes / 8).max(4 * PAYLOAD_BYTES_MAX as u64), callers),
-            quota: HourlyQuota { hour: current_hour(), limit: QUOTA_BYTES_DEFAULT, callers, shares, used_elsewhere: 0 },
+            quota: HourlyQuota {
+                hour: current_hour(),
+                limit: QUOTA_BYTES_DEFAULT,
+                callers,
+                shares,
+                used_elsewhere: 0,
+            },
             counters: ContentStats::default(),
         }
     }
 
-    /// Adds a payload if its caller has room, and only then stores it. One with an entry needs approval, and may use the reserve.
-    pub(super) fn try_insert(&mut self, mut payload: QueuedPayload, store: impl FnOnce() -> RecordId) -> Result<(), DropReason> {
+    /// Adds a payload if its caller has room, and only then stores it. One with an entry needs
+    /// approval, and may use the reserve.
+    pub(super) fn try_insert(
+        &mut self,
+        mut payload: QueuedPayload,
+        store: impl FnOnce() -> RecordId,
+    ) -> Result<(), DropReason> {
         if !self.room.try_take(&payload.caller, payload.bytes) {
-            payload.is_in_reserve = payload.index.is_some() && self.reserve.try_take(&payload.caller, payload.bytes);
+            payload.is_in_reserve =
+                payload.index.is_some() && self.reserve.try_take(&payload.caller, payload.bytes);
             if !payload.is_in_reserve {
                 return Err(self.count_dropped(DropReason::QueueFull));
             }
@@ -101,13 +119,22 @@ impl QueueState {
             Some(_) => self.scheduled.insert((priority, id)),
             None => self.unclaimed.insert(id),
         };
-        self.by_digest.entry(payload.digest.clone()).or_default().push(id);
+        self.by_digest
+            .entry(payload.digest.clone())
+            .or_default()
+            .push(id);
         self.payloads.insert(id, payload);
     }
 
     pub(super) fn remove(&mut self, id: RecordId) {
-        let Some(payload) = self.payloads.remove(&id) else { return };
-        let shares = if payload.is_in_reserve { &mut self.reserve } else { &mut self.room };
+        let Some(payload) = self.payloads.remove(&id) else {
+            return;
+        };
+        let shares = if payload.is_in_reserve {
+            &mut self.reserve
+        } else {
+            &mut self.room
+        };
         shares.release(&payload.caller, payload.bytes);
         self.unclaimed.remove(&id);
         self.scheduled.remove(&(Priority::Approval, id));
@@ -128,14 +155,19 @@ impl QueueState {
         self.unclaimed.range(..end).copied().collect()
     }
 
-    /// Returns a payload with this digest and without an entry, which the caller must schedule or remove.
+    /// Returns a payload with this digest and without an entry, which the caller must schedule or
+    /// remove.
     pub(super) fn take_unclaimed(&mut self, digest: &[u8]) -> Option<RecordId> {
         let id = self.find_unclaimed(digest)?;
         self.unclaimed.take(&id)
     }
 
     fn find_unclaimed(&self, digest: &[u8]) -> Option<RecordId> {
-        self.by_digest.get(digest)?.iter().rfind(|id| self.unclaimed.contains(id)).copied()
+        self.by_digest
+            .get(digest)?
+            .iter()
+            .rfind(|id| self.unclaimed.contains(id))
+            .copied()
     }
 
     pub(super) fn schedule(&mut self, id: RecordId, index: u64, priority: Priority) {
@@ -150,18 +182,37 @@ impl QueueState {
     }
 
     pub(super) fn is_scheduled(&self, digest: &[u8], index: u64) -> bool {
-        self.by_digest.get(digest).into_iter().flatten().any(|id| self.payloads.get(id).is_some_and(|it| it.index == Some(index)))
+        self.by_digest.get(digest).into_iter().flatten().any(|id| {
+            self.payloads
+                .get(id)
+                .is_some_and(|it| it.index == Some(index))
+        })
     }
 
     pub(super) fn is_flushed(&self) -> bool {
         self.scheduled.is_empty()
     }
 
-    /// Returns the oldest scheduled payloads with their entries, as many as one request takes, and whether more are scheduled.
-    pub(super) fn next_batch(&self, priority: Priority, bytes_max: u64) -> (Vec<(RecordId, u64)>, bool) {
+    /// Returns the oldest scheduled payloads with their entries, as many as one request takes, and
+    /// whether more are scheduled.
+    pub(super) fn next_batch(
+        &self,
+        priority: Priority,
+        bytes_max: u64,
+    ) -> (Vec<(RecordId, u64)>, bool) {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        for (_, id) in self.scheduled.range((priority, RecordId(0))..=(priority, RecordId(u64::MAX))) {
-            let Some(QueuedPayload { index: Some(index), bytes: size, .. }) = self.payloads.get(id) else { continue };
+        for (_, id) in self
+            .scheduled
+            .range((priority, RecordId(0))..=(priority, RecordId(u64::MAX)))
+        {
+            let Some(QueuedPayload {
+                index: Some(index),
+                bytes: size,
+                ..
+            }) = self.payloads.get(id)
+            else {
+                continue;
+            };
             bytes += size;
             if batch.len() == PAYLOAD_BATCH_MAX || (bytes > bytes_max && !batch.is_empty()) {
                 return (batch, true);
@@ -171,21 +222,38 @@ impl QueueState {
         (batch, false)
     }
 
-    /// Charges a commitment to the quota of the caller that queued its content, or else of `caller`.
+    /// Charges a commitment to the quota of the caller that queued its content, or else of
+    /// `caller`.
     pub(super) fn try_charge(&mut self, commitment: &v1::Commitment, caller: &str) -> bool {
-        let queued = self.find_unclaimed(&commitment.digest).and_then(|id| self.payloads.get(&id));
+        let queued = self
+            .find_unclaimed(&commitment.digest)
+            .and_then(|id| self.payloads.get(&id));
         self.quota.renew();
-        commitment.size_bytes == 0 || self.quota.shares.try_take(queued.map_or(caller, |it| &it.caller), commitment.size_bytes)
+        commitment.size_bytes == 0
+            || self.quota.shares.try_take(
+                queued.map_or(caller, |it| &it.caller),
+                commitment.size_bytes,
+            )
     }
 
     pub(super) fn note_quota(&mut self, head: &v1::GetCollectorHeadResponse) {
         // Nodes of the first release do not send it.
-        let Some(registration) = &head.registration else { return };
+        let Some(registration) = &head.registration else {
+            return;
+        };
         self.quota.renew();
-        let limit = Some(registration.payload_bytes_per_hour).filter(|limit| *limit > 0).unwrap_or(QUOTA_BYTES_DEFAULT);
-        let counted = head.payload_bytes_used.saturating_sub(self.quota.shares.total());
+        let limit = Some(registration.payload_bytes_per_hour)
+            .filter(|limit| *limit > 0)
+            .unwrap_or(QUOTA_BYTES_DEFAULT);
+        let counted = head
+            .payload_bytes_used
+            .saturating_sub(self.quota.shares.total());
         // A node that does not report the use says 0, which must not undo what a refusal has shown.
-        let used_elsewhere = if head.payload_bytes_used == 0 && head.apply_version == 0 { self.quota.used_elsewhere } else { counted };
+        let used_elsewhere = if head.payload_bytes_used == 0 && head.apply_version == 0 {
+            self.quota.used_elsewhere
+        } else {
+            counted
+        };
         self.quota.set(limit, used_elsewhere);
     }
 
@@ -215,13 +283,15 @@ impl QueueState {
 impl HourlyQuota {
     fn renew(&mut self) {
         if self.hour != current_hour() {
-            (self.hour, self.used_elsewhere, self.shares) = (current_hour(), 0, Shares::new(self.limit, self.callers));
+            (self.hour, self.used_elsewhere, self.shares) =
+                (current_hour(), 0, Shares::new(self.limit, self.callers));
         }
     }
 
     fn set(&mut self, limit: u64, used_elsewhere: u64) {
         (self.limit, self.used_elsewhere) = (limit, used_elsewhere);
-        self.shares.set_capacity(limit.saturating_sub(used_elsewhere));
+        self.shares
+            .set_capacity(limit.saturating_sub(used_elsewhere));
     }
 }
 

@@ -5,10 +5,24 @@ use crate::{Endpoint, Profile, RetryPolicy};
 
 fn open(directory: &Path) -> ContentQueue {
     let endpoints = vec![Endpoint::parse("http://127.0.0.1:1").unwrap()];
-    let profile =
-        Profile { path: directory.join("profile.toml"), origin: "example".to_owned(), endpoints, policy: "unused".into(), tls: None };
-    let limits = ContentLimits { bytes: 2 << 10, ..ContentLimits::default() };
-    ContentQueue::open(&Client::connect(&profile, RetryPolicy::default()).unwrap(), "gateway", directory, limits).unwrap()
+    let profile = Profile {
+        path: directory.join("profile.toml"),
+        origin: "example".to_owned(),
+        endpoints,
+        policy: "unused".into(),
+        tls: None,
+    };
+    let limits = ContentLimits {
+        bytes: 2 << 10,
+        ..ContentLimits::default()
+    };
+    ContentQueue::open(
+        &Client::connect(&profile, RetryPolicy::default()).unwrap(),
+        "gateway",
+        directory,
+        limits,
+    )
+    .unwrap()
 }
 
 fn content(number: u8) -> Content {
@@ -16,27 +30,51 @@ fn content(number: u8) -> Content {
 }
 
 fn event(commitment: v1::Commitment) -> Bytes {
-    v1::Event { payloads: vec![commitment], ..Default::default() }.encode_to_vec().into()
+    v1::Event {
+        payloads: vec![commitment],
+        ..Default::default()
+    }
+    .encode_to_vec()
+    .into()
 }
 
 fn receipt(first_index: u64, rejection: i32) -> v1::AppendResponse {
-    v1::AppendResponse { first_index, events: vec![v1::EventReceipt { rejection, ..Default::default() }], ..Default::default() }
+    v1::AppendResponse {
+        first_index,
+        events: vec![v1::EventReceipt {
+            rejection,
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
 }
 
 fn scheduled(queue: &ContentQueue, priority: Priority) -> Vec<u64> {
-    queue.shared.state().next_batch(priority, u64::MAX).0.into_iter().map(|(_, index)| index).collect()
+    queue
+        .shared
+        .state()
+        .next_batch(priority, u64::MAX)
+        .0
+        .into_iter()
+        .map(|(_, index)| index)
+        .collect()
 }
 
 #[tokio::test]
 async fn a_full_queue_drops_content_but_has_room_for_an_approver() {
     let directory = tempfile::tempdir().unwrap();
     let queue = open(directory.path());
-    let reasons = [1, 2, 3].map(|number| DroppedPayload::of(&queue.push("a", content(number))).map(|dropped| dropped.reason));
+    let reasons = [1, 2, 3].map(|number| {
+        DroppedPayload::of(&queue.push("a", content(number))).map(|dropped| dropped.reason)
+    });
     assert_eq!(reasons, [None, None, Some(DropReason::QueueFull)]);
     for _ in 0..2 {
         queue.push_for_approval("a", &content(3), 7);
     }
-    assert_eq!((scheduled(&queue, Priority::Approval), queue.stats().dropped), (vec![7], [(DropReason::QueueFull, 1)].into()));
+    assert_eq!(
+        (scheduled(&queue, Priority::Approval), queue.stats().dropped),
+        (vec![7], [(DropReason::QueueFull, 1)].into())
+    );
 }
 
 #[tokio::test]
@@ -49,15 +87,26 @@ async fn content_without_an_entry_is_destroyed_and_the_rest_is_scheduled() {
     queue.discard_unclaimed(early);
     assert_eq!(queue.stats().waiting, 2);
     queue.discard_unclaimed(queue.mark());
-    assert_eq!((queue.stats().waiting, scheduled(&queue, Priority::Normal)), (1, vec![5]));
+    assert_eq!(
+        (queue.stats().waiting, scheduled(&queue, Priority::Normal)),
+        (1, vec![5])
+    );
 }
 
 #[tokio::test]
 async fn the_quota_counts_what_earlier_processes_used() {
     let directory = tempfile::tempdir().unwrap();
     let queue = open(directory.path());
-    let registration = Some(v1::RegisterCollector { payload_bytes_per_hour: 1_700, ..Default::default() });
-    queue.note_quota(&v1::GetCollectorHeadResponse { registration, payload_bytes_used: 1_000, apply_version: 3, ..Default::default() });
+    let registration = Some(v1::RegisterCollector {
+        payload_bytes_per_hour: 1_700,
+        ..Default::default()
+    });
+    queue.note_quota(&v1::GetCollectorHeadResponse {
+        registration,
+        payload_bytes_used: 1_000,
+        apply_version: 3,
+        ..Default::default()
+    });
     let admitted = [1, 2].map(|number| {
         let mut event = event(content(number).commitment);
         queue.admit(&mut event, "a");

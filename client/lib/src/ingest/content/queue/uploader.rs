@@ -17,7 +17,8 @@ use crate::{
     ingest::{content::sealed_store::RecordId, payload::PayloadUpload},
 };
 
-/// How long content waits for a fuller batch. Each batch costs every node a sync, which competes with those that verdicts wait for.
+/// How long content waits for a fuller batch. Each batch costs every node a sync, which competes
+/// with those that verdicts wait for.
 const LINGER: Duration = Duration::from_millis(200);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 const QUOTA_INTERVAL: Duration = Duration::from_secs(30);
@@ -53,14 +54,31 @@ pub(super) async fn upload(queue: Arc<SharedQueue>, priority: Priority) {
 }
 
 /// Returns an error if any payload stays in the queue.
-async fn upload_batch(queue: &SharedQueue, batch: Vec<(RecordId, u64)>, size: &mut BatchSize) -> Result<(), String> {
-    let records = queue.store.read(batch.iter().map(|(id, _)| *id).collect()).await;
+async fn upload_batch(
+    queue: &SharedQueue,
+    batch: Vec<(RecordId, u64)>,
+    size: &mut BatchSize,
+) -> Result<(), String> {
+    let records = queue
+        .store
+        .read(batch.iter().map(|(id, _)| *id).collect())
+        .await;
     let (mut sent, mut uploads) = (Vec::new(), Vec::new());
     for ((id, index), record) in batch.into_iter().zip(records) {
         match record.and_then(|record| Ok(ContentRecord::decode(record.as_slice())?)) {
-            Ok(ContentRecord { digest, salt, content, .. }) => {
+            Ok(ContentRecord {
+                digest,
+                salt,
+                content,
+                ..
+            }) => {
                 sent.push((id, index));
-                uploads.push(PayloadUpload { index, digest, salt, content });
+                uploads.push(PayloadUpload {
+                    index,
+                    digest,
+                    salt,
+                    content,
+                });
             }
             Err(error) => {
                 tracing::error!(index, %error, "a payload is lost");
@@ -74,8 +92,18 @@ async fn upload_batch(queue: &SharedQueue, batch: Vec<(RecordId, u64)>, size: &m
         return Ok(());
     }
 
-    let (bytes, began) = (uploads.iter().map(|upload| upload.content.len() as u64).sum(), Instant::now());
-    let results = queue.client.with_retry(retry_policy(queue.client.retry(), bytes)).put_payloads(&queue.collector_id, uploads).await;
+    let (bytes, began) = (
+        uploads
+            .iter()
+            .map(|upload| upload.content.len() as u64)
+            .sum(),
+        Instant::now(),
+    );
+    let results = queue
+        .client
+        .with_retry(retry_policy(queue.client.retry(), bytes))
+        .put_payloads(&queue.collector_id, uploads)
+        .await;
     size.observe(bytes, began.elapsed());
 
     let results = results.map_err(|error| error.to_string())?;
@@ -83,8 +111,14 @@ async fn upload_batch(queue: &SharedQueue, batch: Vec<(RecordId, u64)>, size: &m
     for ((id, index), result) in sent.into_iter().zip(results) {
         match result {
             Ok(()) => state.counters().delivered += 1,
-            // Disks fill together, and are freed again. Meanwhile the content waits for as long as the queue has room.
-            Err(error) if error.is_retryable() || error.refusal().is_some_and(|refusal| refusal.reason == Reason::PayloadStoreFull) => {
+            // Disks fill together, and are freed again. Meanwhile the content waits for as long as
+            // the queue has room.
+            Err(error)
+                if error.is_retryable()
+                    || error
+                        .refusal()
+                        .is_some_and(|refusal| refusal.reason == Reason::PayloadStoreFull) =>
+            {
                 outcome = Err(error.to_string());
                 continue;
             }
@@ -105,7 +139,10 @@ pub(super) async fn follow_quota(queue: Arc<SharedQueue>) {
         let mark = queue.mark();
         if read_at != Some(mark) {
             let call = |link: Link| {
-                let request = v1::GetCollectorHeadRequest { collector_id: queue.collector_id.clone(), lane: 0 };
+                let request = v1::GetCollectorHeadRequest {
+                    collector_id: queue.collector_id.clone(),
+                    lane: 0,
+                };
                 async move { link.ingest_api().get_collector_head(request).await }
             };
             match queue.client.call(call).await {

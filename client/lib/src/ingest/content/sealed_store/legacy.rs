@@ -8,7 +8,8 @@ use super::{RecordId, SealingKey, record::Record};
 
 const NO_TAG: u64 = u64::MAX;
 
-/// Returns the records of a segment. What follows an impossible length counts as one damaged record, unless it is blank.
+/// Returns the records of a segment. What follows an impossible length counts as one damaged
+/// record, unless it is blank.
 pub(super) fn records(mut segment: &[u8]) -> Vec<Record> {
     let mut records = Vec::new();
     while let Some((record, rest)) = split_record(segment) {
@@ -23,7 +24,9 @@ pub(super) fn records(mut segment: &[u8]) -> Vec<Record> {
 }
 
 fn split_record(bytes: &[u8]) -> Option<(Record, &[u8])> {
-    let (length, rest) = bytes.split_first_chunk().filter(|(length, _)| **length != [0; 4])?;
+    let (length, rest) = bytes
+        .split_first_chunk()
+        .filter(|(length, _)| **length != [0; 4])?;
     let (id, rest) = rest.split_first_chunk()?;
     let (tag, rest) = rest.split_first_chunk()?;
     let (key, rest) = rest.split_first_chunk::<32>()?;
@@ -32,7 +35,17 @@ fn split_record(bytes: &[u8]) -> Option<(Record, &[u8])> {
         return Some((Record::Removed, rest));
     }
 
-    let (id, tag) = (RecordId(u64::from_be_bytes(*id)), Some(u64::from_be_bytes(*tag)).filter(|tag| *tag != NO_TAG));
+    let (id, tag) = (
+        RecordId(u64::from_be_bytes(*id)),
+        Some(u64::from_be_bytes(*tag)).filter(|tag| *tag != NO_TAG),
+    );
     let plaintext = SealingKey::from_bytes(key)?.open(ciphertext.to_vec());
-    Some((plaintext.map_or(Record::Damaged, |plaintext| Record::Intact { id, tag, plaintext }), rest))
+    Some((
+        plaintext.map_or(Record::Damaged, |plaintext| Record::Intact {
+            id,
+            tag,
+            plaintext,
+        }),
+        rest,
+    ))
 }

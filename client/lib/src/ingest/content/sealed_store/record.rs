@@ -4,8 +4,8 @@
 //! record = length (4 bytes) | id (8) | CRC-32 (4) | tag (8) | CRC-32 (4) | key (32) | ciphertext (length)
 //! ```
 //!
-//! The first checksum covers the record's offset too, so a reader finds the next record after any damage. The cipher authenticates the
-//! rest.
+//! The first checksum covers the record's offset too, so a reader finds the next record after any
+//! damage. The cipher authenticates the rest.
 
 use std::io;
 
@@ -20,15 +20,30 @@ const NO_TAG: u64 = u64::MAX;
 
 /// A record as it is read.
 pub(super) enum Record {
-    Intact { id: RecordId, tag: Option<u64>, plaintext: Vec<u8> },
+    Intact {
+        id: RecordId,
+        tag: Option<u64>,
+        plaintext: Vec<u8>,
+    },
     Removed,
     Damaged,
 }
 
 /// Encrypts a record for an offset.
-pub(super) fn encode(offset: u64, id: RecordId, tag: Option<u64>, mut plaintext: Vec<u8>) -> io::Result<Vec<u8>> {
+pub(super) fn encode(
+    offset: u64,
+    id: RecordId,
+    tag: Option<u64>,
+    mut plaintext: Vec<u8>,
+) -> io::Result<Vec<u8>> {
     let key = SealingKey::seal(&mut plaintext)?;
-    Ok([&frame(offset, plaintext.len(), id)?[..], &encode_tag(tag), key.as_bytes(), &plaintext].concat())
+    Ok([
+        &frame(offset, plaintext.len(), id)?[..],
+        &encode_tag(tag),
+        key.as_bytes(),
+        &plaintext,
+    ]
+    .concat())
 }
 
 pub(super) fn encode_tag(tag: Option<u64>) -> Vec<u8> {
@@ -36,18 +51,36 @@ pub(super) fn encode_tag(tag: Option<u64>) -> Vec<u8> {
     [&tag[..], &crc32fast::hash(&tag).to_be_bytes()].concat()
 }
 
-/// Returns a removed record of `bytes` in all, which overwrites whatever key a damaged one holds. `None` if no record is so short.
+/// Returns a removed record of `bytes` in all, which overwrites whatever key a damaged one holds.
+/// `None` if no record is so short.
 pub(super) fn filler(offset: u64, bytes: usize) -> io::Result<Option<Vec<u8>>> {
-    let Some(length) = bytes.checked_sub(HEADER_BYTES) else { return Ok(None) };
-    Ok(Some([&frame(offset, length, RecordId(0))?[..], &encode_tag(None), &DESTROYED_KEY, &vec![0; length]].concat()))
+    let Some(length) = bytes.checked_sub(HEADER_BYTES) else {
+        return Ok(None);
+    };
+    Ok(Some(
+        [
+            &frame(offset, length, RecordId(0))?[..],
+            &encode_tag(None),
+            &DESTROYED_KEY,
+            &vec![0; length],
+        ]
+        .concat(),
+    ))
 }
 
-/// Reads the record at the start of `bytes`, and returns its size too. Damage reaches to the next intact frame.
+/// Reads the record at the start of `bytes`, and returns its size too. Damage reaches to the next
+/// intact frame.
 pub(super) fn decode(offset: u64, bytes: &[u8]) -> (Record, usize) {
-    let framed = parse_frame(offset, bytes).and_then(|(length, id)| Some((bytes.get(..HEADER_BYTES + length)?, id)));
+    let framed = parse_frame(offset, bytes)
+        .and_then(|(length, id)| Some((bytes.get(..HEADER_BYTES + length)?, id)));
     let Some((record, id)) = framed else {
-        let is_frame = |skipped: &usize| parse_frame(offset + *skipped as u64, bytes.split_at(*skipped).1).is_some();
-        return (Record::Damaged, (1..bytes.len()).find(is_frame).unwrap_or(bytes.len()));
+        let is_frame = |skipped: &usize| {
+            parse_frame(offset + *skipped as u64, bytes.split_at(*skipped).1).is_some()
+        };
+        return (
+            Record::Damaged,
+            (1..bytes.len()).find(is_frame).unwrap_or(bytes.len()),
+        );
     };
     (open(id, record).unwrap_or(Record::Damaged), record.len())
 }
@@ -66,13 +99,22 @@ fn open(id: RecordId, record: &[u8]) -> Option<Record> {
 }
 
 fn frame(offset: u64, length: usize, id: RecordId) -> io::Result<Vec<u8>> {
-    let fields = [&u32::try_from(length).map_err(io::Error::other)?.to_be_bytes()[..], &id.0.to_be_bytes()].concat();
+    let fields = [
+        &u32::try_from(length)
+            .map_err(io::Error::other)?
+            .to_be_bytes()[..],
+        &id.0.to_be_bytes(),
+    ]
+    .concat();
     Ok([&fields[..], &checksum(offset, &fields)].concat())
 }
 
 fn parse_frame(offset: u64, bytes: &[u8]) -> Option<(usize, RecordId)> {
     let (fields, rest) = bytes.split_first_chunk::<12>()?;
-    let (length, id) = (u32::from_be_bytes(*fields.first_chunk()?), u64::from_be_bytes(*fields.last_chunk()?));
+    let (length, id) = (
+        u32::from_be_bytes(*fields.first_chunk()?),
+        u64::from_be_bytes(*fields.last_chunk()?),
+    );
     (checksum(offset, fields) == *rest.first_chunk()?).then_some((length as usize, RecordId(id)))
 }
 

@@ -31,7 +31,8 @@ pub(super) struct Segments {
     records: BTreeMap<RecordId, Location>,
     /// The segment that is appended to. No process appends to another's, whose end may be torn.
     current: u64,
-    /// Records that were added since the last tick, and those that were added before it and are not synced.
+    /// Records that were added since the last tick, and those that were added before it and are not
+    /// synced.
     fresh: BTreeSet<RecordId>,
     unsynced: BTreeSet<RecordId>,
     /// Records whose removal failed.
@@ -60,8 +61,14 @@ struct Location {
 
 impl Segments {
     /// Returns the segments, and the next free id.
-    pub(super) fn open(directory: &Path, mut found: impl FnMut(RecordId, Option<u64>, Vec<u8>)) -> io::Result<(Self, RecordId)> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    pub(super) fn open(
+        directory: &Path,
+        mut found: impl FnMut(RecordId, Option<u64>, Vec<u8>),
+    ) -> io::Result<(Self, RecordId)> {
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)?;
         let lock = FileLock::try_acquire(&directory.join("lock"))?;
         let numbers = list(directory, SUFFIX)?;
         let mut store = Self {
@@ -83,17 +90,32 @@ impl Segments {
             store.load(number, &mut found)?;
         }
         for number in list(directory, LEGACY_SUFFIX)? {
-            store.migrate(&directory.join(format!("{number}{LEGACY_SUFFIX}")), &mut found)?;
+            store.migrate(
+                &directory.join(format!("{number}{LEGACY_SUFFIX}")),
+                &mut found,
+            )?;
         }
 
         let next_id = RecordId(store.records.last_key_value().map_or(1, |(id, _)| id.0 + 1));
         Ok((store, next_id))
     }
 
-    fn load(&mut self, number: u64, found: &mut impl FnMut(RecordId, Option<u64>, Vec<u8>)) -> io::Result<()> {
+    fn load(
+        &mut self,
+        number: u64,
+        found: &mut impl FnMut(RecordId, Option<u64>, Vec<u8>),
+    ) -> io::Result<()> {
         let path = self.path(number);
-        let (file, content) = (File::options().read(true).write(true).open(&path)?, Zeroizing::new(fs::read(&path)?));
-        let mut segment = Segment { length: content.len() as u64, file, records: 0, is_dirty: true };
+        let (file, content) = (
+            File::options().read(true).write(true).open(&path)?,
+            Zeroizing::new(fs::read(&path)?),
+        );
+        let mut segment = Segment {
+            length: content.len() as u64,
+            file,
+            records: 0,
+            is_dirty: true,
+        };
 
         let mut rest = content.as_slice();
         while !rest.is_empty() {
@@ -104,7 +126,14 @@ impl Segments {
             match record {
                 Record::Intact { id, tag, plaintext } => {
                     found(id, tag, plaintext);
-                    self.records.insert(id, Location { segment: number, offset, bytes });
+                    self.records.insert(
+                        id,
+                        Location {
+                            segment: number,
+                            offset,
+                            bytes,
+                        },
+                    );
                     segment.records += 1;
                 }
                 Record::Removed => (),
@@ -119,8 +148,13 @@ impl Segments {
         self.delete_if_unused(number)
     }
 
-    /// Copies the records of release 0.3.0, and then destroys their file. After a crash in between, the copies count.
-    fn migrate(&mut self, path: &Path, found: &mut impl FnMut(RecordId, Option<u64>, Vec<u8>)) -> io::Result<()> {
+    /// Copies the records of release 0.3.0, and then destroys their file. After a crash in between,
+    /// the copies count.
+    fn migrate(
+        &mut self,
+        path: &Path,
+        found: &mut impl FnMut(RecordId, Option<u64>, Vec<u8>),
+    ) -> io::Result<()> {
         let content = Zeroizing::new(fs::read(path)?);
         for record in legacy::records(&content) {
             match record {
@@ -149,14 +183,36 @@ impl Segments {
         self.damaged_on_opening + self.unreadable.len() as u64
     }
 
-    pub(super) fn put(&mut self, id: RecordId, tag: Option<u64>, plaintext: Vec<u8>) -> io::Result<()> {
-        if self.segments.get(&self.current).is_some_and(|segment| segment.length >= SEGMENT_BYTES) {
+    pub(super) fn put(
+        &mut self,
+        id: RecordId,
+        tag: Option<u64>,
+        plaintext: Vec<u8>,
+    ) -> io::Result<()> {
+        if self
+            .segments
+            .get(&self.current)
+            .is_some_and(|segment| segment.length >= SEGMENT_BYTES)
+        {
             self.current += 1;
             self.delete_if_unused(self.current - 1)?;
         }
         if !self.segments.contains_key(&self.current) {
-            let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(self.path(self.current))?;
-            self.segments.insert(self.current, Segment { file, length: 0, records: 0, is_dirty: true });
+            let file = File::options()
+                .read(true)
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(self.path(self.current))?;
+            self.segments.insert(
+                self.current,
+                Segment {
+                    file,
+                    length: 0,
+                    records: 0,
+                    is_dirty: true,
+                },
+            );
             self.has_new_files = true;
         }
         let segment = self.segments.get_mut(&self.current).ok_or_else(missing)?;
@@ -168,31 +224,50 @@ impl Segments {
         }
         (segment.length, segment.is_dirty) = (offset + bytes.len() as u64, true);
         segment.records += 1;
-        self.records.insert(id, Location { segment: self.current, offset, bytes: bytes.len() });
+        self.records.insert(
+            id,
+            Location {
+                segment: self.current,
+                offset,
+                bytes: bytes.len(),
+            },
+        );
         self.fresh.insert(id);
         Ok(())
     }
 
     pub(super) fn tag(&mut self, id: RecordId, tag: u64) -> io::Result<()> {
-        let Some(&location) = self.records.get(&id) else { return Ok(()) };
+        let Some(&location) = self.records.get(&id) else {
+            return Ok(());
+        };
         self.fresh.insert(id);
         self.overwrite(location, TAG_OFFSET, &record::encode_tag(Some(tag)))
     }
 
     pub(super) fn remove(&mut self, id: RecordId) -> io::Result<()> {
-        let Some(&location) = self.records.get(&id) else { return Ok(()) };
-        self.overwrite(location, KEY_OFFSET, &DESTROYED_KEY).inspect_err(|_| self.to_remove.push(id))?;
+        let Some(&location) = self.records.get(&id) else {
+            return Ok(());
+        };
+        self.overwrite(location, KEY_OFFSET, &DESTROYED_KEY)
+            .inspect_err(|_| self.to_remove.push(id))?;
         self.records.remove(&id);
         self.fresh.remove(&id);
         self.unsynced.remove(&id);
-        self.segments.get_mut(&location.segment).ok_or_else(missing)?.records -= 1;
+        self.segments
+            .get_mut(&location.segment)
+            .ok_or_else(missing)?
+            .records -= 1;
         self.delete_if_unused(location.segment)
     }
 
     pub(super) fn read(&mut self, id: RecordId) -> io::Result<Vec<u8>> {
         let location = *self.records.get(&id).ok_or_else(missing)?;
         let mut bytes = Zeroizing::new(vec![0; location.bytes]);
-        self.segments.get(&location.segment).ok_or_else(missing)?.file.read_exact_at(&mut bytes, location.offset)?;
+        self.segments
+            .get(&location.segment)
+            .ok_or_else(missing)?
+            .file
+            .read_exact_at(&mut bytes, location.offset)?;
 
         if let (Record::Intact { plaintext, .. }, _) = record::decode(location.offset, &bytes) {
             return Ok(plaintext);
@@ -200,16 +275,27 @@ impl Segments {
         if self.unreadable.insert(id) {
             tracing::error!(path = %self.path(location.segment).display(), "a record is damaged, and its content is lost");
         }
-        Err(io::Error::new(io::ErrorKind::InvalidData, "the record is damaged"))
+        Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the record is damaged",
+        ))
     }
 
     pub(super) fn check_written(&self, ids: &[RecordId]) -> io::Result<()> {
-        if ids.iter().all(|id| self.records.contains_key(id)) { Ok(()) } else { Err(missing()) }
+        if ids.iter().all(|id| self.records.contains_key(id)) {
+            Ok(())
+        } else {
+            Err(missing())
+        }
     }
 
-    /// Most records are removed within a second and never need a sync, which would compete with those that verdicts wait for.
+    /// Most records are removed within a second and never need a sync, which would compete with
+    /// those that verdicts wait for.
     pub(super) fn tick(&mut self) -> io::Result<()> {
-        std::mem::take(&mut self.to_remove).into_iter().map(|id| self.remove(id)).fold(Ok(()), Result::and)?;
+        std::mem::take(&mut self.to_remove)
+            .into_iter()
+            .map(|id| self.remove(id))
+            .fold(Ok(()), Result::and)?;
         if !self.unsynced.is_empty() || self.synced.elapsed() >= SYNC_INTERVAL {
             self.sync()?;
         }
@@ -218,7 +304,11 @@ impl Segments {
     }
 
     pub(super) fn sync(&mut self) -> io::Result<()> {
-        for segment in self.segments.values_mut().filter(|segment| segment.is_dirty) {
+        for segment in self
+            .segments
+            .values_mut()
+            .filter(|segment| segment.is_dirty)
+        {
             segment.file.sync_data()?;
             segment.is_dirty = false;
         }
@@ -241,7 +331,8 @@ impl Segments {
     pub(super) fn free_bytes(&self) -> io::Result<u64> {
         match rustix::fs::statvfs(&self.directory) {
             Ok(space) if space.f_blocks > 0 => {
-                let [free, size] = [space.f_bavail, space.f_blocks].map(|blocks| blocks.saturating_mul(space.f_frsize));
+                let [free, size] = [space.f_bavail, space.f_blocks]
+                    .map(|blocks| blocks.saturating_mul(space.f_frsize));
                 Ok(free.saturating_sub(DISK_RESERVE_BYTES.min(size / 4)))
             }
             Ok(_) | Err(rustix::io::Errno::NOSYS) => Ok(u64::MAX),
@@ -250,16 +341,24 @@ impl Segments {
     }
 
     fn overwrite(&mut self, location: Location, field: u64, bytes: &[u8]) -> io::Result<()> {
-        let segment = self.segments.get_mut(&location.segment).ok_or_else(missing)?;
+        let segment = self
+            .segments
+            .get_mut(&location.segment)
+            .ok_or_else(missing)?;
         segment.is_dirty = true;
         segment.file.write_all_at(bytes, location.offset + field)
     }
 
     fn delete_if_unused(&mut self, number: u64) -> io::Result<()> {
-        let Some(segment) = self.segments.get(&number).filter(|segment| number != self.current && segment.records == 0) else {
+        let Some(segment) = self
+            .segments
+            .get(&number)
+            .filter(|segment| number != self.current && segment.records == 0)
+        else {
             return Ok(());
         };
-        // Deleting discards unwritten pages, and would leave keys that reached the disk earlier in its free blocks.
+        // Deleting discards unwritten pages, and would leave keys that reached the disk earlier in
+        // its free blocks.
         if segment.is_dirty {
             segment.file.sync_data()?;
         }
@@ -274,7 +373,8 @@ impl Segments {
 }
 
 impl Segment {
-    /// Overwrites a damaged record, which may still hold a key. Only the torn end of a file is shorter than a header.
+    /// Overwrites a damaged record, which may still hold a key. Only the torn end of a file is
+    /// shorter than a header.
     fn blank(&mut self, offset: u64, bytes: usize) -> io::Result<()> {
         match record::filler(offset, bytes)? {
             Some(filler) => self.file.write_all_at(&filler, offset),
@@ -286,10 +386,21 @@ impl Segment {
 
 /// Returns the numbers of the segments with a suffix.
 fn list(directory: &Path, suffix: &str) -> io::Result<BTreeSet<u64>> {
-    let number = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_str().and_then(|name| name.strip_suffix(suffix)?.parse().ok()));
-    fs::read_dir(directory)?.map(number).filter_map(Result::transpose).collect()
+    let number = |entry: io::Result<fs::DirEntry>| {
+        Ok(entry?
+            .file_name()
+            .to_str()
+            .and_then(|name| name.strip_suffix(suffix)?.parse().ok()))
+    };
+    fs::read_dir(directory)?
+        .map(number)
+        .filter_map(Result::transpose)
+        .collect()
 }
 
 fn missing() -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, "the record could not be written to disk")
+    io::Error::new(
+        io::ErrorKind::NotFound,
+        "the record could not be written to disk",
+    )
 }

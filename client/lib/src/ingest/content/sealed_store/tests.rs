@@ -6,25 +6,47 @@ type Record = (RecordId, Option<u64>, Vec<u8>);
 
 fn open(directory: &Path) -> (SealedStore, Vec<Record>) {
     let mut found = Vec::new();
-    (SealedStore::open(directory, |id, tag, record| found.push((id, tag, record))).unwrap(), found)
+    (
+        SealedStore::open(directory, |id, tag, record| found.push((id, tag, record))).unwrap(),
+        found,
+    )
 }
 
 fn segments(directory: &Path) -> Vec<std::path::PathBuf> {
-    fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some()).collect()
+    fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some())
+        .collect()
 }
 
 #[tokio::test]
 async fn records_and_tags_survive_a_restart_until_they_are_removed() {
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = open(directory.path());
-    let [first, second, third] = ["first", "second", "third"].map(|text| store.put(None, text.into()));
+    let [first, second, third] =
+        ["first", "second", "third"].map(|text| store.put(None, text.into()));
     store.tag(third, 0);
     store.remove(second);
     drop(store);
     let (store, found) = open(directory.path());
-    assert_eq!(found, [(first, None, b"first".to_vec()), (third, Some(0), b"third".to_vec())]);
+    assert_eq!(
+        found,
+        [
+            (first, None, b"first".to_vec()),
+            (third, Some(0), b"third".to_vec())
+        ]
+    );
     assert!(store.put(None, b"fourth".to_vec()) > third);
-    assert_eq!(store.read(vec![third, second]).await.into_iter().map(Result::ok).collect::<Vec<_>>(), [Some(b"third".to_vec()), None]);
+    assert_eq!(
+        store
+            .read(vec![third, second])
+            .await
+            .into_iter()
+            .map(Result::ok)
+            .collect::<Vec<_>>(),
+        [Some(b"third".to_vec()), None]
+    );
 }
 
 #[tokio::test]
@@ -36,7 +58,14 @@ async fn no_bytes_of_the_files_decrypt_a_removed_record() {
     let recoverable = async || {
         store.sync(Vec::new()).await.unwrap();
         let bytes = fs::read(&segments(directory.path())[0]).unwrap();
-        let opens = |key: &[u8]| bytes.windows(7 + 16).any(|sealed| SealingKey::from_bytes(key).unwrap().open(sealed.to_vec()).is_some());
+        let opens = |key: &[u8]| {
+            bytes.windows(7 + 16).any(|sealed| {
+                SealingKey::from_bytes(key)
+                    .unwrap()
+                    .open(sealed.to_vec())
+                    .is_some()
+            })
+        };
         bytes.windows(32).any(opens) || bytes.windows(7).any(|text| text == b"hunter2")
     };
     assert!(recoverable().await);
@@ -54,16 +83,29 @@ fn damage_at_any_byte_costs_one_record_and_is_counted_once() {
     }
     drop(store);
 
-    let (path, all) = (segments(directory.path()).remove(0), open(directory.path()).1);
+    let (path, all) = (
+        segments(directory.path()).remove(0),
+        open(directory.path()).1,
+    );
     let intact = fs::read(&path).unwrap();
-    let flipped = (0..intact.len()).map(|at| [&intact[..at], &[intact[at] ^ (1 << (at % 8))], &intact[at + 1..]].concat());
+    let flipped = (0..intact.len()).map(|at| {
+        [
+            &intact[..at],
+            &[intact[at] ^ (1 << (at % 8))],
+            &intact[at + 1..],
+        ]
+        .concat()
+    });
     let torn = [1, 30, 70].map(|bytes| intact[..intact.len() - bytes].to_vec());
 
     for (case, damaged) in flipped.chain(torn).enumerate() {
         fs::write(&path, damaged).unwrap();
         for counted in [1, 0] {
             let (store, found) = open(directory.path());
-            assert!(found.len() == 2 && found.iter().all(|record| all.contains(record)), "case {case}: {found:?}");
+            assert!(
+                found.len() == 2 && found.iter().all(|record| all.contains(record)),
+                "case {case}: {found:?}"
+            );
             assert_eq!(store.damaged_records(), counted, "case {case}");
         }
     }
@@ -74,15 +116,37 @@ fn a_segment_of_release_0_3_is_migrated() {
     let legacy = |id: u64, tag: u64, text: &str| {
         let mut sealed = text.as_bytes().to_vec();
         let key = SealingKey::seal(&mut sealed).unwrap();
-        [&u32::try_from(sealed.len()).unwrap().to_be_bytes()[..], &id.to_be_bytes(), &tag.to_be_bytes(), key.as_bytes(), &sealed].concat()
+        [
+            &u32::try_from(sealed.len()).unwrap().to_be_bytes()[..],
+            &id.to_be_bytes(),
+            &tag.to_be_bytes(),
+            key.as_bytes(),
+            &sealed,
+        ]
+        .concat()
     };
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("3.segment");
-    fs::write(&path, [legacy(4, 9, "tagged"), legacy(5, u64::MAX, "untagged"), vec![1; 9]].concat()).unwrap();
+    fs::write(
+        &path,
+        [
+            legacy(4, 9, "tagged"),
+            legacy(5, u64::MAX, "untagged"),
+            vec![1; 9],
+        ]
+        .concat(),
+    )
+    .unwrap();
 
     for counted in [1, 0] {
         let (store, found) = open(directory.path());
-        assert_eq!(found, [(RecordId(4), Some(9), b"tagged".to_vec()), (RecordId(5), None, b"untagged".to_vec())]);
+        assert_eq!(
+            found,
+            [
+                (RecordId(4), Some(9), b"tagged".to_vec()),
+                (RecordId(5), None, b"untagged".to_vec())
+            ]
+        );
         assert_eq!((store.damaged_records(), path.exists()), (counted, false));
     }
 }
@@ -96,7 +160,11 @@ async fn a_segment_is_deleted_with_its_last_record() {
     assert_eq!(segments(directory.path()).len(), 3);
     ids.iter().skip(1).for_each(|id| store.remove(*id));
     assert!(store.sync(ids.clone()).await.is_err());
-    assert_eq!(segments(directory.path()).len(), 2, "the one with a record, and the current one");
+    assert_eq!(
+        segments(directory.path()).len(),
+        2,
+        "the one with a record, and the current one"
+    );
     store.remove(ids[0]);
     drop(store);
     assert!(segments(directory.path()).is_empty());
@@ -106,5 +174,10 @@ async fn a_segment_is_deleted_with_its_last_record() {
 fn a_directory_belongs_to_one_store() {
     let directory = tempfile::tempdir().unwrap();
     let _first = open(directory.path());
-    assert_eq!(SealedStore::open(directory.path(), |_, _, _| ()).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    assert_eq!(
+        SealedStore::open(directory.path(), |_, _, _| ())
+            .unwrap_err()
+            .kind(),
+        io::ErrorKind::WouldBlock
+    );
 }

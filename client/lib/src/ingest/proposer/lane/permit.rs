@@ -13,7 +13,8 @@ use crate::ingest::{
     proposal::{Proposal, ProposalDecision},
 };
 
-/// Permission to run an action once and report its outcome. If it is dropped without a report, the outcome is UNKNOWN.
+/// Permission to run an action once and report its outcome. If it is dropped without a report, the
+/// outcome is UNKNOWN.
 #[derive(Debug)]
 #[must_use = "an action that was allowed needs an outcome"]
 pub struct Permit {
@@ -32,14 +33,16 @@ impl Permit {
         &self.decided
     }
 
-    /// Adds a payload to the outcome, such as the commitment that [`crate::ContentQueue::push`] returned for the result.
+    /// Adds a payload to the outcome, such as the commitment that [`crate::ContentQueue::push`]
+    /// returned for the result.
     pub fn with_payload(mut self, commitment: v1::Commitment) -> Self {
         self.payloads.push(commitment);
         self
     }
 
-    /// Reports the action's outcome; `intent_event_id` is filled in. On return, it is in the log, and affects the verdicts on later
-    /// proposals. It is delivered even if the caller stops waiting.
+    /// Reports the action's outcome; `intent_event_id` is filled in. On return, it is in the log,
+    /// and affects the verdicts on later proposals. It is delivered even if the caller stops
+    /// waiting.
     ///
     /// # Errors
     /// [`AppendError`]. Delivery is retried for as long as the proposer is open.
@@ -50,50 +53,106 @@ impl Permit {
     /// As [`Self::report`], but delivery starts at once, whether or not the future is polled.
     ///
     /// Must be called within a Tokio runtime.
-    pub fn start_report(mut self, outcome: v1::ActionOutcome) -> impl Future<Output = Result<(), AppendError>> + use<> {
+    pub fn start_report(
+        mut self,
+        outcome: v1::ActionOutcome,
+    ) -> impl Future<Output = Result<(), AppendError>> + use<> {
         self.status_on_drop = None;
         let (tell, first_attempt) = oneshot::channel();
-        self.lane.deliver(&Handle::current(), self.pending(outcome), Some(tell));
+        self.lane
+            .deliver(&Handle::current(), self.pending(outcome), Some(tell));
         async { first_attempt.await.unwrap_or(Err(AppendError::NotOpen)) }
     }
 
-    /// As [`Self::report`], without waiting. [`Proposer::waiting_outcomes`](crate::Proposer::waiting_outcomes) counts the outcome until the log has it.
+    /// As [`Self::report`], without waiting.
+    /// [`Proposer::waiting_outcomes`](crate::Proposer::waiting_outcomes) counts the outcome until
+    /// the log has it.
     ///
     /// Must be called within a Tokio runtime.
     pub fn report_in_background(mut self, outcome: v1::ActionOutcome) {
         self.status_on_drop = None;
-        self.lane.deliver(&Handle::current(), self.pending(outcome), None);
+        self.lane
+            .deliver(&Handle::current(), self.pending(outcome), None);
     }
 
     /// The permit of a verdict that no caller has received yet.
-    pub(super) fn new(lane: Arc<Lane>, AllowedAction { submission, decided, .. }: AllowedAction) -> Self {
-        Self { lane, submission, decided, payloads: Vec::new(), status_on_drop: Some(OutcomeStatus::Cancelled) }
+    pub(super) fn new(
+        lane: Arc<Lane>,
+        AllowedAction {
+            submission,
+            decided,
+            ..
+        }: AllowedAction,
+    ) -> Self {
+        Self {
+            lane,
+            submission,
+            decided,
+            payloads: Vec::new(),
+            status_on_drop: Some(OutcomeStatus::Cancelled),
+        }
     }
 
-    /// The permit of an intent that was allowed before this process began. Its entry is not known any more.
-    pub(in crate::ingest::proposer) fn resumed(lane: Arc<Lane>, number: u32, submission: Submission, event: &v1::Event) -> Self {
-        let receipt = v1::EventReceipt { verdict: v1::Verdict::Allow.into(), ..Default::default() };
-        let decided = ProposalDecision { index: 0, lane: number, event_id: event.event_id.clone(), receipt };
-        Self { lane, submission, decided, payloads: Vec::new(), status_on_drop: None }
+    /// The permit of an intent that was allowed before this process began. Its entry is not known
+    /// any more.
+    pub(in crate::ingest::proposer) fn resumed(
+        lane: Arc<Lane>,
+        number: u32,
+        submission: Submission,
+        event: &v1::Event,
+    ) -> Self {
+        let receipt = v1::EventReceipt {
+            verdict: v1::Verdict::Allow.into(),
+            ..Default::default()
+        };
+        let decided = ProposalDecision {
+            index: 0,
+            lane: number,
+            event_id: event.event_id.clone(),
+            receipt,
+        };
+        Self {
+            lane,
+            submission,
+            decided,
+            payloads: Vec::new(),
+            status_on_drop: None,
+        }
     }
 
     fn pending(&self, outcome: v1::ActionOutcome) -> PendingOutcome {
-        PendingOutcome { intent: self.submission, outcome, payloads: self.payloads.clone() }
+        PendingOutcome {
+            intent: self.submission,
+            outcome,
+            payloads: self.payloads.clone(),
+        }
     }
 
     /// Marks that the caller has received the verdict.
     pub(in crate::ingest::proposer) fn handed_to_caller(mut self, proposal: &Proposal) -> Self {
-        self.status_on_drop = proposal.outcome_timeout.is_zero().then_some(OutcomeStatus::Unknown);
+        self.status_on_drop = proposal
+            .outcome_timeout
+            .is_zero()
+            .then_some(OutcomeStatus::Unknown);
         self
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let Some(status) = self.status_on_drop else { return };
+        let Some(status) = self.status_on_drop else {
+            return;
+        };
         // Without a runtime the process is about to end: then the next one reports it.
         if let Ok(runtime) = Handle::try_current() {
-            self.lane.deliver(&runtime, self.pending(v1::ActionOutcome { status: status.into(), ..Default::default() }), None);
+            self.lane.deliver(
+                &runtime,
+                self.pending(v1::ActionOutcome {
+                    status: status.into(),
+                    ..Default::default()
+                }),
+                None,
+            );
         }
     }
 }

@@ -20,11 +20,23 @@ const UNREACHABLE: i32 = 5;
 async fn continue_from(world: &mut World, place: usize, known: &str) {
     world.cluster.stop_all().await.unwrap();
     let config = format!("--config node-{}.toml", place + 1);
-    expect(&world.recover(&format!("plan {config} --reason fire --out plan{known}")), DONE, "");
-    expect(&world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")), DONE, "");
+    expect(
+        &world.recover(&format!("plan {config} --reason fire --out plan{known}")),
+        DONE,
+        "",
+    );
+    expect(
+        &world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")),
+        DONE,
+        "",
+    );
     let survivor = world.node(place).clone();
     world.cluster.plan.new_peer_root(&survivor).unwrap();
-    expect(&world.recover(&format!("begin {config} --plan plan")), DONE, "");
+    expect(
+        &world.recover(&format!("begin {config} --plan plan")),
+        DONE,
+        "",
+    );
     world.cluster.start_all().await.unwrap();
 }
 
@@ -33,73 +45,222 @@ async fn nobody_accepts_a_shorter_history_without_being_told_what_is_lost() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0, 1, 2]).await;
-    audit(&world, "checkpoint --held away.json --out oldest.checkpoint", DONE, "");
-    world.published(2, world.append_through(&mut gateway, &[0, 1, 2]).await + 1).await;
+    audit(
+        &world,
+        "checkpoint --held away.json --out oldest.checkpoint",
+        DONE,
+        "",
+    );
+    world
+        .published(2, world.append_through(&mut gateway, &[0, 1, 2]).await + 1)
+        .await;
     world.cluster.kill(2).unwrap();
     let lost = world.append_through(&mut gateway, &[0, 1]).await;
-    audit(&world, &format!("prove --index {lost} --out lost.tlog-proof"), DONE, "");
+    audit(
+        &world,
+        &format!("prove --index {lost} --out lost.tlog-proof"),
+        DONE,
+        "",
+    );
     audit(&world, "archive tiles", DONE, "");
     // One reader sees more than the operators will find.
-    audit(&world, &format!("entry {} --held ahead.json", world.append_through(&mut gateway, &[0, 1]).await), DONE, "");
-    audit(&world, "checkpoint --held ahead.json --out ahead.checkpoint", DONE, "");
-    let [known, ahead] =
-        ["tiles/checkpoint", "ahead.checkpoint"].map(|it| format!("to {} of log 0 are lost", note_size(&file(&world, it)).unwrap() - 1));
+    audit(
+        &world,
+        &format!(
+            "entry {} --held ahead.json",
+            world.append_through(&mut gateway, &[0, 1]).await
+        ),
+        DONE,
+        "",
+    );
+    audit(
+        &world,
+        "checkpoint --held ahead.json --out ahead.checkpoint",
+        DONE,
+        "",
+    );
+    let [known, ahead] = ["tiles/checkpoint", "ahead.checkpoint"].map(|it| {
+        format!(
+            "to {} of log 0 are lost",
+            note_size(&file(&world, it)).unwrap() - 1
+        )
+    });
     continue_from(&mut world, 2, " --checkpoint tiles/checkpoint").await;
 
-    for line in ["checkpoint", "entry 1", "lineage --session s TENANT", "tail --once", "archive tiles", "prove --index 1 --out 1.proof"] {
+    for line in [
+        "checkpoint",
+        "entry 1",
+        "lineage --session s TENANT",
+        "tail --once",
+        "archive tiles",
+        "prove --index 1 --out 1.proof",
+    ] {
         audit(&world, line, UNDECIDED, "proofline cluster trust-policy");
     }
-    audit(&world, "node policy --held none.json --out new.policy", DONE, &known);
-    audit(&world, "node policy --held ahead.json --out ahead.policy", DONE, &ahead);
+    audit(
+        &world,
+        "node policy --held none.json --out new.policy",
+        DONE,
+        &known,
+    );
+    audit(
+        &world,
+        "node policy --held ahead.json --out ahead.policy",
+        DONE,
+        &ahead,
+    );
     fs::write(world.plan().policy(), file(&world, "new.policy")).unwrap();
     audit(&world, "checkpoint", DONE, &known);
-    audit(&world, "checkpoint --held away.json", DONE, "extends the held checkpoint");
-    audit(&world, "checkpoint --held ahead.json", UNDECIDED, "ENTRIES ARE LOST");
-    audit(&world, "node policy --held ahead.json --out again.policy", DONE, &ahead);
-    audit(&world, "verify lost.tlog-proof", UNDECIDED, "ENTRIES ARE LOST");
+    audit(
+        &world,
+        "checkpoint --held away.json",
+        DONE,
+        "extends the held checkpoint",
+    );
+    audit(
+        &world,
+        "checkpoint --held ahead.json",
+        UNDECIDED,
+        "ENTRIES ARE LOST",
+    );
+    audit(
+        &world,
+        "node policy --held ahead.json --out again.policy",
+        DONE,
+        &ahead,
+    );
+    audit(
+        &world,
+        "verify lost.tlog-proof",
+        UNDECIDED,
+        "ENTRIES ARE LOST",
+    );
     audit(&world, &format!("entry {lost}"), FAILED, "is lost");
 
     audit(&world, "lineage --session s TENANT", UNDECIDED, &known);
-    audit(&world, "lineage --session s TENANT --from 1000000000000", DONE, "");
-    audit(&world, "evidence export --session s TENANT --out s.zip --consistent-with oldest.checkpoint", UNDECIDED, &known);
-    let said = audit(&world, "verify s.zip --consistent-with oldest.checkpoint", DONE, "completeness: incomplete");
+    audit(
+        &world,
+        "lineage --session s TENANT --from 1000000000000",
+        DONE,
+        "",
+    );
+    audit(
+        &world,
+        "evidence export --session s TENANT --out s.zip --consistent-with oldest.checkpoint",
+        UNDECIDED,
+        &known,
+    );
+    let said = audit(
+        &world,
+        "verify s.zip --consistent-with oldest.checkpoint",
+        DONE,
+        "completeness: incomplete",
+    );
     assert!(said.contains("log 0: 2 of"), "{said}");
-    audit(&world, "verify s.zip --consistent-with ahead.checkpoint", UNDECIDED, "ENTRIES ARE LOST");
-    audit(&world, "prove --session s TENANT --out s.session-evidence", DONE, "completeness: incomplete");
+    audit(
+        &world,
+        "verify s.zip --consistent-with ahead.checkpoint",
+        UNDECIDED,
+        "ENTRIES ARE LOST",
+    );
+    audit(
+        &world,
+        "prove --session s TENANT --out s.session-evidence",
+        DONE,
+        "completeness: incomplete",
+    );
     audit(&world, "archive tiles", DONE, "lost/0");
-    for line in ["session show s TENANT", "tail --once --from 0", "replay", "archive-check tiles", "replay --archive tiles"] {
+    for line in [
+        "session show s TENANT",
+        "tail --once --from 0",
+        "replay",
+        "archive-check tiles",
+        "replay --archive tiles",
+    ] {
         audit(&world, line, DONE, &known);
     }
-    assert!(note_size(&file(&world, "tiles/lost/0/checkpoint")).unwrap() > lost, "the only copy of the lost entries is kept");
+    assert!(
+        note_size(&file(&world, "tiles/lost/0/checkpoint")).unwrap() > lost,
+        "the only copy of the lost entries is kept"
+    );
 }
 
 #[tokio::test]
 async fn a_survivor_with_everything_answers_completely_and_a_log_that_nobody_serves_is_an_error() {
     let mut world = World::start(1, Tls::Mutual).await;
-    world.append_through(&mut world.collector("gateway").await, &[0]).await;
+    world
+        .append_through(&mut world.collector("gateway").await, &[0])
+        .await;
     audit(&world, "checkpoint --held away.json", DONE, "");
     world.end_log();
     continue_from(&mut world, 0, "").await;
-    assert!(!audit(&world, "node policy --out new.policy", DONE, "after the loss of a majority").contains("LOST"));
+    assert!(
+        !audit(
+            &world,
+            "node policy --out new.policy",
+            DONE,
+            "after the loss of a majority"
+        )
+        .contains("LOST")
+    );
     fs::write(world.plan().policy(), file(&world, "new.policy")).unwrap();
     world.end_log();
-    audit(&world, "evidence export --session s TENANT --out s.zip", DONE, "4 logs without a gap");
+    audit(
+        &world,
+        "evidence export --session s TENANT --out s.zip",
+        DONE,
+        "4 logs without a gap",
+    );
     audit(&world, "archive tiles", DONE, "");
 
     world.cluster.stop_all().await.unwrap();
-    fs::rename(world.plan().root.join("node-1/logs/0"), world.plan().root.join("cold")).unwrap();
+    fs::rename(
+        world.plan().root.join("node-1/logs/0"),
+        world.plan().root.join("cold"),
+    )
+    .unwrap();
     world.cluster.start_all().await.unwrap();
-    for line in ["checkpoint", "lineage --session s TENANT --from 1000000000000", "archive tiles", "node policy --out next.policy"] {
+    for line in [
+        "checkpoint",
+        "lineage --session s TENANT --from 1000000000000",
+        "archive tiles",
+        "node policy --out next.policy",
+    ] {
         audit(&world, line, DONE, "");
     }
-    for line in ["lineage --session s TENANT", "session show s TENANT", "session list TENANT", "entry 1", "replay"] {
+    for line in [
+        "lineage --session s TENANT",
+        "session show s TENANT",
+        "session list TENANT",
+        "entry 1",
+        "replay",
+    ] {
         assert!(audit(&world, line, UNREACHABLE, "LOG_NOT_HERE").contains("after 1 attempt"));
     }
 
     // A reader who last saw log 0 can work, and is compared once that log is back.
-    audit(&world, "entry 3000000000000 --held away.json", DONE, "warning: nobody serves log 0");
-    audit(&world, "node policy --held away.json --out away.policy", DONE, "warning: nobody serves log 0");
-    audit(&world, "checkpoint --held away.json", UNDECIDED, "warning: nobody serves log 0");
-    fs::rename(world.plan().root.join("cold"), world.plan().root.join("node-1/logs/0")).unwrap();
+    audit(
+        &world,
+        "entry 3000000000000 --held away.json",
+        DONE,
+        "warning: nobody serves log 0",
+    );
+    audit(
+        &world,
+        "node policy --held away.json --out away.policy",
+        DONE,
+        "warning: nobody serves log 0",
+    );
+    audit(
+        &world,
+        "checkpoint --held away.json",
+        UNDECIDED,
+        "warning: nobody serves log 0",
+    );
+    fs::rename(
+        world.plan().root.join("cold"),
+        world.plan().root.join("node-1/logs/0"),
+    )
+    .unwrap();
     audit(&world, "checkpoint --held away.json", DONE, "");
 }
