@@ -121,7 +121,7 @@ install-test: setup ## run the `cargo install` command of the manual, then the d
 
 frameworks: build-e2e ## test the Python package, the relay and the import with agents of real frameworks
 	cargo test --workspace --no-fail-fast --test import --test server --test harness -- --include-ignored acceptance::
-	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/ingest/otlp/tests/frameworks/environment.sh)" \
+	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/ingest/traces/tests/frameworks/environment.sh)" \
 		-m pytest -q -p no:cacheprovider client/python/tests/frameworks
 
 coding-agents: setup build ## connect the real Claude Code, Codex and Gemini CLI, and drive them with a scripted model; needs root
@@ -222,7 +222,7 @@ fuzz: ## fuzz what the verifier and the tool maps read, a minute for each of eig
 		mkdir -p $(CARGO_TARGET_DIR)/fuzz/$$form && \
 		RUSTC_BOOTSTRAP=1 cargo fuzz run --target-dir $(CARGO_TARGET_DIR)/fuzz/build $$form $(CARGO_TARGET_DIR)/fuzz/$$form $(CURDIR)/verifier/vectors \
 			-- -max_total_time=$(or $(FUZZ_SECONDS),60) -max_len=200000 || exit 1; done
-	cd client/ingest/toolmap && for reader in shell powershell path amount; do \
+	cd client/ingest/tools && for reader in shell powershell path amount; do \
 		mkdir -p $(CARGO_TARGET_DIR)/fuzz/$$reader && \
 		RUSTC_BOOTSTRAP=1 cargo fuzz run --target-dir $(CARGO_TARGET_DIR)/fuzz/build $$reader $(CARGO_TARGET_DIR)/fuzz/$$reader $(CURDIR)/client/rules/tools \
 			-- -max_total_time=$(or $(FUZZ_SECONDS),60) -max_len=20000 -timeout=5 || exit 1; done

@@ -17,6 +17,7 @@ use proofline_client::{
 };
 use proofline_proto::{
     clock,
+    feature::Feature,
     v1::{self, command::Action},
 };
 use serde::Deserialize;
@@ -177,7 +178,7 @@ impl PlannedRelay {
             no_history: client
                 .active_rules("", 0)
                 .await?
-                .is_some_and(|rules| rules.apply_version >= 3),
+                .is_some_and(|rules| Feature::HistoryImports.is_in(rules.apply_version)),
             ..Default::default()
         };
         let alice = Signatory {

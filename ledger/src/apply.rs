@@ -7,7 +7,6 @@
 
 use proofline_proto::{logs, v1};
 
-use crate::apply_error::ApplyError;
 use crate::commands::access;
 use crate::commands::activation;
 use crate::commands::commitment;
@@ -16,20 +15,21 @@ use crate::commands::ending;
 use crate::commands::outbox;
 use crate::commands::registry;
 use crate::commands::{self, genesis};
+use crate::crypto::note::Note;
 use crate::events::batch;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
-use crate::key;
 use crate::limits::{ENTRY_BYTES_MAX, LAST_CHECKPOINT_BYTES_MAX};
-use crate::log::{EntryDraft, Log};
-use crate::note::Note;
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
+use crate::prepare::versions;
 use crate::prepare::{PreparedGroup, PreparedItem};
-use crate::refusal::Refusal;
 use crate::rules;
-use crate::session::SessionCache;
+use crate::state::log::{EntryDraft, Log};
+use crate::state::session::SessionCache;
 use crate::state::{Ledger, ScratchBuffers};
-use crate::store::{Changes, Store, StoreFault, Table};
-use crate::versions;
-use crate::writes::{RowCache, WriteSet};
+use crate::storage::key;
+use crate::storage::store::{Changes, Store, StoreFault, Table};
+use crate::storage::writes::{RowCache, WriteSet};
 
 /// The result of one apply. `changes` must be committed before the next apply.
 #[derive(Debug)]

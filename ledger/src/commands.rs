@@ -23,26 +23,27 @@ mod reviews;
 pub(crate) mod sealing;
 mod spec;
 pub(crate) mod tools;
+mod webauthn;
 
-use proofline_proto::{v1, with_command};
+use proofline_proto::{feature::Feature, v1, with_command};
 use v1::command::Action;
 use v1::entry_core::Body;
 
 use self::owner::Owner;
 use self::spec::{Command as _, CommandContext, CommandSpec, SignerRequirement};
-use crate::apply_error::ApplyError;
-use crate::entry_kinds::{KINDS_VERSION, Referent};
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
+use crate::index::entry_kinds::Referent;
 use crate::limits::COMMAND_LIFE_MAX_NS;
-use crate::log::EntryDraft;
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommand;
-use crate::refusal::Refusal;
-use crate::row::OperatorRow;
+use crate::prepare::versions;
 use crate::state::Ledger;
-use crate::store::{Store, Table};
-use crate::versions;
-use crate::writes::WriteSet;
+use crate::state::log::EntryDraft;
+use crate::storage::key;
+use crate::storage::row::OperatorRow;
+use crate::storage::store::{Store, Table};
+use crate::storage::writes::WriteSet;
 
 fn spec_of(action: &Action) -> CommandSpec<'_> {
     with_command!(action, it => it.spec())
@@ -70,7 +71,7 @@ pub(crate) fn apply<S: Store>(
     let signed = &command.signed;
     let is_by_passkey = signed.is_signed_by_passkeys_only();
     if is_by_passkey {
-        versions::check_in_force(passkeys::VERSION, ledger.log.version)?;
+        versions::check_in_force(Feature::Passkeys.version(), ledger.log.version)?;
     }
     if let Some(at) = nonces::used_by(writes, signed)? {
         let deferred = erasure::deferred_by(ledger, writes, &command.action, at)?;
@@ -89,11 +90,12 @@ pub(crate) fn apply<S: Store>(
         now,
     };
     // Looked up first, because the command may remove what it refers to.
-    let tenant_id =
-        match Referent::of(&command.action).filter(|_| ledger.log.version >= KINDS_VERSION) {
-            Some(referent) => owner::tenant_of_referent(writes, referent)?,
-            None => None,
-        };
+    let tenant_id = match Referent::of(&command.action)
+        .filter(|_| Feature::EntryKinds.is_in(ledger.log.version))
+    {
+        Some(referent) => owner::tenant_of_referent(writes, referent)?,
+        None => None,
+    };
     with_command!(&command.action, it => it.carry_out(ledger, writes, &given))?;
     nonces::remember(writes, signed, index, now)?;
     if let Some(tenant) = passkeys::passkey_tenant(&command.action).filter(|_| is_by_passkey) {

@@ -6,8 +6,10 @@ use v1::entry_core::Body;
 
 use crate::{
     ids::EntryIndex,
-    key,
-    store::{Direction, KeyRange, Store, StoreFault, Table},
+    storage::{
+        key,
+        store::{Direction, KeyRange, Store, StoreFault, Table},
+    },
 };
 
 /// Maximum events of a receipt that are compared with their entries. A gateway only waits on

@@ -6,59 +6,26 @@
 //! entry, so all state can be re-derived from the entries. It uses no I/O, clock, randomness or
 //! threads, and reads state through a [`Store`].
 
-mod act;
 mod apply;
-mod apply_error;
-mod approval_scope;
-mod bundle;
 mod commands;
-mod endpoint;
+mod crypto;
 pub mod entry;
-mod entry_keys;
-mod entry_kinds;
-mod erasure_scope;
-mod event;
-mod event_buffer;
 mod events;
-mod fact_rows;
-mod frontier;
-mod hash;
 mod ids;
-mod key;
+mod index;
 pub mod limits;
-mod listener;
-mod lists;
-mod log;
-mod note;
-mod postings;
+mod model;
+mod offline;
 mod prepare;
-mod purpose;
-mod query;
 mod reads;
-mod refusal;
-mod rehearsal;
 mod renamed;
-mod replay;
-mod row;
-mod row_map;
 mod rules;
-mod session;
-mod set_proof;
-mod sets;
 pub mod signed;
-mod simulation;
 mod state;
-mod store;
-mod subject;
+mod storage;
 mod succession;
-mod target;
-mod versions;
-mod webauthn;
-mod writes;
 
 pub use apply::{ApplyOutput, Outcome, note_size};
-pub use approval_scope::approval_scope;
-pub use bundle::{BundleFile, pack_bundle, unpack_bundle};
 pub use commands::approvals::approval_digest;
 pub use commands::genesis::check_genesis;
 pub use commands::outbox::{SignalRoute, foretell, message_id};
@@ -66,21 +33,27 @@ pub use commands::owner::Owner;
 pub use commands::owner_of;
 pub use commands::passkeys::passkey_tenant;
 pub use commands::registry::cosigners;
-pub use endpoint::{Endpoint, Scheme};
-pub use erasure_scope::ErasureScope;
-pub use event::misformed;
+pub use crypto::frontier::Frontier;
+pub use crypto::hash::{ContentHash, Hash, LogHash, TreeHash, batch_digest, facts_digest};
 pub use events::facts::calls::{EXIT_CODE, UNREADABLE_RESULT};
-pub use frontier::Frontier;
-pub use hash::{ContentHash, Hash, LogHash, TreeHash, batch_digest, facts_digest};
 pub use ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, TreeSize, UnixNanos};
-pub use lists::ListFilter;
-pub use postings::{KeyPostings, RecentKeys};
+pub use index::postings::{KeyPostings, RecentKeys};
+pub use index::query::{QuestionProblem, tenant_query_problem};
+pub use model::bundle::{BundleFile, pack_bundle, unpack_bundle};
+pub use model::endpoint::{Endpoint, Scheme};
+pub use model::erasure_scope::ErasureScope;
+pub use model::event::misformed;
+pub use model::purpose::{PurposeLimit, exceeded_limits};
+pub use model::refusal::Refusal;
+pub use model::subject::Subject;
+pub use model::target::event_targets;
+pub use offline::rehearsal::Rehearsal;
+pub use offline::replay::{CheckedSignatures, Divergence, MapCheck, Replay, ReplayEntry};
+pub use offline::simulation::{RuleComparison, RuleDifference, Simulation};
 pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery,
     PreparedGroup, PreparedItem, PreparedOpenLane,
 };
-pub use purpose::{PurposeLimit, exceeded_limits};
-pub use query::{QuestionProblem, tenant_query_problem};
 pub use reads::completeness::{
     CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, TenantRecord,
     confirmed_commitment, count_keys, first_at, indexed_commitment, newest_commitment,
@@ -93,20 +66,16 @@ pub use reads::outlets::{OutletAt, QueuedMessage};
 pub use reads::payloads::{CommittedPayload, Erasure, Retention, RetentionStatus, WrongPayload};
 pub use reads::session_proof::{SessionAt, SignedBatch, session_at, session_entries, session_path};
 pub use reads::{listing, outlets, payloads};
-pub use refusal::Refusal;
-pub use rehearsal::Rehearsal;
 pub use renamed::*;
-pub use replay::{CheckedSignatures, Divergence, MapCheck, Replay, ReplayEntry};
-pub use row_map::RowMap;
 pub use rules::{
     Consequence, ENGINE, ImpossibleLiteral, Mode, Rule, RuleFault, RuleProblem, RuleSet,
 };
-pub use simulation::{RuleComparison, RuleDifference, Simulation};
 pub use state::Ledger;
-pub use store::{
+pub use state::approval_scope::approval_scope;
+pub use storage::lists::ListFilter;
+pub use storage::row_map::RowMap;
+pub use storage::store::{
     Change, ChangeRef, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault,
     Table, WritableStore,
 };
-pub use subject::Subject;
 pub use succession::{ChunkHasher, Inheritance, LogEnd, SuccessionError, Sweep, close_log};
-pub use target::event_targets;

@@ -4,21 +4,24 @@
 //! Events are decoded by the apply that decides on them. Decoding them earlier on another thread
 //! would cause cache misses and cross-thread deallocation.
 
+pub(crate) mod event_buffer;
+pub(crate) mod versions;
+
 use proofline_proto::{logs, peer, v1};
 use prost::Message;
 use prost::bytes::Bytes;
 
-use crate::event::EventRejection;
-use crate::frontier::Frontier;
-use crate::hash::{ContentHash, Hash, TreeHash, batch_digest};
+use crate::crypto::frontier::Frontier;
+use crate::crypto::hash::{ContentHash, Hash, TreeHash, batch_digest};
 use crate::ids::{Epoch, Lane, Sequence, UnixNanos};
+use crate::index::query::{check_question, tenant_query_problem};
 use crate::limits::{
     ACCESS_QUESTION_BYTES_MAX, ACCESS_TEXT_BYTES_MAX, AUTHENTICATOR_DATA_BYTES_MAX,
     BATCH_BYTES_MAX, BATCH_EVENTS_MAX, CLIENT_DATA_BYTES_MAX, COMMAND_BYTES_MAX,
     DELIVERY_ERROR_BYTES_MAX, LANES_MAX, SIGNER_ID_BYTES_MAX,
 };
-use crate::query::{check_question, tenant_query_problem};
-use crate::refusal::Refusal;
+use crate::model::event::EventRejection;
+use crate::model::refusal::Refusal;
 use crate::signed::{self, SignatureCheck};
 
 /// One parsed Raft entry. Parsing is total: unreadable input becomes an item that will be refused.
@@ -464,14 +467,17 @@ impl PreparedDelivery {
     pub fn new(delivery: v1::OutletDelivery, origin: &str) -> Result<Self, Refusal> {
         let is_code = |code: &str| {
             code.is_empty()
-                || (code.len() <= DELIVERY_ERROR_BYTES_MAX && crate::event::is_identifier(code))
+                || (code.len() <= DELIVERY_ERROR_BYTES_MAX
+                    && crate::model::event::is_identifier(code))
         };
         let is_id = delivery.jti.len() == 32
             && delivery
                 .jti
                 .bytes()
                 .all(|it| it.is_ascii_digit() || (b'a'..=b'f').contains(&it));
-        if !crate::event::is_outlet_name(&delivery.outlet_id) || !is_id || !is_code(&delivery.error)
+        if !crate::model::event::is_outlet_name(&delivery.outlet_id)
+            || !is_id
+            || !is_code(&delivery.error)
         {
             return Err(Refusal::Malformed(
                 "the delivery names no outlet or no message, or its error is no code",
@@ -532,7 +538,7 @@ impl PreparedAccess {
             access.question.len(),
             ACCESS_QUESTION_BYTES_MAX,
         )?;
-        if !crate::event::is_identifier(&access.reader)
+        if !crate::model::event::is_identifier(&access.reader)
             || access.purpose.chars().any(char::is_control)
         {
             return Err(Refusal::Malformed(
@@ -640,7 +646,7 @@ fn lane(number: u32) -> Result<Lane, Refusal> {
 
 fn signer_id(id: &str) -> Result<(), Refusal> {
     limit("bytes of the signer's id", id.len(), SIGNER_ID_BYTES_MAX)?;
-    if crate::event::is_identifier(id) {
+    if crate::model::event::is_identifier(id) {
         Ok(())
     } else {
         Err(Refusal::Malformed(

@@ -7,4 +7,5 @@ pub(crate) mod newest;
 pub mod outlets;
 pub mod payloads;
 pub(crate) mod session_proof;
+mod set_proof;
 mod sub_agents;

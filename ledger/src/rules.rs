@@ -20,7 +20,7 @@ use cedar_policy::{
     PolicySet, Request,
 };
 use foldhash::HashMap;
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 
 pub use annotations::{Consequence, Mode, Rule};
 use attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA};
@@ -28,9 +28,9 @@ pub use fault::{RuleFault, RuleProblem};
 use guard::Guard;
 pub use literals::ImpossibleLiteral;
 
-use crate::act::ACTIONS;
-use crate::hash::{Hash, rule_set_digest};
+use crate::crypto::hash::{Hash, rule_set_digest};
 use crate::limits::APPLY_VERSION;
+use crate::model::act::ACTIONS;
 
 /// The engine of this apply version: crate and version. Another one may decide differently, and
 /// needs an apply version of its own.
@@ -132,7 +132,8 @@ impl RuleSet {
     /// # Errors
     /// As [`Self::parse`].
     pub fn parse_activated(text: &str) -> Result<Self, Vec<RuleProblem>> {
-        Self::parse(text).or_else(|_| Self::parse_under(text, 2))
+        let before_bundles = Feature::RuleBundles.version() - 1;
+        Self::parse(text).or_else(|_| Self::parse_under(text, before_bundles))
     }
 
     /// Returns whether a rule reads an attribute of the context.

@@ -11,7 +11,7 @@ use curve25519_dalek::constants::EIGHT_TORSION;
 use ed25519_dalek::{Signature, Verifier as _, VerifyingKey};
 use proofline_proto::v1;
 
-use crate::hash::Hash;
+use crate::crypto::hash::Hash;
 
 const BATCH_LABEL: &str = "proofline/batch/v1";
 const OPEN_LANE_LABEL: &str = "proofline/open-lane/v1";

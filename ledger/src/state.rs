@@ -1,19 +1,23 @@
 //! The state machine's in-memory state between applies.
 
+pub(crate) mod approval_scope;
+pub(crate) mod log;
+pub(crate) mod session;
+
 use std::sync::Arc;
 
 use proofline_proto::v1;
 
-use crate::event_buffer::EventBuffer;
-use crate::hash::Hash;
+use crate::crypto::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
-use crate::listener::NoticeSubscriber;
-use crate::log::Log;
-use crate::postings::KeyPostings;
+use crate::index::postings::KeyPostings;
+use crate::model::listener::NoticeSubscriber;
+use crate::prepare::event_buffer::EventBuffer;
 use crate::rules::RuleSet;
-use crate::session::SessionCache;
-use crate::store::{ChangeRef, Changes, Store};
-use crate::writes::{RowCache, WriteSet};
+use crate::state::log::Log;
+use crate::state::session::SessionCache;
+use crate::storage::store::{ChangeRef, Changes, Store};
+use crate::storage::writes::{RowCache, WriteSet};
 
 /// Entries hashed per batch. Sixteen hashes run in parallel, and those of session roots come from
 /// several entries.

@@ -10,7 +10,7 @@ mod picked;
 mod sweep;
 mod time_repair;
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 use thiserror::Error;
 use v1::entry_core::Body;
@@ -19,22 +19,22 @@ pub use self::chunks::ChunkHasher;
 pub use self::inheritance::Inheritance;
 pub use self::sweep::Sweep;
 use crate::apply::note_size;
-use crate::apply_error::ApplyError;
 use crate::commands::{self, ending, passkeys, registry};
+use crate::crypto::hash::Hash;
 use crate::entry::damaged;
-use crate::hash::Hash;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
 use crate::limits::ENTRY_BYTES_MAX;
-use crate::log::EntryDraft;
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommand;
 use crate::reads::completeness::{KeyIndex, newest_commitment};
 use crate::reads::{listing, outlets};
-use crate::refusal::Refusal;
-use crate::session::SessionCache;
 use crate::state::Ledger;
-use crate::store::{Change, Changes, Store, StoreFault, Table, WritableStore};
-use crate::writes::{RowCache, WriteSet};
+use crate::state::log::EntryDraft;
+use crate::state::session::SessionCache;
+use crate::storage::key;
+use crate::storage::store::{Change, Changes, Store, StoreFault, Table, WritableStore};
+use crate::storage::writes::{RowCache, WriteSet};
 
 /// The maximum overhead of an entry beyond its body.
 const FRAME_BYTES: usize = 64;
@@ -199,7 +199,7 @@ impl Ledger {
             )?;
         }
         commands::check_signers(writes, order)?;
-        self.log.version = self.log.version.max(2);
+        self.log.version = self.log.version.max(Feature::LogSuccession.version());
         self.log.unconfirmed |= loss.from_backup;
         self.log.unconfirmed |= !loss.lost().is_empty();
         registry::replace_nodes(writes, &loss.nodes, self.log.next())

@@ -15,6 +15,8 @@ pub mod console;
 pub mod content;
 pub mod cut;
 #[doc(hidden)]
+pub mod feature;
+#[doc(hidden)]
 pub mod host;
 pub mod logs;
 mod operator_decision;

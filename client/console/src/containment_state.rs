@@ -2,7 +2,10 @@
 //! containment and no release of it.
 
 use maud::{Markup, html};
-use proofline_proto::v1::{self, Dimension, TargetKind};
+use proofline_proto::{
+    feature::Feature,
+    v1::{self, Dimension, TargetKind},
+};
 use proofline_verifier::LogEntry;
 use proofline_views::{
     Listing, WithBasis,
@@ -94,8 +97,8 @@ impl Loadable<ContainmentIndex> {
                     .state_of(&at.target(TargetKind::Session, id))
                     .is_contained()
             });
-            let is_covered =
-                at.roles.apply_version >= 3 || run.observed_credentials.contains(&subject.id);
+            let is_covered = Feature::SelfReportedCredentials.is_in(at.roles.apply_version)
+                || run.observed_credentials.contains(&subject.id);
             run.credentials.contains(&subject.id) && !run.has_ended && !state.unwrap_or(is_covered)
         };
         let open: Vec<_> = lineage

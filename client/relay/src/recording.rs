@@ -1,7 +1,13 @@
 //! Records the events that callers report: `/v1/events`, prompts, and what the MCP proxies learn of
 //! servers.
 
-use std::{collections::HashMap, time::Duration};
+pub(crate) mod event;
+mod prompt;
+pub(crate) mod queue;
+pub(crate) mod sign_in;
+pub(crate) mod telemetry;
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use proofline_client::Content;
 use proofline_proto::{
@@ -11,18 +17,24 @@ use proofline_proto::{
 use prost::Message as _;
 
 use crate::{
-    caller::Caller,
     clock::now_s,
-    event::{check_report, fingerprint, prepare_event, request_id},
-    fault::Fault,
-    prompts::PromptRecord,
-    queued_event::QueuedEvent,
-    remembering::hints_write,
-    request::{self, EventReport},
-    response::{ApiError, Durability},
-    session_context::ContextUpdate,
-    store::WriteOp,
-    tenant::Tenant,
+    delivery::registration::Registration,
+    identity::caller::Caller,
+    protocol::{
+        request::{self, EventReport},
+        response::{ApiError, Durability},
+    },
+    recording::{
+        event::{check_report, fingerprint, prepare_event, request_id},
+        queue::EventQueue,
+    },
+    sessions::{
+        Sessions,
+        context::ContextUpdate,
+        prompts::{PromptLocks, PromptRecord},
+        remembering::hints_write,
+    },
+    storage::{TenantStorage, fault::Fault, queued_event::QueuedEvent, store::WriteOp},
 };
 
 /// How long a caller who waits for the log also waits for its payloads.
@@ -48,7 +60,32 @@ struct NewEvent<'r> {
     fingerprint: Vec<u8>,
 }
 
-impl Tenant {
+/// Queues the events that one tenant's callers report.
+#[derive(Debug)]
+pub(crate) struct Recorder {
+    prompt_locks: PromptLocks,
+    registration: Arc<Registration>,
+    storage: TenantStorage,
+    sessions: Arc<Sessions>,
+    queue: Arc<EventQueue>,
+}
+
+impl Recorder {
+    pub(crate) fn new(
+        registration: &Arc<Registration>,
+        storage: &TenantStorage,
+        sessions: &Arc<Sessions>,
+        queue: &Arc<EventQueue>,
+    ) -> Self {
+        Self {
+            prompt_locks: PromptLocks::default(),
+            registration: Arc::clone(registration),
+            storage: storage.clone(),
+            sessions: Arc::clone(sessions),
+            queue: Arc::clone(queue),
+        }
+    }
+
     /// Records events atomically. Idempotent: an event with a known id is not recorded again.
     pub(crate) async fn record_events(
         &self,
@@ -57,7 +94,7 @@ impl Tenant {
         acknowledgement: Acknowledgement,
     ) -> Result<(Vec<String>, Durability), ApiError> {
         let (mut ids, mut new, mut of_request) = (Vec::new(), Vec::new(), HashMap::new());
-        let mut update = ContextUpdate::new(self, caller.name());
+        let mut update = self.sessions.update(caller.name());
         for (position, report) in reports.iter().enumerate() {
             let at = |problem: ApiError| ApiError {
                 message: format!("event {position}: {}", problem.message),
@@ -65,20 +102,23 @@ impl Tenant {
             };
             let id = request::id(report.id.as_deref()).map_err(at)?;
             let (mut event, bound) =
-                prepare_event(report, &id, caller, &self.config, &mut update).map_err(at)?;
-            self.link_sessions(&mut update, caller, report, &event)?;
+                prepare_event(report, &id, caller, &self.registration.config, &mut update)
+                    .map_err(at)?;
+            self.sessions
+                .link_sessions(&mut update, caller, report, &event)?;
             let (key, fingerprint) = (
                 format!("event:{}", request_id(caller, &id)),
                 fingerprint(&event).to_vec(),
             );
             bound.fill_purpose(&mut event);
             let contents = self
+                .storage
                 .content
                 .prepare_report(report, &mut event)
                 .map_err(at)?;
             check_report(&event, &contents).map_err(at)?;
             let known = match of_request.insert(key.clone(), fingerprint.clone()) {
-                None if report.id.is_some() => self.store.idempotency_record(&key)?,
+                None if report.id.is_some() => self.storage.store.idempotency_record(&key)?,
                 earlier => earlier,
             };
             match known {
@@ -100,22 +140,22 @@ impl Tenant {
             self.enqueue_reports(new, update, caller, acknowledgement)
                 .await?
         };
-        let newest = *self.store.newest().borrow();
-        if acknowledgement != Acknowledgement::InLog
-            || !self.progress.wait_for_position(newest).await
-        {
+        if acknowledgement != Acknowledgement::InLog || !self.queue.wait_until_delivered().await {
             return Ok((ids, Durability::OnDisk));
         }
         for (position, id) in ids.iter().enumerate() {
-            if let Some(problem) = self.progress.rejected(&request_id(caller, id)) {
+            if let Some(problem) = self.queue.progress().rejected(&request_id(caller, id)) {
                 return Err(ApiError {
                     message: format!("event {position}: {}", problem.message),
                     ..problem
                 });
             }
         }
-        let uploaded =
-            tokio::time::timeout(UPLOAD_TIMEOUT, self.content.queue.delivered(&commitments)).await;
+        let uploaded = tokio::time::timeout(
+            UPLOAD_TIMEOUT,
+            self.storage.content.queue.delivered(&commitments),
+        )
+        .await;
         Ok((
             ids,
             if uploaded.is_ok() {
@@ -134,7 +174,8 @@ impl Tenant {
         caller: &Caller,
         acknowledgement: Acknowledgement,
     ) -> Result<Vec<v1::Commitment>, Fault> {
-        self.check_intake(new.iter().map(|new| new.event.encoded_len()).sum())?;
+        self.queue
+            .check_intake(new.iter().map(|new| new.event.encoded_len()).sum())?;
         let (mut events, mut writes) = (Vec::new(), Vec::new());
         for NewEvent {
             report,
@@ -145,7 +186,8 @@ impl Tenant {
         } in new
         {
             for content in contents {
-                self.content
+                self.storage
+                    .content
                     .queue
                     .attach(caller.name(), &mut event, content);
             }
@@ -162,13 +204,17 @@ impl Tenant {
                 WriteOp::Event(row)
             });
             writes.extend(hints_write(caller.name(), report, &event));
-            self.remember_report(&mut update, report, &event)?;
+            self.sessions.remember_report(&mut update, report, &event)?;
             let has_prompt = report.prompt.is_some()
                 || report.payloads.iter().any(|payload| payload.name == PROMPT);
             if matches!(event.body, Some(Body::IntentDeclared(_))) && has_prompt {
                 let digest = report
                     .prompt_text()
-                    .map(|text| self.content.prompt_digest(&self.id, text))
+                    .map(|text| {
+                        self.storage
+                            .content
+                            .prompt_digest(self.registration.tenant_id(), text)
+                    })
                     .transpose()?
                     .unwrap_or_default();
                 writes.extend(
@@ -186,15 +232,16 @@ impl Tenant {
             .flat_map(|event| event.payloads.iter().cloned())
             .collect();
         if acknowledgement != Acknowledgement::EventsOnDisk && !commitments.is_empty() {
-            self.content
+            self.storage
+                .content
                 .queue
                 .sync()
                 .await
                 .map_err(|error| Fault::from_disk_error(&error, Some(error.kind())))?;
         }
         update.commit().await?;
-        self.store.write(writes).await?;
-        self.note_queued(&events);
+        self.storage.store.write(writes).await?;
+        self.queue.note_queued(&events);
         Ok(commitments)
     }
 }

@@ -1,4 +1,6 @@
-//! One tenant: its collector registration, its state and its background tasks.
+//! One tenant: builds its parts, starts their background tasks, and shuts them down.
+//!
+//! Each part owns its state. Request handlers call the part that they need.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -6,33 +8,24 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use proofline_client::{Client, Proposer};
+use proofline_client::Proposer;
 use proofline_daemon::Supervisor;
-use proofline_proto::v1;
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    authorization::{Authorizer, Dependencies, OutcomeRecorder},
     config::{Config, TenantConfig},
-    containment::ContainmentCache,
-    content::TenantContent,
-    context_store::SessionContexts,
-    directory::TenantDirectory,
-    fault::{Fault, FaultCause},
-    forwarder::Forwarder,
-    identity::IdentityTeamClient,
-    idle_sessions::IdleSessions,
-    open_requests::OpenRequests,
-    progress::DeliveryProgress,
-    prompts::PromptLocks,
-    queued_event::QueuedEvent,
-    rule_cache::RuleCache,
-    session_memory::SessionMemory,
-    staleness::StalenessCheck,
-    store::{RelayStore, WriteOp},
-    telemetry::{DocumentKeys, TelemetryReceiver},
-    tool_maps::ToolMaps,
-    upgrade::LegacyApprovals,
+    delivery::{forwarder::Forwarder, registration::Registration, staleness::StalenessCheck},
+    policy::Policy,
+    recording::{
+        Recorder,
+        queue::EventQueue,
+        sign_in::SignInRecorder,
+        telemetry::{TelemetryReceiver, TelemetryRecorder},
+    },
+    sessions::Sessions,
+    storage::{TenantStorage, directory::TenantDirectory, fault::Fault},
 };
 
 /// How long shutdown waits for in-flight work.
@@ -41,33 +34,22 @@ const CONTENT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a relay that was taken over stays to say so: callers, health checks and one scrape of
 /// the metrics get the cause.
 const STALE_LINGERS: Duration = Duration::from_secs(15);
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A tenant that the relay serves.
 #[derive(Debug)]
 pub(crate) struct Tenant {
-    pub(crate) id: String,
-    pub(crate) vantage: v1::Vantage,
-    pub(crate) maps: Arc<ToolMaps>,
-    pub(crate) rules: Arc<RuleCache>,
-    pub(crate) config: TenantConfig,
-    pub(crate) client: Client,
-    pub(crate) collector_id: String,
-    pub(crate) proposer: Proposer,
-    pub(crate) store: Arc<RelayStore>,
-    pub(crate) progress: Arc<DeliveryProgress>,
-    pub(crate) containments: Arc<ContainmentCache>,
-    pub(crate) content: TenantContent,
-    pub(crate) contexts: SessionContexts,
-    pub(crate) memory: SessionMemory,
-    pub(crate) mcp_sessions: IdleSessions,
-    pub(crate) prompt_locks: PromptLocks,
-    pub(crate) legacy_approvals: LegacyApprovals,
-    pub(crate) requests: OpenRequests,
-    pub(crate) identity_team: Option<IdentityTeamClient>,
-    pub(crate) telemetry: TelemetryReceiver,
-    pub(crate) document_keys: Arc<DocumentKeys>,
-    /// Whether the ledger has confirmed that the directory is current.
-    pub(crate) is_admitted: watch::Receiver<bool>,
+    pub(crate) registration: Arc<Registration>,
+    pub(crate) storage: TenantStorage,
+    pub(crate) policy: Arc<Policy>,
+    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) queue: Arc<EventQueue>,
+    pub(crate) recorder: Arc<Recorder>,
+    pub(crate) sign_ins: SignInRecorder,
+    pub(crate) telemetry: Arc<TelemetryReceiver>,
+    pub(crate) authorizer: Authorizer,
+    pub(crate) outcomes: Arc<OutcomeRecorder>,
+    /// Ends with a fault if another relay has taken over.
     forwarding: Mutex<Option<JoinHandle<Option<Fault>>>>,
 }
 
@@ -81,189 +63,97 @@ impl Tenant {
         stop: &CancellationToken,
     ) -> Result<Arc<Self>> {
         let directory = TenantDirectory::open(config, relay)?;
+        let registration = Arc::new(Registration::new(config, &directory));
+
+        // Lane 0 carries the queue.
         let collector = directory.open_lane(0)?;
-        let records = directory.open_store(&collector).await?;
-        let staleness = StalenessCheck::prepare(&directory, &collector, &records)?;
-        let (client, signer) = (&directory.client, &directory.signer);
+        let store = directory.open_store(&collector).await?;
+        let storage = directory.storage(&store);
+        let staleness = StalenessCheck::prepare(&directory, &collector, &store)?;
         let forwarder = Forwarder::new(
             collector,
-            client.clone(),
+            directory.client.clone(),
             directory.content.clone(),
-            Arc::clone(&records),
+            Arc::clone(&store),
             staleness,
         )?;
-        let (progress, is_admitted, containments) = (
-            forwarder.progress(),
-            forwarder.is_admitted(),
-            Arc::default(),
-        );
-        let (proposer, left) = Proposer::resume_once_granted(
-            client,
-            signer,
+
+        // The other lanes carry authorization requests. They send nothing until the directory is
+        // known to be current.
+        let (proposer, unfinished) = Proposer::resume_once_granted(
+            &directory.client,
+            &directory.signer,
             &directory.lanes(),
             config.lanes,
-            &is_admitted,
+            &forwarder.is_admitted(),
             |lane| directory.content.configure(lane),
         )?;
-        let maps = ToolMaps::open(config, &records)?;
-        let (telemetry, teller) =
-            TelemetryReceiver::open(config, &maps, directory.telemetry_stores(&records))?;
+
+        let policy = Arc::new(Policy::open(&registration, &store)?);
+        let (telemetry, telemetry_recorder) =
+            TelemetryReceiver::open(config, &policy.maps, storage.clone())?;
+        let sessions = Arc::new(Sessions::open(
+            &directory.path.join("sessions"),
+            &registration,
+            &storage,
+            &policy.maps,
+        )?);
+        let queue = Arc::new(EventQueue::new(&store, &forwarder, &policy));
+        let recorder = Arc::new(Recorder::new(&registration, &storage, &sessions, &queue));
+        let sign_ins = SignInRecorder::new(&registration, &queue)?;
+
+        let parts = Dependencies {
+            registration,
+            storage,
+            policy,
+            sessions,
+            queue,
+            recorder,
+            telemetry: Arc::new(telemetry),
+        };
+        let (authorizer, outcomes) = Authorizer::open(&parts, proposer)?;
+        outcomes.resume(unfinished)?;
 
         let tenant = Arc::new(Self {
-            id: config.id.clone(),
-            vantage: config.vantage,
-            maps,
-            rules: Arc::new(RuleCache::new(
-                client.clone(),
-                signer.name().collector_id.clone(),
-            )),
-            config: config.clone(),
-            client: client.clone(),
-            collector_id: signer.name().collector_id.clone(),
-            proposer,
-            legacy_approvals: LegacyApprovals::load(&records)?,
-            store: records,
-            content: directory.content.clone(),
-            contexts: SessionContexts::default(),
-            memory: SessionMemory::open(
-                &directory.path.join("sessions"),
-                config.memory_max_mib.saturating_mul(1 << 20),
-            )?,
-            mcp_sessions: IdleSessions::default(),
-            prompt_locks: PromptLocks::default(),
-            progress,
-            containments,
-            requests: OpenRequests::default(),
-            telemetry,
-            document_keys: Arc::clone(&directory.document_keys),
-            identity_team: config
-                .identity_team
-                .as_ref()
-                .map(IdentityTeamClient::new)
-                .transpose()?,
-            is_admitted,
-            forwarding: Mutex::default(),
+            registration: parts.registration,
+            storage: parts.storage,
+            policy: parts.policy,
+            sessions: parts.sessions,
+            queue: parts.queue,
+            recorder: parts.recorder,
+            sign_ins,
+            telemetry: parts.telemetry,
+            authorizer,
+            outcomes: Arc::new(outcomes),
+            forwarding: Mutex::new(Some(tokio::spawn(forward(forwarder, stop.clone())))),
         });
-        tenant.resume(left)?;
-
-        let own = Arc::clone(&tenant);
-        tasks.spawn("containments", async move {
-            own.containments
-                .follow(&own.id, &own.client, &own.progress)
-                .await
-        });
-        if !config.when_away.is_empty() {
-            let own = Arc::clone(&tenant);
-            tasks.spawn("contained sessions", async move {
-                own.containments
-                    .refresh(&own.id, &own.client, &own.progress, own.store.newest())
-                    .await
-            });
-        }
-        let own = Arc::clone(&tenant);
-        tasks.spawn("tool maps", async move {
-            own.maps
-                .follow(&own.config, &own.client, &own.collector_id)
-                .await
-        });
-        let own = Arc::clone(&tenant);
-        tasks.spawn("erasures", async move { own.follow_erasures().await });
-        let own = Arc::clone(&tenant);
-        tasks.spawn("certificate", async move { own.keep_certificate().await });
-        let own = Arc::clone(&tenant);
-        tasks.spawn("loss reports", async move { own.report_losses().await });
-        let own = Arc::clone(&tenant);
-        tasks.spawn(
-            "telemetry",
-            teller.run(Arc::clone(&tenant.progress), move |events| {
-                own.note_queued(events)
-            }),
-        );
-        tasks.spawn_graceful(
-            "request expiry",
-            Arc::clone(&tenant).expire_requests(stop.clone()),
-        );
-
-        let stop = stop.clone();
-        let forwarding = tokio::spawn(async move {
-            let stale = stop.run_until_cancelled(forwarder.run()).await?;
-            stop.run_until_cancelled(tokio::time::sleep(STALE_LINGERS))
-                .await;
-            stop.cancel();
-            Some(stale)
-        });
-        *tenant
-            .forwarding
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(forwarding);
+        tenant.spawn_tasks(tasks, telemetry_recorder, stop);
         Ok(tenant)
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        self.registration.tenant_id()
     }
 
     /// Waits until the ledger has said whether the directory is current, and returns that. If it
     /// is, also waits for the log's maps.
     pub(crate) async fn admission(&self) -> bool {
-        let is_admitted = self
-            .is_admitted
-            .clone()
-            .wait_for(|is_admitted| *is_admitted)
-            .await
-            .is_ok();
+        let is_admitted = self.queue.admission().await;
         if is_admitted {
-            self.maps.refreshed().await;
+            self.policy.maps.refreshed().await;
         }
         is_admitted
     }
 
-    /// Checks that the relay could record the outcome of a call that it allows now.
-    pub(crate) fn check_recording(&self) -> Result<(), Fault> {
-        self.store.check_disk(0)?;
-        let is_own = |fault: &Fault| {
-            matches!(
-                fault.cause,
-                FaultCause::StaleDirectory | FaultCause::DiskFull | FaultCause::DiskError
-            )
-        };
-        self.progress.fault().filter(is_own).map_or(Ok(()), Err)
+    /// Returns how many acknowledged events the log does not have yet: those in the queue, and the
+    /// outcomes of allowed calls.
+    pub(crate) fn waiting_events(&self) -> u64 {
+        self.storage.store.waiting_events() + self.authorizer.proposer().waiting_outcomes()
     }
 
-    /// Checks that the relay can take `bytes` of new events.
-    pub(crate) fn check_intake(&self, bytes: usize) -> Result<(), Fault> {
-        self.check_recording()?;
-        self.store.check_disk(bytes)?;
-        self.store.check_queue(bytes)
-    }
-
-    /// Queues events, in one write with `more`. On return: all of it is on the disk.
-    pub(crate) async fn enqueue(
-        &self,
-        events: &[v1::Event],
-        more: Vec<WriteOp>,
-    ) -> Result<(), Fault> {
-        self.store
-            .write(
-                events
-                    .iter()
-                    .map(|event| WriteOp::event(&QueuedEvent::new(event)))
-                    .chain(more)
-                    .collect(),
-            )
-            .await?;
-        self.note_queued(events);
-        Ok(())
-    }
-
-    /// Takes note of events that are on the disk now.
-    pub(crate) fn note_queued(&self, events: &[v1::Event]) {
-        self.progress
-            .note_queued(events, *self.store.newest().borrow());
-        self.observe(events);
-    }
-
-    /// Takes note of events that may change which sessions are contained.
-    pub(crate) fn observe(&self, events: &[v1::Event]) {
-        if !self.config.when_away.is_empty() {
-            self.containments.observe(events);
-        }
+    /// Returns how many records the disk has damaged, in all of the tenant's files.
+    pub(crate) fn damaged_records(&self) -> u64 {
+        self.storage.damaged_records() + self.sessions.memory().damaged_records()
     }
 
     /// Ends what is under way; what is left stays on the disk for the next start.
@@ -271,6 +161,8 @@ impl Tenant {
     /// # Errors
     /// Why the tenant had to end by itself.
     pub(crate) async fn close(&self) -> Result<()> {
+        let id = self.id();
+
         let forwarding = self
             .forwarding
             .lock()
@@ -280,38 +172,124 @@ impl Tenant {
             && let Some(stale) = forwarding.await?
         {
             // The lanes are another relay's now.
-            return Err(stale).with_context(|| format!("tenant {:?}", self.id));
+            return Err(stale).with_context(|| format!("tenant {id:?}"));
         }
+
         // Lanes with running calls are left alone: the next start resumes them.
-        if !matches!(
-            tokio::time::timeout(SHUTDOWN_TIMEOUT, self.proposer.clone().close()).await,
-            Ok(Ok(()))
-        ) {
+        let closing = self.authorizer.proposer().clone().close();
+        if !matches!(timeout(SHUTDOWN_TIMEOUT, closing).await, Ok(Ok(()))) {
             tracing::warn!(
-                tenant = self.id,
+                tenant = id,
                 "some events are not in the ledger yet; the next start sends them"
             );
         }
-        if !matches!(
-            tokio::time::timeout(CONTENT_SHUTDOWN_TIMEOUT, self.content.queue.flush()).await,
-            Ok(())
-        ) {
+
+        let content = &self.storage.content.queue;
+        if timeout(CONTENT_SHUTDOWN_TIMEOUT, content.flush())
+            .await
+            .is_err()
+        {
             tracing::warn!(
-                tenant = self.id,
+                tenant = id,
                 "some content is not in the ledger yet; the next start sends it"
             );
         }
-        self.content
-            .queue
+
+        content
             .sync()
             .await
-            .with_context(|| format!("tenant {:?}: cannot write its content", self.id))?;
-        self.memory.sync().await.with_context(|| {
-            format!(
-                "tenant {:?}: cannot write the memory of its sessions",
-                self.id
-            )
-        })?;
-        Ok(())
+            .with_context(|| format!("tenant {id:?}: cannot write its content"))?;
+        self.sessions
+            .memory()
+            .sync()
+            .await
+            .with_context(|| format!("tenant {id:?}: cannot write the memory of its sessions"))
     }
+
+    fn spawn_tasks(
+        self: &Arc<Self>,
+        tasks: &Supervisor,
+        telemetry: TelemetryRecorder,
+        stop: &CancellationToken,
+    ) {
+        let tenant = || Arc::clone(self);
+
+        tasks.spawn("containments", tenant().follow_containments());
+        if self.policy.can_fail_open() {
+            tasks.spawn("contained sessions", tenant().refresh_contained_sessions());
+        }
+        tasks.spawn("tool maps", tenant().follow_tool_maps());
+        tasks.spawn("loss reports", tenant().report_losses());
+        tasks.spawn("erasures", Arc::clone(&self.sessions).follow_erasures());
+        tasks.spawn(
+            "certificate",
+            Arc::clone(&self.registration).keep_certificate(),
+        );
+
+        let queue = Arc::clone(&self.queue);
+        let progress = Arc::clone(queue.progress());
+        tasks.spawn(
+            "telemetry",
+            telemetry.run(progress, move |events| queue.note_queued(events)),
+        );
+
+        tasks.spawn_graceful(
+            "request expiry",
+            Arc::clone(&self.outcomes).expire_requests(stop.clone()),
+        );
+    }
+
+    async fn follow_containments(self: Arc<Self>) {
+        self.policy
+            .containments
+            .follow(self.id(), &self.registration.client, self.queue.progress())
+            .await;
+    }
+
+    async fn refresh_contained_sessions(self: Arc<Self>) {
+        let newest = self.storage.store.newest();
+        self.policy
+            .containments
+            .refresh(
+                self.id(),
+                &self.registration.client,
+                self.queue.progress(),
+                newest,
+            )
+            .await;
+    }
+
+    async fn follow_tool_maps(self: Arc<Self>) {
+        let Registration {
+            config,
+            client,
+            collector_id,
+        } = &*self.registration;
+        self.policy.maps.follow(config, client, collector_id).await;
+    }
+
+    /// Reports the events of the authorization lanes that the ledger lost. The forwarder does this
+    /// for the queue's lane.
+    async fn report_losses(self: Arc<Self>) {
+        while self.queue.admission().await {
+            if let Err(error) = self.authorizer.proposer().report_losses().await {
+                tracing::warn!(tenant = self.id(), %error, "cannot check for lost events; will retry");
+            }
+            tokio::time::sleep(LOSS_CHECK_INTERVAL).await;
+        }
+
+        // The directory is stale. The forwarder ends the relay, once callers have been told.
+        std::future::pending().await
+    }
+}
+
+/// Delivers the queue until shutdown. If the directory turns out to be stale, stops the relay and
+/// returns why.
+async fn forward(forwarder: Forwarder, stop: CancellationToken) -> Option<Fault> {
+    let stale = stop.run_until_cancelled(forwarder.run()).await?;
+
+    stop.run_until_cancelled(tokio::time::sleep(STALE_LINGERS))
+        .await;
+    stop.cancel();
+    Some(stale)
 }

@@ -3,16 +3,16 @@
 use proofline_proto::v1;
 use v1::entry_core::Body;
 
-use crate::apply_error::ApplyError;
 use crate::commands::registry;
-use crate::hash::log_read_digest;
+use crate::crypto::hash::log_read_digest;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
-use crate::log::EntryDraft;
+use crate::model::apply_error::ApplyError;
 use crate::prepare::PreparedAccess;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::state::log::EntryDraft;
+use crate::storage::key;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// Records an access signed by a registered node. Log reads are deduplicated per reader, purpose
 /// and hour: later ones return the first entry.

@@ -1,23 +1,23 @@
 //! Activation of rule sets and apply versions. Each takes effect at the entry after its command.
 
-use proofline_proto::{logs, v1};
+use proofline_proto::{feature::Feature, logs, v1};
 use prost::Message as _;
 
-use crate::apply_error::ApplyError;
-use crate::bundle::unpack_bundle;
 use crate::commands::erasure;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
-use crate::key;
 use crate::limits::{BUNDLE_PART_BYTES_MAX, BUNDLE_PARTS_MAX, REASON_BYTES_MAX};
-use crate::refusal::Refusal;
-use crate::row::{self, RuleSetRow};
+use crate::model::apply_error::ApplyError;
+use crate::model::bundle::unpack_bundle;
+use crate::model::refusal::Refusal;
+use crate::prepare::versions;
 use crate::rules::{ENGINE, RuleSet};
 use crate::state::Ledger;
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::versions;
-use crate::writes::WriteSet;
+use crate::storage::key;
+use crate::storage::row::{self, RuleSetRow};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [2 Registrar from 1] ActivateRules(it) of NoTenant, changes NoSigner =>
@@ -162,7 +162,10 @@ fn activate<S: Store>(
                 .unwrap_or_default(),
         })?;
     if rules.rules().any(|rule| rule.with_identities) {
-        versions::check_in_force(2, ledger.log.version)?;
+        versions::check_in_force(
+            Feature::ContainmentWithIdentities.version(),
+            ledger.log.version,
+        )?;
     }
     if !request.denies_everything && rules.denies_everything() {
         return Err(Refusal::RulesDenyEverything.into());
@@ -187,7 +190,7 @@ fn raise_version<S: Store>(
     index: EntryIndex,
 ) -> Result<(), Refusal> {
     versions::check_raise(request, ledger.log.version)?;
-    if ledger.log.version < 3 && request.to >= 3 {
+    if !Feature::EntryKinds.is_in(ledger.log.version) && Feature::EntryKinds.is_in(request.to) {
         erasure::note_upgrade(writes, index);
     }
     ledger.log.version = request.to;

@@ -1,26 +1,26 @@
 //! Approvals. Each is valid once, for one exact action in one session, and must not come from the
 //! requester.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 use v1::event::Body;
 
-use crate::apply_error::ApplyError;
-use crate::approval_scope;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::passkeys;
 use crate::commands::spec::commands;
+use crate::crypto::hash::{Hash, action_digest};
 use crate::entry::damaged;
-use crate::hash::{Hash, action_digest};
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key::{self, RowKey};
 use crate::limits::{APPROVAL_WAITS_NS, COMMAND_LIFE_MAX_NS, REASON_BYTES_MAX};
-use crate::lists::{ListKind, ListPosition, ListState};
-use crate::refusal::Refusal;
-use crate::row::{ApprovalRow, OperatorRow, SessionRow};
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::state::approval_scope;
+use crate::storage::key::{self, RowKey};
+use crate::storage::lists::{ListKind, ListPosition, ListState};
+use crate::storage::row::{ApprovalRow, OperatorRow, SessionRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Responder from 1] ResolveApproval(it) of Tenant(&it.tenant_id), changes NoSigner =>
@@ -177,7 +177,9 @@ impl ApprovalRequest {
             withdrawn_by: None,
             ..asked
         };
-        if version >= 3 && was_listed.verdict() != v1::Verdict::Unspecified {
+        if Feature::SupersededApprovals.is_in(version)
+            && was_listed.verdict() != v1::Verdict::Unspecified
+        {
             let kept = superseded_key(&self.key, was_listed.intent_index);
             list_position(&was_listed).enter(writes, &kept);
             writes.put(Table::Approvals, kept, &was_listed);
@@ -199,7 +201,8 @@ fn superseded_key(key: &RowKey, intent_index: u64) -> RowKey {
 
 /// Returns whether a request has timed out, so that the agent must request again.
 fn is_lapsed(approval: &ApprovalRow, now: UnixNanos, version: u32) -> bool {
-    version >= 2 && now.0.saturating_sub(approval.asked_unix_ns) > APPROVAL_WAITS_NS
+    Feature::ApprovalTimeout.is_in(version)
+        && now.0.saturating_sub(approval.asked_unix_ns) > APPROVAL_WAITS_NS
 }
 
 /// Returns whether the event that becomes entry `index` opened an approval request.
@@ -289,7 +292,10 @@ fn resolve<S: Store>(
         // harmless.
         let has_subject =
             !subject.is_empty() || enrolled.iter().any(|it| it.tenant_id == request.tenant_id);
-        if version >= 2 && !has_subject && request.verdict() == v1::Verdict::Allow {
+        if Feature::ApproverSubject.is_in(version)
+            && !has_subject
+            && request.verdict() == v1::Verdict::Allow
+        {
             return Err(Refusal::ApproverWithoutSubject {
                 operator: signer.operator_id.clone(),
             }
@@ -364,8 +370,9 @@ fn withdraw<S: Store>(
         }
         .into());
     };
-    let was_covering =
-        ledger.log.version >= 3 && row.used_by.is_some() && close_scope(ledger, writes, &row)?;
+    let was_covering = Feature::ApprovalScopes.is_in(ledger.log.version)
+        && row.used_by.is_some()
+        && close_scope(ledger, writes, &row)?;
     let already = match row.verdict() {
         v1::Verdict::Allow if was_covering => None,
         v1::Verdict::Allow if row.used_by.is_some() => Some("used"),

@@ -5,15 +5,15 @@
 use proofline_proto::v1::entry_core::Body;
 use prost::Message;
 
-use crate::apply_error::ApplyError;
 use crate::ids::EntryIndex;
-use crate::key;
-use crate::log::{EntryDraft, Log};
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommitment;
-use crate::refusal::Refusal;
 use crate::state::Ledger;
-use crate::store::{Store, Table};
-use crate::writes::WriteSet;
+use crate::state::log::{EntryDraft, Log};
+use crate::storage::key;
+use crate::storage::store::{Store, Table};
+use crate::storage::writes::WriteSet;
 
 /// Records a commitment that covers existing entries and advances past the previous one. If the log
 /// is ending, its last entry follows.

@@ -11,32 +11,32 @@ mod cover;
 
 use std::collections::BTreeMap;
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::{ContainmentChange, TargetKind};
 
 pub(crate) use self::ancestors::{note_spawn, with_ancestors};
 use self::cover::cases;
 pub(crate) use self::cover::{Coverage, cover, cover_of_subject};
-use crate::apply_error::ApplyError;
 use crate::commands::incidents;
 use crate::commands::outbox;
 use crate::commands::owner::Owner::{self, OfContainment};
 use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
-use crate::key;
 use crate::limits::{
     CONTAINMENT_CASES_MAX, CONTAINMENT_TARGETS_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX,
 };
-use crate::lists::{self, ListKind, ListPosition, ListState};
-use crate::log::{EntryDraft, InSession};
-use crate::refusal::Refusal;
-use crate::row::{CaseRow, HoldRow, TargetRow};
-use crate::session::SessionClaim;
-use crate::sets::{self, AccessScope, Set};
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
+use crate::model::target::{check, is_short, shown, target, target_key, tokens};
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::target::{check, is_short, shown, target, target_key, tokens};
-use crate::writes::WriteSet;
+use crate::state::log::{EntryDraft, InSession};
+use crate::state::session::SessionClaim;
+use crate::storage::key;
+use crate::storage::lists::{self, ListKind, ListPosition, ListState};
+use crate::storage::row::{CaseRow, HoldRow, TargetRow};
+use crate::storage::sets::{self, AccessScope, Set};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Responder from 1, 2 if it.with_identities] Contain(it) of Owner::of_target(it.target.as_ref()), changes NoSigner =>
@@ -111,9 +111,9 @@ pub(crate) fn note<S: Store>(
     cover: &Coverage,
 ) -> Result<(), StoreFault> {
     let is_self_reported = event.vantage() == v1::Vantage::SelfReported;
-    let Some(claim) =
-        SessionClaim::of(event).filter(|_| !is_self_reported || ledger.log.version >= 3)
-    else {
+    let Some(claim) = SessionClaim::of(event).filter(|_| {
+        !is_self_reported || Feature::SelfReportedCredentials.is_in(ledger.log.version)
+    }) else {
         return Ok(());
     };
     let shown = shown(event, agent);
@@ -137,7 +137,7 @@ pub(crate) fn note<S: Store>(
         .find(writes, &key::scoped(claim.tenant, claim.id))?
     {
         let new = session.note_uses(writes, &shown, tokens(event, ledger.log.version));
-        if ledger.log.version >= 2 {
+        if Feature::SessionsByIdentity.is_in(ledger.log.version) {
             let member = writes.member(claim.id);
             for (kind, id) in new {
                 sets::touch(
@@ -232,7 +232,7 @@ fn begin<S: Store>(
     let mut incomplete = false;
     let (mut in_use, mut issuers) = (Vec::new(), BTreeMap::new());
     let is_of_session_alone = requested.kind() == TargetKind::Session
-        && ledger.log.version >= 2
+        && Feature::ContainmentWithIdentities.is_in(ledger.log.version)
         && !request.with_identities;
     if requested.kind() == TargetKind::Session
         && let Some(session) = ledger

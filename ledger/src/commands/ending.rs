@@ -6,19 +6,19 @@
 use proofline_proto::{logs, v1};
 use prost::Message as _;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::registry;
 use crate::commands::spec::commands;
 use crate::entry::damaged;
 use crate::ids::EntryIndex;
 use crate::limits::{REASON_BYTES_MAX, SUCCESSOR_KEYS_BYTES_MAX};
-use crate::log::Log;
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::prepare::PreparedItem;
-use crate::refusal::Refusal;
 use crate::signed::is_strong_key;
-use crate::store::{Store, StoreFault};
-use crate::writes::WriteSet;
+use crate::state::log::Log;
+use crate::storage::store::{Store, StoreFault};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [2 Registrar from 2] EndLog(it) of NoTenant, changes NoSigner =>

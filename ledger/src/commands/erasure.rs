@@ -3,31 +3,31 @@
 //! Apply only decides and records; each node destroys the data outside of apply. Entries, trees and
 //! proofs are unchanged.
 
-use proofline_proto::{logs, v1};
+use proofline_proto::{feature::Feature, logs, v1};
 use prost::Message as _;
 use v1::command::Action;
 use v1::entry_core::Body;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
 use crate::commands::{holds, nonces};
-use crate::erasure_scope::{ErasureScope, UPGRADE_KEY};
-use crate::event::is_identifier;
 use crate::ids::EntryIndex;
-use crate::key;
 use crate::limits::{
     ERASED_SESSIONS_MAX, EVENT_LIST_MAX, REASON_BYTES_MAX, RETENTION_DAYS_MAX, RETENTION_DAYS_MIN,
     RETENTION_FLOOR_DAYS,
 };
-use crate::log::EntryDraft;
+use crate::model::apply_error::ApplyError;
+use crate::model::erasure_scope::{ErasureScope, UPGRADE_KEY};
+use crate::model::event::is_identifier;
+use crate::model::refusal::Refusal;
+use crate::model::subject::Subject;
 use crate::prepare::PreparedCommand;
-use crate::refusal::Refusal;
-use crate::row::{ErasureRow, RetentionRow};
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::subject::Subject;
-use crate::writes::WriteSet;
+use crate::state::log::EntryDraft;
+use crate::storage::key;
+use crate::storage::row::{ErasureRow, RetentionRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     // Permanent and automatic deletion both require two signers.
@@ -71,7 +71,7 @@ fn erase<S: Store>(
         subject: subject.subject.clone(),
         index: index.0,
         at_unix_ns: now.0,
-        owners_from: if ledger.log.version >= 3 {
+        owners_from: if Feature::OwnerErasure.is_in(ledger.log.version) {
             Some(upgraded_at(writes)?)
         } else {
             None
@@ -321,7 +321,7 @@ pub(crate) fn deferred_by<S: Store>(
 /// Returns the shortest retention under an apply version, in days.
 #[must_use]
 pub const fn retention_floor(version: u32) -> u32 {
-    if version >= 3 {
+    if Feature::ShortRetention.is_in(version) {
         RETENTION_DAYS_MIN
     } else {
         RETENTION_FLOOR_DAYS

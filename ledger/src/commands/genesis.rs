@@ -2,14 +2,14 @@
 
 use proofline_proto::{logs, v1};
 
-use crate::event::{is_identifier, is_key_name};
-use crate::key;
 use crate::limits::{APPLY_VERSION, ORIGIN_BYTES_MAX, SIGNER_ID_BYTES_MAX};
-use crate::refusal::Refusal;
-use crate::row::{NodeRow, OperatorRow};
+use crate::model::event::{is_identifier, is_key_name};
+use crate::model::refusal::Refusal;
 use crate::signed::is_strong_key;
-use crate::store::{Store, Table};
-use crate::writes::WriteSet;
+use crate::storage::key;
+use crate::storage::row::{NodeRow, OperatorRow};
+use crate::storage::store::{Store, Table};
+use crate::storage::writes::WriteSet;
 
 /// Validates a genesis: an origin, distinct strong keys, two registrars, and at least one node.
 ///

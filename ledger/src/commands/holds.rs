@@ -8,19 +8,19 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::TargetKind;
 
-use crate::erasure_scope::session_key;
-use crate::key::{self, RowKey};
 use crate::limits::{
     HOLDS_LOOKED_AT_MAX, OWNERS_PER_EVENT_MAX, SESSIONS_ABOVE_MAX, SUBJECT_TIES_MAX,
 };
-use crate::row::{SessionRow, SpawnsRow};
-use crate::store::{Store, StoreFault, Table};
-use crate::subject::Subject;
-use crate::target::{server, shown};
-use crate::writes::WriteSet;
+use crate::model::erasure_scope::session_key;
+use crate::model::subject::Subject;
+use crate::model::target::{server, shown};
+use crate::storage::key::{self, RowKey};
+use crate::storage::row::{SessionRow, SpawnsRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// A kind of target and its id, within a tenant.
 type TargetRef = (TargetKind, String);
@@ -48,7 +48,7 @@ pub(crate) fn note<S: Store>(
     for key in Subject::row_keys(event) {
         link(writes, key, of_subject())?;
     }
-    if version < 3 || event.payloads.is_empty() {
+    if !Feature::OwnerErasure.is_in(version) || event.payloads.is_empty() {
         return Ok(());
     }
     for owner in Subject::owners(event, &event.payloads)

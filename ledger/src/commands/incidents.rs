@@ -3,21 +3,21 @@
 use proofline_proto::v1;
 use v1::{IncidentCause, IncidentStage};
 
-use crate::apply_error::ApplyError;
 use crate::commands::holds;
 use crate::commands::owner::Owner::{self, OfHold, Tenant};
 use crate::commands::spec::commands;
-use crate::event::is_identifier;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
 use crate::limits::REASON_BYTES_MAX;
-use crate::lists::{ListKind, ListPosition, ListState};
-use crate::refusal::Refusal;
-use crate::row::{CaseRow, HoldRow, IncidentRow};
+use crate::model::apply_error::ApplyError;
+use crate::model::event::is_identifier;
+use crate::model::refusal::Refusal;
+use crate::model::target::names_something;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::target::names_something;
-use crate::writes::WriteSet;
+use crate::storage::key;
+use crate::storage::lists::{ListKind, ListPosition, ListState};
+use crate::storage::row::{CaseRow, HoldRow, IncidentRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Responder from 1, 2 if !it.containment_ids.is_empty()] OpenIncident(it) of Tenant(&it.tenant_id), changes NoSigner =>

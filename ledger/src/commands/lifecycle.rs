@@ -3,16 +3,16 @@
 use proofline_proto::v1;
 use v1::AgentState;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::key;
 use crate::limits::REASON_BYTES_MAX;
-use crate::refusal::Refusal;
-use crate::row::AgentRow;
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::state::Ledger;
-use crate::store::{Store, Table};
-use crate::writes::WriteSet;
+use crate::storage::key;
+use crate::storage::row::AgentRow;
+use crate::storage::store::{Store, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     // Two signers if the agent is suspended, which depends on its row.

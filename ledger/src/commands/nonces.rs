@@ -3,9 +3,9 @@
 use proofline_proto::v1;
 
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::storage::key;
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// Maximum expired nonces that one command removes.
 const EXPIRED_NONCES_MAX: usize = 256;

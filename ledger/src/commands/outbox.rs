@@ -12,19 +12,19 @@ use v1::{
     ContainmentAction, ContainmentChange, DeliveryResult, SignalKind, SubjectForm, TargetKind,
 };
 
-use crate::apply_error::ApplyError;
 use crate::commands::outlet_rows;
 use crate::commands::registry;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
 use crate::limits::OUTBOX_MAX;
-use crate::log::EntryDraft;
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::prepare::PreparedDelivery;
-use crate::refusal::Refusal;
-use crate::row::{CaseRow, OutboxRow, OutletRow};
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::state::log::EntryDraft;
+use crate::storage::key;
+use crate::storage::row::{CaseRow, OutboxRow, OutletRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// Returns a message's idempotency id, which is the same across nodes, retries and logs of the
 /// ledger.

@@ -2,28 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::outlet::Kind;
 
-use crate::apply_error::ApplyError;
 use crate::commands::outbox;
 use crate::commands::outlet_rows::{all, can_take, find, unknown};
 use crate::commands::owner::Owner::{self, NoTenant};
 use crate::commands::spec::commands;
-use crate::endpoint::{Endpoint, Scheme};
-use crate::event::{is_identifier, is_outlet_name};
 use crate::ids::EntryIndex;
-use crate::key;
 use crate::limits::{
     ESCALATE_AFTER_MAX_S, OUTLETS_MAX, REASON_BYTES_MAX, VERIFICATION_STATE_BYTES_MAX,
     VERIFIED_BEHIND_MAX,
 };
-use crate::listener::wants_notices;
-use crate::refusal::Refusal;
-use crate::row::OutletRow;
+use crate::model::apply_error::ApplyError;
+use crate::model::endpoint::{Endpoint, Scheme};
+use crate::model::event::{is_identifier, is_outlet_name};
+use crate::model::listener::wants_notices;
+use crate::model::refusal::Refusal;
 use crate::state::Ledger;
-use crate::store::{Store, Table};
-use crate::writes::WriteSet;
+use crate::storage::key;
+use crate::storage::row::OutletRow;
+use crate::storage::store::{Store, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     // Starting or stopping an outbound flow of data requires two signers.
@@ -95,7 +95,7 @@ fn activate<S: Store>(
     row: &mut OutletRow,
     by: EntryIndex,
 ) {
-    if ledger.log.version >= 2
+    if Feature::SharedSignalsStreams.is_in(ledger.log.version)
         && is_stream(row)
         && matches!(
             row.state(),

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use proofline_proto::v1;
 use v1::outlet::Kind;
 
-use crate::key;
 use crate::limits::OUTLETS_MAX;
-use crate::refusal::Refusal;
-use crate::row::{OutletRow, decode};
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::model::refusal::Refusal;
+use crate::storage::key;
+use crate::storage::row::{OutletRow, decode};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// Returns one outlet, including uncommitted writes.
 pub(crate) fn find<S: Store>(

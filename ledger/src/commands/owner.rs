@@ -2,11 +2,11 @@
 
 use proofline_proto::v1;
 
-use crate::entry_kinds::Referent;
-use crate::key;
-use crate::row::{CaseRow, CollectorRow, HoldRow, OutletRow};
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::index::entry_kinds::Referent;
+use crate::storage::key;
+use crate::storage::row::{CaseRow, CollectorRow, HoldRow, OutletRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// The tenant that a command belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,23 +5,23 @@
 use proofline_proto::v1;
 use v1::command::Action;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::spec::commands;
-use crate::event::is_identifier;
+use crate::commands::webauthn;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
 use crate::limits::{
     CREDENTIAL_ID_BYTES_MAX, PASSKEY_COMMAND_LIFE_MAX_NS, PASSKEY_TENANTS_MAX, PASSKEYS_MAX,
     REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX,
 };
+use crate::model::apply_error::ApplyError;
+use crate::model::event::is_identifier;
+use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommand;
-use crate::refusal::Refusal;
-use crate::row::{PasskeysRow, decode};
 use crate::signed::{self, SignatureCheck};
-use crate::store::{Store, StoreFault, Table};
-use crate::webauthn;
-use crate::writes::WriteSet;
+use crate::storage::key;
+use crate::storage::row::{PasskeysRow, decode};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [2 Registrar from 3] RegisterPasskey(it) of NoTenant, changes Passkeys(&it.operator_id) =>
@@ -30,8 +30,6 @@ commands! { |ledger, writes, given|
         revoke(writes, it, given.index);
 }
 
-/// The first apply version that has passkeys.
-pub(crate) const VERSION: u32 = 3;
 /// The shortest credential id that WebAuthn allows.
 const CREDENTIAL_ID_BYTES_MIN: usize = 16;
 const SECOND_NS: u64 = 1_000_000_000;

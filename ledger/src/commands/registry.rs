@@ -2,19 +2,19 @@
 
 use proofline_proto::v1;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::{self, NoTenant, Tenant};
 use crate::commands::passkeys;
 use crate::commands::spec::commands;
-use crate::event::{is_identifier, is_key_name};
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key::{self, RowKey};
 use crate::limits::{REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX};
-use crate::refusal::Refusal;
-use crate::row::{AgentRow, CollectorRow, NodeRow, OperatorRow, ServerRow, decode};
+use crate::model::apply_error::ApplyError;
+use crate::model::event::{is_identifier, is_key_name};
+use crate::model::refusal::Refusal;
 use crate::signed::is_strong_key;
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::storage::key::{self, RowKey};
+use crate::storage::row::{AgentRow, CollectorRow, NodeRow, OperatorRow, ServerRow, decode};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     // Commands that change who holds authority require two signers.

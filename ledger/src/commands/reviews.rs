@@ -2,15 +2,15 @@
 
 use proofline_proto::v1;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::key;
 use crate::limits::REASON_BYTES_MAX;
-use crate::refusal::Refusal;
-use crate::row::AgentRow;
-use crate::store::{Store, Table};
-use crate::writes::WriteSet;
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
+use crate::storage::key;
+use crate::storage::row::AgentRow;
+use crate::storage::store::{Store, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Registrar from 3] SignOffReview(it) of Tenant(&it.tenant_id), changes NoSigner =>

@@ -3,17 +3,17 @@
 
 use proofline_proto::v1;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
-use crate::key;
-use crate::log::InSession;
-use crate::refusal::Refusal;
-use crate::session::SessionCache;
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault};
-use crate::writes::WriteSet;
+use crate::state::log::InSession;
+use crate::state::session::SessionCache;
+use crate::storage::key;
+use crate::storage::store::{Store, StoreFault};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Responder from 1] SealSession(it) of Tenant(&it.tenant_id), changes NoSigner =>

@@ -2,13 +2,13 @@
 
 use proofline_proto::v1;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner;
 use crate::ids::{EntryIndex, UnixNanos};
+use crate::model::apply_error::ApplyError;
 use crate::prepare::PreparedCommand;
 use crate::state::Ledger;
-use crate::store::Store;
-use crate::writes::WriteSet;
+use crate::storage::store::Store;
+use crate::storage::writes::WriteSet;
 
 /// A command's message. The dispatch is generated from the protobuf schema, so a command without a
 /// row does not compile.
@@ -99,12 +99,12 @@ macro_rules! commands {
                 }
             }
 
-            fn carry_out<S: $crate::store::Store>(
+            fn carry_out<S: $crate::storage::store::Store>(
                 &self,
                 $ledger: &mut $crate::state::Ledger,
-                $writes: &mut $crate::writes::WriteSet<'_, S>,
+                $writes: &mut $crate::storage::writes::WriteSet<'_, S>,
                 $given: &$crate::commands::spec::CommandContext<'_>,
-            ) -> Result<(), $crate::apply_error::ApplyError> {
+            ) -> Result<(), $crate::model::apply_error::ApplyError> {
                 let $it = self;
                 $effect?;
                 Ok(())

@@ -9,8 +9,8 @@ use prost_reflect::{
 };
 
 use super::*;
-use crate::entry_keys::carried_by;
-use crate::entry_kinds::kind_of_other;
+use crate::index::entry_keys::carried_by;
+use crate::index::entry_kinds::kind_of_other;
 
 /// The commands that every release reads, by their numbers in `Command`.
 const OF_VERSION_1: [std::ops::RangeInclusive<u32>; 5] =

@@ -2,16 +2,16 @@
 
 use proofline_proto::v1;
 
-use crate::apply_error::ApplyError;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::event::is_identifier;
-use crate::fact_rows::{ToolRow, TrackedRow};
 use crate::limits::{ID_BYTES_MAX, REASON_BYTES_MAX, TOOL_PINS_MAX};
-use crate::refusal::Refusal;
-use crate::sets;
-use crate::store::{Store, Table};
-use crate::writes::WriteSet;
+use crate::model::apply_error::ApplyError;
+use crate::model::event::is_identifier;
+use crate::model::refusal::Refusal;
+use crate::storage::fact_rows::{ToolRow, TrackedRow};
+use crate::storage::sets;
+use crate::storage::store::{Store, Table};
+use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Registrar from 1] PinTool(it) of Tenant(&it.tenant_id), changes NoSigner =>

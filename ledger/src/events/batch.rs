@@ -4,35 +4,35 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use prost::bytes::Bytes;
 use v1::entry_core::Body;
 
-use crate::apply_error::ApplyError;
 use crate::commands::containment;
 use crate::commands::holds;
 use crate::commands::owner::tenant_of_referent;
+use crate::crypto::hash::Hash;
 use crate::entry::{damaged, receipt_of};
-use crate::entry_kinds::{KINDS_VERSION, Referent};
-use crate::event::{EventRejection, ParsedEvent};
 use crate::events::decision;
 use crate::events::facts;
 use crate::events::loss_reports;
 use crate::events::notices;
 use crate::events::quota;
-use crate::hash::Hash;
 use crate::ids::{EntryIndex, Epoch, Sequence};
-use crate::key::{self, RowKey};
+use crate::index::entry_kinds::Referent;
 use crate::limits::OPENINGS_KEPT;
-use crate::log::{EntryDraft, EventEntry, InSession};
+use crate::model::apply_error::ApplyError;
+use crate::model::event::{EventRejection, ParsedEvent};
+use crate::model::refusal::Refusal;
 use crate::prepare::{PreparedBatch, PreparedEvent, PreparedOpenLane};
-use crate::refusal::Refusal;
-use crate::row::{CollectorRow, LaneRow, OpeningRow, QuotaRow, StatementRow};
 use crate::rules::RuleSet;
-use crate::session::{NextSession, SessionClaim, Slot};
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::state::log::{EntryDraft, EventEntry, InSession};
+use crate::state::session::{NextSession, SessionClaim, Slot};
+use crate::storage::key::{self, RowKey};
+use crate::storage::row::{CollectorRow, LaneRow, OpeningRow, QuotaRow, StatementRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// Applies a batch, or returns why it is refused. Idempotent: a retried batch gets its original
 /// receipt.
@@ -383,7 +383,7 @@ impl BatchApplier<'_> {
         (prepared, content): (&PreparedEvent, &ParsedEvent),
         EventRejection { reason, field }: EventRejection,
     ) -> Result<v1::EventReceipt, StoreFault> {
-        let says_more = ledger.log.version >= 2;
+        let says_more = Feature::RejectionDetails.is_in(ledger.log.version);
         let mut body = v1::Rejection {
             at: Some(self.place(offset)),
             event_leaf: prepared.leaf.0.to_vec(),
@@ -407,7 +407,7 @@ impl BatchApplier<'_> {
                 (body.tenant_id, body.session_id) = (tenant.clone(), session.to_owned());
             }
         }
-        if ledger.log.version >= KINDS_VERSION {
+        if Feature::EntryKinds.is_in(ledger.log.version) {
             body.tenant_id
                 .clone_from(&self.collector.registration.tenant_id);
         }
@@ -573,11 +573,10 @@ fn record_equivocation<S: Store>(
         second: Some(batch.statement.clone()),
         first_digest: held.digest.clone(),
     };
-    let tenant_id = match ledger.log.version {
-        KINDS_VERSION.. => {
-            tenant_of_referent(writes, Referent::Collector(&batch.statement.collector_id))?
-        }
-        _ => None,
+    let tenant_id = if Feature::EntryKinds.is_in(ledger.log.version) {
+        tenant_of_referent(writes, Referent::Collector(&batch.statement.collector_id))?
+    } else {
+        None
     };
     Ok(ledger.log.append(
         writes,

@@ -1,23 +1,23 @@
 //! The decision in each event's entry: the verdict, and the findings that led to it.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
 
 use crate::commands::approvals::{ApprovalRequest, ApprovalStatus};
 use crate::commands::containment::{self, Coverage};
-use crate::event::age_ns;
+use crate::crypto::hash::Hash;
 use crate::events::facts::Observation;
 use crate::events::loss_reports;
-use crate::hash::Hash;
 use crate::ids::EntryIndex;
-use crate::key;
 use crate::limits::{APPROVAL_WAITS_NS, FACTS_KEPT_BYTES_MAX, FINDINGS_MAX, OBSERVED_GAP_MAX_NS};
-use crate::row::AgentRow;
+use crate::model::event::age_ns;
+use crate::model::target;
 use crate::rules::{Consequence, FireReason, FiredRule, Mode, Rule};
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::target;
-use crate::writes::{RowHandle, WriteSet};
+use crate::storage::key;
+use crate::storage::row::AgentRow;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::{RowHandle, WriteSet};
 
 const AGENT_DECOMMISSIONED: &str = "built-in/agent-decommissioned";
 const AGENT_SUSPENDED: &str = "built-in/agent-suspended";
@@ -267,7 +267,8 @@ impl DecisionBuilder<'_> {
         let now = ledger.log.now();
         // An action that ended before it was recorded cannot be approved, so imports create no
         // requests.
-        let is_past = ledger.log.version >= 2 && age_ns(self.event, now) > APPROVAL_WAITS_NS;
+        let is_past = Feature::ApprovalTimeout.is_in(ledger.log.version)
+            && age_ns(self.event, now) > APPROVAL_WAITS_NS;
         let asked = if is_past {
             None
         } else {
@@ -282,7 +283,7 @@ impl DecisionBuilder<'_> {
                     }
                 }
                 if let Some(asked) = asked {
-                    if ledger.log.version >= 3 {
+                    if Feature::ApprovalScopes.is_in(ledger.log.version) {
                         asked.open_scope(writes, self.event);
                     }
                     asked.consume(writes, self.index);

@@ -13,7 +13,7 @@ mod session;
 
 use std::borrow::Cow;
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 use v1::event::Body;
 
@@ -22,20 +22,20 @@ use calls::{FirstReport, IntentRecord, Recording};
 use context::{InheritedContext, SessionContext};
 use session::SessionState;
 
-use crate::act::{self, EventSummary};
-use crate::approval_scope;
+use crate::crypto::hash::Member;
 use crate::entry::damaged;
-use crate::event::facts_tenant;
-use crate::fact_rows::{AgentCounts, RefusedTool, TrackedRow};
-use crate::hash::Member;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key::{self, RowKey};
 use crate::limits::{COUNT_MAX, ID_BYTES_MAX, MEMBERS_PER_EVENT_MAX};
-use crate::session::Slot;
-use crate::sets::{self, IntentAllowed, Set};
+use crate::model::act::{self, EventSummary};
+use crate::model::event::facts_tenant;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::{RowHandle, WriteSet};
+use crate::state::approval_scope;
+use crate::state::session::Slot;
+use crate::storage::fact_rows::{AgentCounts, RefusedTool, TrackedRow};
+use crate::storage::key::{self, RowKey};
+use crate::storage::sets::{self, IntentAllowed, Set};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::{RowHandle, WriteSet};
 
 const HOUR_NS: u64 = 3_600 * SECOND_NS;
 const SECOND_NS: u64 = 1_000_000_000;
@@ -84,12 +84,14 @@ pub(crate) fn observe<'a, S: Store>(
     let intended = intended(ledger, writes, event, &tenant)?;
     let first = match &intended {
         Some(of) => of.first(writes, &tenant)?,
-        None if ledger.log.version >= 2 => first_report(ledger, writes, event, &tenant)?,
+        None if Feature::CallDeduplication.is_in(ledger.log.version) => {
+            first_report(ledger, writes, event, &tenant)?
+        }
         None => None,
     };
     let mut act = EventSummary::of(event, intended.as_ref().map(|it| &it.action));
     act.is_duplicate = first.is_some();
-    act.is_unread_result = ledger.log.version >= 3
+    act.is_unread_result = Feature::UnreadResults.is_in(ledger.log.version)
         && act.action == "action_outcome"
         && act.error_type == calls::UNREADABLE_RESULT;
     let mut facts = recycled_facts(ledger);
@@ -127,7 +129,7 @@ pub(crate) fn observe<'a, S: Store>(
     touching.memory(&mut facts)?;
     touching.tools(&mut facts)?;
     touching.credential(context.inherited_credential.as_ref(), &mut facts)?;
-    if ledger.log.version >= 3 {
+    if Feature::DevelopmentFacts.is_in(ledger.log.version) {
         touching.outside_development()?;
     }
     let learns = touching.learns;
@@ -143,7 +145,7 @@ pub(crate) fn observe<'a, S: Store>(
             facts.session_tags.clear();
         }
     }
-    if ledger.log.version >= 3 {
+    if Feature::ApprovalScopes.is_in(ledger.log.version) {
         facts.approval_covers = Some(match &event.body {
             Some(Body::ActionIntent(intent)) if !agent.is_empty() => {
                 approval_scope::covers(writes, &scope, intent, now)?
@@ -230,7 +232,7 @@ impl Observation<'_> {
             && decision.verdict() == v1::Verdict::Deny
             && contained == DeniedByContainment::No;
         // An approved access counts as known, even if it is self-reported.
-        let is_approved = ledger.log.version >= 2
+        let is_approved = Feature::ApprovedAccessIsKnown.is_in(ledger.log.version)
             && decision
                 .findings
                 .iter()
@@ -240,7 +242,7 @@ impl Observation<'_> {
         }
         if let Some(session) = &mut self.session {
             session.counts.now.denied = add(session.counts.now.denied, u64::from(is_denied));
-            if is_denied && ledger.log.version >= 3 {
+            if is_denied && Feature::DenialMemory.is_in(ledger.log.version) {
                 session.note_denial();
             }
             if self.is_intent && is_allowed && is_new {
@@ -567,7 +569,8 @@ fn of_outcome(
     if matches!(event.body, Some(Body::ActionOutcome(_))) {
         facts.intent_unknown = intended.is_none();
         let has_run = facts.status == "succeeded"
-            || (version >= 3 && facts.error_type.starts_with(calls::EXIT_CODE));
+            || (Feature::ExitCodes.is_in(version)
+                && facts.error_type.starts_with(calls::EXIT_CODE));
         facts.outcome_of_denied =
             has_run && intended.is_some_and(|it| it.verdict == v1::Verdict::Deny);
     }

@@ -9,10 +9,10 @@ use v1::entry_core::Body;
 
 use crate::events::notices;
 use crate::ids::EntryIndex;
-use crate::lists::{self, ListKind, ListPosition, ListState};
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::storage::lists::{self, ListKind, ListPosition, ListState};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// The finding that every report gets.
 pub(crate) const RULE: &str = "built-in/events-lost";

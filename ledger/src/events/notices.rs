@@ -6,21 +6,21 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::{FindingKind, SignalKind, TargetKind};
 
 use crate::commands::approvals;
 use crate::commands::outbox::{self, SignalSubject};
 use crate::commands::outlet_rows;
-use crate::event::age_ns;
-use crate::key;
 use crate::limits::{OBSERVED_GAP_MAX_NS, REASON_BYTES_MAX};
-use crate::listener::NoticeSubscriber;
-use crate::row::OutboxRow;
-use crate::sets::{self, AccessScope, Set};
+use crate::model::event::age_ns;
+use crate::model::listener::NoticeSubscriber;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::storage::key;
+use crate::storage::row::OutboxRow;
+use crate::storage::sets::{self, AccessScope, Set};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// Enqueues the notices for the decision in the next entry.
 pub(crate) fn enqueue<S: Store>(
@@ -31,8 +31,8 @@ pub(crate) fn enqueue<S: Store>(
     decision: &v1::Decision,
 ) -> Result<(), StoreFault> {
     let is_late = event.history || age_ns(event, ledger.log.now()) > OBSERVED_GAP_MAX_NS;
-    // Notices exist from apply version 2 on. A call's findings are sent with its first report only.
-    if ledger.log.version < 2
+    // A call's findings are sent with its first report only.
+    if !Feature::Notices.is_in(ledger.log.version)
         || decision.findings.is_empty()
         || decision.same_call_as != 0
         || is_late

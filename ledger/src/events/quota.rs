@@ -9,19 +9,19 @@ use std::collections::BTreeSet;
 
 use proofline_proto::v1;
 
-use crate::apply_error::ApplyError;
-use crate::event::ParsedEvent;
-use crate::key;
 use crate::limits::{
     EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_PER_HOUR_DEFAULT,
     SESSIONS_PER_HOUR_DEFAULT,
 };
-use crate::refusal::Refusal;
-use crate::row::QuotaRow;
-use crate::session::SessionClaim;
+use crate::model::apply_error::ApplyError;
+use crate::model::event::ParsedEvent;
+use crate::model::refusal::Refusal;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::state::session::SessionClaim;
+use crate::storage::key;
+use crate::storage::row::QuotaRow;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 

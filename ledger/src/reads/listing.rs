@@ -10,18 +10,18 @@ mod succession;
 
 use proofline_proto::v1;
 
+use crate::crypto::frontier::Frontier;
+use crate::crypto::hash::{Hash, LogHash};
 use crate::entry;
-use crate::frontier::Frontier;
-use crate::hash::{Hash, LogHash};
 use crate::ids::{EntryIndex, Lane, TreeSize, UnixNanos};
-use crate::key::{self, RowKey};
 use crate::limits::LOOKED_AT_MAX;
 use crate::reads::session_proof::{SessionAt, covered};
-use crate::row::{
+use crate::storage::key::{self, RowKey};
+use crate::storage::row::{
     self, AgentRow, CollectorRow, HeadRow, LaneRow, OperatorRow, PasskeysRow, QuotaRow, SessionRow,
     decode,
 };
-use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
+use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 pub use crate::entry::{entries, entry};
 pub use approval_wait::over_by;
@@ -673,7 +673,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::store::{Change, Changes, MapStore};
+    use crate::storage::store::{Change, Changes, MapStore};
 
     #[test]
     fn a_truncated_state_digest_is_a_fault() {
@@ -700,7 +700,7 @@ mod tests {
             })
         ));
         assert!(matches!(
-            crate::log::Log::open(&store),
+            crate::state::log::Log::open(&store),
             Err(StoreFault::Damaged {
                 table: Table::Head,
                 ..

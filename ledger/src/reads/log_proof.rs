@@ -6,13 +6,13 @@
 
 use std::collections::HashMap;
 
-use crate::hash::{Hash, LogHash, TreeHash};
+use crate::crypto::hash::{Hash, LogHash, TreeHash};
 use crate::ids::{EntryIndex, TreeSize};
-use crate::key;
-use crate::log::{TILE_HASHES, leaf_hashes};
-use crate::row;
-use crate::set_proof::{Subtree, set_proof};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::reads::set_proof::{Subtree, set_proof};
+use crate::state::log::{TILE_HASHES, leaf_hashes};
+use crate::storage::key;
+use crate::storage::row;
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// The log tree as it was at one size, not greater than the store's.
 #[derive(Debug)]

@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use proofline_proto::v1::{self, Dimension, Verdict, event::Body};
 
 use self::candidates::{Candidate, Candidates};
+use crate::crypto::hash::map_key;
 use crate::entry;
-use crate::entry_keys::ParsedEntry;
-use crate::hash::map_key;
 use crate::ids::{EntryIndex, Position, TreeSize};
-use crate::key;
+use crate::index::entry_keys::ParsedEntry;
 use crate::limits::LOOKED_AT_MAX;
 use crate::reads::completeness::{KeyIndex, KeyList};
 use crate::reads::session_proof::{SessionAt, session_at, session_entries};
-use crate::row::{SessionHeadRow, decode};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::key;
+use crate::storage::row::{SessionHeadRow, decode};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// A page ends with the session in which it has read this many entries.
 const READ_MAX: usize = 10_000;

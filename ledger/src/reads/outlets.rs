@@ -5,10 +5,10 @@ use proofline_proto::v1;
 use crate::commands::outbox::{escalation_due, message_id};
 use crate::entry;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
 use crate::limits::OUTLETS_MAX;
-use crate::row::{self, CaseRow, OutboxRow, OutletRow, decode};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::key;
+use crate::storage::row::{self, CaseRow, OutboxRow, OutletRow, decode};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// An outlet and its status.
 #[derive(Clone, Debug, PartialEq)]

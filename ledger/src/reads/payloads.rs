@@ -10,19 +10,19 @@ use v1::entry_core::Body;
 pub use crate::commands::erasure::{erasure_of_entry, retention_floor};
 use crate::commands::holds;
 use crate::entry;
-use crate::entry_keys::ParsedEntry;
-use crate::erasure_scope::ErasureScope;
-use crate::event::facts_tenant;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key;
+use crate::index::entry_keys::ParsedEntry;
 use crate::limits::OWNERS_PER_EVENT_MAX;
+use crate::model::erasure_scope::ErasureScope;
+use crate::model::event::facts_tenant;
+use crate::model::subject::Subject;
 use crate::reads::listing;
 pub use crate::reads::sub_agents::with_sub_agents;
-use crate::row::{self, ErasureRow, HoldRow, RetentionRow, decode};
-use crate::sets::{self, IntentAllowed};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::subject::Subject;
-use crate::writes::{RowCache, WriteSet};
+use crate::storage::key;
+use crate::storage::row::{self, ErasureRow, HoldRow, RetentionRow, decode};
+use crate::storage::sets::{self, IntentAllowed};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::writes::{RowCache, WriteSet};
 
 const DAY_NS: u64 = 24 * 3_600 * 1_000_000_000;
 

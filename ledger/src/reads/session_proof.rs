@@ -10,13 +10,13 @@ use prost::bytes::Bytes;
 use rs_merkle::{Hasher, MerkleTree};
 use v1::entry_core::Body;
 
-use crate::hash::{ContentHash, Hash, TreeHash};
+use crate::crypto::hash::{ContentHash, Hash, TreeHash};
 use crate::ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, TreeSize};
-use crate::key;
 use crate::limits::SESSION_CHUNK_LEAVES;
-use crate::row::{self, SessionHeadRow, SessionRow, StatementRow};
-use crate::set_proof::{Subtree, root_over, set_proof};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::reads::set_proof::{Subtree, root_over, set_proof};
+use crate::storage::key;
+use crate::storage::row::{self, SessionHeadRow, SessionRow, StatementRow};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// Adapts our hashes to `rs_merkle`.
 #[derive(Clone)]

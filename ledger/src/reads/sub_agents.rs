@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use proofline_proto::v1;
 use v1::Dimension;
 
+use crate::crypto::hash::map_key;
 use crate::entry::{self, damaged};
-use crate::entry_keys::ParsedEntry;
-use crate::hash::map_key;
 use crate::ids::EntryIndex;
-use crate::key;
+use crate::index::entry_keys::ParsedEntry;
 use crate::limits::ERASED_SESSIONS_MAX;
 use crate::reads::completeness::KeyList;
-use crate::row::{self, SessionRow, SpawnsRow};
-use crate::store::{Store, StoreFault, Table};
+use crate::storage::key;
+use crate::storage::row::{self, SessionRow, SpawnsRow};
+use crate::storage::store::{Store, StoreFault, Table};
 
 /// Most entries that one lookup reads.
 const ENTRIES_MAX: u64 = 500_000;

@@ -8,8 +8,8 @@ use std::sync::LazyLock;
 use cedar_policy::RestrictedExpression;
 use proofline_proto::v1::Facts;
 
-use crate::act::{ACTIONS, Intent};
 use crate::limits::COUNT_MAX;
+use crate::model::act::{ACTIONS, Intent};
 
 /// How an attribute is read.
 #[derive(Clone, Copy)]

@@ -10,6 +10,7 @@ use cedar_policy::{
     ValidationMode, Validator,
 };
 use miette::Diagnostic;
+use proofline_proto::feature::Feature;
 
 use super::annotations::Rule;
 use super::attributes::{ATTRIBUTES, BASE_SCHEMA, SCHEMA};
@@ -80,7 +81,7 @@ fn frame() -> Result<&'static CedarEnvironment, Vec<RuleProblem>> {
 /// Reads a text and checks everything that can be checked without facts.
 pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
     let frame = frame()?;
-    let (bytes_max, rules_max) = if version >= 3 {
+    let (bytes_max, rules_max) = if Feature::RuleBundles.is_in(version) {
         (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX)
     } else {
         (RULES_BYTES_MAX, RULES_MAX)
@@ -133,7 +134,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
     }
     if problems.is_empty() {
         problems = against_schema(
-            if version >= 3 {
+            if Feature::RuleBundles.is_in(version) {
                 &frame.schema
             } else {
                 &frame.base_schema

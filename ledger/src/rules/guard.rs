@@ -292,7 +292,7 @@ mod tests {
 
         #[test]
         fn what_a_guard_rules_out_the_engine_finds_false(values in prop::collection::vec(any::<u8>(), 101), action in 0..34_usize) {
-            let (name, _) = *crate::act::ACTIONS.get(action).unwrap();
+            let (name, _) = *crate::model::act::ACTIONS.get(action).unwrap();
             let facts = Facts { action: name.to_owned(), ..message(&values) };
             for text in [include_str!("../../../client/rules/proofline.cedar"), include_str!("../../../client/rules/airline.cedar"), TRAPS] {
                 let rules = RuleSet::parse(text).unwrap();

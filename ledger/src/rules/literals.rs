@@ -5,7 +5,7 @@ use proofline_proto::v1;
 use serde_json::Value as Json;
 
 use super::RuleSet;
-use crate::act::{self, ACTIONS};
+use crate::model::act::{self, ACTIONS};
 
 /// Every enumeration of the protocol has smaller numbers.
 const ENUM_NUMBERS: std::ops::Range<i32> = 0..64;

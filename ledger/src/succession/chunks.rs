@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use crate::frontier::Frontier;
-use crate::hash::{ContentHash, Hash};
-use crate::key;
-use crate::store::{
+use crate::crypto::frontier::Frontier;
+use crate::crypto::hash::{ContentHash, Hash};
+use crate::storage::key;
+use crate::storage::store::{
     CALLS, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited,
 };
 
@@ -181,7 +181,7 @@ pub(super) fn root(leaves: Vec<Hash>) -> Hash {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Change, MapStore};
+    use crate::storage::store::{Change, MapStore};
 
     #[test]
     fn a_tally_that_followed_the_changes_equals_one_made_afterwards() -> Result<(), StoreFault> {

@@ -8,8 +8,8 @@ use proofline_proto::v1;
 
 use super::chunks::{self, ChunkHasher, TableKey};
 use super::picked;
-use crate::hash::{ContentHash, Hash, TreeHash as _};
-use crate::store::{Change, Store, StoreFault, Table};
+use crate::crypto::hash::{ContentHash, Hash, TreeHash as _};
+use crate::storage::store::{Change, Store, StoreFault, Table};
 
 /// The rows that the next log inherits from a log's final state.
 #[derive(Debug)]

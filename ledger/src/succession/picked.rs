@@ -9,13 +9,13 @@ use super::chunks::TableKey;
 use super::sweep::each_row;
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize};
-use crate::key;
 use crate::limits::APPROVAL_WAITS_NS;
-use crate::lists::{self, ListKind, ListState};
 use crate::reads::listing;
 use crate::reads::log_proof::LogTree;
-use crate::row::{self, ApprovalRow, HeadRow};
-use crate::store::{Store, StoreFault, Table};
+use crate::storage::key;
+use crate::storage::lists::{self, ListKind, ListState};
+use crate::storage::row::{self, ApprovalRow, HeadRow};
+use crate::storage::store::{Store, StoreFault, Table};
 
 type Rows = BTreeMap<TableKey, Vec<u8>>;
 

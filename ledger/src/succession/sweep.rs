@@ -8,10 +8,12 @@ use prost::Message as _;
 
 use crate::events::facts::calls::CallsRow;
 use crate::ids::EntryIndex;
-use crate::key;
 use crate::reads::outlets;
-use crate::row::{self, ApprovalRow, HeadRow};
-use crate::store::{CALLS, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited};
+use crate::storage::key;
+use crate::storage::row::{self, ApprovalRow, HeadRow};
+use crate::storage::store::{
+    CALLS, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited,
+};
 
 /// Tables whose keys end with the index of an entry that their readers need.
 const REFERRING: [Table; 5] = [

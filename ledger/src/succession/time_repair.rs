@@ -6,13 +6,13 @@ use proofline_proto::v1;
 use prost::Message;
 
 use super::sweep::each_row_under;
-use crate::approval_scope::CoveredRow;
-use crate::fact_rows::{CredentialRow, SessionTraits};
 use crate::limits::APPROVAL_WAITS_NS;
-use crate::row::{self, ApprovalRow, OutboxRow, OutletRow};
-use crate::sets::Set;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::state::approval_scope::CoveredRow;
+use crate::storage::fact_rows::{CredentialRow, SessionTraits};
+use crate::storage::row::{self, ApprovalRow, OutboxRow, OutletRow};
+use crate::storage::sets::Set;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 pub(super) fn redate_rows<S: Store>(
     writes: &mut WriteSet<'_, S>,

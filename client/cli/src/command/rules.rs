@@ -15,7 +15,10 @@ use std::{
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use proofline_ledger::{BundleFile, ENGINE, ImpossibleLiteral, RuleSet};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{
+    feature::Feature,
+    v1::{self, command::Action},
+};
 use proofline_verifier::escape;
 use proofline_views::{
     self as views, Connection,
@@ -278,18 +281,18 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
             text: it.text,
         }));
     }
-    let (rules, mut bundle) = if active.apply_version >= 3 {
+    let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
         bundle::pack(set.text(), maps)?
     } else if !maps.is_empty() {
         bail!(
             "tool maps in the log need apply version 3: omit --tools, or run `proofline cluster \
-             upgrade` once that version is final"
+             upgrade`"
         );
     } else {
         let too_large =
             |problems: Vec<_>| anyhow::anyhow!("{}", format_problems("the rules", &problems));
         (
-            RuleSet::parse_under(set.text(), 2)
+            RuleSet::parse_under(set.text(), Feature::RuleBundles.version() - 1)
                 .map_err(too_large)?
                 .text()
                 .to_owned(),

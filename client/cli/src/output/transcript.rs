@@ -50,7 +50,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
             entry.event.as_ref().zip(first_report(entry)),
         ) {
             (Some(Body::ActionIntent(_)), Some((own, first))) => {
-                drop(first_ids.insert(&own.event_id, &first.event_id))
+                first_ids.insert(&own.event_id, &first.event_id);
             }
             (Some(Body::ActionOutcome(outcome)), _) => {
                 let named = outcome.intent_event_id.as_slice();

@@ -57,7 +57,7 @@ fn imported(events: &[Value]) -> Vec<Value> {
 fn check(files: &Files, framework: &str, instrumentation: &str) {
     let name = format!("{framework}-{instrumentation}");
     let out = files.0.path().join(format!("{name}.jsonl"));
-    let run = Command::new(repository().join("client/ingest/otlp/tests/frameworks/run.sh"))
+    let run = Command::new(repository().join("client/ingest/traces/tests/frameworks/run.sh"))
         .args([framework, instrumentation])
         .arg(&out)
         .output()

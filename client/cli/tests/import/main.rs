@@ -70,7 +70,7 @@ impl Files {
 }
 
 fn agents() -> String {
-    fs::read_to_string(repository().join("client/ingest/otlp/src/fixtures/agents.jsonl")).unwrap()
+    fs::read_to_string(repository().join("client/ingest/traces/src/fixtures/agents.jsonl")).unwrap()
 }
 
 fn sorted(mut events: Vec<Value>) -> Vec<String> {

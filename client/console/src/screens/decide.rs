@@ -2,7 +2,10 @@
 
 use anyhow::{Context as _, Result, bail};
 use maud::{Markup, html};
-use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
+use proofline_proto::{
+    feature::Feature,
+    v1::{self, Dimension, TargetKind, command::Action},
+};
 use proofline_verifier::{LogEntry, dimension_name, escape};
 use proofline_views::{
     self as views, Listing, containment::ContainmentIndex, describe, incident::STAGES,
@@ -460,7 +463,7 @@ impl CommandPreview {
     ) -> Markup {
         html! {
             p { "The ledger will deny every event of " (at.named_target(target)) ", and of all its sub-agent sessions. " strong { "This includes future sub-agent sessions." } }
-            @if target.kind() == TargetKind::Credential && at.roles.apply_version < 3 {
+            @if target.kind() == TargetKind::Credential && !Feature::SelfReportedCredentials.is_in(at.roles.apply_version) {
                 @let only_reported = self.lineage.sessions.iter().filter(|(_, run)| {
                     run.credentials.contains(&target.id) && !run.observed_credentials.contains(&target.id) && !run.has_ended
                 });
@@ -529,5 +532,6 @@ fn takes_identities(at: &RequestContext, command: &v1::Contain) -> bool {
         .target
         .as_ref()
         .is_some_and(|it| it.kind() == TargetKind::Session)
-        && (command.with_identities || at.roles.apply_version < 2)
+        && (command.with_identities
+            || !Feature::ContainmentWithIdentities.is_in(at.roles.apply_version))
 }

@@ -6,13 +6,17 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::pending::{PendingApproval, PendingRequest};
 use crate::{
     clock::now_s,
-    fault::{Fault, FaultCause},
-    open_requests::{PendingApproval, PendingRequest},
-    request::OutcomeReport,
-    response::{ApiError, AuthorizationResponse, ErrorCode},
-    store::{RelayStore, WriteOp},
+    protocol::{
+        request::OutcomeReport,
+        response::{ApiError, AuthorizationResponse, ErrorCode},
+    },
+    storage::{
+        fault::{Fault, FaultCause},
+        store::{RelayStore, WriteOp},
+    },
 };
 
 /// A stored authorization response, and the outcome of the call.
@@ -64,11 +68,18 @@ impl IdempotencyRecord {
         }
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
-        // Cannot fail: it has no floats, and no maps with non-string keys.
-        serde_json::to_vec(self).unwrap_or_default()
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("the record has only string keys")
     }
 
+    /// Writes the record, which is on disk on return.
+    pub(super) async fn store(&self, store: &RelayStore, key: String) -> Result<(), Fault> {
+        store
+            .put_idempotency_record(key, self.encode(), now_s())
+            .await
+    }
+
+    /// Returns the write of the record, to be committed with others.
     pub(super) fn write(&self, key: String) -> WriteOp {
         WriteOp::PutIdempotencyRecord {
             key,

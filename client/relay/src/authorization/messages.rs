@@ -6,7 +6,7 @@ use proofline_proto::v1::{self, FindingKind};
 use proofline_tools::UnreadableValue;
 use proofline_verifier::rule_description;
 
-use crate::response::{AuthorizationResponse, Finding, Verdict};
+use crate::protocol::response::{AuthorizationResponse, Finding, Verdict};
 
 fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse {
     let go = matches!(verdict, Verdict::Allow | Verdict::Unavailable);

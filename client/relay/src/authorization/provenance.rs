@@ -1,7 +1,7 @@
 //! Says where each target of a call came from: as flags in the event, and with the values for an
 //! approver.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use proofline_client::{Content, TargetSource, UntrustedTarget};
 use proofline_proto::{
@@ -11,8 +11,11 @@ use proofline_proto::{
 use proofline_tools::{CallTargets, SessionText, SessionTexts, Target};
 use serde_json::Value;
 
+use super::dependencies::Dependencies;
 use crate::{
-    fault::Fault, session_context::SessionTree, session_memory::TextSource, tenant::Tenant,
+    delivery::registration::Registration,
+    sessions::{Sessions, context::SessionTree, memory::TextSource},
+    storage::{TenantStorage, fault::Fault},
 };
 
 /// The most values that a list of an event may have.
@@ -39,21 +42,36 @@ struct TracedTarget<'a> {
     found_in: Option<&'a (SessionText, TextSource)>,
 }
 
-impl Tenant {
+/// Searches a session's memory, and its agent's baseline, for the targets of a call.
+#[derive(Debug)]
+pub(super) struct TargetTracer {
+    registration: Arc<Registration>,
+    storage: TenantStorage,
+    sessions: Arc<Sessions>,
+}
+
+impl TargetTracer {
+    pub(super) fn new(tenant: &Dependencies) -> Self {
+        Self {
+            registration: Arc::clone(&tenant.registration),
+            storage: tenant.storage.clone(),
+            sessions: Arc::clone(&tenant.sessions),
+        }
+    }
+
     /// Adds the provenance to an intent. `arguments` are its redacted arguments.
-    pub(super) async fn trace_targets(
+    pub(super) async fn trace(
         &self,
         event: &mut v1::Event,
         call: &CallTargets,
         tree: &SessionTree,
         arguments: (&Value, Option<&Content>),
     ) -> Result<TracedTargets, Fault> {
-        let needs_search = call
-            .targets
-            .iter()
-            .any(|target| !target.is_incidental || self.memory.has_untrusted_result(&tree.key));
+        let needs_search = call.targets.iter().any(|target| {
+            !target.is_incidental || self.sessions.memory().has_untrusted_result(&tree.key)
+        });
         let mut texts = if needs_search {
-            self.memory.texts(&tree.key).await
+            self.sessions.memory().texts(&tree.key).await
         } else {
             Vec::new()
         };
@@ -135,9 +153,10 @@ impl Tenant {
         let key = format!(
             "used:{}",
             hex::encode(
-                self.content
+                self.storage
+                    .content
                     .policy
-                    .keyed_digest(&self.id, &["target", agent, name])?
+                    .keyed_digest(self.registration.tenant_id(), &["target", agent, name])?
             )
         );
         // A use vouches for its own kind and for weaker ones: an incidental use passes unchecked,
@@ -153,7 +172,7 @@ impl Tenant {
         } else {
             1 + usize::from(target.is_read)
         }) {
-            is_used = is_used || self.store.idempotency_record(&key)?.is_some();
+            is_used = is_used || self.storage.store.idempotency_record(&key)?.is_some();
             own = key;
         }
         Ok((!is_used).then_some(own))
@@ -187,7 +206,7 @@ impl Tenant {
                 && !redacted.contains(quoted.trim_matches('"'));
             let source = found_in.map(|(text, source)| {
                 // Redacted before the cut, which could hide the beginning of a secret.
-                let redactor = self.content.privacy.redactor().strict();
+                let redactor = self.storage.content.privacy.redactor().strict();
                 let mut texts = text.strings().filter(|text| {
                     shows_excerpts && !is_secret && target.excerpt(text, 0).is_some()
                 });
@@ -217,10 +236,11 @@ impl Tenant {
         // Cannot fail: it has no floats, and no maps.
         let json = serde_json::to_vec(&untrusted.iter().copied().map(describe).collect::<Vec<_>>())
             .unwrap_or_default();
-        let content = self
-            .content
-            .policy
-            .payload(UNTRUSTED_TARGETS, "application/json", &json)?;
+        let content =
+            self.storage
+                .content
+                .policy
+                .payload(UNTRUSTED_TARGETS, "application/json", &json)?;
         Ok(content.owned_by(
             if shows_excerpts {
                 owners

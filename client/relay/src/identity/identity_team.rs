@@ -7,12 +7,14 @@ use axum::{
     http::{Response, header},
 };
 
-use super::keys::{client, secure};
+use crate::identity::tokens::keys::{client, secure};
 use crate::{
-    caller::token,
     config::IdentityTeamConfig,
-    request::SignInRequest,
-    response::{ApiError, ErrorCode},
+    identity::caller::token,
+    protocol::{
+        request::SignInRequest,
+        response::{ApiError, ErrorCode},
+    },
 };
 
 /// A client of the identity team's relay.

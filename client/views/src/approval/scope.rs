@@ -4,7 +4,7 @@ use std::fmt;
 
 use anyhow::Result;
 use proofline_ledger::{RuleSet, approval_scope, limits::APPROVAL_COVERS_NS};
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -43,7 +43,7 @@ impl ApprovalScope {
 
     fn of(request: &v1::Approval, tool: &str, set: &RuleSet, version: u32) -> Option<Self> {
         let intent = request.intent.as_ref()?;
-        let (resources, tool, until): (Vec<_>, _, _) = if version >= 3
+        let (resources, tool, until): (Vec<_>, _, _) = if Feature::ApprovalScopes.is_in(version)
             && set.reads("approval_covers")
         {
             let until = describe::time(request.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS));

@@ -7,58 +7,36 @@ use crate::{
     workspace::{PLANTED, packages, root, sources},
 };
 
-/// The layers of the ledger, lowest first: data types, the log and its state, commands, events,
-/// apply, reads, and replay.
-const LEDGER_LAYERS: [&[&str]; 7] = [
-    &[
-        "act",
-        "bundle",
-        "postings",
-        "event_buffer",
-        "endpoint",
-        "entry",
-        "entry_keys",
-        "entry_kinds",
-        "erasure_scope",
-        "event",
-        "frontier",
-        "apply_error",
-        "hash",
-        "ids",
-        "key",
-        "limits",
-        "listener",
-        "note",
-        "prepare",
-        "purpose",
-        "query",
-        "refusal",
-        "row",
-        "row_map",
-        "rules",
-        "set_proof",
-        "signed",
-        "store",
-        "subject",
-        "target",
-        "versions",
-        "webauthn",
-    ],
-    &[
-        "fact_rows",
-        "lists",
-        "log",
-        "session",
-        "sets",
-        "approval_scope",
-        "state",
-        "writes",
-    ],
+/// The modules of the ledger in layers, lowest first.
+const LEDGER_LAYERS: &[&[&str]] = &[
+    &["ids", "limits"],
+    &["crypto", "signed"],
+    &["storage"],
+    &["entry", "model"],
+    &["index", "rules"],
+    &["prepare"],
+    &["state"],
     &["commands"],
     &["events"],
     &["apply"],
     &["reads"],
-    &["rehearsal", "replay", "succession", "simulation", "renamed"],
+    &["succession"],
+    &["offline", "renamed"],
+];
+
+/// The modules of the relay in layers, lowest first.
+const RELAY_LAYERS: &[&[&str]] = &[
+    &["clock", "config", "in_flight", "protocol"],
+    &["identity"],
+    &["storage"],
+    &["delivery"],
+    &["policy"],
+    &["sessions"],
+    &["recording"],
+    &["authorization"],
+    &["tenant"],
+    &["ingress"],
+    &["server"],
 ];
 
 /// Returns the imports of the crate in a directory, without those of its tests.
@@ -102,28 +80,37 @@ fn sibling_modules_have_no_import_cycles_at_any_depth() {
     );
 }
 
-#[test]
-fn modules_of_the_ledger_import_only_from_their_own_layer_or_below() {
-    for module in LEDGER_LAYERS.concat() {
+fn assert_layered(directory: &str, layers: &[&[&str]]) {
+    for module in layers.concat() {
+        let path = root().join(format!("{directory}/src/{module}.rs"));
         assert!(
-            root().join(format!("ledger/src/{module}.rs")).is_file(),
+            path.is_file(),
             "the layers name {module}, which does not exist"
         );
     }
+
     let layer = |module: &str| {
-        let found = LEDGER_LAYERS
-            .iter()
-            .position(|layer| layer.contains(&module));
-        found.unwrap_or_else(|| panic!("add {module} to LEDGER_LAYERS"))
+        let found = layers.iter().position(|layer| layer.contains(&module));
+        found.unwrap_or_else(|| panic!("add {module} to the layers of {directory}"))
     };
-    for (module, imported) in &imports_of(&root().join("ledger")).siblings()[&Vec::new()] {
+    for (module, imported) in &imports_of(&root().join(directory)).siblings()[&Vec::new()] {
         let above: Vec<_> = imported
             .iter()
             .filter(|other| layer(other) > layer(module))
             .collect();
         assert!(
             above.is_empty(),
-            "the ledger's {module} imports {above:?} from a higher layer"
+            "{module} of {directory} imports {above:?} from a higher layer"
         );
     }
+}
+
+#[test]
+fn ledger_imports_only_downwards() {
+    assert_layered("ledger", LEDGER_LAYERS);
+}
+
+#[test]
+fn relay_imports_only_downwards() {
+    assert_layered("client/relay", RELAY_LAYERS);
 }

@@ -17,7 +17,7 @@ async fn nothing_of_an_imported_trace_comes_in_again() {
     let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();
     let old = release.program("proofline");
-    let fixtures = in_checkout("client/ingest/otlp/src/fixtures");
+    let fixtures = in_checkout("client/ingest/traces/src/fixtures");
     let mut mixed = Mixed::found(plan, release, None).await;
     let files = [fixtures.clone(), fixtures.join("kinds")]
         .into_iter()

@@ -2,13 +2,13 @@
 
 use proofline_proto::v1;
 
-use crate::event::{facts_tenant, is_identifier};
-use crate::key;
 use crate::limits::{SESSIONS_ABOVE_MAX, SPAWNERS_MAX};
-use crate::row::{Spawner, SpawnsRow};
-use crate::session::{SessionCache, SessionClaim};
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::model::event::{facts_tenant, is_identifier};
+use crate::state::session::{SessionCache, SessionClaim};
+use crate::storage::key;
+use crate::storage::row::{Spawner, SpawnsRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// Records that a session reported spawning another, for an agent within its collector's scope.
 pub(crate) fn note_spawn<S: Store>(

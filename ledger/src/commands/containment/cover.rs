@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use proofline_proto::v1::{self, TargetKind};
 
 use super::ancestors::with_ancestors;
-use crate::key;
 use crate::limits::SESSIONS_ABOVE_MAX;
-use crate::row::TargetRow;
-use crate::session::{SessionCache, SessionClaim};
+use crate::model::target::{event_targets, target, target_key};
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::target::{event_targets, target, target_key};
-use crate::writes::WriteSet;
+use crate::state::session::{SessionCache, SessionClaim};
+use crate::storage::key;
+use crate::storage::row::TargetRow;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// The containments that cover an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

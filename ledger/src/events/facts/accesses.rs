@@ -1,28 +1,28 @@
 //! Facts about what an event accesses: first use, ownership, and the session's reach.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
 use super::ancestors::spread;
 use super::{SECOND_NS, SessionState, add};
-use crate::act::{self, EventSummary};
-use crate::fact_rows::{
+use crate::crypto::hash::Member;
+use crate::ids::UnixNanos;
+use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, SESSION_SET_MAX, STANDING_CREDENTIAL_S};
+use crate::model::act::{self, EventSummary};
+use crate::storage::fact_rows::{
     AgentCounts, CredentialRow, MemoryRow, ReportedChange, ToolRow, TrackedRow,
 };
-use crate::hash::Member;
-use crate::ids::UnixNanos;
-use crate::key;
-use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, SESSION_SET_MAX, STANDING_CREDENTIAL_S};
-use crate::row::ServerRow;
-use crate::sets::{self, AccessScope, InsertOutcome, Set};
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::{RowHandle, WriteSet};
+use crate::storage::key;
+use crate::storage::row::ServerRow;
+use crate::storage::sets::{self, AccessScope, InsertOutcome, Set};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::{RowHandle, WriteSet};
 
 /// Tracks the accesses of one event.
 pub(super) struct AccessTracker<'w, 's, 'e, S> {
     pub(super) writes: &'w mut WriteSet<'s, S>,
     pub(super) event: &'e v1::Event,
-    /// See [`crate::event::facts_tenant`].
+    /// See [`crate::model::event::facts_tenant`].
     pub(super) tenant: &'e str,
     pub(super) act: &'e EventSummary<'e>,
     pub(super) agent: &'e str,
@@ -252,7 +252,9 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
             &sets::of_member(self.tenant, member),
         )?;
         let known = self.writes.shared::<ToolRow>(found)?;
-        if self.version >= 3 && self.event.vantage() == v1::Vantage::SelfReported {
+        if Feature::SelfReportedTools.is_in(self.version)
+            && self.event.vantage() == v1::Vantage::SelfReported
+        {
             let shared = known.as_deref().cloned().unwrap_or_default();
             facts.tool_drift = self.reported_tool((name, member), definition, &shared, found)?;
             return Ok(());

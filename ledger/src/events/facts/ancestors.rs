@@ -1,13 +1,13 @@
 //! The ancestors of a session, and the accesses that count for them.
 
 use super::add;
-use crate::fact_rows::{SessionCounts, TrackedRow};
-use crate::hash::Member;
-use crate::key::RowKey;
+use crate::crypto::hash::Member;
 use crate::limits::SESSION_SET_MAX;
-use crate::sets::{self, AccessScope, Set};
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::storage::fact_rows::{SessionCounts, TrackedRow};
+use crate::storage::key::RowKey;
+use crate::storage::sets::{self, AccessScope, Set};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 #[derive(Debug)]
 pub(super) struct Ancestor {

@@ -1,16 +1,16 @@
 //! Facts from declarations and registrations: an event's purpose, its agent, and the agent's
 //! owners.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 
 use super::{Ancestor, SessionContext};
-use crate::act::{self, EventSummary};
 use crate::ids::UnixNanos;
-use crate::key;
-use crate::purpose::{PurposeCheck, PurposeLimit};
-use crate::row::{AgentRow, SessionRow};
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::{RowHandle, WriteSet};
+use crate::model::act::{self, EventSummary};
+use crate::model::purpose::{PurposeCheck, PurposeLimit};
+use crate::storage::key;
+use crate::storage::row::{AgentRow, SessionRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::{RowHandle, WriteSet};
 
 /// Compares an event with every declared purpose that limits it.
 pub(super) fn purposes(
@@ -40,7 +40,9 @@ pub(super) fn purposes(
     facts.resources_in_purpose = keeps(PurposeLimit::Resources);
     facts.classification_in_purpose = keeps(PurposeLimit::Classification);
     facts.regions_in_purpose = keeps(PurposeLimit::Regions);
-    facts.amount_in_purpose = (version >= 3).then(|| keeps(PurposeLimit::Amount));
+    facts.amount_in_purpose = Feature::PurposeAmounts
+        .is_in(version)
+        .then(|| keeps(PurposeLimit::Amount));
 }
 
 /// Fills in the agent's registration facts and returns its state. Ownership is inherited from the

@@ -5,18 +5,18 @@
 //! calls; and a report that claims more than the first is a separate call, so a call cannot be
 //! understated in advance.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use prost::Message;
 use v1::event::Body;
 
 use super::{SECOND_NS, intent_in};
-use crate::act;
 use crate::ids::EntryIndex;
-use crate::key::{self, RowKey};
-use crate::sets;
+use crate::model::act;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::storage::key::{self, RowKey};
+use crate::storage::sets;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// Begins the error type of a command that ran and did not succeed, as in `exit_code_2`.
 pub const EXIT_CODE: &str = "exit_code_";
@@ -265,8 +265,9 @@ impl FirstReport {
             // An approval or a step-up may have happened since.
             v1::Verdict::Unspecified | v1::Verdict::RequireApproval | v1::Verdict::StepUp => false,
         };
-        let can_be_stopped =
-            version >= 3 && decision.verdict() == v1::Verdict::Allow && !is_telemetry(event);
+        let can_be_stopped = Feature::RepeatedCallChecks.is_in(version)
+            && decision.verdict() == v1::Verdict::Allow
+            && !is_telemetry(event);
         Ok(Some(Self {
             index,
             decision: Some(decision).filter(|_| holds),
@@ -306,7 +307,7 @@ fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent, version: u32
         && (again.egress() == v1::Egress::Unspecified || again.egress == first.egress)
         && again.amount_minor <= first.amount_minor
         && again.requested_records <= first.requested_records
-        && if version >= 3 {
+        && if Feature::RepeatedCallChecks.is_in(version) {
             let definitions = [&tool.definition_sha256, &known.definition_sha256];
             (definitions.iter().any(|it| it.is_empty())
                 || tool.definition_sha256 == known.definition_sha256)

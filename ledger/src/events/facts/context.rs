@@ -4,18 +4,18 @@
 //! Invariant: nothing that an agent reports takes a declared purpose away from its session. Only a
 //! gateway replaces one, and then the purposes of the ancestors still apply.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
 use super::SessionState;
 use crate::commands::containment::with_ancestors;
-use crate::fact_rows::{SessionTraits, TrackedRow};
-use crate::key::{self, RowKey};
-use crate::session::SessionClaim;
-use crate::sets;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::state::session::SessionClaim;
+use crate::storage::fact_rows::{SessionTraits, TrackedRow};
+use crate::storage::key::{self, RowKey};
+use crate::storage::sets;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// The context of one event.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl<'a> SessionContext<'a> {
         };
         let mut is_declared = context.limit_by(writes, event, context.named_purpose)?;
         if let Some(Body::IntentDeclared(intent)) = &event.body
-            && ledger.log.version >= 3
+            && Feature::SessionContext.is_in(ledger.log.version)
             && !is_declared
             && context.limit_by(writes, event, &intent.declared_purpose)?
         {
@@ -67,7 +67,7 @@ impl<'a> SessionContext<'a> {
         if traits.purpose.is_empty() {
             traits.purpose = sets::short(context.named_purpose);
         }
-        if ledger.log.version < 3 {
+        if !Feature::SessionContext.is_in(ledger.log.version) {
             return Ok(context);
         }
         let is_other = is_declared && traits.bound_purpose() != context.named_purpose;

@@ -5,18 +5,20 @@ use v1::event::Body;
 
 use super::ancestors::{Ancestor, reach_from_below};
 use super::{SECOND_NS, add};
-use crate::act::EventSummary;
-use crate::event::is_identifier;
-use crate::fact_rows::{CachedTraits, RefusedTool, SessionCounts, SessionTraits, TrackedRow};
 use crate::ids::UnixNanos;
-use crate::key::{self, RowKey};
 use crate::limits::{RECENT_NS, SESSION_DEPTH_MAX, SESSION_LIST_MAX};
-use crate::row::{SessionRow, SpawnsRow};
-use crate::session::{SessionClaim, Slot};
-use crate::sets;
+use crate::model::act::EventSummary;
+use crate::model::event::is_identifier;
 use crate::state::Ledger;
-use crate::store::{Store, StoreFault, Table};
-use crate::writes::WriteSet;
+use crate::state::session::{SessionClaim, Slot};
+use crate::storage::fact_rows::{
+    CachedTraits, RefusedTool, SessionCounts, SessionTraits, TrackedRow,
+};
+use crate::storage::key::{self, RowKey};
+use crate::storage::row::{SessionRow, SpawnsRow};
+use crate::storage::sets;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
 
 /// A session's rows and its ancestors, nearest first.
 #[derive(Debug)]
@@ -31,7 +33,7 @@ pub(super) struct SessionState {
 
 impl SessionState {
     /// Opens the session in a slot for an event of `agent`. Its rows are those of `tenant`: see
-    /// [`crate::event::facts_tenant`].
+    /// [`crate::model::event::facts_tenant`].
     pub(super) fn open<S: Store>(
         ledger: &mut Ledger,
         writes: &mut WriteSet<'_, S>,

@@ -2,11 +2,11 @@
 
 use proofline_proto::v1;
 
-use crate::hash::Hash;
+use crate::crypto::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
-use crate::key;
-use crate::row;
-use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
+use crate::storage::key;
+use crate::storage::row;
+use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 /// A state commitment and its entry index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use super::{
     KeyIndex, KeyList,
     reach::{committed, first_at},
 };
-use crate::hash::map_key;
-use crate::store::{Store, StoreFault};
+use crate::crypto::hash::map_key;
+use crate::storage::store::{Store, StoreFault};
 
 /// Counts the entries of each key, as far as they are indexed.
 ///

@@ -9,12 +9,12 @@ use super::commitment::CommitmentAt;
 use super::list::{Leaves, ListHead};
 use super::map::{self, Leaf};
 use super::pending::PendingRows;
-use crate::hash::Hash;
+use crate::crypto::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
-use crate::key;
-use crate::postings::{RecentKeys, collect_postings};
-use crate::row;
-use crate::store::{Change, Changes, Store, StoreFault, Table};
+use crate::index::postings::{RecentKeys, collect_postings};
+use crate::storage::key;
+use crate::storage::row;
+use crate::storage::store::{Change, Changes, Store, StoreFault, Table};
 
 /// The one row of [`Table::KeyIndex`].
 #[derive(Clone, PartialEq, Message)]

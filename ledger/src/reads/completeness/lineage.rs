@@ -15,13 +15,13 @@ use super::commitment::CommitmentAt;
 use super::list::KeyList;
 use super::page::{ListSummary, PageBuilder};
 use super::reach::resolve;
-use crate::entry_keys::{EdgeKind, Key, ParsedEntry};
-use crate::hash::Hash;
+use crate::crypto::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
+use crate::index::entry_keys::{EdgeKind, Key, ParsedEntry};
+use crate::index::query::{QuestionProblem, check_question};
 use crate::limits::LINEAGE_STATES_MAX;
-use crate::query::{QuestionProblem, check_question};
 use crate::reads::listing;
-use crate::store::{Store, StoreFault, Table};
+use crate::storage::store::{Store, StoreFault, Table};
 
 /// List positions scanned between cancellation checks.
 const CANCEL_CHECK_INTERVAL: usize = 1_024;
@@ -461,7 +461,7 @@ enum ReadProgress {
 fn damaged(index: u64) -> StoreFault {
     StoreFault::Damaged {
         table: Table::Entries,
-        key: crate::key::entry(EntryIndex(index)).to_vec(),
+        key: crate::storage::key::entry(EntryIndex(index)).to_vec(),
     }
 }
 

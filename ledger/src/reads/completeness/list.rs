@@ -7,13 +7,13 @@
 use std::collections::HashMap;
 
 use super::pending::PendingRows;
-use crate::frontier::Frontier;
-use crate::hash::{ContentHash, Hash, key_entry};
+use crate::crypto::frontier::Frontier;
+use crate::crypto::hash::{ContentHash, Hash, key_entry};
 use crate::ids::TreeSize;
-use crate::key;
-use crate::row;
-use crate::set_proof::{Subtree, root_over, set_proof};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::reads::set_proof::{Subtree, root_over, set_proof};
+use crate::storage::key;
+use crate::storage::row;
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// Indexes of a full block: 2^6.
 const BLOCK: u64 = BLOCK_INDEXES as u64;
@@ -228,7 +228,9 @@ impl<'a, S: Store> KeyList<'a, S> {
         if !span.count.is_power_of_two() {
             let (left, right) = span.split();
             let (left, right) = (self.subtree(left)?, self.subtree(right)?);
-            return Ok(<ContentHash as crate::hash::TreeHash>::node(&left, &right));
+            return Ok(<ContentHash as crate::crypto::hash::TreeHash>::node(
+                &left, &right,
+            ));
         }
         let height = span.count.ilog2();
         let level = u8::try_from(height / BLOCK_HEIGHT).unwrap_or(u8::MAX);
@@ -280,8 +282,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::hash::TreeHash as _;
-    use crate::store::{Changes, MapStore};
+    use crate::crypto::hash::TreeHash as _;
+    use crate::storage::store::{Changes, MapStore};
 
     /// The definition of section 3.
     fn naive(leaves: &[Hash]) -> Hash {

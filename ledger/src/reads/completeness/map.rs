@@ -5,8 +5,8 @@
 //! map depends only on the keys, never on insertion order.
 
 use super::pending::PendingRows;
-use crate::hash::{Hash, map_leaf, map_node};
-use crate::store::{Store, StoreFault, Table};
+use crate::crypto::hash::{Hash, map_leaf, map_node};
+use crate::storage::store::{Store, StoreFault, Table};
 
 /// The number of nibbles in a key's hash, which bounds the page depth.
 const DEPTH_MAX: usize = 64;
@@ -315,7 +315,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::store::{Changes, MapStore};
+    use crate::storage::store::{Changes, MapStore};
 
     /// The definition of section 17.1, over the leaves of one subtree.
     fn naive(leaves: &[Leaf], depth: usize) -> Hash {

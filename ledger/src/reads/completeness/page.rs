@@ -8,13 +8,13 @@ use v1::entry_core::Body;
 
 use super::list::KeyList;
 use super::map;
+use crate::crypto::hash::Hash;
 use crate::entry;
-use crate::entry_keys::Key;
-use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
+use crate::index::entry_keys::Key;
 use crate::reads::log_proof::LogTree;
 use crate::reads::session_proof::SignedBatch;
-use crate::store::{Store, StoreFault};
+use crate::storage::store::{Store, StoreFault};
 
 /// Approximate size limit of a page, including its proofs.
 const BYTES_MAX: usize = 1 << 20;

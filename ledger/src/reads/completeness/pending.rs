@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::store::{Change, Store, StoreFault, Table};
+use crate::storage::store::{Change, Store, StoreFault, Table};
 
 /// New rows, by table and key. None is ever removed.
 #[derive(Clone, Debug, Default)]

@@ -5,9 +5,9 @@ use proofline_proto::v1;
 use super::index::indexed_commitment;
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize};
-use crate::postings::carries_keys;
-use crate::query::{QuestionProblem, check_question};
-use crate::store::{Store, StoreFault};
+use crate::index::postings::carries_keys;
+use crate::index::query::{QuestionProblem, check_question};
+use crate::storage::store::{Store, StoreFault};
 
 /// How much of the log a key query can cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -22,11 +22,11 @@ use super::list::KeyList;
 use super::page::{ListSummary, PageBuilder};
 use super::reach::first_at;
 use crate::entry::{self, damaged};
-use crate::entry_keys::{Key, ParsedEntry};
-use crate::entry_kinds::{ALL_TENANTS, kinds_from, write_activity};
 use crate::ids::{EntryIndex, TreeSize};
+use crate::index::entry_keys::{Key, ParsedEntry};
+use crate::index::entry_kinds::{ALL_TENANTS, kinds_from, write_activity};
 use crate::limits::ACTIVITIES_MAX;
-use crate::store::{Store, StoreFault};
+use crate::storage::store::{Store, StoreFault};
 
 /// List positions in one range.
 const RANGE_INDEXES_MAX: u64 = 8_192;

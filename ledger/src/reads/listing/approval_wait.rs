@@ -10,9 +10,9 @@ use super::decisions::recorded_at;
 use crate::entry;
 use crate::ids::{EntryIndex, Position};
 use crate::limits::APPROVAL_WAITS_NS;
-use crate::lists::{ListKind, ListPosition, ListState};
 use crate::reads::session_proof::{session_at, session_entries};
-use crate::store::{Store, StoreFault, Table};
+use crate::storage::lists::{ListKind, ListPosition, ListState};
+use crate::storage::store::{Store, StoreFault, Table};
 
 /// Session entries scanned after an approval request. An action that ends later still counts as
 /// pending.

@@ -5,13 +5,13 @@ use proofline_proto::v1;
 use crate::commands::containment::cover_of_subject;
 use crate::entry;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
-use crate::key;
-use crate::lists::{self, ListFilter, ListKind};
-use crate::row::{self, CaseRow, HeadRow};
-use crate::session::SessionCache;
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::target::target;
-use crate::writes::{RowCache, WriteSet};
+use crate::model::target::target;
+use crate::state::session::SessionCache;
+use crate::storage::key;
+use crate::storage::lists::{self, ListFilter, ListKind};
+use crate::storage::row::{self, CaseRow, HeadRow};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::writes::{RowCache, WriteSet};
 
 /// Returns the active containments that cover each subject of a tenant, using the same function as
 /// verdicts.

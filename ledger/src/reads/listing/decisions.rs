@@ -6,14 +6,14 @@ use prost::Message as _;
 
 use super::{next_key, page_start, scoped_id};
 use crate::entry;
-use crate::fact_rows::ToolRow;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::key::{self, RowKey};
 use crate::limits::TENANTS_SKIPPED_MAX;
-use crate::lists::{self, ListFilter, ListKind};
-use crate::row::{self, ApprovalRow, HoldRow, IncidentRow, RuleSetRow, ServerRow, decode};
-use crate::sets;
-use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
+use crate::storage::fact_rows::ToolRow;
+use crate::storage::key::{self, RowKey};
+use crate::storage::lists::{self, ListFilter, ListKind};
+use crate::storage::row::{self, ApprovalRow, HoldRow, IncidentRow, RuleSetRow, ServerRow, decode};
+use crate::storage::sets;
+use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 /// Returns the facts of an event on which a rule fired.
 ///

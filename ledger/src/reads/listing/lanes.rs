@@ -5,10 +5,10 @@ use prost::Message as _;
 
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, Epoch, Lane, Sequence};
-use crate::key;
 use crate::limits::{BATCH_EVENTS_MAX, LOOKED_AT_MAX};
-use crate::row::{StatementRow, decode};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::key;
+use crate::storage::row::{StatementRow, decode};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// Returns the next page of a lane's events. It ends with the batch that takes it beyond
 /// [`BATCH_EVENTS_MAX`] entries.

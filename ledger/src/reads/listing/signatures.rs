@@ -5,9 +5,9 @@ use prost::Message as _;
 
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, Epoch, Lane, Sequence};
-use crate::key;
-use crate::row::{self, StatementRow};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::key;
+use crate::storage::row::{self, StatementRow};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// A page ends with the batch that exceeds one of these limits.
 const PAGE_ENTRIES: u64 = 16_384;

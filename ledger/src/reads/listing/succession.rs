@@ -5,12 +5,12 @@ use proofline_proto::{logs, v1};
 use crate::commands::nonces;
 use crate::entry::{self, damaged};
 use crate::ids::EntryIndex;
-use crate::key;
-use crate::lists::{self, ListFilter, ListKind};
 use crate::prepare::PreparedBatch;
-use crate::row::{self, HeadRow, NodeRow, StatementRow};
-use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::writes::{RowCache, WriteSet};
+use crate::storage::key;
+use crate::storage::lists::{self, ListFilter, ListKind};
+use crate::storage::row::{self, HeadRow, NodeRow, StatementRow};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::writes::{RowCache, WriteSet};
 
 /// Returns the genesis of the state's own log, or of an earlier one.
 ///

@@ -11,14 +11,14 @@ use std::ops::Range;
 use proofline_proto::v1::{self, Dimension, EntryKind, Verdict};
 
 use super::indexes;
-use crate::entry_keys::ParsedEntry;
-use crate::entry_kinds::kinds_from;
+use crate::crypto::hash::map_key;
 use crate::events::decision::BUILT_IN_DENIALS;
-use crate::hash::map_key;
 use crate::ids::TreeSize;
+use crate::index::entry_keys::ParsedEntry;
+use crate::index::entry_kinds::kinds_from;
 use crate::reads::completeness::{KeyIndex, KeyList};
 use crate::reads::session_proof::{SessionAt, session_at};
-use crate::store::{Store, StoreFault};
+use crate::storage::store::{Store, StoreFault};
 
 /// The work of one page, in entries read.
 const WORK_MAX: u64 = 60_000;

@@ -10,6 +10,7 @@ use ed25519_dalek::Signer as _;
 use proofline_ledger::{limits::ACCESS_TEXT_BYTES_MAX, signed};
 use proofline_proto::{
     Reason,
+    feature::Feature,
     peer::item,
     v1::{AccessKind, AccessRecorded, AdmitReaderRequest},
 };
@@ -182,7 +183,7 @@ impl NodeContext {
     /// Records, in the background, that a caller reads entries, sessions or archives. An invalid
     /// purpose is omitted.
     pub(crate) fn record_read(&self, caller: &Caller, purpose: &[u8]) {
-        if self.progress.borrow().apply_version < 2 {
+        if !Feature::ReadAudit.is_in(self.progress.borrow().apply_version) {
             return;
         }
         let purpose = String::from_utf8_lossy(purpose).into_owned();

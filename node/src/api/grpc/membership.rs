@@ -12,6 +12,7 @@ use openraft::{
 use proofline_ledger::limits::ACCESS_TEXT_BYTES_MAX;
 use proofline_proto::{
     Reason,
+    feature::Feature,
     peer::GetStatusResponse,
     v1::{
         self, ChangeMembershipRequest, ChangeMembershipResponse, ClusterStatusResponse, NodeStatus,
@@ -194,7 +195,7 @@ impl NodeContext {
         request: &ChangeMembershipRequest,
         not_made: &str,
     ) -> Result<(), Status> {
-        if self.progress.borrow().apply_version < 2 {
+        if !Feature::MembershipAudit.is_in(self.progress.borrow().apply_version) {
             return Ok(());
         }
         let not_made: String = not_made

@@ -7,6 +7,7 @@ use futures::Stream;
 use proofline_ledger::{LineageBasis, TenantRecord, limits::SAMPLE_SIZE_MAX, tenant_query_problem};
 use proofline_proto::{
     Reason,
+    feature::Feature,
     v1::{self, AccessKind, ReadTenantRecordRequest, TenantQuery, TenantRecordPage},
 };
 use prost::Message as _;
@@ -79,7 +80,7 @@ impl OpenLog {
     ) -> Result<(), Status> {
         let live = self.live();
         let mut covered = v1::LineageQuestion::default();
-        if live.is_some_and(|api| api.progress.borrow().apply_version >= 3) {
+        if live.is_some_and(|api| Feature::EntryKinds.is_in(api.progress.borrow().apply_version)) {
             self.record(
                 caller,
                 AccessKind::TenantRecord,

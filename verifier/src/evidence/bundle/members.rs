@@ -98,7 +98,7 @@ impl<'a> BundleMembers<'a> {
                 (Some(number), _) if number == pages => pages += 1,
                 (None, Some(index)) => drop(facts.insert(index)),
                 (None, None) if let Some(place) = parse_content_name(name) => {
-                    drop(contents.insert(place))
+                    contents.insert(place);
                 }
                 (None, None)
                     if [

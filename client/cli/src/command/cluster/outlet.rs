@@ -7,7 +7,10 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand, ValueEnum};
 use proofline_client::{Link, generate_key, generate_rsa_key, write_key, write_pem};
 use proofline_ledger::Endpoint;
-use proofline_proto::v1::{self, command::Action, outlet::Kind};
+use proofline_proto::{
+    feature::Feature,
+    v1::{self, command::Action, outlet::Kind},
+};
 use proofline_views::{self as views, Connection, describe, report::admin::OutletKeyReport};
 
 use crate::{
@@ -417,7 +420,7 @@ async fn default_state(connection: &Connection) -> Result<String> {
         .client
         .call(ask)
         .await
-        .is_ok_and(|own| own.apply_version >= 2)
+        .is_ok_and(|own| Feature::SharedSignalsStreams.is_in(own.apply_version))
     {
         return Ok(String::new());
     }

@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use indicatif::ProgressBar;
 use proofline_client::{AppendError, Collector, Link, Privacy, SourceEvent};
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use proofline_views::Connection;
 
 use self::{
@@ -195,7 +195,9 @@ impl Import {
             .load_from_log(connection, &connection.client, &self.collector_id)
             .await?;
         let support = match &head.registration {
-            _ if self.maps.apply_version < 3 => HistorySupport::NeedsUpgrade,
+            _ if !Feature::HistoryImports.is_in(self.maps.apply_version) => {
+                HistorySupport::NeedsUpgrade
+            }
             Some(registration) if registration.no_history => HistorySupport::Forbidden,
             _ => HistorySupport::Yes,
         };

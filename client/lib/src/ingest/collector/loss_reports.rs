@@ -4,16 +4,13 @@
 //! The journal records the loss with the migration, and forgets it with the batch that reports it.
 //! So it is reported once, across crashes.
 
-use proofline_proto::{clock, v1};
+use proofline_proto::{clock, feature::Feature, v1};
 
 use super::{Collector, DraftBatch};
 use crate::{
     connection::client::Link,
     ingest::{append_error::AppendError, journal::Purpose, lane::Epoch},
 };
-
-/// The first apply version with loss reports.
-const APPLY_VERSION_MIN: u32 = 3;
 
 impl Collector {
     /// Moves a lane beyond a log that is known to have ended in a loss, and reports its lost
@@ -69,7 +66,7 @@ impl Collector {
             .await?;
         let Some(registration) = head
             .registration
-            .filter(|_| head.apply_version >= APPLY_VERSION_MIN)
+            .filter(|_| Feature::LossReports.is_in(head.apply_version))
         else {
             self.is_loss_report_deferred = true;
             return Ok(None);

@@ -32,7 +32,7 @@ fn tools(session: &Value) -> Vec<String> {
 /// else.
 fn agents(relayed: &RelayFixture, out: &Path) -> Command {
     let token = fs::read_to_string(&relayed.relay.token).unwrap();
-    let run = in_checkout("client/ingest/otlp/tests/frameworks/run.sh");
+    let run = in_checkout("client/ingest/traces/tests/frameworks/run.sh");
     let mut command = Command::new(run);
     command.args(["langchain", "opentelemetry"]).arg(out);
     command.env(

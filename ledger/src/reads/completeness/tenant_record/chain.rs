@@ -7,11 +7,11 @@ use v1::entry_core::Body;
 use v1::event::Body as EventBody;
 use v1::{Dimension, FindingKind};
 
-use crate::entry_keys::ParsedEntry;
-use crate::hash::map_key;
+use crate::crypto::hash::map_key;
 use crate::ids::TreeSize;
+use crate::index::entry_keys::ParsedEntry;
 use crate::reads::completeness::list::KeyList;
-use crate::store::{Store, StoreFault};
+use crate::storage::store::{Store, StoreFault};
 
 /// Entries of a session that are searched in each direction.
 const SEARCHED_MAX: u64 = 5_000;

@@ -16,14 +16,16 @@ use v1::entry_core::Body;
 use super::{check_cancelled, window_of};
 use crate::commands::owner::tenant_of_referent;
 use crate::entry::{self, damaged};
-use crate::entry_keys::ParsedEntry;
-use crate::entry_kinds::{ALL_TENANTS, Referent, kind_of_other, kinds_of_event, write_activity};
 use crate::ids::{EntryIndex, TreeSize};
+use crate::index::entry_keys::ParsedEntry;
+use crate::index::entry_kinds::{
+    ALL_TENANTS, Referent, kind_of_other, kinds_of_event, write_activity,
+};
 use crate::limits::{ACTIVITIES_MAX, UNKEYED_ENTRIES_MAX};
 use crate::reads::completeness::lineage::LineageFault;
 use crate::reads::listing;
-use crate::store::{Store, StoreFault};
-use crate::writes::{RowCache, WriteSet};
+use crate::storage::store::{Store, StoreFault};
+use crate::storage::writes::{RowCache, WriteSet};
 
 /// Entries per read.
 const READ_ENTRIES: usize = 1_024;

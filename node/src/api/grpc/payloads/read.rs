@@ -10,6 +10,7 @@ use proofline_ledger::{
 use proofline_proto::{
     Reason,
     content::{DroppedPayload, PAYLOAD_BATCH_MAX, PAYLOAD_READ_MAX, batch_len, content_bytes},
+    feature::Feature,
     logs,
     peer::PayloadPlace,
     v1::{self, AccessKind, AccessRecorded, PayloadRef, PayloadSelection},
@@ -196,7 +197,7 @@ impl NodeContext {
         purpose: &str,
         selection: PayloadSelection,
     ) -> Result<(), Status> {
-        if self.progress.borrow().apply_version >= 3 {
+        if Feature::PayloadBatchAudit.is_in(self.progress.borrow().apply_version) {
             let access = self.access(caller, AccessKind::PayloadBatchRead, purpose)?;
             return self
                 .record(AccessRecorded {

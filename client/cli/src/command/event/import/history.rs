@@ -51,7 +51,7 @@ impl HistoryMarker {
             event.history = (1..before_unix_ns).contains(&event.observed_unix_ns);
             match &event.body {
                 Some(Body::ActionIntent(_)) if event.history => {
-                    drop(old_intents.insert(event.event_id.clone()))
+                    old_intents.insert(event.event_id.clone());
                 }
                 Some(Body::ActionOutcome(outcome)) => {
                     event.history |= old_intents.contains(&outcome.intent_event_id)

@@ -1,0 +1,157 @@
+//! What happens to a call when the ledger gives no verdict in time.
+//!
+//! Invariant: such a call runs only if the configuration lists its tool in `when_away`, its session
+//! is known not to be contained, and its record is on disk first.
+
+use std::sync::Arc;
+
+use proofline_client::{ArgumentStorage, has_address};
+use proofline_proto::{
+    clock,
+    v1::{self, event::Body},
+};
+use proofline_tools::needs_refusal;
+use prost::Message as _;
+
+use super::{
+    dependencies::Dependencies,
+    idempotency::IdempotencyRecord,
+    messages,
+    open_requests::{Authorization, RequestState, RunningCall},
+    pending::PendingRequest,
+};
+use crate::{
+    delivery::registration::Registration,
+    policy::Policy,
+    protocol::response::ApiError,
+    recording::queue::EventQueue,
+    sessions::{Sessions, remembering::Clearance},
+    storage::content::TenantContent,
+};
+
+/// Decides on calls without the ledger.
+#[derive(Debug)]
+pub(super) struct FailOpen {
+    registration: Arc<Registration>,
+    content: TenantContent,
+    policy: Arc<Policy>,
+    sessions: Arc<Sessions>,
+    queue: Arc<EventQueue>,
+}
+
+impl FailOpen {
+    pub(super) fn new(tenant: &Dependencies) -> Self {
+        Self {
+            registration: Arc::clone(&tenant.registration),
+            content: tenant.storage.content.clone(),
+            policy: Arc::clone(&tenant.policy),
+            sessions: Arc::clone(&tenant.sessions),
+            queue: Arc::clone(&tenant.queue),
+        }
+    }
+
+    /// Lets the call run and records that, or returns why it may not run.
+    pub(super) async fn decide(&self, pending: PendingRequest) -> Result<RequestState, ApiError> {
+        self.check_tool(&pending.event)?;
+        self.check_containment(&pending.event)?;
+
+        // The queue needs room for the intent and the decision.
+        self.queue.check_intake(2 * pending.event.encoded_len())?;
+        pending
+            .remember_allowed(&self.sessions, Clearance::FailOpen)
+            .await?;
+
+        let mut intent = follow_up_event(&pending.event, pending.event.body.clone());
+        intent.provenance.clone_from(&pending.event.provenance);
+        if let Some(arguments) = pending.arguments
+            && matches!(self.content.argument_storage(), ArgumentStorage::Always)
+        {
+            self.content
+                .queue
+                .attach(&pending.caller, &mut intent, arguments);
+        }
+
+        let decision = v1::PolicyDecision {
+            engine: "proofline-relay".to_owned(),
+            policy_id: "when_away".to_owned(),
+            verdict: v1::Verdict::Allow.into(),
+            intent_event_id: intent.event_id.clone(),
+            reason: "the ledger was unreachable: the call ran without a verdict".to_owned(),
+        };
+        let decision = follow_up_event(&pending.event, Some(Body::PolicyDecision(decision)));
+
+        // One write: after a crash, a retry finds the response exactly if the events are queued.
+        let answer = messages::unavailable(&pending.id);
+        let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
+        self.queue
+            .enqueue(&[intent.clone(), decision], vec![record.write(pending.key)])
+            .await?;
+
+        let authorization = Authorization::FailOpen(Box::new(intent));
+        let running = RunningCall::new(
+            authorization,
+            &pending.event,
+            pending.call,
+            &self.registration.config,
+        );
+        Ok(RequestState::Running(answer, running))
+    }
+
+    fn check_tool(&self, event: &v1::Event) -> Result<(), ApiError> {
+        let Some(Body::ActionIntent(intent)) = &event.body else {
+            return Err(ApiError::unreachable("the event is not an action intent"));
+        };
+
+        let tool = intent.tool.as_ref().map_or("", |tool| tool.name.as_str());
+        let patterns = &self.registration.config.when_away;
+        let is_listed = patterns
+            .iter()
+            .any(|pattern| matches_pattern(pattern, tool));
+        if is_listed && !needs_refusal(intent, &[]) {
+            return Ok(());
+        }
+
+        let cause = self
+            .queue
+            .progress()
+            .fault()
+            .map_or_else(String::new, |fault| format!(" ({fault})"));
+        Err(ApiError::unreachable(format!(
+            "no verdict in time: do not run the call{cause}"
+        )))
+    }
+
+    fn check_containment(&self, event: &v1::Event) -> Result<(), ApiError> {
+        // Containments name such a session by its pseudonym, which only the ledger can confirm.
+        let is_renamed = event.session.as_ref().is_some_and(|session| {
+            has_address(&session.session_id) || has_address(&session.parent_session_id)
+        });
+
+        if is_renamed || !self.policy.containments.rules_out(event) {
+            return Err(ApiError::unreachable(
+                "no verdict in time, and the relay cannot rule out that the session is contained: \
+                 do not run the call",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Builds another event with the same session and attribution.
+fn follow_up_event(base: &v1::Event, body: Option<Body>) -> v1::Event {
+    v1::Event {
+        event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
+        observed_unix_ns: clock::now_unix_ns(),
+        payloads: Vec::new(),
+        provenance: None,
+        body,
+        ..base.clone()
+    }
+}
+
+fn matches_pattern(pattern: &str, tool: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => tool.starts_with(prefix),
+        None => pattern == tool,
+    }
+}

@@ -1,0 +1,308 @@
+//! Turns a caller's request into the intent that the ledger judges.
+//!
+//! Invariant: only a [`ClassifiedCall`] has the real arguments in its event. An [`Intent`] has
+//! passed the privacy filter, and is all that is proposed or stored.
+
+use std::sync::Arc;
+
+use proofline_client::Content;
+use proofline_proto::{feature::Feature, v1};
+use proofline_tools::{Call, CallTargets, UnreadableValue, Workspace};
+use tokio::time::Instant;
+
+use super::{
+    dependencies::Dependencies,
+    pending::PendingRequest,
+    provenance::{TargetTracer, TracedTargets},
+};
+use crate::{
+    delivery::registration::Registration,
+    identity::caller::Caller,
+    policy::{Policy, tool_maps::ActiveMaps},
+    protocol::{
+        request::{self, AuthorizationRequest},
+        response::ApiError,
+    },
+    recording::event::{prepare_intent, request_fingerprint, request_id},
+    sessions::{Sessions, context::BoundSession, tool_call::ToolCall, workspaces},
+    storage::{TenantStorage, fault::Fault},
+};
+
+/// An authorization request whose id and timeout are valid.
+pub(super) struct ValidRequest<'a> {
+    pub(super) body: AuthorizationRequest,
+    pub(super) caller: &'a Caller,
+    /// As the caller gave it, or a new one.
+    pub(super) id: String,
+    /// The id with the caller's name, under which the response is stored.
+    pub(super) key: String,
+    pub(super) deadline: Instant,
+}
+
+impl<'a> ValidRequest<'a> {
+    pub(super) fn new(body: AuthorizationRequest, caller: &'a Caller) -> Result<Self, ApiError> {
+        let id = request::id(body.id.as_deref())?;
+        let deadline = Instant::now() + body.timeout()?;
+
+        Ok(Self {
+            key: request_id(caller, &id),
+            body,
+            caller,
+            id,
+            deadline,
+        })
+    }
+}
+
+/// A call as the tool maps read it, before the privacy filter.
+pub(super) struct ClassifiedCall {
+    pub(super) event: v1::Event,
+    pub(super) maps: Arc<ActiveMaps>,
+    /// The amounts and resources that the maps could not read.
+    pub(super) unreadable: Vec<UnreadableValue>,
+    session: BoundSession,
+    workspace: Workspace,
+    targets: CallTargets,
+    /// The arguments as canonical JSON, until [`IntentBuilder::redact`] takes them.
+    arguments: Option<String>,
+    argument_bytes: usize,
+}
+
+/// The redacted event of a call.
+pub(super) struct Intent {
+    pub(super) event: v1::Event,
+    /// Tells a retry from another call under the same id.
+    pub(super) fingerprint: [u8; 32],
+    arguments: Option<Content>,
+}
+
+impl Intent {
+    /// Names the prompt that led to the call. An empty id means that it is not known.
+    pub(super) fn link_to_prompt(&mut self, prompt_event_id: Vec<u8>) {
+        if let Some(session) = &mut self.event.session {
+            session.parent_event_id = prompt_event_id;
+        }
+    }
+}
+
+/// Describes calls as intents.
+#[derive(Debug)]
+pub(super) struct IntentBuilder {
+    registration: Arc<Registration>,
+    storage: TenantStorage,
+    policy: Arc<Policy>,
+    sessions: Arc<Sessions>,
+    tracer: TargetTracer,
+}
+
+impl IntentBuilder {
+    pub(super) fn new(tenant: &Dependencies) -> Self {
+        Self {
+            registration: Arc::clone(&tenant.registration),
+            storage: tenant.storage.clone(),
+            policy: Arc::clone(&tenant.policy),
+            sessions: Arc::clone(&tenant.sessions),
+            tracer: TargetTracer::new(tenant),
+        }
+    }
+
+    /// Binds the request to its session, and reads the call with the caller's tool maps.
+    pub(super) async fn classify(
+        &self,
+        request: &mut ValidRequest<'_>,
+        credential: Option<v1::Credential>,
+    ) -> Result<ClassifiedCall, ApiError> {
+        let caller = request.caller;
+        let body = &mut request.body;
+        let maps = self.policy.maps.for_caller(caller)?;
+        maps.check()?;
+
+        // The session's context fills in what the request leaves out.
+        let mut update = self.sessions.update(caller.name());
+        let mut session = update.bind(caller, &body.claim())?;
+        caller.check_purpose(session.purpose.as_deref())?;
+        session.attribution.credential = credential.or(session.attribution.credential);
+        body.parent_session
+            .clone_from(&session.session.parent_session_id);
+
+        let workspace = workspaces::of_request(&self.storage.store, caller.name(), body).await?;
+        let tree = update.tree(&body.session)?;
+        let hints = self
+            .sessions
+            .hints(caller.name(), &body.server, &body.tool)?;
+
+        let call = Call {
+            server: &body.server,
+            tool: &body.tool,
+            arguments: &body.arguments,
+        };
+        let mut classifier = self
+            .sessions
+            .classifier(&maps, &call, &workspace, &tree)
+            .await;
+        if caller.hook_map().is_some() {
+            classifier = classifier.holding_unmapped();
+        }
+        let reading = classifier.with_hints(hints.as_ref()).read(&call);
+
+        // Commit last, so that an invalid request binds nothing.
+        let config = &self.registration.config;
+        let event = prepare_intent(
+            body,
+            &request.id,
+            caller,
+            &session,
+            config,
+            reading.meaning.intent,
+        )?;
+        update.commit().await?;
+
+        Ok(ClassifiedCall {
+            event,
+            maps,
+            unreadable: reading.unreadable,
+            session,
+            workspace,
+            targets: reading.targets,
+            argument_bytes: reading.meaning.arguments.as_ref().map_or(0, String::len),
+            arguments: reading.meaning.arguments,
+        })
+    }
+
+    /// Applies the privacy filter, and binds the intent to the exact arguments with a keyed digest.
+    pub(super) fn redact(
+        &self,
+        request: &ValidRequest<'_>,
+        call: &mut ClassifiedCall,
+    ) -> Result<Intent, Fault> {
+        let content = &self.storage.content;
+
+        // The session's purpose may change between attempts, so the fingerprint is taken without
+        // it.
+        let fingerprint = request_fingerprint(&request.body, &call.event);
+        let mut event = call.event.clone();
+        call.session.fill_purpose(&mut event);
+        content.privacy.filter(&mut event)?;
+
+        let given_digest = request.body.arguments_digest.as_deref();
+        let arguments = call
+            .arguments
+            .take()
+            .map(|exact| {
+                content
+                    .policy
+                    .bind_arguments_with(&mut event, &exact, given_digest)
+            })
+            .transpose()?;
+
+        call.maps.name_in(&mut event);
+        Ok(Intent {
+            event,
+            fingerprint,
+            arguments,
+        })
+    }
+
+    /// Adds to the intent where each of its targets came from.
+    pub(super) async fn trace_targets(
+        &self,
+        request: &ValidRequest<'_>,
+        call: &ClassifiedCall,
+        intent: &mut Intent,
+    ) -> Result<TracedTargets, Fault> {
+        // Read the tree again: the prompt may have shown whose child the session is.
+        let tree = self
+            .sessions
+            .tree(request.caller.name(), &request.body.session)?;
+        if !Feature::Provenance.is_in(call.maps.apply_version) {
+            return Ok(TracedTargets::default());
+        }
+
+        let arguments = (&request.body.arguments, intent.arguments.as_ref());
+        self.tracer
+            .trace(&mut intent.event, &call.targets, &tree, arguments)
+            .await
+    }
+
+    /// Puts together what is proposed, and what the relay learns if the call runs.
+    pub(super) fn pending_request(
+        &self,
+        request: ValidRequest<'_>,
+        call: &ClassifiedCall,
+        intent: Intent,
+        targets: TracedTargets,
+    ) -> Result<PendingRequest, Fault> {
+        let ValidRequest {
+            body,
+            caller,
+            id,
+            key,
+            ..
+        } = request;
+        let scope = self.sessions.erasure_scope(&intent.event)?;
+        let spawn_keys = self
+            .sessions
+            .spawn_keys(caller.name(), &intent.event, &body.arguments)?;
+
+        let tool_call = ToolCall {
+            session: body.session,
+            server: body.server,
+            tool: body.tool,
+            arguments: body.arguments,
+            argument_bytes: call.argument_bytes,
+            workspace: call.workspace.clone(),
+            maps: Some(Arc::clone(&call.maps)),
+            scope,
+            may_write: call.targets.may_write,
+            result_trust: call.targets.result_trust,
+            is_untrusted: call.targets.is_untrusted,
+            new_targets: targets.new_targets,
+            spawn_keys,
+        };
+
+        Ok(PendingRequest {
+            id,
+            key,
+            fingerprint: intent.fingerprint,
+            caller: caller.name().to_owned(),
+            event: intent.event,
+            arguments: intent.arguments,
+            for_approver: targets.for_approver,
+            call: Some(Box::new(tool_call)),
+        })
+    }
+
+    /// Builds the event of a request without classifying its call. It has the session and the
+    /// attribution only.
+    pub(super) fn unclassified(
+        &self,
+        request: &AuthorizationRequest,
+        id: &str,
+        caller: &Caller,
+    ) -> Result<v1::Event, ApiError> {
+        let session = self
+            .sessions
+            .update(caller.name())
+            .bind(caller, &request.claim())?;
+        let intent = v1::ActionIntent {
+            verb: v1::ActionVerb::ToolCall.into(),
+            ..Default::default()
+        };
+
+        let mut event = prepare_intent(
+            request,
+            id,
+            caller,
+            &session,
+            &self.registration.config,
+            intent,
+        )?;
+        session.fill_purpose(&mut event);
+        Ok(event)
+    }
+
+    /// Returns the names of the tool maps that read a caller's calls now.
+    pub(super) fn tool_maps(&self, caller: &Caller) -> Result<Vec<String>, ApiError> {
+        Ok(self.policy.maps.for_caller(caller)?.sources.clone())
+    }
+}

@@ -1,0 +1,85 @@
+//! Ends the calls whose outcome never came, and removes what is kept only for retries.
+
+use std::{sync::Arc, time::Duration};
+
+use proofline_client::outcome_event;
+use proofline_proto::v1;
+use tokio_util::sync::CancellationToken;
+
+use super::OutcomeRecorder;
+use crate::{
+    authorization::open_requests::{Authorization, OpenRequest, RequestState},
+    clock::now_s,
+    storage::{content::UnclaimedSweep, store::WriteOp},
+};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+impl OutcomeRecorder {
+    /// Runs until `stop` is cancelled.
+    pub(crate) async fn expire_requests(self: Arc<Self>, stop: CancellationToken) {
+        let mut ticks = tokio::time::interval(INTERVAL);
+        let mut sweep = UnclaimedSweep::new(&self.storage.content.queue);
+
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                _ = ticks.tick() => (),
+            }
+
+            for (key, open) in self.requests.all() {
+                self.end_if_overdue(&key, &open).await;
+            }
+            self.expire_records(&mut sweep).await;
+        }
+    }
+
+    /// Reports the outcome UNKNOWN for a call whose deadline has passed.
+    async fn end_if_overdue(&self, key: &str, open: &OpenRequest) {
+        // A request that is locked is being worked on, and the next tick looks again.
+        let Ok(mut state) = open.state.try_lock() else {
+            return;
+        };
+        let RequestState::Running(answer, running) = &*state else {
+            return;
+        };
+        if !running.deadline.has_passed() {
+            return;
+        }
+
+        let answer = answer.clone();
+        let unknown = v1::ActionOutcome {
+            status: v1::OutcomeStatus::Unknown.into(),
+            ..Default::default()
+        };
+        if let Authorization::FailOpen(intent) = &running.authorization {
+            let event = outcome_event((**intent).clone(), unknown.clone(), Vec::new());
+            if self.queue.enqueue(&[event], Vec::new()).await.is_err() {
+                // The call stays open, and the next tick retries.
+                return;
+            }
+        }
+
+        if let Some(permit) = state.complete(answer) {
+            permit.report_in_background(unknown);
+        }
+        self.requests.close(key);
+    }
+
+    /// Removes old idempotency records, and content whose event was never sent.
+    async fn expire_records(&self, sweep: &mut UnclaimedSweep) {
+        let store = &self.storage.store;
+
+        // Until its lane can be opened, an idempotency record is the only durable copy of an
+        // outcome.
+        let is_delivering = self.queue.is_delivering();
+
+        let newest = *store.newest().borrow();
+        let settled = is_delivering.then(|| self.queue.progress().settled());
+        sweep.tick(&self.storage.content.queue, newest, settled);
+
+        let cutoff_s = now_s().saturating_sub(self.registration.config.ids_kept_s);
+        let expiry = is_delivering.then_some(WriteOp::ExpireBefore(cutoff_s));
+        store.write_best_effort(expiry.into_iter().collect()).await;
+    }
+}

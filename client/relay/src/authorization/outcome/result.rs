@@ -1,0 +1,194 @@
+//! Reads the result of a call: what it accessed, for the outcome, and what it showed, for the
+//! session's memory.
+
+use std::{collections::BTreeSet, sync::atomic::Ordering};
+
+use proofline_client::{exceeded_limit, owner_tags, truncate_event};
+use proofline_ledger::UNREADABLE_RESULT;
+use proofline_proto::v1::{self, event::Body};
+use proofline_tools::{Call, CallEffects, ResultTrust, SessionText, ToolResult};
+use serde_json::Value;
+
+use super::OutcomeRecorder;
+use crate::{
+    protocol::{
+        request::{OutcomeReport, ReportedStatus},
+        response::AuthorizationResponse,
+    },
+    sessions::{
+        context::ContextUpdate,
+        context_store::TreeState,
+        memory::{MemoryItem, TEXT_BYTES_MAX, TextSource},
+        tool_call::ToolCall,
+    },
+    storage::fault::Fault,
+};
+
+/// The call that a report is about.
+pub(super) struct EndedCall<'a> {
+    pub(super) key: &'a str,
+    pub(super) answer: &'a AuthorizationResponse,
+    pub(super) session: &'a str,
+    /// The id of its intent.
+    pub(super) event_id: Vec<u8>,
+    /// If absent, the session's memory may have it.
+    pub(super) call: Option<&'a ToolCall>,
+}
+
+impl OutcomeRecorder {
+    /// Applies the tool map to a result, and remembers the result and its records for the session's
+    /// later calls.
+    pub(super) async fn read_result(
+        &self,
+        update: &mut ContextUpdate<'_>,
+        ended: EndedCall<'_>,
+        report: &OutcomeReport,
+        result: Option<&ToolResult>,
+    ) -> Result<v1::ActionOutcome, Fault> {
+        let tree = update.tree(ended.session)?;
+        let recalled = match ended.call {
+            Some(_) => None,
+            None => self.sessions.memory().call(&tree.key, ended.key).await,
+        };
+
+        // Without the call no map can read the result, so the session may have seen anything.
+        let Some(call) = ended.call.or(recalled.as_deref()) else {
+            update.mark(ended.session, TreeState::UNKNOWN)?;
+            let (outcome, _) = self.outcome(report, CallEffects::default())?;
+            return Ok(outcome);
+        };
+
+        // The maps that classified the call also read its result, unless a restart has lost them.
+        let maps = call
+            .maps
+            .clone()
+            .unwrap_or_else(|| self.policy.maps.active());
+        let made = Call {
+            server: &call.server,
+            tool: &call.tool,
+            arguments: &call.arguments,
+        };
+        let mut classifier = self
+            .sessions
+            .classifier(&maps, &made, &call.workspace, &tree)
+            .await;
+        let effects = if report.status == ReportedStatus::Succeeded {
+            classifier.happen(&made, result.map(|result| &result.value))
+        } else {
+            CallEffects::default()
+        };
+        let accessed_untrusted = has_untrusted_access(&effects);
+        let (outcome, owners) = self.outcome(report, effects)?;
+
+        // Erasing any person whose data the result shows must destroy it.
+        let mut scope = call.scope.clone();
+        scope.subjects.extend(owners.iter().cloned());
+        let source = TextSource {
+            event_id: ended.event_id,
+            index: ended
+                .answer
+                .index
+                .as_ref()
+                .and_then(|index| index.parse().ok()),
+            tool: call.tool.clone(),
+            owners,
+        };
+
+        let text = result
+            .filter(|result| result.value != Value::Null)
+            .map(|result| {
+                // An error message repeats whatever the tool was given or found.
+                let trust = if report.status == ReportedStatus::Succeeded {
+                    call.result_trust
+                } else {
+                    ResultTrust::Nothing
+                };
+
+                let mut text = SessionText::result(result, &call.arguments, trust, TEXT_BYTES_MAX);
+                if call.is_untrusted || accessed_untrusted {
+                    text = text.untrusted();
+                }
+                MemoryItem::Text(SessionText::Result(text), source)
+            });
+        let records = classifier
+            .into_records()
+            .into_iter()
+            .map(|(uri, record)| MemoryItem::Record(uri, record));
+        self.sessions.remember(
+            update,
+            ended.session,
+            &scope,
+            text.into_iter().chain(records),
+        )?;
+
+        // The part of a result that the relay did not see may hold any instruction.
+        let is_unread = report.is_cut || report.error_type == UNREADABLE_RESULT;
+        let state = TreeState {
+            read_free_text: is_unread || accessed_untrusted,
+            ..TreeState::default()
+        };
+        update.mark(ended.session, state)?;
+
+        Ok(outcome)
+    }
+
+    /// Returns the outcome, and the owners of what the call accessed.
+    fn outcome(
+        &self,
+        report: &OutcomeReport,
+        effects: CallEffects,
+    ) -> Result<(v1::ActionOutcome, BTreeSet<String>), Fault> {
+        let status = v1::OutcomeStatus::from(report.status);
+        let outcome = v1::ActionOutcome {
+            status: status.into(),
+            error_type: report.error_type.clone(),
+            records: report.records.max(effects.records),
+            bytes_in: report.bytes_in,
+            bytes_out: report.bytes_out,
+            duration_ms: report.duration_ms,
+            accesses: effects.accesses,
+            amount_minor: report.amount_minor.max(effects.amount_minor),
+            ..Default::default()
+        };
+
+        // The outcome is stored before it is sent, so it is filtered now.
+        let mut event = v1::Event {
+            tenant_id: self.registration.tenant_id().to_owned(),
+            body: Some(Body::ActionOutcome(outcome)),
+            ..Default::default()
+        };
+        self.storage.content.privacy.filter(&mut event)?;
+        let owners = owner_tags(&event);
+
+        // The lane truncates it again if session and attribution take it over the limit.
+        if report.is_cut || exceeded_limit(&event).is_some() {
+            tracing::warn!(
+                tenant = self.registration.tenant_id(),
+                "an outcome is too large, and is recorded truncated"
+            );
+            self.queue
+                .progress()
+                .counters
+                .cut
+                .fetch_add(1, Ordering::Relaxed);
+            event = truncate_event(event);
+        }
+
+        let outcome = match event.body {
+            Some(Body::ActionOutcome(outcome)) => outcome,
+            _ => v1::ActionOutcome {
+                status: status.into(),
+                ..Default::default()
+            },
+        };
+        Ok((outcome, owners))
+    }
+}
+
+fn has_untrusted_access(effects: &CallEffects) -> bool {
+    effects
+        .accesses
+        .iter()
+        .filter_map(|access| access.resource.as_ref())
+        .any(|resource| resource.tags.iter().any(|tag| tag == "untrusted"))
+}

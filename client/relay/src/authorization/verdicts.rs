@@ -1,0 +1,417 @@
+//! Proposes intents to the ledger, and moves each open request to the state that its verdict
+//! implies.
+//!
+//! Invariant: a response is durable before it is sent. For an allowed call that is the lane's
+//! journal, and for any other the relay's store.
+
+use std::{slice, sync::Arc, time::Duration};
+
+use proofline_client::{
+    AppendError, CallError, EVENT_BYTES_MAX, Permit, Proposal, ProposalDecision, ProposalResult,
+    ProposeError, Proposer, Reason,
+};
+use proofline_proto::v1::{self, event::Body};
+use proofline_tools::{UNREADABLE, needs_refusal};
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    approvals::ApprovalTracker,
+    circuit_breaker::{CircuitBreaker, UNREACHABLE_TIMEOUT},
+    dependencies::Dependencies,
+    fail_open::FailOpen,
+    idempotency::IdempotencyRecord,
+    messages,
+    open_requests::{Authorization, OpenRequest, OpenRequests, RequestState, RunningCall},
+    pending::{PendingApproval, PendingRequest},
+};
+use crate::{
+    delivery::registration::Registration,
+    policy::Policy,
+    protocol::response::{ApiError, AuthorizationResponse},
+    recording::queue::EventQueue,
+    sessions::{Sessions, context::SessionTree, memory::MemoryItem, remembering::Clearance},
+    storage::{TenantStorage, fault::Fault},
+};
+
+/// Gets the verdicts of open requests.
+#[derive(Debug)]
+pub(super) struct VerdictResolver {
+    proposer: Proposer,
+    breaker: CircuitBreaker,
+    fail_open: FailOpen,
+    requests: Arc<OpenRequests>,
+    approvals: Arc<ApprovalTracker>,
+    registration: Arc<Registration>,
+    storage: TenantStorage,
+    policy: Arc<Policy>,
+    sessions: Arc<Sessions>,
+    queue: Arc<EventQueue>,
+}
+
+impl VerdictResolver {
+    pub(super) fn new(
+        tenant: &Dependencies,
+        proposer: Proposer,
+        requests: &Arc<OpenRequests>,
+        approvals: &Arc<ApprovalTracker>,
+    ) -> Self {
+        Self {
+            proposer,
+            breaker: CircuitBreaker::default(),
+            fail_open: FailOpen::new(tenant),
+            requests: Arc::clone(requests),
+            approvals: Arc::clone(approvals),
+            registration: Arc::clone(&tenant.registration),
+            storage: tenant.storage.clone(),
+            policy: Arc::clone(&tenant.policy),
+            sessions: Arc::clone(&tenant.sessions),
+            queue: Arc::clone(&tenant.queue),
+        }
+    }
+
+    pub(super) fn proposer(&self) -> &Proposer {
+        &self.proposer
+    }
+
+    /// Returns the response to an open request. If it awaits an approval, waits up to `wait` for
+    /// that. `attempt` is absent when a caller only polls.
+    pub(super) async fn resolve(
+        self: &Arc<Self>,
+        open: Arc<OpenRequest>,
+        attempt: Option<PendingRequest>,
+        deadline: Instant,
+        wait: Duration,
+    ) -> Result<AuthorizationResponse, ApiError> {
+        // In a task of its own, so that a caller that disconnects leaves nothing half done.
+        let resolver = Arc::clone(self);
+        let task =
+            tokio::spawn(async move { resolver.advance(&open, attempt, deadline, wait).await });
+
+        task.await
+            .unwrap_or_else(|_| Err(ApiError::unreachable("the relay is shutting down")))
+    }
+
+    async fn advance(
+        &self,
+        open: &OpenRequest,
+        attempt: Option<PendingRequest>,
+        deadline: Instant,
+        wait: Duration,
+    ) -> Result<AuthorizationResponse, ApiError> {
+        // Attempts under one id take turns, so only one of them proposes.
+        let mut state = timeout_at(deadline, open.state.lock()).await.map_err(|_| {
+            ApiError::unreachable("a request with the same id is still in progress")
+        })?;
+
+        let pending = match &*state {
+            RequestState::Running(answer, _)
+            | RequestState::Completed(answer)
+            | RequestState::Retryable(answer) => {
+                return Ok(answer.clone());
+            }
+            RequestState::AwaitingApproval(answer, approval) => {
+                if !self.approvals.is_resolved(approval.index, wait).await {
+                    return Ok(answer.clone());
+                }
+
+                // The tool map may have changed since, and the approval is for the stored intent.
+                let stored = approval.pending(answer, open.fingerprint)?;
+                match attempt {
+                    Some(retry) if retry.event.body == stored.event.body => retry,
+                    _ => stored,
+                }
+            }
+            RequestState::Undecided => attempt.ok_or_else(RequestState::no_verdict_yet)?,
+        };
+
+        // An approval that arrives at the end of the wait still gets time for its verdict.
+        let deadline = deadline.max(Instant::now() + UNREACHABLE_TIMEOUT.min(wait));
+        let key = pending.key.clone();
+        let proposed = self.propose(pending, deadline).await;
+
+        let is_finished = match &proposed {
+            Ok(next) => matches!(
+                next,
+                RequestState::Completed(_) | RequestState::Retryable(_)
+            ),
+            // A retry starts from scratch.
+            Err(_) => matches!(*state, RequestState::Undecided),
+        };
+        if is_finished {
+            self.requests.close(&key);
+        }
+
+        *state = proposed?;
+        state.answer()
+    }
+
+    /// Proposes the intent once, after the events that its verdict depends on are in the log.
+    async fn propose(
+        &self,
+        mut pending: PendingRequest,
+        deadline: Instant,
+    ) -> Result<RequestState, ApiError> {
+        // A request that was rebuilt after its approval has its call only in the session's memory.
+        let tree = self.sessions.tree(&pending.caller, pending.session_id())?;
+        if pending.call.is_none() {
+            pending.call = self.sessions.memory().call(&tree.key, &pending.key).await;
+        }
+
+        // A call whose outcome could not be recorded must not run.
+        self.queue.check_recording()?;
+
+        let is_ready = self.breaker.admits(self.queue.progress().unreachable_for())
+            && timeout_at(deadline, self.wait_for_earlier_events(&tree)).await == Ok(true);
+        if !is_ready {
+            return self.fail_open.decide(pending).await;
+        }
+
+        let proposal = self.proposal(&pending, deadline)?;
+        let result = self.proposer.propose(&proposal).await;
+        self.observe(&pending, &result);
+
+        match result {
+            Ok(verdict) => self.apply_verdict(pending, verdict).await,
+            Err(error) => self.without_verdict(pending, error).await,
+        }
+    }
+
+    /// Waits until the log has the earlier events of a session and its ancestors, and the outcomes
+    /// that their tree has reported.
+    async fn wait_for_earlier_events(&self, tree: &SessionTree) -> bool {
+        self.requests.outcomes.wait(&tree.key).await;
+
+        for session in &tree.sessions {
+            if !self.queue.progress().wait_for_session(session).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn proposal(&self, pending: &PendingRequest, deadline: Instant) -> Result<Proposal, ApiError> {
+        let proposal = Proposal::new(pending.event.clone())
+            .map_err(|error| ApiError::invalid("tool", error.to_string()))?;
+
+        Ok(proposal
+            .filtered(pending.arguments.clone())
+            .stored_for(&pending.caller, self.storage.content.argument_storage())
+            .within(deadline.saturating_duration_since(Instant::now()))
+            .reported_elsewhere(Duration::from_secs(
+                self.registration.config.outcome_within_s,
+            )))
+    }
+
+    /// Notes what an attempt has shown about the ledger, and about which sessions are contained.
+    fn observe(
+        &self,
+        pending: &PendingRequest,
+        result: &Result<ProposalResult<Permit>, ProposeError>,
+    ) {
+        let progress = self.queue.progress();
+        match result {
+            Ok(verdict) => {
+                let decision = decision_of(verdict);
+                progress.note_reachable();
+                progress.note_entry(decision.index);
+
+                let findings = &decision.receipt.findings;
+                if findings.iter().any(|finding| finding.containment_id != 0) {
+                    self.policy
+                        .containments
+                        .observe_denial(pending.session_id());
+                }
+            }
+            Err(error) if error.is_retryable() => progress.note_unreachable(),
+            // Two clones of a running machine that only request verdicts would never conflict on
+            // lane 0.
+            Err(error) if is_lane_conflict(error) => progress.lane_conflict.notify_one(),
+            Err(_) => {}
+        }
+
+        self.policy.observe(slice::from_ref(&pending.event));
+    }
+
+    async fn apply_verdict(
+        &self,
+        pending: PendingRequest,
+        verdict: ProposalResult<Permit>,
+    ) -> Result<RequestState, ApiError> {
+        match verdict {
+            ProposalResult::Allowed(permit) if is_unreadable(&pending.event, &permit) => {
+                self.refuse_unreadable(pending, permit).await
+            }
+            ProposalResult::Allowed(permit) => self.allow(pending, permit).await,
+            ProposalResult::ApprovalNeeded(decision) => self.hold(pending, &decision).await,
+            ProposalResult::Denied(decision) => {
+                let answer = messages::denied(&pending.id, &decision);
+                Ok(RequestState::Completed(
+                    self.stop(pending, &decision, answer).await?,
+                ))
+            }
+            // Once the person has signed in, the same request gets a different verdict.
+            ProposalResult::StepUpNeeded(decision) => {
+                let answer =
+                    messages::step_up(&pending.id, &decision, &self.registration.config.sign_in);
+                Ok(RequestState::Retryable(
+                    self.stop(pending, &decision, answer).await?,
+                ))
+            }
+            ProposalResult::Rejected(decision) => {
+                Err(ApiError::rejected(decision.index, &decision.receipt))
+            }
+        }
+    }
+
+    async fn without_verdict(
+        &self,
+        pending: PendingRequest,
+        error: ProposeError,
+    ) -> Result<RequestState, ApiError> {
+        match error {
+            ProposeError::Append(AppendError::EventTooLarge { bytes, .. }) => {
+                let message =
+                    format!("the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}");
+                Err(ApiError::too_large("arguments", message))
+            }
+            ProposeError::Append(AppendError::Journal(error)) => Err(Fault::from(error).into()),
+            error => {
+                tracing::warn!(%error, tenant = self.registration.tenant_id(), "an authorization request got no verdict");
+                self.fail_open.decide(pending).await
+            }
+        }
+    }
+
+    /// Lets the call run.
+    async fn allow(
+        &self,
+        pending: PendingRequest,
+        permit: Permit,
+    ) -> Result<RequestState, ApiError> {
+        // If the session's memory misses this call, later verdicts could be too mild.
+        if let Err(fault) = pending
+            .remember_allowed(&self.sessions, Clearance::Verdict)
+            .await
+        {
+            permit.report_in_background(v1::ActionOutcome {
+                status: v1::OutcomeStatus::Cancelled.into(),
+                ..Default::default()
+            });
+            return Err(fault.into());
+        }
+
+        // This write need not be synced: after a crash, the lane's journal has the verdict.
+        let answer = messages::allowed(&pending.id, permit.decided());
+        let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
+        self.storage
+            .store
+            .write_best_effort(vec![record.write(pending.key)])
+            .await;
+
+        let running = RunningCall::new(
+            Authorization::Permit(permit),
+            &pending.event,
+            pending.call,
+            &self.registration.config,
+        );
+        Ok(RequestState::Running(answer, running))
+    }
+
+    /// Denies a call that the rules allowed without having seen one of its amounts or resources.
+    async fn refuse_unreadable(
+        &self,
+        pending: PendingRequest,
+        permit: Permit,
+    ) -> Result<RequestState, ApiError> {
+        let answer = messages::unreadable(&pending.id, permit.decided());
+        let record = IdempotencyRecord::stopped(&pending, permit.decided(), answer.clone());
+
+        // The log says ALLOW, so it must also say that the call did not run.
+        permit.report_in_background(v1::ActionOutcome {
+            status: v1::OutcomeStatus::Denied.into(),
+            error_type: UNREADABLE.to_owned(),
+            ..Default::default()
+        });
+
+        record.store(&self.storage.store, pending.key).await?;
+        Ok(RequestState::Completed(answer))
+    }
+
+    /// Holds the call for an approval, and keeps what is needed to propose it again.
+    async fn hold(
+        &self,
+        pending: PendingRequest,
+        decision: &ProposalDecision,
+    ) -> Result<RequestState, ApiError> {
+        let answer = self
+            .explained(messages::approval_needed(&pending.id, decision))
+            .await;
+        let approval = PendingApproval::new(decision.index, &pending);
+
+        if let Some(content) = &pending.for_approver {
+            self.storage
+                .content
+                .queue
+                .push_for_approval(&pending.caller, content, decision.index);
+        }
+
+        // The stored request has no arguments: they belong in the memory, which erasures reach.
+        if let Some(call) = &pending.call {
+            let mut update = self.sessions.update(&pending.caller);
+            let item = MemoryItem::of_call(&pending.key, call);
+            self.sessions
+                .remember(&mut update, &call.session, &call.scope, item)?;
+            update.commit().await?;
+        }
+
+        let record = IdempotencyRecord {
+            waits: Some(approval.clone()),
+            ..IdempotencyRecord::stopped(&pending, decision, answer.clone())
+        };
+        record.store(&self.storage.store, pending.key).await?;
+        Ok(RequestState::AwaitingApproval(answer, Box::new(approval)))
+    }
+
+    /// Explains and stores the response to a call that may not run.
+    async fn stop(
+        &self,
+        pending: PendingRequest,
+        decision: &ProposalDecision,
+        answer: AuthorizationResponse,
+    ) -> Result<AuthorizationResponse, Fault> {
+        let answer = self.explained(answer).await;
+
+        let record = IdempotencyRecord::stopped(&pending, decision, answer.clone());
+        record.store(&self.storage.store, pending.key).await?;
+        Ok(answer)
+    }
+
+    async fn explained(&self, answer: AuthorizationResponse) -> AuthorizationResponse {
+        messages::explained(answer, self.policy.rules.current().await.as_deref())
+    }
+}
+
+fn is_unreadable(event: &v1::Event, permit: &Permit) -> bool {
+    let findings = &permit.decided().receipt.findings;
+    matches!(&event.body, Some(Body::ActionIntent(intent)) if needs_refusal(intent, findings))
+}
+
+fn is_lane_conflict(error: &ProposeError) -> bool {
+    match error {
+        ProposeError::Append(AppendError::TakenOver { .. }) => true,
+        ProposeError::Append(AppendError::Call(CallError::Refused(refusal))) => {
+            refusal.reason == Reason::Equivocation
+        }
+        _ => false,
+    }
+}
+
+fn decision_of(verdict: &ProposalResult<Permit>) -> &ProposalDecision {
+    match verdict {
+        ProposalResult::Allowed(permit) => permit.decided(),
+        ProposalResult::Denied(decision)
+        | ProposalResult::ApprovalNeeded(decision)
+        | ProposalResult::StepUpNeeded(decision)
+        | ProposalResult::Rejected(decision) => decision,
+    }
+}

@@ -1,0 +1,131 @@
+//! Finds out at the start whether the data directory is an old copy, without disturbing the relay
+//! that has the current one.
+//!
+//! The collector of lane 0 guards itself at each opening. This covers what it cannot see: the
+//! authorization lanes, and a queue that was copied before its journal had signed anything.
+
+use anyhow::Result;
+use futures::future::try_join_all;
+use proofline_client::{
+    CallError, Client, Collector, Epoch, LaneCursor, LaneEventReader, LaneName, Sequence,
+};
+use proofline_proto::v1;
+use prost::Message as _;
+
+use crate::storage::{
+    directory::TenantDirectory,
+    fault::Fault,
+    store::{BatchLimit, RelayStore},
+};
+
+/// What the directory held when the process started.
+pub(crate) struct StalenessCheck {
+    queue_lane: LaneName,
+    /// The id of the first event in the queue, if the journal of lane 0 is new.
+    first_unsigned_event: Option<Vec<u8>>,
+    /// Each authorization lane, with the newest batch in its journal.
+    authorization_lanes: Vec<(LaneName, LaneCursor)>,
+}
+
+impl StalenessCheck {
+    /// Reads the journals, so it must come before the proposer locks them.
+    pub(crate) fn prepare(
+        directory: &TenantDirectory,
+        collector: &Collector,
+        records: &RelayStore,
+    ) -> Result<Self> {
+        let first = records
+            .after(
+                0,
+                BatchLimit {
+                    events: 1,
+                    event_bytes: 0,
+                },
+            )?
+            .pop();
+        let first = first
+            .filter(|_| collector.epoch() == Epoch(0))
+            .map(|(_, queued)| v1::Event::decode(queued.event))
+            .transpose()?;
+        Ok(Self {
+            queue_lane: directory.signer.name().clone(),
+            first_unsigned_event: first.map(|event| event.event_id),
+            authorization_lanes: directory
+                .authorization_lanes()?
+                .into_iter()
+                .map(|(lane, backlog)| (lane, backlog.signed))
+                .collect(),
+        })
+    }
+
+    pub(crate) fn collector_id(&self) -> &str {
+        &self.queue_lane.collector_id
+    }
+
+    pub(crate) async fn run(&self, client: &Client) -> Result<(), Fault> {
+        let lanes = self
+            .authorization_lanes
+            .iter()
+            .map(|(lane, signed)| has_foreign_batches(client, lane, *signed));
+        let is_stale =
+            try_join_all(lanes).await?.contains(&true) || self.is_queue_in_log(client).await?;
+        if is_stale {
+            Err(Fault::stale_directory(self.collector_id()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The queue is delivered in order, so its first event tells.
+    async fn is_queue_in_log(&self, client: &Client) -> Result<bool, CallError> {
+        let Some(first) = &self.first_unsigned_event else {
+            return Ok(false);
+        };
+        if client.newest_batch(&self.queue_lane).await? == LaneCursor::START.batch {
+            return Ok(false);
+        }
+        let mut reader = LaneEventReader::new(client, &self.queue_lane, LaneCursor::START);
+        loop {
+            match reader.next_page().await {
+                Ok(Some(page)) if page.iter().any(|event| event.event_id == *first) => {
+                    return Ok(true);
+                }
+                Ok(Some(_)) => {}
+                Ok(None) => return Ok(false),
+                Err(error) if LaneEventReader::is_unlistable(&error) => return Ok(true),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+/// An intent is sent while its journal is being synced, so after a power cut the ledger may have
+/// one that the journal lacks. Anything more, or an outcome, came from another directory.
+async fn has_foreign_batches(
+    client: &Client,
+    lane: &LaneName,
+    signed: LaneCursor,
+) -> Result<bool, CallError> {
+    let newest = client.newest_batch(lane).await?;
+    if newest <= signed.batch {
+        return Ok(false);
+    }
+    let (mut reader, mut unknown) = (LaneEventReader::new(client, lane, signed), Vec::new());
+    while unknown.len() < 2 {
+        match reader.next_page().await {
+            Ok(Some(page)) => unknown.extend(page),
+            Ok(None) => {
+                return Ok(unknown
+                    .iter()
+                    .any(|event| !event.intent_event_id.is_empty()));
+            }
+            Err(error) if LaneEventReader::is_unlistable(&error) => {
+                let (epoch, sequence) = signed.batch;
+                return Ok(newest != (epoch, Sequence(sequence.0 + 1))
+                    && newest != (Epoch(epoch.0 + 1), Sequence(1)));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,689 @@
+//! Authenticates callers, and checks which agents and subjects each may name. Tokens are stored as
+//! digests, so timing does not reveal how much of a token was right.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
+    sync::{Arc, Mutex, PoisonError, RwLock},
+};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use proofline_connect::Token;
+use proofline_proto::v1;
+use sha2::{Digest as _, Sha256};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+use crate::{
+    config::{CallerConfig, Config},
+    protocol::response::{ApiError, ErrorCode},
+};
+
+/// A shorter token can be guessed.
+const TOKEN_BYTES_MIN: usize = 20;
+const ANY: &str = "*";
+pub(crate) const USERS_FILE: &str = "/etc/passwd";
+
+/// The configured callers, by token and by Unix user.
+#[derive(Debug, Default)]
+pub(crate) struct CallerRegistry {
+    credentials: RwLock<Credentials>,
+    /// Why callers are disabled.
+    faults: Mutex<Vec<String>>,
+    /// Why the configuration file is not wholly in force.
+    reload_error: Mutex<Option<String>>,
+}
+
+#[derive(Debug, Default)]
+struct Credentials {
+    /// Looked up by the digest: how long that takes says nothing of the token.
+    by_token: BTreeMap<[u8; 32], (Caller, TokenScope)>,
+    by_user: BTreeMap<u32, Caller>,
+    by_name: BTreeMap<String, Caller>,
+}
+
+/// What identifies one caller.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct CallerKeys {
+    token_digests: Vec<([u8; 32], TokenScope)>,
+    user: Option<u32>,
+}
+
+#[derive(Debug)]
+struct Access {
+    keys: CallerKeys,
+    revoked: CancellationToken,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TokenScope {
+    All,
+    Telemetry,
+}
+
+/// An authenticated caller.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    config: Arc<CallerConfig>,
+    access: Arc<Access>,
+    /// The tool map of the agent whose hook makes the request.
+    hook_map: Option<&'static str>,
+}
+
+/// The transport that a request arrived on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestOrigin {
+    /// Over TCP: only a token identifies the caller.
+    Network,
+    /// Over the Unix socket, from this user.
+    User(u32),
+}
+
+impl RequestOrigin {
+    /// Returns the error for a request from this origin that failed authentication.
+    pub(crate) fn unknown_caller(self) -> ApiError {
+        let how = match self {
+            Self::Network => "the request has no token: send `Authorization: Bearer TOKEN`, or \
+                              set PROOFLINE_TOKEN_FILE for the client library"
+                .to_owned(),
+            Self::User(user) => format!(
+                "the request has no token, and no [[caller]] of the configuration is the user \
+                 {user}"
+            ),
+        };
+        ApiError::new(ErrorCode::UnknownCaller, how)
+    }
+}
+
+impl CallerRegistry {
+    pub(crate) fn new(config: &Config) -> Self {
+        let registry = Self::default();
+        registry.update(config, &config.callers, config.unreadable_callers.clone());
+        registry
+    }
+
+    /// Makes `callers` the only ones. A faulty one is disabled, and its fault joins `faults`. What
+    /// a caller has under way ends unless its table and its credentials are unchanged. `running` is
+    /// the configuration with which the relay started.
+    pub(crate) fn update(
+        &self,
+        running: &Config,
+        callers: &[CallerConfig],
+        mut faults: Vec<String>,
+    ) {
+        let previous = self
+            .credentials
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .by_name
+            .clone();
+
+        let mut next = Credentials::default();
+        for config in callers {
+            let added = match running.caller_error(config) {
+                Some(error) => Err(anyhow!(error)),
+                None => next.add(config, previous.get(&config.name)),
+            };
+            if let Err(error) = added {
+                faults.push(format!("caller {:?} is disabled: {error:#}", config.name));
+            }
+        }
+
+        let is_kept = |old: &Caller| {
+            next.by_name
+                .get(old.name())
+                .is_some_and(|new| Arc::ptr_eq(&new.access, &old.access))
+        };
+        let removed: Vec<_> = previous.values().filter(|old| !is_kept(old)).collect();
+        *self
+            .credentials
+            .write()
+            .unwrap_or_else(PoisonError::into_inner) = next;
+        removed
+            .iter()
+            .for_each(|caller| caller.access.revoked.cancel());
+
+        let mut known = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
+        faults
+            .iter()
+            .filter(|fault| !known.contains(fault))
+            .for_each(|fault| tracing::error!("{fault}"));
+        *known = faults;
+    }
+
+    /// Authenticates a request. A token takes precedence over the Unix user.
+    pub(crate) fn find(
+        &self,
+        authorization: Option<&str>,
+        origin: RequestOrigin,
+    ) -> Result<Caller, ApiError> {
+        match self.authenticate(authorization, origin)? {
+            (caller, TokenScope::All) => Ok(caller),
+            (_, TokenScope::Telemetry) => Err(ApiError::new(
+                ErrorCode::UnknownCaller,
+                "this token can only send telemetry",
+            )),
+        }
+    }
+
+    /// Like [`Self::find`], and also accepts a token for telemetry.
+    pub(crate) fn find_exporter(
+        &self,
+        authorization: Option<&str>,
+        origin: RequestOrigin,
+    ) -> Result<Caller, ApiError> {
+        self.authenticate(authorization, origin)
+            .map(|(caller, _)| caller)
+    }
+
+    fn authenticate(
+        &self,
+        authorization: Option<&str>,
+        origin: RequestOrigin,
+    ) -> Result<(Caller, TokenScope), ApiError> {
+        let known = self
+            .credentials
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        let found = match (authorization, origin) {
+            (Some(header), _) => {
+                let bearer = header
+                    .split_once(' ')
+                    .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+                let caller = bearer.and_then(|(_, token)| {
+                    known
+                        .by_token
+                        .get(&<[u8; 32]>::from(Sha256::digest(token.trim())))
+                });
+                let message = "the token is unknown: send `Bearer`, then the content of the \
+                               `token_file` of a [[caller]]";
+                return caller
+                    .cloned()
+                    .ok_or_else(|| ApiError::new(ErrorCode::UnknownCaller, message));
+            }
+            (None, RequestOrigin::User(user)) => known.by_user.get(&user),
+            (None, RequestOrigin::Network) => None,
+        };
+        found
+            .map(|caller| (caller.clone(), TokenScope::All))
+            .ok_or_else(|| origin.unknown_caller())
+    }
+
+    /// Returns why callers are disabled.
+    pub(crate) fn faults(&self) -> Vec<String> {
+        self.faults
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub(crate) fn reload_error(&self) -> Option<String> {
+        self.reload_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub(crate) fn set_reload_error(&self, error: Option<String>) {
+        *self
+            .reload_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = error;
+    }
+}
+
+impl Credentials {
+    /// Adds a caller with all its credentials, or with none.
+    fn add(&mut self, config: &CallerConfig, previous: Option<&Caller>) -> Result<()> {
+        ensure!(
+            !self.by_name.contains_key(&config.name),
+            "an earlier caller has the same name"
+        );
+        let keys = CallerKeys::read(config)?;
+        ensure!(
+            keys.token_digests
+                .iter()
+                .all(|(digest, _)| !self.by_token.contains_key(digest)),
+            "an earlier caller has the same token"
+        );
+        ensure!(
+            keys.user
+                .is_none_or(|user| !self.by_user.contains_key(&user)),
+            "an earlier caller has the same user"
+        );
+
+        let unchanged =
+            previous.filter(|previous| *previous.config == *config && previous.access.keys == keys);
+        let caller = unchanged
+            .cloned()
+            .unwrap_or_else(|| Caller::new(config.clone(), keys));
+
+        let keys = &caller.access.keys;
+        self.by_token.extend(
+            keys.token_digests
+                .iter()
+                .map(|(digest, scope)| (*digest, (caller.clone(), *scope))),
+        );
+        self.by_user
+            .extend(keys.user.map(|user| (user, caller.clone())));
+        self.by_name.insert(config.name.clone(), caller);
+        Ok(())
+    }
+}
+
+impl CallerKeys {
+    fn read(config: &CallerConfig) -> Result<Self> {
+        let mut keys = Self::default();
+        if let Some(file) = &config.token_file {
+            // Reading a pipe could block all later reloads.
+            ensure!(
+                file.is_file(),
+                "{} is missing, or is not a file",
+                file.display()
+            );
+            let token = Token::from(token(file).with_context(|| file.display().to_string())?);
+            keys.token_digests.extend([
+                (token.sha256(), TokenScope::All),
+                (token.for_telemetry().sha256(), TokenScope::Telemetry),
+            ]);
+        }
+
+        for (text, scope) in [
+            (&config.token_sha256, TokenScope::All),
+            (&config.telemetry_token_sha256, TokenScope::Telemetry),
+        ] {
+            if let Some(text) = text {
+                keys.token_digests
+                    .push((hex::FromHex::from_hex(text)?, scope));
+            }
+        }
+
+        if let Some(user) = &config.user {
+            keys.user = Some(
+                user_id(user)
+                    .with_context(|| format!("there is no user {user:?} on this machine"))?,
+            );
+        }
+        Ok(keys)
+    }
+}
+
+pub(crate) fn token(file: &Path) -> Result<String> {
+    let mode = fs::metadata(file)?.permissions().mode();
+    ensure!(mode & 0o077 == 0, "other users can read it: run chmod 600");
+    let token = proofline_client::read_text(file)?.trim().to_owned();
+    ensure!(
+        token.len() >= TOKEN_BYTES_MIN,
+        "the token is shorter than {TOKEN_BYTES_MIN} characters: make one with `openssl rand -hex \
+         32`"
+    );
+    Ok(token)
+}
+
+/// Looks a user up in the machine's own list.
+fn user_id(user: &str) -> Option<u32> {
+    let of_line = |line: &str| {
+        let mut fields = line.split(':');
+        (fields.next() == Some(user))
+            .then(|| fields.nth(1)?.parse().ok())
+            .flatten()
+    };
+    user.parse().ok().or_else(|| {
+        fs::read_to_string(USERS_FILE)
+            .ok()?
+            .lines()
+            .find_map(of_line)
+    })
+}
+
+impl Caller {
+    fn new(config: CallerConfig, keys: CallerKeys) -> Self {
+        Self {
+            config: Arc::new(config),
+            access: Arc::new(Access {
+                keys,
+                revoked: CancellationToken::new(),
+            }),
+            hook_map: None,
+        }
+    }
+
+    pub(crate) fn with_hook_map(self, name: &'static str) -> Self {
+        Self {
+            hook_map: Some(name),
+            ..self
+        }
+    }
+
+    pub(crate) fn hook_map(&self) -> Option<&'static str> {
+        self.hook_map
+    }
+
+    /// Completes once the caller has been removed or changed.
+    pub(crate) fn revoked(&self) -> WaitForCancellationFutureOwned {
+        self.access.revoked.clone().cancelled_owned()
+    }
+
+    /// Runs a long request, unless the caller is removed or changed first.
+    pub(crate) async fn until_revoked<T>(
+        &self,
+        request: impl Future<Output = T>,
+    ) -> Result<T, ApiError> {
+        let ended = self.access.revoked.run_until_cancelled(request).await;
+        ended.ok_or_else(|| {
+            ApiError::new(
+                ErrorCode::UnknownCaller,
+                "the caller was removed or changed during the request",
+            )
+        })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.config.name
+    }
+
+    pub(crate) fn tenant(&self) -> &str {
+        &self.config.tenant
+    }
+
+    /// Returns the agent that is meant, if this caller may name it.
+    pub(crate) fn agent(&self, named: Option<&str>) -> Result<v1::Agent, ApiError> {
+        let agent_id =
+            allowed(named, &self.config.agents).ok_or_else(|| self.forbidden("agent", named))?;
+        Ok(v1::Agent {
+            agent_id,
+            ..Default::default()
+        })
+    }
+
+    /// Returns the person who is meant, if this caller may name them.
+    pub(crate) fn initiator(&self, named: Option<&str>) -> Result<v1::Principal, ApiError> {
+        let subject = allowed(named, &self.config.subjects)
+            .ok_or_else(|| self.forbidden("subject", named))?;
+        Ok(self.principal(subject))
+    }
+
+    /// Returns a person whom this caller was allowed to name before.
+    pub(crate) fn principal(&self, subject: String) -> v1::Principal {
+        v1::Principal {
+            kind: v1::PrincipalKind::Human.into(),
+            issuer: self.config.issuer.clone(),
+            subject,
+            ..Default::default()
+        }
+    }
+
+    /// Returns the purposes to which its sessions are limited; empty if they are not.
+    pub(crate) fn purposes(&self) -> &[String] {
+        if self.config.purposes.is_empty() {
+            self.config.purpose.as_slice()
+        } else {
+            &self.config.purposes
+        }
+    }
+
+    pub(crate) fn default_purpose(&self) -> Option<&str> {
+        self.config.purpose.as_deref()
+    }
+
+    /// Checks that a session of this caller may have a purpose, or none.
+    pub(crate) fn check_purpose(&self, purpose: Option<&str>) -> Result<(), ApiError> {
+        if self.purposes().is_empty()
+            || purpose.is_some_and(|purpose| has(self.purposes(), purpose))
+        {
+            return Ok(());
+        }
+        let found = purpose.map_or_else(
+            || "this session has none".to_owned(),
+            |purpose| format!("{purpose:?} is not among them"),
+        );
+        let purposes = self.purposes().join(", ");
+        Err(ApiError::forbidden(
+            "purpose",
+            format!(
+                "sessions of caller {:?} need one of the purposes {purposes}, and {found}",
+                self.config.name
+            ),
+        ))
+    }
+
+    /// Returns the agent of a caller that may name no other.
+    pub(crate) fn only_agent(&self) -> Option<&str> {
+        match self.config.agents.as_slice() {
+            [only] if only != ANY => Some(only),
+            _ => None,
+        }
+    }
+
+    /// Returns whom everything is for that does not say so.
+    pub(crate) fn default_subject(&self) -> Option<&str> {
+        self.config
+            .subjects
+            .first()
+            .map(String::as_str)
+            .filter(|it| *it != ANY)
+    }
+
+    pub(crate) fn issuer(&self) -> &str {
+        &self.config.issuer
+    }
+
+    pub(crate) fn agents(&self) -> &[String] {
+        &self.config.agents
+    }
+
+    fn forbidden(&self, field: &'static str, named: Option<&str>) -> ApiError {
+        match named {
+            Some(named) => ApiError::forbidden(
+                field,
+                format!(
+                    "caller {:?} may not name the {field} {named:?}",
+                    self.config.name
+                ),
+            ),
+            None => ApiError::invalid(
+                field,
+                format!(
+                    "the {field} is missing, and the configuration of caller {:?} has no default",
+                    self.config.name
+                ),
+            ),
+        }
+    }
+}
+
+/// Tells whether a list has a name, or stands for all.
+pub(crate) fn has(list: &[String], named: &str) -> bool {
+    list.iter().any(|it| it == ANY || it == named)
+}
+
+/// Returns what is named if it is in the list, or the first of the list where nothing is.
+fn allowed(named: Option<&str>, list: &[String]) -> Option<String> {
+    match named {
+        Some(named) => has(list, named).then(|| named.to_owned()),
+        None => list.first().filter(|it| *it != ANY).cloned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn configured(token: Option<&Path>, agents: &[&str]) -> CallerConfig {
+        CallerConfig {
+            purposes: Vec::new(),
+            purpose: None,
+            name: "billing".to_owned(),
+            tenant: "acme".to_owned(),
+            token_file: token.map(Path::to_owned),
+            token_sha256: None,
+            telemetry_token_sha256: None,
+            user: Some("0".to_owned()),
+            agents: agents.iter().map(|it| (*it).to_owned()).collect(),
+            subjects: vec!["00u1".to_owned()],
+            issuer: String::new(),
+        }
+    }
+
+    fn running() -> Config {
+        Config::parse(
+            Path::new("relay.toml"),
+            "data_dir = 'd'\nlisten.socket = 's'\n[[tenant]]\nid = 'acme'\nprofile = 'p'",
+        )
+        .unwrap()
+    }
+
+    fn with_token(name: &str) -> CallerConfig {
+        CallerConfig {
+            name: name.to_owned(),
+            user: None,
+            token_sha256: Some(hex::encode(Sha256::digest(name))),
+            ..configured(None, &["a"])
+        }
+    }
+
+    #[test]
+    fn a_faulty_caller_disables_all_its_credentials_and_no_others() {
+        let good = CallerConfig {
+            user: Some("0".to_owned()),
+            ..with_token("good")
+        };
+        let faulty = [
+            CallerConfig {
+                token_file: Some("missing".into()),
+                user: Some("7".to_owned()),
+                ..with_token("faulty")
+            },
+            CallerConfig {
+                tenant: "other".to_owned(),
+                ..with_token("faulty")
+            },
+            CallerConfig {
+                name: "good".to_owned(),
+                ..with_token("faulty")
+            },
+            CallerConfig {
+                user: good.user.clone(),
+                ..with_token("faulty")
+            },
+            CallerConfig {
+                user: Some("no such user".to_owned()),
+                ..with_token("faulty")
+            },
+            CallerConfig {
+                telemetry_token_sha256: good.token_sha256.clone(),
+                ..with_token("faulty")
+            },
+            CallerConfig {
+                telemetry_token_sha256: Some("secret".to_owned()),
+                ..with_token("faulty")
+            },
+        ];
+
+        for faulty in faulty {
+            let callers = CallerRegistry::new(&Config {
+                callers: vec![good.clone(), faulty, with_token("later")],
+                ..running()
+            });
+            let is_known = |token: &str| {
+                callers
+                    .find(Some(&format!("Bearer {token}")), RequestOrigin::Network)
+                    .is_ok()
+            };
+
+            assert_eq!(
+                ["good", "faulty", "later"].map(is_known),
+                [true, false, true],
+                "{:?}",
+                callers.faults()
+            );
+            assert!(callers.find(None, RequestOrigin::User(7)).is_err());
+            assert!(
+                matches!(&callers.faults()[..], [fault] if !fault.contains("secret")),
+                "{:?}",
+                callers.faults()
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_removed_or_changed_caller_is_revoked() {
+        let names = ["kept", "removed", "changed"];
+        let callers = CallerRegistry::new(&Config {
+            callers: names.map(with_token).into(),
+            ..running()
+        });
+        let before = names.map(|name| {
+            callers
+                .find(Some(&format!("Bearer {name}")), RequestOrigin::Network)
+                .unwrap()
+        });
+
+        let changed = CallerConfig {
+            agents: vec!["b".to_owned()],
+            ..with_token("changed")
+        };
+        callers.update(&running(), &[with_token("kept"), changed], Vec::new());
+
+        assert_eq!(
+            before.map(|caller| caller.access.revoked.is_cancelled()),
+            [false, true, true]
+        );
+    }
+
+    #[test]
+    fn a_caller_is_known_by_its_token_or_its_user() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("token");
+        fs::write(&file, "0123456789abcdef0123\n").unwrap();
+        let callers = || {
+            CallerRegistry::new(&Config {
+                callers: vec![configured(Some(&file), &["a"])],
+                ..running()
+            })
+        };
+        assert!(callers().faults()[0].contains("other users can read it"));
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+        let callers = callers();
+        assert!(
+            callers
+                .find(Some("Bearer 0123456789abcdef0123"), RequestOrigin::Network)
+                .is_ok()
+        );
+        assert!(callers.find(None, RequestOrigin::User(0)).is_ok());
+        let of_telemetry = format!(
+            "Bearer {}",
+            Token::from("0123456789abcdef0123".to_owned())
+                .for_telemetry()
+                .secret()
+        );
+        assert!(
+            callers
+                .find_exporter(Some(&of_telemetry), RequestOrigin::Network)
+                .is_ok()
+        );
+        for (header, origin) in [
+            (Some(of_telemetry.as_str()), RequestOrigin::Network),
+            (Some("Bearer 0123456789abcdef012"), RequestOrigin::User(0)),
+            (Some(""), RequestOrigin::Network),
+            (None, RequestOrigin::Network),
+            (None, RequestOrigin::User(7)),
+        ] {
+            assert!(
+                callers.find(header, origin).is_err(),
+                "{header:?} {origin:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_caller_names_only_whom_it_may() {
+        let caller = |agents: &[&str]| Caller::new(configured(None, agents), CallerKeys::default());
+        assert_eq!(caller(&["a", "b"]).agent(None).unwrap().agent_id, "a");
+        assert_eq!(caller(&["a", "b"]).agent(Some("b")).unwrap().agent_id, "b");
+        assert!(caller(&["a"]).agent(Some("b")).is_err());
+        assert!(caller(&["*"]).agent(Some("b")).is_ok() && caller(&["*"]).agent(None).is_err());
+        assert!(caller(&["a"]).initiator(Some("00u2")).is_err());
+    }
+}

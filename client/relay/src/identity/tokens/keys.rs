@@ -1,0 +1,236 @@
+//! A cache of an issuer's public keys (JWKS). They are fetched on first use, and again when a token
+//! names an unknown key.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use jsonwebtoken::jwk::Jwk;
+use proofline_http::{Destination, Roots};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
+use tokio::time::Instant;
+
+use super::SPIFFE;
+use crate::{
+    config::IdentityConfig,
+    protocol::response::{ApiError, ErrorCode},
+};
+
+/// A key that its issuer withdraws is dropped within this time.
+const CACHE_TTL: Duration = Duration::from_secs(3_600);
+/// While the issuer is unreachable, its keys stay valid for this long after they were last read.
+const STALE_MAX: Duration = Duration::from_hours(24);
+const KNOWN_KEY_TIMEOUT: Duration = Duration::from_millis(500);
+/// A rate limit, so that tokens with made-up key ids cannot trigger a fetch each.
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
+
+#[derive(Debug)]
+pub(super) struct JwksCache {
+    source: JwksSource,
+    cached: Mutex<CachedKeys>,
+    /// Locked during a fetch.
+    attempted_at: tokio::sync::Mutex<Option<Instant>>,
+}
+
+#[derive(Debug)]
+enum JwksSource {
+    File(String),
+    Address(String),
+    /// Found through the issuer's OIDC discovery document.
+    Discovery(String),
+}
+
+#[derive(Debug, Default)]
+struct CachedKeys {
+    keys: Vec<Jwk>,
+    fetched_at: Option<Instant>,
+    /// Why they could not be read the last time.
+    fault: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct JwkSet {
+    keys: Vec<Map<String, Value>>,
+}
+
+#[derive(Deserialize)]
+struct DiscoveryDocument {
+    issuer: String,
+    jwks_uri: String,
+}
+
+impl JwksCache {
+    pub(super) fn new(config: &IdentityConfig) -> Result<Self> {
+        let place = match &config.keys {
+            Some(keys) if keys.contains("://") => JwksSource::Address(secure(keys)?),
+            Some(file) => JwksSource::File(file.clone()),
+            None => {
+                let issuer = &config.issuer;
+                ensure!(
+                    !issuer.starts_with(SPIFFE),
+                    "identity {issuer:?}: add `keys`, the file or address of the trust domain's \
+                     bundle"
+                );
+                JwksSource::Discovery(secure(issuer)?)
+            }
+        };
+        Ok(Self {
+            source: place,
+            cached: Mutex::default(),
+            attempted_at: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Returns the key that a token names. A token with a known key waits only briefly for the
+    /// issuer.
+    pub(super) async fn find(
+        self: &Arc<Self>,
+        id: Option<&str>,
+        field: &str,
+    ) -> Result<Jwk, ApiError> {
+        let (is_known, is_old) = {
+            let held = self.cached();
+            (
+                held.key(id).is_some(),
+                held.fetched_at.is_none_or(|at| at.elapsed() >= CACHE_TTL),
+            )
+        };
+        if is_old || !is_known {
+            let (cache, patience) = (
+                Arc::clone(self),
+                if is_known {
+                    KNOWN_KEY_TIMEOUT
+                } else {
+                    Duration::MAX
+                },
+            );
+            // The refresh continues after the timeout.
+            drop(
+                tokio::time::timeout(patience, tokio::spawn(async move { cache.refresh().await }))
+                    .await,
+            );
+        }
+        let held = self.cached();
+        match (held.key(id), &held.fault) {
+            (Some(key), _) => Ok(key.clone()),
+            (None, Some(fault)) => Err(ApiError::new(ErrorCode::IssuerAway, fault)),
+            (None, None) => Err(ApiError::invalid(
+                field,
+                format!(
+                    "its issuer has no key {:?} for signing tokens",
+                    id.unwrap_or_default()
+                ),
+            )),
+        }
+    }
+
+    async fn refresh(&self) {
+        let mut attempted_at = self.attempted_at.lock().await;
+        if attempted_at.is_some_and(|at| at.elapsed() < REFRESH_INTERVAL_MIN) {
+            return;
+        }
+        let read = self.read().await;
+        *attempted_at = Some(Instant::now());
+        let mut held = self.cached();
+        held.fault = read.as_ref().err().map(|error| format!("{error:#}"));
+        match read {
+            Ok(set) => {
+                (held.keys, held.fetched_at) = (
+                    set.keys.into_iter().filter_map(signing_key).collect(),
+                    *attempted_at,
+                )
+            }
+            Err(error) => tracing::warn!("the keys of an issuer cannot be read: {error:#}"),
+        }
+    }
+
+    fn cached(&self) -> MutexGuard<'_, CachedKeys> {
+        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn read(&self) -> Result<JwkSet> {
+        match &self.source {
+            JwksSource::File(path) => {
+                let text = proofline_client::read_text(path).with_context(|| path.clone())?;
+                serde_json::from_str(&text).with_context(|| format!("{path} is not a JWK set"))
+            }
+            JwksSource::Address(address) => self.get(address).await,
+            JwksSource::Discovery(issuer) => {
+                let description: DiscoveryDocument = self
+                    .get(&format!("{}{DISCOVERY_PATH}", issuer.trim_end_matches('/')))
+                    .await?;
+                ensure!(
+                    description.issuer == *issuer,
+                    "{issuer} describes {}",
+                    description.issuer
+                );
+                self.get(&secure(&description.jwks_uri)?).await
+            }
+        }
+    }
+
+    async fn get<T: DeserializeOwned>(&self, address: &str) -> Result<T> {
+        let answer = client(address)?
+            .get(address)
+            .send()
+            .await?
+            .error_for_status()?;
+        answer.json().await.with_context(|| address.to_owned())
+    }
+}
+
+impl CachedKeys {
+    /// Without a name the only key is meant.
+    fn key(&self, id: Option<&str>) -> Option<&Jwk> {
+        match (id, self.keys.as_slice()) {
+            _ if self.fetched_at.is_none_or(|at| at.elapsed() >= STALE_MAX) => None,
+            (Some(id), keys) => keys
+                .iter()
+                .find(|it| it.common.key_id.as_deref() == Some(id)),
+            (None, [only]) => Some(only),
+            (None, _) => None,
+        }
+    }
+}
+
+/// Returns a key of a set, unless it is of an unknown kind, or meant for encryption or for
+/// certificates (RFC 7517, sections 4.2 and 4.3).
+fn signing_key(mut key: Map<String, Value>) -> Option<Jwk> {
+    let is_for_tokens = key
+        .get("use")
+        .is_none_or(|usage| usage == "sig" || usage == "jwt-svid");
+    let may_verify = key
+        .get("key_ops")
+        .and_then(Value::as_array)
+        .is_none_or(|operations| operations.iter().any(|it| it == "verify"));
+    // The library does not know every algorithm that a key may name.
+    key.remove("alg");
+    serde_json::from_value(key.into())
+        .ok()
+        .filter(|_| is_for_tokens && may_verify)
+}
+
+pub(in crate::identity) fn client(address: &str) -> Result<reqwest::Client> {
+    Ok(
+        proofline_http::client_builder(Destination::External, Roots::for_url(address))?
+            .timeout(FETCH_TIMEOUT)
+            .build()?,
+    )
+}
+
+/// Keys and tokens go over TLS, or stay on the machine.
+pub(in crate::identity) fn secure(address: &str) -> Result<String> {
+    let url =
+        reqwest::Url::parse(address).with_context(|| format!("{address:?} is not an address"))?;
+    let is_here = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+    ensure!(
+        url.scheme() == "https" || (url.scheme() == "http" && is_here),
+        "{address:?}: use https"
+    );
+    Ok(address.to_owned())
+}

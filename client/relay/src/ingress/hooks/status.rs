@@ -1,0 +1,69 @@
+//! `GET /v1/hooks/AGENT`: what the relay would do with a caller's hooks. `proofline doctor` reads
+//! it.
+
+use std::time::Duration;
+
+use proofline_connect::{HookStatus, Sighting};
+use proofline_proto::content::ContentKind;
+
+use super::dialect::CodingAgent;
+use crate::{
+    identity::caller::RequestOrigin,
+    ingress::Relay,
+    protocol::response::{ApiError, ErrorCode},
+    sessions::judged_calls::{CallerRecords, SightingKind},
+    storage::fault::Fault,
+};
+
+const LEDGER_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) async fn status(
+    relay: &Relay,
+    agent: &str,
+    shown: Option<&str>,
+    origin: RequestOrigin,
+) -> Result<HookStatus, ApiError> {
+    let agent = CodingAgent::named(agent).ok_or_else(|| {
+        ApiError::new(
+            ErrorCode::NotFound,
+            format!("there are no hooks for {agent:?}"),
+        )
+    })?;
+    let (caller, tenant) = relay.caller_with(shown, origin)?;
+    let has_rules = match tokio::time::timeout(
+        LEDGER_TIMEOUT,
+        tenant
+            .registration
+            .client
+            .active_rules(&tenant.registration.collector_id, 0),
+    )
+    .await
+    {
+        Ok(Ok(response)) => response.map(|response| !response.rules.is_empty()),
+        Ok(Err(_)) | Err(_) => None,
+    };
+    let records = CallerRecords {
+        store: &tenant.storage.store,
+        caller: caller.name(),
+    };
+    let sighting = |kind| {
+        Ok::<_, Fault>(records.sighting(kind)?.map(|it| Sighting {
+            session: it.session,
+            at_unix_s: it.at_s,
+        }))
+    };
+    Ok(HookStatus {
+        caller: caller.name().to_owned(),
+        tenant: tenant.id().to_owned(),
+        agent: caller
+            .default_subject()
+            .and(caller.agent(None).ok())
+            .map(|agent| agent.agent_id),
+        has_tool_map: tenant.policy.maps.is_configured(agent.name()),
+        has_rules,
+        stores_arguments: tenant.storage.content.stores(ContentKind::Arguments),
+        config_error: relay.callers.reload_error(),
+        last_hook: sighting(SightingKind::Hook)?,
+        last_unguarded_call: sighting(SightingKind::UnguardedCall)?,
+    })
+}

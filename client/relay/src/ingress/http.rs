@@ -1,0 +1,276 @@
+//! The JSON API under `/v1`, which the packages and plain HTTP callers use.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    extract::{Path, Query, State},
+    http::{HeaderMap, HeaderValue, Response, StatusCode, header},
+    routing::{MethodRouter, get, post},
+};
+use futures::{Stream, StreamExt as _, stream};
+use proofline_proto::v1;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::{
+    identity::caller::RequestOrigin,
+    ingress::Relay,
+    policy::containment::watch,
+    protocol::{
+        report_body::ReportBody,
+        request::{AuthorizationRequest, EventReport, OutcomeReport, check_value_count, read},
+        response::{ApiError, response as answer},
+    },
+    recording::Acknowledgement,
+    tenant::Tenant,
+};
+
+const EVENTS_MAX: usize = 1_000;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const NDJSON: &str = "application/x-ndjson";
+
+type ApiResult = Result<Response<Body>, ApiError>;
+type RelayState = State<Arc<Relay>>;
+
+/// Returns each path with its handler.
+pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 6] {
+    [
+        ("/v1/ask", post(authorize)),
+        ("/v1/ask/{id}", get(wait_for_approval)),
+        ("/v1/ask/{id}/outcome", post(report)),
+        ("/v1/events", post(record)),
+        ("/v1/sign-in", post(sign_in)),
+        ("/v1/containments", get(containments)),
+    ]
+}
+
+async fn authorize(
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response<Body> {
+    let asking = async {
+        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let mut question: AuthorizationRequest = read(&body)?;
+        let credential = match question.workload_token.take() {
+            Some(_) if question.credential.is_some() => {
+                return Err(ApiError::invalid(
+                    "credential",
+                    "give `credential` or `workload_token`, not both",
+                ));
+            }
+            Some(token) => Some(relay.identities.workload(&token).await?),
+            None => None,
+        };
+        tenant
+            .authorizer
+            .authorize(question, &caller, credential)
+            .await
+    };
+    match asking.await {
+        Ok(found) => answer(StatusCode::OK, &found),
+        Err(problem) => problem.into_denial(),
+    }
+}
+
+#[derive(Deserialize)]
+struct WaitTimeoutQuery {
+    #[serde(default)]
+    wait_s: u64,
+}
+
+async fn wait_for_approval(
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+    Path(id): Path<String>,
+    Query(WaitTimeoutQuery { wait_s }): Query<WaitTimeoutQuery>,
+) -> Response<Body> {
+    let waiting = async {
+        let (caller, tenant) = relay.caller(&headers, origin)?;
+        caller
+            .until_revoked(
+                tenant
+                    .authorizer
+                    .wait(&id, &caller, Duration::from_secs(wait_s)),
+            )
+            .await?
+    };
+    match waiting.await {
+        Ok(found) => answer(StatusCode::OK, &found),
+        Err(problem) => problem.into_denial(),
+    }
+}
+
+#[derive(Deserialize)]
+struct WaitFlagQuery {
+    #[serde(default)]
+    wait: u8,
+}
+
+async fn report(
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+    Path(id): Path<String>,
+    Query(WaitFlagQuery { wait }): Query<WaitFlagQuery>,
+    body: Body,
+) -> Response<Body> {
+    let reporting = async {
+        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let body = ReportBody::read(body).await?;
+        let mut outcome: OutcomeReport = read(&body.json)?;
+        outcome.note_cuts(&body, "result");
+        let stored = tenant
+            .outcomes
+            .report(&id, &caller, outcome, wait == 1)
+            .await?;
+        Ok(answer(stored.status(), &json!({ "id": id })))
+    };
+    reporting.await.unwrap_or_else(ApiError::into_http_response)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct EventsRequest {
+    events: Vec<EventReport>,
+}
+
+async fn record(
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+    Query(WaitFlagQuery { wait }): Query<WaitFlagQuery>,
+    body: Bytes,
+) -> Response<Body> {
+    let recording = async {
+        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let is_lines = headers
+            .get(header::CONTENT_TYPE)
+            .is_some_and(|value| value.as_bytes().starts_with(NDJSON.as_bytes()));
+        let events = if is_lines {
+            lines(&body)?
+        } else {
+            read::<EventsRequest>(&body)?.events
+        };
+        if !(1..=EVENTS_MAX).contains(&events.len()) {
+            return Err(ApiError::invalid("events", format!("1 to {EVENTS_MAX}")));
+        }
+        let acknowledgement = if wait == 1 {
+            Acknowledgement::InLog
+        } else {
+            Acknowledgement::ContentOnDisk
+        };
+        let (ids, stored) = tenant
+            .recorder
+            .record_events(&events, &caller, acknowledgement)
+            .await?;
+        Ok(answer(stored.status(), &json!({ "ids": ids })))
+    };
+    recording.await.unwrap_or_else(ApiError::into_http_response)
+}
+
+fn lines(body: &[u8]) -> Result<Vec<EventReport>, ApiError> {
+    check_value_count(body)?;
+    let lines = body
+        .split(|byte| *byte == b'\n')
+        .enumerate()
+        .filter(|(_, line)| !line.trim_ascii().is_empty());
+    let read_line = |(number, line): (usize, &[u8])| {
+        read(line).map_err(|problem| ApiError {
+            message: format!("line {}: {}", number + 1, problem.message),
+            ..problem
+        })
+    };
+    lines.map(read_line).collect()
+}
+
+async fn sign_in(
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response<Body> {
+    let signing_in = async {
+        let (caller, tenant) = relay.caller(&headers, origin)?;
+        tenant
+            .sign_ins
+            .record(read(&body)?, &caller, &relay.identities)
+            .await
+    };
+    signing_in
+        .await
+        .unwrap_or_else(ApiError::into_http_response)
+}
+
+async fn containments(
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+) -> Response<Body> {
+    let following = || -> ApiResult {
+        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let last = headers
+            .get("last-event-id")
+            .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+        let changes = changes(tenant, last.map_or(0, |last| last + 1)).take_until(caller.revoked());
+        let mut response = Response::new(Body::from_stream(changes.map(Ok::<_, Infallible>)));
+        response.headers_mut().insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("text/event-stream"),
+        );
+        response
+            .headers_mut()
+            .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        Ok(response)
+    };
+    following().unwrap_or_else(ApiError::into_http_response)
+}
+
+/// Streams containment changes, and reconnects when a node fails.
+fn changes(tenant: Arc<Tenant>, from: u64) -> impl Stream<Item = String> {
+    stream::unfold(
+        (tenant, from, None),
+        |(tenant, mut next, mut open)| async move {
+            loop {
+                let mut following = match open.take() {
+                    Some(following) => following,
+                    None => match watch(tenant.id(), next, &tenant.registration.client).await {
+                        Ok(following) => following,
+                        Err(_) => {
+                            tokio::time::sleep(RETRY_DELAY).await;
+                            continue;
+                        }
+                    },
+                };
+                let Ok(Some(told)) = following.message().await else {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                    continue;
+                };
+                next = told.next_index;
+                let text = match &told.containment {
+                    Some(change) => {
+                        format!("id: {}\ndata: {}\n\n", told.index, containment(change))
+                    }
+                    // A keep-alive, which detects clients that have disconnected.
+                    None => ":\n\n".to_owned(),
+                };
+                return Some((text, (tenant, next, Some(following))));
+            }
+        },
+    )
+}
+
+fn containment(change: &v1::Containment) -> serde_json::Value {
+    let word = |name: &str, prefix: &str| name.trim_start_matches(prefix).to_ascii_lowercase();
+    let target = |it: &v1::Target| json!({ "kind": word(it.kind().as_str_name(), "TARGET_KIND_"), "id": it.id });
+    json!({
+        "containment": change.containment_id.to_string(),
+        "change": word(change.change().as_str_name(), "CONTAINMENT_CHANGE_"),
+        "reason": change.reason,
+        "targets": change.targets.iter().map(target).collect::<Vec<_>>(),
+    })
+}

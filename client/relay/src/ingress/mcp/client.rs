@@ -1,0 +1,233 @@
+//! The client of a proxy: whose calls these are, in which session, and the events about its server.
+
+use std::sync::OnceLock;
+
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    ledger::LedgerHandle,
+    message::{McpCall, denial_message, meta, no_verdict_message, text},
+};
+
+/// What Claude Code calls a call, also in its hooks.
+pub(super) const CLAUDE_CALL: &str = "claudecode/toolUseId";
+/// Where Codex names its session.
+pub(super) const CODEX_SESSION: &str = "threadId";
+/// Long enough for the ledger to elect a new leader. agentgateway's timeout is ten seconds.
+const AUTHORIZATION_TIMEOUT_MS: u64 = 8_000;
+
+/// The client of one MCP connection, and the server that it uses.
+#[derive(Clone, Debug)]
+pub(super) struct McpClient {
+    pub(super) ledger: LedgerHandle,
+    /// The server's name, as rules and tool maps know it.
+    pub(super) server: String,
+    pub(super) transport: &'static str,
+    pub(super) agent: Option<String>,
+    pub(super) subject: Option<String>,
+    pub(super) purpose: Option<String>,
+    /// The agent's session, if the client names it.
+    pub(super) named_session: Option<String>,
+    /// The session of the connection. Stateless clients over HTTP have none.
+    pub(super) session: Option<String>,
+    /// Clients number their calls, each connection anew.
+    pub(super) connection: String,
+    /// The revision that requests name, which they do since 2026.
+    pub(super) protocol: OnceLock<String>,
+}
+
+/// An event about a server or a tool, with its deduplication key and digest.
+pub(super) struct ServerUpdate {
+    pub(super) key: String,
+    pub(super) digest: [u8; 32],
+    pub(super) event: Value,
+}
+
+impl McpClient {
+    /// Requests a verdict on a call, and returns the request's id if the call is allowed.
+    ///
+    /// # Errors
+    /// Why it may not, for the model.
+    pub(super) async fn authorize(&self, call: &McpCall<'_>) -> Result<String, String> {
+        let asking = async {
+            let mut request = self.context(&self.session_of(call.meta).await?);
+            request.extend([
+                ("server".to_owned(), self.server.clone().into()),
+                ("tool".to_owned(), call.tool.into()),
+                (
+                    "call_id".to_owned(),
+                    text(call.meta, CLAUDE_CALL).unwrap_or_default().into(),
+                ),
+                ("arguments".to_owned(), call.arguments.clone()),
+                ("timeout_ms".to_owned(), AUTHORIZATION_TIMEOUT_MS.into()),
+            ]);
+            self.ledger.authorize(request.into()).await
+        };
+        match asking.await {
+            Ok(answer) if answer.go => Ok(answer.id),
+            Ok(answer) => Err(denial_message(call.tool, &answer)),
+            Err(message) => Err(no_verdict_message(call.tool, &message)),
+        }
+    }
+
+    /// Returns the session of a request with this `_meta`. Since 2026 a connection is no
+    /// conversation, so a trace comes before it.
+    pub(super) async fn session_of(&self, meta: &Value) -> Result<String, String> {
+        let trace =
+            trace_id(meta).filter(|_| self.session.is_none() || self.protocol.get().is_some());
+        let known = self
+            .named_session
+            .as_deref()
+            .or_else(|| text(meta, CODEX_SESSION));
+        if let Some(known) = known.or(self.session.as_deref().filter(|_| trace.is_none())) {
+            return Ok(known.to_owned());
+        }
+        let own = self.ledger.identity().await?;
+        let (agent, subject) = (
+            self.agent.as_ref().unwrap_or(&own.agent),
+            self.subject.as_ref().unwrap_or(&own.subject),
+        );
+        match (trace, &self.ledger) {
+            (None, LedgerHandle::InProcess(tenant, _)) => {
+                let owner = tenant
+                    .storage
+                    .content
+                    .policy
+                    .keyed_digest(tenant.id(), &["mcp session", &own.caller, agent, subject]);
+                let owner = owner.map_err(|error| error.to_string())?;
+                tenant
+                    .sessions
+                    .of_stateless_client(&owner)
+                    .await
+                    .map_err(|fault| fault.message)
+            }
+            // Anybody can name a trace, so it leads to another session for every caller, agent and
+            // person.
+            (trace, _) => {
+                let digest = Sha256::digest(json!([own.caller, agent, subject, trace]).to_string());
+                Ok(format!("mcp-trace-{}", hex::encode(digest.split_at(16).0)))
+            }
+        }
+    }
+
+    /// Returns the members that say whose request or event it is.
+    pub(super) fn context(&self, session: &str) -> serde_json::Map<String, Value> {
+        let given = [
+            ("session", Some(session)),
+            ("agent", self.agent.as_deref()),
+            ("subject", self.subject.as_deref()),
+            ("purpose", self.purpose.as_deref()),
+        ];
+        given
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?.into())))
+            .collect()
+    }
+
+    /// Returns a name that no other caller and no other server has.
+    pub(super) fn scoped(&self, name: &str) -> String {
+        format!("{}\n{}\n{name}", self.ledger.caller(), self.server)
+    }
+
+    /// Returns the key of a request of this connection.
+    pub(super) fn key(&self, id: &Value) -> String {
+        self.scoped(&format!("{}\n{id}", self.connection))
+    }
+
+    /// Returns what is the same in every round of a call.
+    pub(super) fn call_digest(&self, call: &McpCall<'_>) -> String {
+        let mut exact = json!([
+            self.agent,
+            self.subject,
+            self.named_session,
+            call.method,
+            call.tool,
+            call.arguments
+        ]);
+        exact.sort_all_objects();
+        self.scoped(&hex::encode(Sha256::digest(exact.to_string())))
+    }
+
+    /// Reads which server an answer comes from: before 2026 only the first answer says so, later
+    /// each one may.
+    pub(super) fn connected(&self, result: &Value) -> Option<ServerUpdate> {
+        let of_each = || meta(result).get("io.modelcontextprotocol/serverInfo");
+        let server = result.get("serverInfo").or_else(of_each)?;
+        let (name, version) = (
+            text(server, "name").unwrap_or_default(),
+            text(server, "version").unwrap_or_default(),
+        );
+        let protocol = text(result, "protocolVersion")
+            .or_else(|| self.protocol.get().map(String::as_str))
+            .unwrap_or_default();
+        let capabilities = result.get("capabilities").and_then(Value::as_object);
+        let capabilities: Vec<&String> =
+            capabilities.into_iter().flat_map(|it| it.keys()).collect();
+        let key = self.scoped(
+            &json!([
+                self.agent,
+                self.subject,
+                self.named_session.as_ref().or(self.session.as_ref())
+            ])
+            .to_string(),
+        );
+        let digest = Sha256::digest(json!([name, version, protocol]).to_string()).into();
+        let body = json!({
+            "server_id": self.server,
+            "name": name,
+            "version": version,
+            "protocol_version": protocol,
+            "transport": self.transport,
+            "capabilities": capabilities,
+        });
+        Some(ServerUpdate {
+            key,
+            digest,
+            event: json!({ "mcp_connected": body }),
+        })
+    }
+
+    /// Reads the definition of a tool.
+    pub(super) fn defined(&self, tool: &Value) -> Option<ServerUpdate> {
+        let name = text(tool, "name")?;
+        let mut exact = tool.clone();
+        exact.sort_all_objects();
+        let digest: [u8; 32] = Sha256::digest(exact.to_string()).into();
+        // What a server does not say of a tool, the protocol says: it may destroy something, and
+        // reach anywhere.
+        let hint = |member: &str, otherwise: bool| {
+            tool.get("annotations")
+                .and_then(|it| it.get(member))
+                .and_then(Value::as_bool)
+                .unwrap_or(otherwise)
+        };
+        let is_read_only = hint("readOnlyHint", false);
+        let body = json!({
+            "server_id": self.server,
+            "name": name,
+            "definition_sha256": hex::encode(digest),
+            "declared_hints": {
+                "read_only": is_read_only,
+                "destructive": !is_read_only && hint("destructiveHint", true),
+                "idempotent": hint("idempotentHint", false),
+                "open_world": hint("openWorldHint", true),
+            },
+        });
+        let key = self.scoped(&json!([self.agent, name]).to_string());
+        Some(ServerUpdate {
+            key,
+            digest,
+            event: json!({ "tool_defined": body, "definition": exact }),
+        })
+    }
+}
+
+/// Returns the trace id of a valid `traceparent` (W3C Trace Context).
+fn trace_id(meta: &Value) -> Option<&str> {
+    let id = text(meta, "traceparent")?.split('-').nth(1)?;
+    (id.len() == 32
+        && id.bytes().all(|digit| digit.is_ascii_hexdigit())
+        && id.bytes().any(|digit| digit != b'0'))
+    .then_some(id)
+}

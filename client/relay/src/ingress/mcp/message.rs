@@ -1,0 +1,374 @@
+//! Parses the MCP messages that the proxies inspect, and builds the responses that they send in a
+//! server's stead.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::protocol::{
+    json_scan::JsonScanner,
+    request,
+    response::{AuthorizationResponse, Finding, Verdict},
+};
+
+const TOOL_CALL: &str = "tools/call";
+/// The longest value that a tool map puts into the log.
+const URI_BYTES_MAX: usize = 256;
+/// JSON-RPC: a message that cannot be read.
+pub(super) const PARSE_ERROR: i32 = -32_700;
+/// JSON-RPC: a message that is no request as the protocol has it.
+pub(super) const INVALID_REQUEST: i32 = -32_600;
+/// The relay does not pass a request on. It is outside the range that JSON-RPC reserves.
+const REFUSED: i32 = 403;
+/// The same before revision 2026-07-28, which discourages this range.
+const LEGACY_REFUSED: i32 = -32_003;
+
+/// A JSON-RPC message. A duplicate member is a parse error, because the server might use the other
+/// value.
+#[derive(Debug, Deserialize)]
+pub(super) struct JsonRpcMessage {
+    pub(super) method: Option<String>,
+    pub(super) id: Option<Value>,
+    #[serde(default)]
+    pub(super) params: Value,
+    pub(super) result: Option<Value>,
+    pub(super) error: Option<Value>,
+}
+
+/// The messages of one line or body: one, a batch, or none.
+#[derive(Debug)]
+pub(super) struct MessageBatch {
+    pub(super) messages: Vec<JsonRpcMessage>,
+    pub(super) is_batch: bool,
+}
+
+/// A request that needs a verdict.
+#[derive(Debug)]
+pub(super) struct McpCall<'a> {
+    pub(super) method: &'a str,
+    /// For a read of a resource or a prompt, the method.
+    pub(super) tool: &'a str,
+    pub(super) arguments: Value,
+    /// What the client says beside the arguments.
+    pub(super) meta: &'a Value,
+    /// If it claims to be a further round of a call: its `requestState`, which may be absent.
+    pub(super) round: Option<Option<&'a str>>,
+}
+
+/// Returns the error code of a refusal, given the revision that a request names. Only requests
+/// since 2026-07-28 name one.
+pub(super) fn refusal_code(protocol: Option<&str>) -> i32 {
+    if protocol.is_some() {
+        REFUSED
+    } else {
+        LEGACY_REFUSED
+    }
+}
+
+/// Reads what came in one piece; `None` if there may be a message in it that cannot be read. Half a
+/// surrogate pair becomes U+FFFD.
+pub(super) fn read(text: &[u8]) -> Option<MessageBatch> {
+    // Servers are more lenient than this parser, so text is forwarded only if it cannot contain a
+    // message.
+    if !text.iter().any(|it| matches!(it, b'{' | b'[')) {
+        return Some(MessageBatch {
+            messages: Vec::new(),
+            is_batch: false,
+        });
+    }
+    let is_batch = text
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(text)
+        .trim_ascii_start()
+        .first()
+        == Some(&b'[');
+    let messages = if is_batch {
+        request::read(text)
+    } else {
+        request::read(text).map(|message| vec![message])
+    };
+    Some(MessageBatch {
+        messages: messages.ok()?,
+        is_batch,
+    })
+}
+
+/// Finds the `id` of a single message that [`read`] cannot read.
+pub(super) fn salvage_id(text: &[u8]) -> Option<Value> {
+    let mut scanner = JsonScanner::default();
+    text.iter().enumerate().find_map(|(position, byte)| {
+        let rest = text
+            .get(position..)
+            .filter(|_| scanner.is_top_level())
+            .and_then(|rest| rest.strip_prefix(b"\"id\""));
+        scanner.step(*byte);
+        serde_json::Deserializer::from_slice(rest?.trim_ascii_start().strip_prefix(b":")?)
+            .into_iter()
+            .next()?
+            .ok()
+    })
+}
+
+/// Returns a member that is a text.
+pub(super) fn text<'a>(object: &'a Value, member: &str) -> Option<&'a str> {
+    object
+        .get(member)
+        .and_then(Value::as_str)
+        .filter(|it| !it.is_empty())
+}
+
+/// Returns `_meta`: what clients and servers add to the protocol.
+pub(super) fn meta(object: &Value) -> &Value {
+    object.get("_meta").unwrap_or(&Value::Null)
+}
+
+impl<'a> McpCall<'a> {
+    /// Returns whether requests of a method need a verdict.
+    pub(super) fn is_call(method: &str) -> bool {
+        matches!(method, TOOL_CALL | "resources/read" | "prompts/get")
+    }
+
+    /// Reads the `params` of a call; `None` if they name nothing to call or to read.
+    pub(super) fn read(method: &'a str, params: &'a Value) -> Option<Self> {
+        // A call without arguments has none, which is known: an approval can bind it.
+        let given = params
+            .get("arguments")
+            .filter(|it| !it.is_null())
+            .cloned()
+            .unwrap_or_else(|| json!({}));
+        let (tool, arguments) = match method {
+            TOOL_CALL => (text(params, "name")?, given),
+            "prompts/get" => (
+                method,
+                json!({ "name": text(params, "name")?, "arguments": given }),
+            ),
+            "resources/read" => match text(params, "uri")? {
+                uri if uri.len() <= URI_BYTES_MAX => (method, json!({ "uri": uri })),
+                uri => (
+                    method,
+                    json!({ "uri": format!("{}…", uri.split_at(uri.floor_char_boundary(URI_BYTES_MAX - 4)).0), "whole_uri": uri }),
+                ),
+            },
+            _ => return None,
+        };
+        let state = params.get("requestState").and_then(Value::as_str);
+        let round = (state.is_some() || params.get("inputResponses").is_some_and(Value::is_object))
+            .then_some(state);
+        Some(Self {
+            method,
+            tool,
+            arguments,
+            meta: meta(params),
+            round,
+        })
+    }
+}
+
+impl JsonRpcMessage {
+    pub(super) fn is_call(&self) -> bool {
+        self.method.as_deref().is_some_and(McpCall::is_call)
+    }
+
+    /// Returns a call with its id, if this is one that can be answered.
+    pub(super) fn call(&self) -> Option<(&Value, McpCall<'_>)> {
+        Some((
+            self.id.as_ref()?,
+            McpCall::read(self.method.as_deref()?, &self.params)?,
+        ))
+    }
+
+    /// Returns the method and the task of a request or a notification about one.
+    pub(super) fn task(&self) -> Option<(&str, &str)> {
+        Some((
+            self.method
+                .as_deref()
+                .filter(|method| method.contains("tasks"))?,
+            text(&self.params, "taskId")?,
+        ))
+    }
+
+    /// Returns the id of the request that the client does not wait for any more.
+    pub(super) fn cancelled(&self) -> Option<&Value> {
+        if self.method.as_deref() == Some("notifications/cancelled") {
+            self.params.get("requestId")
+        } else {
+            None
+        }
+    }
+
+    /// Returns the revision of the protocol that the request names; before 2026 only the connection
+    /// has one.
+    pub(super) fn protocol(&self) -> Option<&str> {
+        text(
+            meta(&self.params),
+            "io.modelcontextprotocol/protocolVersion",
+        )
+    }
+
+    /// Answers a call that did not go through. A tool gets a result that says why, because models
+    /// read results, and clients swallow errors.
+    pub(super) fn refused(&self, id: &Value, why: &str) -> Value {
+        if self.method.as_deref() != Some(TOOL_CALL) {
+            return error(id, refusal_code(self.protocol()), why);
+        }
+        let result = json!({ "resultType": "complete", "content": [{ "type": "text", "text": why }], "isError": true });
+        json!({ "jsonrpc": "2.0", "id": id, "result": result })
+    }
+}
+
+/// Answers any other request that did not go through.
+pub(super) fn error(id: &Value, code: i32, why: &str) -> Value {
+    json!({ "jsonrpc": "2.0", "id": id, "error": { "code": code, "message": why } })
+}
+
+/// Tells the model why a call was not made, and what can be done about it.
+pub(super) fn denial_message(tool: &str, answer: &AuthorizationResponse) -> String {
+    let rules: Vec<_> = answer
+        .why
+        .iter()
+        .map(|Finding { rule, .. }| rule.as_str())
+        .collect();
+    let rules = if rules.is_empty() {
+        "the ledger".to_owned()
+    } else {
+        rules.join(", ")
+    };
+    let explanation = answer
+        .explanation
+        .as_ref()
+        .map_or_else(String::new, |it| format!(" {it}"));
+    let more = match answer.verdict {
+        Verdict::Deny if answer.explanation.is_some() => {
+            return format!(
+                "The tool {tool:?} was not called.{explanation} Do not repeat this call."
+            );
+        }
+        Verdict::RequireApproval if answer.wait.is_some() => format!(
+            "{rules} requires an approval.{explanation} A responder can grant it with `proofline \
+             approval grant {}`. Then call the tool again with the same arguments.",
+            answer.index.as_deref().unwrap_or("INDEX")
+        ),
+        Verdict::StepUp => {
+            let place = answer
+                .sign_in
+                .as_deref()
+                .map_or_else(String::new, |it| format!(" at {it}"));
+            format!(
+                "{rules} requires that the person you work for signs in \
+                 again{place}.{explanation} Then call the tool again."
+            )
+        }
+        Verdict::Deny => {
+            format!("denied by {rules}. Do not try again; tell the person you work for.")
+        }
+        Verdict::RequireApproval | Verdict::Allow | Verdict::Unavailable => answer.message.clone(),
+    };
+    format!("The tool {tool:?} was not called: {more}")
+}
+
+/// Returns the message for the model when there is no verdict.
+pub(super) fn no_verdict_message(tool: &str, message: &str) -> String {
+    format!(
+        "The tool {tool:?} was not called, because there is no decision: {message}. Try again \
+         later, or tell the person you work for."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answer(verdict: Verdict) -> AuthorizationResponse {
+        let why = vec![Finding {
+            rule: "refunds".to_owned(),
+            severity: "high".to_owned(),
+        }];
+        let (index, text) = (Some("17".to_owned()), |it: &str| Some(it.to_owned()));
+        let (wait, sign_in) = (text("/v1/ask/q"), text("https://login.acme.example"));
+        AuthorizationResponse {
+            id: "q".to_owned(),
+            go: false,
+            verdict,
+            message: "nobody can".to_owned(),
+            explanation: None,
+            why,
+            index,
+            contained: None,
+            wait,
+            sign_in,
+        }
+    }
+
+    #[test]
+    fn a_model_reads_why_and_what_to_do() {
+        let cases = [
+            (Verdict::Deny, "denied by refunds"),
+            (Verdict::RequireApproval, "`proofline approval grant 17`"),
+            (
+                Verdict::StepUp,
+                "signs in again at https://login.acme.example",
+            ),
+        ];
+        for (verdict, expected) in cases {
+            let said = denial_message("refund", &answer(verdict));
+            assert!(
+                said.contains(expected) && said.contains("\"refund\" was not called"),
+                "{said}"
+            );
+        }
+        let hopeless = AuthorizationResponse {
+            wait: None,
+            ..answer(Verdict::RequireApproval)
+        };
+        assert!(denial_message("refund", &hopeless).ends_with("nobody can"));
+    }
+
+    #[test]
+    fn a_message_that_hides_another_cannot_be_read() {
+        let hiding: [&[u8]; 6] = [
+            br#"{"method": "ping", "method": "tools/call", "id": 1}"#,
+            br#"{"method": "tools/call", "id": 1, "params": {"name": "drop", "arguments": {"x": NaN}}}"#,
+            b"\xef\xbb\xbf[\"ping\", 1, {\"method\": \"tools/call\"}, null, null]",
+            b"{\"method\": \"ping\"}\r{\"method\": \"tools/call\"}",
+            b"hello\r{\"method\": \"tools/call\"}",
+            b"{\0\"\0m\0",
+        ];
+        for text in hiding {
+            assert!(read(text).is_none(), "{}", String::from_utf8_lossy(text));
+        }
+        assert!(
+            read(b"\xef\xbb\xbf{\"method\": \"tools/call\"}")
+                .unwrap()
+                .messages[0]
+                .is_call()
+        );
+        assert!(read(b"hello\n").unwrap().messages.is_empty());
+        assert_eq!(
+            read(b" [{\"method\": \"ping\"}, {\"method\": \"tools/call\"}]")
+                .unwrap()
+                .messages
+                .len(),
+            2
+        );
+    }
+
+    #[test]
+    fn half_an_emoji_is_read_and_the_id_of_an_unreadable_message_is_found() {
+        assert_eq!(
+            read(br#"{"id": 1, "result": "hi \ud83d"}"#)
+                .unwrap()
+                .messages[0]
+                .result,
+            Some("hi \u{fffd}".into())
+        );
+        let broken = br#"{"result": {"id": 1, "a": NaN, "b": "\"id\": 2, }"}, "id" : "x,y" }"#;
+        assert!(read(broken).is_none());
+        assert_eq!(
+            (
+                salvage_id(broken),
+                salvage_id(b"{\"id\":7,NaN"),
+                salvage_id(b"[{\"id\": 1}")
+            ),
+            (Some("x,y".into()), Some(7.into()), None)
+        );
+    }
+}

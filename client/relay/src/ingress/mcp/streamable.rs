@@ -1,0 +1,567 @@
+//! The proxy for streamable HTTP servers: clients use the relay's URL instead of the server's.
+//!
+//! The server gets the client's headers, except for the relay's token, `Proofline-...` and
+//! hop-by-hop headers. Responses are streamed through, and are parsed on the way for the outcomes
+//! of calls.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use axum::{
+    Extension, Router,
+    body::{Body, Bytes},
+    extract::{Path, State},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header},
+    routing::post,
+};
+use futures::{StreamExt as _, stream};
+use proofline_http::{Destination, Roots};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    client::McpClient,
+    gate::{CallGate, GateDecision, cancelled},
+    ledger::LedgerHandle,
+    message::{error, refusal_code, salvage_id},
+    outcome::unreadable,
+    sse::SseParser,
+};
+use crate::{
+    config::ServerConfig,
+    identity::caller::{Caller, RequestOrigin, token},
+    ingress::Relay,
+    protocol::response::{ApiError, ErrorCode, response},
+    tenant::Tenant,
+};
+
+/// The context of a session, as a client names it.
+const SESSION: &str = "proofline-session";
+const AGENT: &str = "proofline-agent";
+const SUBJECT: &str = "proofline-subject";
+const PURPOSE: &str = "proofline-purpose";
+const OWN: &str = "proofline-";
+/// What servers before 2026 call a connection.
+const MCP_SESSION: &str = "mcp-session-id";
+/// Hop-by-hop headers, and those that would keep the proxy from reading a response.
+const HOP_BY_HOP_HEADERS: [&str; 12] = [
+    "accept-encoding",
+    "connection",
+    "content-length",
+    "expect",
+    "host",
+    "keep-alive",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+const REDIRECTS_MAX: usize = 5;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A longer answer passes too, and its outcome is unknown.
+const RESPONSE_BYTES_MAX: usize = 24 << 20;
+
+/// The upstream MCP servers, and the gate that all calls share.
+#[derive(Debug)]
+pub(crate) struct UpstreamServers {
+    /// By tenant and name.
+    known: BTreeMap<(String, String), UpstreamServer>,
+    pub(super) gate: Arc<CallGate>,
+}
+
+#[derive(Debug)]
+struct UpstreamServer {
+    url: reqwest::Url,
+    http: reqwest::Client,
+    headers: HeaderMap,
+}
+
+/// Marks a response as the upstream server's own, which must not be rewritten.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UpstreamMarker;
+
+impl UpstreamServers {
+    pub(crate) fn new(configured: &[ServerConfig]) -> Result<Self> {
+        let mut known = BTreeMap::new();
+        for of in configured {
+            let server = UpstreamServer::new(of).with_context(|| format!("mcp {:?}", of.name))?;
+            known.insert((of.tenant.clone(), of.name.clone()), server);
+        }
+        Ok(Self {
+            known,
+            gate: Arc::default(),
+        })
+    }
+}
+
+/// Follows a redirect that keeps the request, such as from `/mcp` to `/mcp/`. The server's token
+/// must not go to another origin.
+fn follow_own_redirect(attempt: reqwest::redirect::Attempt<'_>) -> reqwest::redirect::Action {
+    let keeps_request = matches!(
+        attempt.status(),
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
+    );
+    let is_own = attempt
+        .previous()
+        .first()
+        .is_some_and(|first| first.origin() == attempt.url().origin());
+    if keeps_request && is_own && attempt.previous().len() <= REDIRECTS_MAX {
+        attempt.follow()
+    } else {
+        attempt.stop()
+    }
+}
+
+impl UpstreamServer {
+    fn new(config: &ServerConfig) -> Result<Self> {
+        let url = reqwest::Url::parse(&config.url)
+            .with_context(|| format!("{:?} is not an address", config.url))?;
+        ensure!(
+            matches!(url.scheme(), "http" | "https"),
+            "{:?} is neither http nor https",
+            config.url
+        );
+        let mut headers = HeaderMap::new();
+        for (name, value) in &config.headers {
+            let place = || format!("the header {name:?}");
+            headers.insert(
+                name.parse::<HeaderName>().with_context(place)?,
+                value.parse::<HeaderValue>().with_context(place)?,
+            );
+        }
+        if let Some(file) = &config.token_file {
+            let is_here = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+            ensure!(
+                url.scheme() == "https" || is_here,
+                "{:?}: a token requires https",
+                config.url
+            );
+            let token = token(file).with_context(|| file.display().to_string())?;
+            headers.insert(header::AUTHORIZATION, format!("Bearer {token}").parse()?);
+        }
+
+        // An answer may take as long as its tool does, so only connecting has a bound.
+        let http =
+            proofline_http::client_builder(Destination::External, Roots::for_url(url.as_str()))?
+                .connect_timeout(CONNECT_TIMEOUT);
+        let http = http
+            .redirect(reqwest::redirect::Policy::custom(follow_own_redirect))
+            .build()?;
+        Ok(Self { url, http, headers })
+    }
+}
+
+/// An HTTP request from an MCP client.
+struct ClientRequest {
+    origin: RequestOrigin,
+    method: Method,
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+pub(super) fn routes() -> Router<Arc<Relay>> {
+    Router::new()
+        .route(
+            "/mcp/{name}",
+            post(by_header).get(by_header).delete(by_header),
+        )
+        .route(
+            "/mcp/{token}/{name}",
+            post(by_path).get(by_path).delete(by_path),
+        )
+}
+
+async fn by_header(
+    State(relay): State<Arc<Relay>>,
+    Extension(origin): Extension<RequestOrigin>,
+    Path(name): Path<String>,
+    method: Method,
+    mut headers: HeaderMap,
+    body: Bytes,
+) -> Response<Body> {
+    // It is the relay's own token, and nothing for the server.
+    let authorization = headers
+        .remove(header::AUTHORIZATION)
+        .map(|value| value.to_str().unwrap_or_default().to_owned());
+    proxy_request(
+        &relay,
+        &name,
+        authorization,
+        ClientRequest {
+            origin,
+            method,
+            headers,
+            body,
+        },
+    )
+    .await
+    .unwrap_or_else(ApiError::into_http_response)
+}
+
+async fn by_path(
+    State(relay): State<Arc<Relay>>,
+    Extension(origin): Extension<RequestOrigin>,
+    Path((token, name)): Path<(String, String)>,
+    method: Method,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response<Body> {
+    proxy_request(
+        &relay,
+        &name,
+        Some(format!("Bearer {token}")),
+        ClientRequest {
+            origin,
+            method,
+            headers,
+            body,
+        },
+    )
+    .await
+    .unwrap_or_else(ApiError::into_http_response)
+}
+
+/// Passes a request on, unless it is to be answered here.
+async fn proxy_request(
+    relay: &Relay,
+    name: &str,
+    authorization: Option<String>,
+    request: ClientRequest,
+) -> Result<Response<Body>, ApiError> {
+    let (caller, tenant) = relay.caller_with(authorization.as_deref(), request.origin)?;
+    let server = relay
+        .mcp
+        .known
+        .get(&(caller.tenant().to_owned(), name.to_owned()));
+    let server = server.ok_or_else(|| {
+        ApiError::new(
+            ErrorCode::NotFound,
+            format!("the configuration has no [[mcp]] named {name:?}"),
+        )
+    })?;
+    if request.headers.contains_key(header::CONTENT_ENCODING) {
+        return Err(ApiError::invalid(
+            "content-encoding",
+            "the proxy cannot read compressed requests",
+        ));
+    }
+    let by = client_from_headers(tenant, caller.clone(), name, "streamable-http", |header| {
+        request
+            .headers
+            .get(header)?
+            .to_str()
+            .ok()
+            .map(str::to_owned)
+    });
+    let is_message = request.method == Method::POST;
+    let calls = if is_message {
+        match relay.mcp.gate.decide(&by, &request.body).await {
+            GateDecision::Forward(calls) => calls,
+            GateDecision::Respond(answer) => return Ok(response(StatusCode::OK, &answer)),
+            GateDecision::Unreadable(answer) => {
+                return Ok(response(StatusCode::BAD_REQUEST, &answer));
+            }
+        }
+    } else {
+        Vec::new()
+    };
+    let mut passing = ResponseTap {
+        gate: Arc::clone(&relay.mcp.gate),
+        // Since 2026 a client cancels a request by closing its stream.
+        fallback_outcome: if by.protocol.get().is_some() {
+            cancelled()
+        } else {
+            json!({ "status": "unknown" })
+        },
+        client: by,
+        calls,
+        parser: BodyParser::Nothing,
+    };
+
+    let (mut headers, id) = (
+        forwarded_headers(&request.headers),
+        salvage_id(&request.body).unwrap_or_default(),
+    );
+    let has_own_token = headers.contains_key(header::AUTHORIZATION);
+    for (name, value) in &server.headers {
+        headers.insert(name.clone(), value.clone());
+    }
+    // Other methods have no message, and nothing else could be decided.
+    let body = if is_message {
+        request.body
+    } else {
+        Bytes::new()
+    };
+    let sending = server
+        .http
+        .request(request.method, server.url.clone())
+        .headers(headers)
+        .body(body)
+        .send();
+    match caller.until_revoked(sending).await? {
+        Ok(answer) => {
+            passing.begin(&answer);
+            Ok(match unsupported(name, &answer, has_own_token) {
+                // While it negotiates a version, the TypeScript SDK shows the message of no other
+                // error status.
+                Some(message) => response(
+                    StatusCode::BAD_REQUEST,
+                    &error(
+                        &id,
+                        refusal_code(passing.client.protocol.get().map(String::as_str)),
+                        &message,
+                    ),
+                ),
+                None => stream_response(answer, passing, &caller),
+            })
+        }
+        Err(error) => {
+            passing.fallback_outcome =
+                json!({ "status": if error.is_connect() { "failed" } else { "unknown" } });
+            let message = format!(
+                "the MCP server {name:?} does not answer: {}",
+                error.without_url()
+            );
+            Ok(response(
+                StatusCode::BAD_GATEWAY,
+                &json!({ "error": "server_away", "message": message }),
+            ))
+        }
+    }
+}
+
+/// Explains a response that would lead the client past the proxy.
+fn unsupported(name: &str, answer: &reqwest::Response, has_own_token: bool) -> Option<String> {
+    let location = answer
+        .headers()
+        .get(header::LOCATION)
+        .and_then(|value| value.to_str().ok());
+    match (answer.status(), location) {
+        (StatusCode::UNAUTHORIZED, _) if !has_own_token => Some(format!(
+            "the MCP server {name:?} refuses the request as unauthorized, and the HTTP proxy does \
+             not support OAuth. Give its [[mcp]] a valid `token_file`, or put the stdio proxy \
+             before a bridge that signs in: `proofline-relay mcp --name {name} -- npx mcp-remote \
+             URL`"
+        )),
+        (status, Some(location)) if status.is_redirection() => Some(format!(
+            "the MCP server {name:?} redirects to {}: make that the `url` of its [[mcp]]",
+            location.split('?').next().unwrap_or("")
+        )),
+        _ => None,
+    }
+}
+
+/// Says who speaks, from what the client says in headers.
+pub(super) fn client_from_headers(
+    tenant: Arc<Tenant>,
+    caller: Caller,
+    server: &str,
+    transport: &'static str,
+    header: impl Fn(&str) -> Option<String>,
+) -> McpClient {
+    let (agent, connection) = (header(AGENT), header(MCP_SESSION));
+    McpClient {
+        ledger: LedgerHandle::InProcess(tenant, caller),
+        server: server.to_owned(),
+        transport,
+        agent,
+        subject: header(SUBJECT),
+        purpose: header(PURPOSE),
+        named_session: header(SESSION),
+        session: connection.as_deref().map(session_of),
+        // Without one, an answer comes as the answer to its request, and nowhere else.
+        connection: connection.unwrap_or_else(|| uuid::Uuid::now_v7().to_string()),
+        protocol: OnceLock::new(),
+    }
+}
+
+/// Names a session after a connection, whose own name opens it to everybody who reads it.
+fn session_of(connection: &str) -> String {
+    format!("mcp-{}", hex::encode(Sha256::digest(connection)))
+}
+
+fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
+    let mut passed = headers.clone();
+    for name in headers
+        .keys()
+        .filter(|it| HOP_BY_HOP_HEADERS.contains(&it.as_str()) || it.as_str().starts_with(OWN))
+    {
+        passed.remove(name);
+    }
+    passed
+}
+
+/// Inspects a response while it streams through. On drop, calls that it did not respond to get the
+/// fallback outcome.
+struct ResponseTap {
+    gate: Arc<CallGate>,
+    client: McpClient,
+    calls: Vec<String>,
+    parser: BodyParser,
+    /// What came of calls that it does not answer.
+    fallback_outcome: Value,
+}
+
+enum BodyParser {
+    Nothing,
+    Whole(Vec<u8>),
+    Events(SseParser),
+}
+
+impl ResponseTap {
+    fn begin(&mut self, answer: &reqwest::Response) {
+        let is = |kind: &str| {
+            answer
+                .headers()
+                .get(header::CONTENT_TYPE)
+                .is_some_and(|it| it.as_bytes().starts_with(kind.as_bytes()))
+        };
+        if is("text/event-stream") {
+            self.parser = BodyParser::Events(SseParser::default());
+        } else if is("application/json") {
+            self.parser = BodyParser::Whole(Vec::new());
+        }
+        // The first answer of a connection names it.
+        if let Some(id) = answer
+            .headers()
+            .get(MCP_SESSION)
+            .and_then(|value| value.to_str().ok())
+        {
+            self.client.session = Some(session_of(id));
+        }
+        if !answer.status().is_success() {
+            self.fallback_outcome =
+                json!({ "status": "failed", "error_type": answer.status().as_u16().to_string() });
+        }
+    }
+
+    /// Takes note that the server, and not the client, has ended the response.
+    fn finish(&mut self, is_whole: bool) {
+        if self.fallback_outcome.get("error_type").is_none() {
+            self.fallback_outcome = if is_whole {
+                unreadable()
+            } else {
+                json!({ "status": "unknown" })
+            };
+        }
+    }
+
+    fn feed(&mut self, bytes: &[u8]) {
+        match &mut self.parser {
+            BodyParser::Whole(seen) if seen.len() < RESPONSE_BYTES_MAX => {
+                seen.extend_from_slice(bytes)
+            }
+            BodyParser::Events(events) => {
+                for message in events.read(bytes) {
+                    self.gate.on_server_message(&self.client, &message);
+                }
+            }
+            BodyParser::Whole(_) | BodyParser::Nothing => {}
+        }
+    }
+}
+
+impl Drop for ResponseTap {
+    fn drop(&mut self) {
+        match &self.parser {
+            BodyParser::Whole(message) => self.gate.on_server_message(&self.client, message),
+            // The client asks for the rest on another connection.
+            BodyParser::Events(events) if events.is_resumable => return,
+            BodyParser::Events(_) | BodyParser::Nothing => {}
+        }
+        for call in &self.calls {
+            self.gate
+                .end(&self.client, call, self.fallback_outcome.clone());
+        }
+    }
+}
+
+/// Lets an answer through as it comes, as long as the caller has access.
+fn stream_response(
+    answer: reqwest::Response,
+    passing: ResponseTap,
+    caller: &Caller,
+) -> Response<Body> {
+    let (status, mut headers) = (answer.status(), forwarded_headers(answer.headers()));
+    // Its challenge would start an OAuth flow for another address than the proxy's.
+    if headers.remove(header::WWW_AUTHENTICATE).is_some() {
+        headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    let stream = stream::unfold((answer, passing), |(mut answer, mut passing)| async move {
+        let chunk = answer.chunk().await.transpose();
+        match &chunk {
+            Some(Ok(bytes)) => passing.feed(bytes),
+            ended => passing.finish(ended.is_none()),
+        }
+        Some((chunk?, (answer, passing)))
+    });
+    let mut response = Response::new(Body::from_stream(stream.take_until(caller.revoked())));
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response.extensions_mut().insert(UpstreamMarker);
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_gets_the_clients_headers_but_none_of_the_relays() {
+        let mut headers = HeaderMap::new();
+        for name in [
+            "accept",
+            "mcp-protocol-version",
+            "mcp-session-id",
+            "proofline-session",
+            "host",
+            "content-length",
+            "accept-encoding",
+        ] {
+            headers.insert(name, HeaderValue::from_static("x"));
+        }
+        let passed = forwarded_headers(&headers);
+        let names: std::collections::BTreeSet<&str> =
+            passed.keys().map(HeaderName::as_str).collect();
+        assert_eq!(
+            names,
+            ["accept", "mcp-protocol-version", "mcp-session-id"].into()
+        );
+    }
+
+    #[test]
+    fn a_server_that_cannot_be_used_is_refused_at_the_start() {
+        let config = |url: &str| ServerConfig {
+            name: "crm".to_owned(),
+            tenant: "acme".to_owned(),
+            url: url.to_owned(),
+            token_file: Some("token".into()),
+            headers: BTreeMap::new(),
+        };
+        for (url, expected) in [
+            ("crm", "not an address"),
+            ("ftp://crm.example", "neither http"),
+            ("http://crm.example/mcp", "requires https"),
+        ] {
+            let said = format!("{:#}", UpstreamServers::new(&[config(url)]).unwrap_err());
+            assert!(
+                said.contains(expected) && said.contains("\"crm\""),
+                "{said}"
+            );
+        }
+        assert!(
+            ServerConfig {
+                name: "a/b".to_owned(),
+                ..config("")
+            }
+            .validation_error()
+            .is_some()
+        );
+    }
+}

@@ -1,0 +1,256 @@
+//! A tenant's tool maps: those that its configuration names, each from the log, from this release,
+//! or from a file.
+//!
+//! Invariant: a map from the log is used only after its activation was proven under the trust
+//! policy, and is on disk by then.
+
+mod selection;
+
+use std::{
+    ops::Deref,
+    path::Path,
+    sync::{
+        Arc, Mutex, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result};
+use proofline_client::{Client, Profile, read_text};
+use proofline_proto::{feature::Feature, v1};
+use proofline_tools::{MapChoice, MapSelection};
+use prost::Message;
+use tokio::sync::watch;
+
+use self::selection::Selection;
+use crate::{
+    config::TenantConfig,
+    protocol::response::ApiError,
+    storage::store::{NEVER_EXPIRES_S, RelayStore},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const CACHE_KEY: &str = "tool-maps";
+
+/// The maps in use at one time.
+#[derive(Debug)]
+pub(crate) struct ActiveMaps {
+    selection: MapSelection,
+    /// Of the log; 0 until a node has said it.
+    pub(crate) apply_version: u32,
+    activated_index: u64,
+    has_bundle: bool,
+}
+
+impl Deref for ActiveMaps {
+    type Target = MapSelection;
+
+    fn deref(&self) -> &MapSelection {
+        &self.selection
+    }
+}
+
+/// What the log said last, as it is cached.
+#[derive(Clone, PartialEq, Message)]
+struct LoggedMaps {
+    #[prost(uint32, tag = "1")]
+    apply_version: u32,
+    #[prost(uint64, tag = "2")]
+    activated_index: u64,
+    #[prost(message, optional, tag = "3")]
+    bundle: Option<v1::RuleBundle>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ToolMaps {
+    selection: Mutex<Selection>,
+    /// The latest activation that was seen while no map was in use. Its bundle is fetched once one
+    /// is.
+    skipped_index: AtomicU64,
+    active: RwLock<Arc<ActiveMaps>>,
+    store: Arc<RelayStore>,
+    /// Whether a node has answered since the start.
+    is_refreshed: watch::Sender<bool>,
+}
+
+impl ToolMaps {
+    /// Reads the local maps, and the cached ones of the log.
+    pub(crate) fn open(config: &TenantConfig, store: &Arc<RelayStore>) -> Result<Arc<Self>> {
+        let selection = Selection::read(&config.tools)?;
+        let active = ActiveMaps::select(&selection.configured, &LoggedMaps::cached(store)?)?;
+        Ok(Arc::new(Self {
+            selection: Mutex::new(selection),
+            skipped_index: AtomicU64::new(0),
+            active: RwLock::new(Arc::new(active)),
+            store: Arc::clone(store),
+            is_refreshed: watch::Sender::new(false),
+        }))
+    }
+
+    pub(crate) fn active(&self) -> Arc<ActiveMaps> {
+        Arc::clone(&self.active.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Waits until the maps and the apply version are the log's.
+    pub(crate) async fn refreshed(&self) {
+        drop(
+            self.is_refreshed
+                .subscribe()
+                .wait_for(|is_refreshed| *is_refreshed)
+                .await,
+        );
+    }
+
+    /// Returns whether the log is known to be below apply version 3.
+    pub(crate) fn needs_upgrade(&self) -> bool {
+        let version = self.active().apply_version;
+        !Feature::SessionContext.is_in(version) && (version > 0 || *self.is_refreshed.borrow())
+    }
+
+    /// Follows the activations and the apply version, and never returns.
+    pub(crate) async fn follow(&self, config: &TenantConfig, client: &Client, collector_id: &str) {
+        let mut last_error = String::new();
+        loop {
+            let error = self
+                .refresh(config, client, collector_id)
+                .await
+                .err()
+                .map_or_else(String::new, |error| format!("{error:#}"));
+            if !error.is_empty() && error != last_error {
+                tracing::warn!(
+                    tenant = config.id,
+                    "the tool maps stay as they are: {error}"
+                );
+            }
+            self.is_refreshed.send_if_modified(|is_refreshed| {
+                error.is_empty() && !std::mem::replace(is_refreshed, true)
+            });
+            last_error = error;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn refresh(
+        &self,
+        config: &TenantConfig,
+        client: &Client,
+        collector_id: &str,
+    ) -> Result<()> {
+        let (active, has_maps) = (self.active(), !self.selection().is_empty());
+        let known_index = if has_maps {
+            active.activated_index
+        } else {
+            self.skipped_index.load(Ordering::Relaxed)
+        };
+        let Some(response) = client.active_rules(collector_id, known_index).await? else {
+            return Ok(());
+        };
+        let mut index = response
+            .rule_set
+            .as_ref()
+            .map_or(0, |set| set.activated_index);
+        if !has_maps {
+            self.skipped_index
+                .store(std::mem::take(&mut index), Ordering::Relaxed);
+        }
+        // A node that lags must not bring earlier maps back.
+        if index <= active.activated_index && response.apply_version <= active.apply_version {
+            return Ok(());
+        }
+        let mut logged = LoggedMaps::cached(&self.store)?;
+        logged.apply_version = logged.apply_version.max(response.apply_version);
+        if index > active.activated_index {
+            let needs_proof = active.has_bundle || response.bundle.is_some();
+            logged.bundle = if needs_proof {
+                client
+                    .proven_bundle(&Profile::load(&config.profile)?.load_policy()?, response)
+                    .await?
+            } else {
+                None
+            };
+            logged.activated_index = index;
+        }
+        let next = tokio::task::block_in_place(|| {
+            ActiveMaps::select(&self.selection().configured, &logged)
+        })?;
+        self.store
+            .put_idempotency_record(
+                CACHE_KEY.to_owned(),
+                logged.encode_to_vec(),
+                NEVER_EXPIRES_S,
+            )
+            .await?;
+        if next.sources != active.sources {
+            tracing::info!(tenant = config.id, "tool maps: {}", next.sources.join(", "));
+        }
+        tokio::task::block_in_place(|| self.reselect())
+    }
+}
+
+/// Reads the local maps, and returns a sentence for each name in them that no call can have.
+pub(crate) fn local_warnings(config: &TenantConfig) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    for name in &config.tools {
+        warnings.extend(
+            read_map(name)?
+                .warnings()
+                .iter()
+                .map(|warning| format!("{name}: {warning}")),
+        );
+    }
+    Ok(warnings)
+}
+
+impl LoggedMaps {
+    fn cached(store: &RelayStore) -> Result<Self> {
+        Self::decode(
+            store
+                .idempotency_record(CACHE_KEY)?
+                .unwrap_or_default()
+                .as_slice(),
+        )
+        .context("the cached tool maps are damaged")
+    }
+}
+
+fn read_map(given: &str) -> Result<MapChoice> {
+    let of_file = || {
+        let text = read_text(given).with_context(|| given.to_owned())?;
+        MapChoice::of_file(Path::new(given), &text)
+            .with_context(|| format!("{given} is not a tool map"))
+    };
+    MapChoice::named(given).map_or_else(of_file, Ok)
+}
+
+impl ActiveMaps {
+    fn select(configured: &[MapChoice], logged: &LoggedMaps) -> Result<Self> {
+        let LoggedMaps {
+            apply_version,
+            activated_index,
+            ..
+        } = *logged;
+        let selection = MapSelection::new(configured, logged.bundle.as_ref(), activated_index)?;
+        Ok(Self {
+            selection,
+            apply_version,
+            activated_index,
+            has_bundle: logged.bundle.is_some(),
+        })
+    }
+
+    /// Refuses to classify calls without a configured map: they would look harmless.
+    pub(crate) fn check(&self) -> Result<(), ApiError> {
+        self.missing.as_ref().map_or(Ok(()), |name| {
+            Err(ApiError::unreachable(format!(
+                "the relay has no tool map {name:?} from the log: do not run the call. Registrars \
+                 add it with `proofline rules activate --tools`"
+            )))
+        })
+    }
+
+    /// Names the maps in an event. Earlier apply versions would reject it.
+    pub(crate) fn name_in(&self, event: &mut v1::Event) {
+        self.selection.name_in(event, self.apply_version);
+    }
+}

@@ -1,0 +1,109 @@
+//! Which maps are in use: the configured list, which may change, and the map of the agent whose
+//! hook is calling.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, MutexGuard, PoisonError},
+};
+
+use anyhow::Result;
+use proofline_tools::{LOG_PREFIX, MapChoice};
+
+use super::{ActiveMaps, LoggedMaps, ToolMaps, read_map};
+use crate::{identity::caller::Caller, protocol::response::ApiError};
+
+#[derive(Debug)]
+pub(super) struct Selection {
+    /// The entries of `tools`.
+    names: Vec<String>,
+    pub(super) configured: Vec<MapChoice>,
+    /// For each agent whose map is not configured: its map, with the configured ones on top.
+    of_agents: HashMap<&'static str, Arc<ActiveMaps>>,
+}
+
+impl Selection {
+    pub(super) fn read(names: &[String]) -> Result<Self> {
+        let configured = names
+            .iter()
+            .map(|name| read_map(name))
+            .collect::<Result<_>>()?;
+        Ok(Self {
+            names: names.to_vec(),
+            configured,
+            of_agents: HashMap::new(),
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.names.is_empty() && self.of_agents.is_empty()
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.names
+            .iter()
+            .any(|given| given.strip_prefix(LOG_PREFIX).unwrap_or(given) == name)
+    }
+}
+
+impl ToolMaps {
+    pub(crate) fn is_configured(&self, name: &str) -> bool {
+        self.selection().has(name)
+    }
+
+    /// Returns the maps for a caller's request. Without its agent's map, every call of a hook would
+    /// look harmless.
+    pub(crate) fn for_caller(&self, caller: &Caller) -> Result<Arc<ActiveMaps>, ApiError> {
+        let Some(name) = caller.hook_map() else {
+            return Ok(self.active());
+        };
+        let mut selection = self.selection();
+        if selection.has(name) {
+            return Ok(self.active());
+        } else if let Some(maps) = selection.of_agents.get(name) {
+            return Ok(Arc::clone(maps));
+        }
+        let select = || {
+            let configured = [vec![read_map(name)?], selection.configured.clone()].concat();
+            ActiveMaps::select(&configured, &LoggedMaps::cached(&self.store)?)
+        };
+        let maps = select().map_err(|error| {
+            ApiError::unreachable(format!(
+                "no verdict without the tool map {name:?}: {error:#}"
+            ))
+        })?;
+        Ok(Arc::clone(
+            selection.of_agents.entry(name).or_insert(Arc::new(maps)),
+        ))
+    }
+
+    /// Takes over a changed list of maps. After an error the earlier list stays.
+    pub(crate) fn reconfigure(&self, names: &[String]) -> Result<()> {
+        if self.selection().names == names {
+            return Ok(());
+        }
+        let new = Selection::read(names)?;
+        let mut selection = self.selection();
+        self.activate(&new)?;
+        *selection = new;
+        Ok(())
+    }
+
+    /// Selects anew after the cached maps of the log have changed.
+    pub(super) fn reselect(&self) -> Result<()> {
+        let mut selection = self.selection();
+        selection.of_agents.clear();
+        self.activate(&selection)
+    }
+
+    fn activate(&self, selection: &Selection) -> Result<()> {
+        let next = ActiveMaps::select(&selection.configured, &LoggedMaps::cached(&self.store)?)?;
+        *self.active.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        Ok(())
+    }
+
+    pub(super) fn selection(&self) -> MutexGuard<'_, Selection> {
+        self.selection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,7 @@
+//! The JSON bodies of requests and responses, and the readers that bound their size.
+
+pub(crate) mod compression;
+pub(crate) mod json_scan;
+pub(crate) mod report_body;
+pub(crate) mod request;
+pub(crate) mod response;

@@ -1,0 +1,159 @@
+//! Reads the JSON body of a report, however large a tool has made its result.
+//!
+//! Refusing such a body would lose the status and the resources of a call that has run. So beyond
+//! the limit of other requests, its largest members are replaced while it streams in, in bounded
+//! memory.
+
+use axum::body::Body;
+use futures::StreamExt as _;
+
+use crate::protocol::{
+    json_scan::{JsonScanner, VALUES_MAX, has_too_many_values},
+    response::{ApiError, ErrorCode},
+};
+
+/// Of every request. Sixteen payloads of a mebibyte fit, in base64.
+pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;
+/// In a body beyond that, or with too many values, a larger member is replaced.
+const MEMBER_BYTES_MAX: usize = 4 << 20;
+const MEMBER_VALUES_MAX: usize = VALUES_MAX / 4;
+/// Reading stops here.
+const STREAM_BYTES_MAX: usize = 1 << 30;
+
+pub(crate) struct ReportBody {
+    pub(crate) json: Vec<u8>,
+    /// The names of the members that were replaced by the text `[cut from N bytes]`.
+    cut: Vec<String>,
+}
+
+impl ReportBody {
+    pub(crate) async fn read(body: Body) -> Result<Self, ApiError> {
+        let (mut chunks, mut whole, mut pruner, mut bytes) = (
+            body.into_data_stream(),
+            Vec::new(),
+            JsonPruner::default(),
+            0,
+        );
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(|error| {
+                ApiError::invalid("body", format!("the body did not arrive whole: {error}"))
+            })?;
+            bytes += chunk.len();
+            whole.extend_from_slice(&chunk);
+            if bytes > BODY_BYTES_MAX {
+                pruner.feed(&std::mem::take(&mut whole));
+            }
+            if bytes > STREAM_BYTES_MAX || pruner.kept.len() > BODY_BYTES_MAX {
+                return Err(ApiError::new(
+                    ErrorCode::TooLarge,
+                    format!(
+                        "the body is too large even for a report: it has more than {bytes} bytes"
+                    ),
+                ));
+            }
+        }
+        if bytes <= BODY_BYTES_MAX && !has_too_many_values(&whole) {
+            return Ok(Self {
+                json: whole,
+                cut: Vec::new(),
+            });
+        }
+        pruner.feed(&whole);
+        Ok(Self {
+            json: pruner.kept,
+            cut: pruner.cut,
+        })
+    }
+
+    pub(crate) fn is_cut(&self) -> bool {
+        !self.cut.is_empty()
+    }
+
+    pub(crate) fn has_cut(&self, member: &str) -> bool {
+        self.cut.iter().any(|name| name == member)
+    }
+}
+
+/// Copies a JSON object, and replaces the values that are too long. It only finds where values end;
+/// the parser judges the result.
+#[derive(Default)]
+struct JsonPruner {
+    kept: Vec<u8>,
+    cut: Vec<String>,
+    scanner: JsonScanner,
+    /// Where the current member's name begins in `kept`.
+    name_start: usize,
+    /// Where its value begins there, and its length so far.
+    value: Option<(usize, usize)>,
+}
+
+impl JsonPruner {
+    fn feed(&mut self, bytes: &[u8]) {
+        for &byte in bytes {
+            let is_top_level = self.scanner.is_top_level();
+            if is_top_level && matches!(byte, b',' | b'}') {
+                self.end_member();
+            }
+            self.scanner.step(byte);
+            let length = self.value.as_mut().map_or(0, |(_, length)| {
+                *length += 1;
+                *length
+            });
+            if length <= MEMBER_BYTES_MAX {
+                self.kept.push(byte);
+            }
+            match (self.value, byte) {
+                (None, b':') if is_top_level => self.value = Some((self.kept.len(), 0)),
+                (None, b'{' | b',') if self.scanner.is_top_level() => {
+                    self.name_start = self.kept.len()
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn end_member(&mut self) {
+        let has_too_many = std::mem::take(&mut self.scanner.values) > MEMBER_VALUES_MAX;
+        let Some((start, length)) = self
+            .value
+            .take()
+            .filter(|(_, length)| has_too_many || *length > MEMBER_BYTES_MAX)
+        else {
+            return;
+        };
+        // A name that does not parse fails the whole body later.
+        self.cut.extend(
+            self.kept
+                .get(self.name_start..start - 1)
+                .and_then(|name| serde_json::from_slice(name).ok()),
+        );
+        self.kept.truncate(start);
+        self.kept
+            .extend_from_slice(format!("\"[cut from {length} bytes]\"").as_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_long_values_are_replaced_wherever_the_chunks_end() {
+        let tricky = json!({ "a,b": ["}", "\\\"", { "c": "\\" }] });
+        let long = json!({ "text": "\"},".repeat(MEMBER_BYTES_MAX / 3) });
+        let body =
+            format!("{{ \"first:\" : {tricky},\n \"result\":{long}, \"status\": \"succeeded\"}}");
+        let mut pruner = JsonPruner::default();
+        body.as_bytes()
+            .chunks(4_093)
+            .for_each(|chunk| pruner.feed(chunk));
+        let mark = format!("[cut from {} bytes]", long.to_string().len());
+        assert_eq!(
+            serde_json::from_slice::<Value>(&pruner.kept).unwrap(),
+            json!({ "first:": tricky, "result": mark, "status": "succeeded" })
+        );
+        assert_eq!(pruner.cut, ["result"]);
+    }
+}

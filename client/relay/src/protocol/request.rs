@@ -1,0 +1,321 @@
+//! The request bodies that `openapi.yaml` describes.
+
+use std::time::Duration;
+
+use proofline_proto::{content::PROMPT, v1};
+use proofline_tools::ToolResult;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
+
+use crate::protocol::{
+    json_scan::{VALUES_MAX, has_too_many_values},
+    report_body::ReportBody,
+    response::{ApiError, ErrorCode},
+};
+
+const ID_BYTES_MAX: usize = 128;
+
+/// A request for a verdict before a tool is called.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AuthorizationRequest {
+    pub(crate) id: Option<String>,
+    pub(crate) session: String,
+    #[serde(default)]
+    pub(crate) parent_session: String,
+    pub(crate) agent: Option<String>,
+    pub(crate) subject: Option<String>,
+    pub(crate) purpose: Option<String>,
+    pub(crate) credential: Option<Value>,
+    pub(crate) tool: String,
+    #[serde(default)]
+    pub(crate) server: String,
+    #[serde(default)]
+    pub(crate) call_id: String,
+    #[serde(default)]
+    pub(crate) arguments: Value,
+    /// Identifies values of which `arguments` has only a rendering. An approval binds both.
+    pub(crate) arguments_digest: Option<String>,
+    /// The call has a value that neither `arguments` nor `arguments_digest` identifies, so no
+    /// approval may let it run.
+    #[serde(default)]
+    pub(crate) arguments_incomplete: bool,
+    pub(crate) cwd: Option<String>,
+    pub(crate) prompt: Option<String>,
+    pub(crate) workload_token: Option<String>,
+    #[serde(default = "timeout_ms")]
+    pub(crate) timeout_ms: u64,
+    /// The entry point that sends the request: a hook and a proxy may both see one call.
+    #[serde(skip)]
+    pub(crate) via: &'static str,
+    /// The agent's id for the prompt that led to the call.
+    #[serde(skip)]
+    pub(crate) turn: Option<String>,
+    /// The key under which the approval request of the same action is remembered.
+    #[serde(skip)]
+    pub(crate) action_key: Option<String>,
+}
+
+fn timeout_ms() -> u64 {
+    3_000
+}
+
+/// What a request says of its session.
+pub(crate) struct SessionClaim<'a> {
+    pub(crate) session: &'a str,
+    pub(crate) parent: &'a str,
+    pub(crate) agent: Option<&'a str>,
+    pub(crate) subject: Option<&'a str>,
+    pub(crate) purpose: Option<&'a str>,
+    /// Its id, or the contract's `Credential`.
+    pub(crate) credential: Option<&'a Value>,
+    /// Of an `intent_declared` event. Only the ledger knows whether it names a purpose.
+    pub(crate) declared_purpose: &'a str,
+}
+
+impl AuthorizationRequest {
+    pub(crate) fn claim(&self) -> SessionClaim<'_> {
+        SessionClaim {
+            session: &self.session,
+            parent: &self.parent_session,
+            agent: self.agent.as_deref(),
+            subject: self.subject.as_deref(),
+            purpose: self.purpose.as_deref(),
+            credential: self.credential.as_ref(),
+            declared_purpose: "",
+        }
+    }
+
+    pub(crate) fn timeout(&self) -> Result<Duration, ApiError> {
+        match self.timeout_ms {
+            1..=30_000 => Ok(Duration::from_millis(self.timeout_ms)),
+            _ => Err(ApiError::invalid("timeout_ms", "1 to 30000")),
+        }
+    }
+}
+
+/// A caller's report of a call's outcome.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OutcomeReport {
+    pub(crate) status: ReportedStatus,
+    #[serde(default)]
+    pub(crate) error_type: String,
+    #[serde(default)]
+    pub(crate) records: u64,
+    #[serde(default)]
+    pub(crate) bytes_in: u64,
+    #[serde(default)]
+    pub(crate) bytes_out: u64,
+    #[serde(default)]
+    pub(crate) duration_ms: u64,
+    #[serde(default)]
+    pub(crate) amount_minor: u64,
+    pub(crate) result: Option<Value>,
+    /// Part of the request was too large to be read.
+    #[serde(skip)]
+    pub(crate) is_cut: bool,
+}
+
+impl OutcomeReport {
+    /// Takes the result out of the report. If it says that the tool failed, so does the report
+    /// afterwards.
+    pub(crate) fn take_result(&mut self) -> Option<ToolResult> {
+        let result = ToolResult::read(self.result.take()?);
+        if result.is_error && self.status == ReportedStatus::Succeeded {
+            self.status = ReportedStatus::Failed;
+            "tool_error".clone_into(&mut self.error_type);
+        }
+        Some(result)
+    }
+
+    /// Takes note of what was cut from the body, in which `result` is the member with the tool's
+    /// result. The result becomes its mark, and `error_type` carries that too: resources that the
+    /// tool map would have found in it are missing.
+    pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {
+        self.is_cut = body.has_cut(result) || body.has_cut("error_type");
+        if let Some(Value::String(mark)) = self.result.as_ref().filter(|_| body.has_cut(result)) {
+            self.error_type = format!("result {mark} {}", self.error_type)
+                .trim_end()
+                .to_owned();
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReportedStatus {
+    Succeeded,
+    Failed,
+    Cancelled,
+    TimedOut,
+    Unknown,
+}
+
+impl From<ReportedStatus> for v1::OutcomeStatus {
+    fn from(status: ReportedStatus) -> Self {
+        match status {
+            ReportedStatus::Succeeded => Self::Succeeded,
+            ReportedStatus::Failed => Self::Failed,
+            ReportedStatus::Cancelled => Self::Cancelled,
+            ReportedStatus::TimedOut => Self::TimedOut,
+            ReportedStatus::Unknown => Self::Unknown,
+        }
+    }
+}
+
+/// A caller's report of an event: session, attribution, and one body of the protobuf `Event`.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct EventReport {
+    pub(crate) id: Option<String>,
+    pub(crate) session: String,
+    #[serde(default)]
+    pub(crate) parent_session: String,
+    pub(crate) agent: Option<String>,
+    pub(crate) subject: Option<String>,
+    pub(crate) purpose: Option<String>,
+    pub(crate) credential: Option<Value>,
+    pub(crate) observed: Option<String>,
+    #[serde(default)]
+    pub(crate) payloads: Vec<Payload>,
+    pub(crate) prompt: Option<String>,
+    pub(crate) arguments: Option<Value>,
+    pub(crate) result: Option<Value>,
+    /// With `tool_defined`: the tool, as `tools/list` has it.
+    pub(crate) definition: Option<Value>,
+    /// The agent's id for this prompt.
+    #[serde(skip)]
+    pub(crate) turn: Option<String>,
+    #[serde(flatten)]
+    pub(crate) body: Map<String, Value>,
+}
+
+impl EventReport {
+    pub(crate) fn claim<'a>(&'a self, declared_purpose: &'a str) -> SessionClaim<'a> {
+        SessionClaim {
+            session: &self.session,
+            parent: &self.parent_session,
+            agent: self.agent.as_deref(),
+            subject: self.subject.as_deref(),
+            purpose: self.purpose.as_deref(),
+            credential: self.credential.as_ref(),
+            declared_purpose,
+        }
+    }
+
+    /// Returns the text of its prompt, which may be a payload.
+    pub(crate) fn prompt_text(&self) -> Option<&str> {
+        self.prompt.as_deref().or_else(|| {
+            self.payloads
+                .iter()
+                .find(|payload| payload.name == PROMPT)?
+                .text
+                .as_deref()
+        })
+    }
+}
+
+/// Content that stays outside the log.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Payload {
+    pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) media_type: String,
+    pub(crate) text: Option<String>,
+    pub(crate) json: Option<Value>,
+    pub(crate) base64: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SignInRequest {
+    pub(crate) session: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) agent: Option<String>,
+    pub(crate) token: String,
+}
+
+/// Reads a body, or says which member is wrong. A byte-order mark is skipped, and half a surrogate
+/// pair becomes U+FFFD.
+pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    check_value_count(body)?;
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    let value = serde_json::from_slice(body).or_else(|error| {
+        if error.is_syntax() {
+            serde_json::from_slice(&proofline_traces::replace_lone_surrogates(body))
+        } else {
+            Err(error)
+        }
+    });
+    value.map_err(|error| ApiError::invalid(member(&error.to_string()), error.to_string()))
+}
+
+pub(crate) fn check_value_count(body: &[u8]) -> Result<(), ApiError> {
+    if has_too_many_values(body) {
+        return Err(ApiError::new(
+            ErrorCode::TooLarge,
+            format!("the body has more than {VALUES_MAX} JSON values"),
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the member that an error names in backticks.
+fn member(error: &str) -> String {
+    error.split('`').nth(1).unwrap_or("body").to_owned()
+}
+
+/// Checks the caller's id, or makes one.
+pub(crate) fn id(given: Option<&str>) -> Result<String, ApiError> {
+    let Some(id) = given else {
+        return Ok(uuid::Uuid::now_v7().to_string());
+    };
+    let is_id = (1..=ID_BYTES_MAX).contains(&id.len())
+        && id
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || b"._:-".contains(&it));
+    if is_id {
+        Ok(id.to_owned())
+    } else {
+        Err(ApiError::invalid(
+            "id",
+            "1 to 128 letters, digits, `.`, `_`, `:` and `-`",
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_an_emoji_and_a_byte_order_mark_are_read() {
+        let body = [
+            b"\xEF\xBB\xBF",
+            br#"["\ud83e", "\udd14\ud83e\udd14", "\\ud83e"]"#.as_slice(),
+        ]
+        .concat();
+        assert_eq!(
+            read::<Vec<String>>(&body).unwrap(),
+            ["\u{fffd}", "\u{fffd}\u{1f914}", r"\ud83e"]
+        );
+    }
+
+    #[test]
+    fn a_wrong_member_is_named() {
+        let wrong = |text: &str| {
+            read::<AuthorizationRequest>(text.as_bytes())
+                .unwrap_err()
+                .field
+                .unwrap()
+        };
+        assert_eq!(wrong(r#"{"tool": "pay"}"#), "session");
+        assert_eq!(
+            wrong(r#"{"session": "s", "tool": "pay", "tenant": "acme"}"#),
+            "tenant"
+        );
+        assert_eq!(wrong("nothing"), "body");
+        assert!(id(Some("a/b")).is_err() && id(Some("")).is_err() && id(None).is_ok());
+    }
+}

@@ -1,0 +1,194 @@
+//! Filters the events of telemetry, and stores the prompts, arguments and results in it.
+
+use proofline_proto::{
+    content::{ARGUMENTS, ContentKind, PROMPT, RESULT},
+    v1::{self, event::Body},
+};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
+use proofline_traces::EventContent;
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use crate::{
+    sessions::{prompts::PromptRecord, workspaces},
+    storage::{content::TenantContent, fault::Fault, store::RelayStore},
+};
+
+const INPUT_MESSAGES: &str = "gen_ai.input.messages";
+
+/// Returns the events to record for one mapped event, and queues their content. A run's input
+/// becomes a prompt before it.
+pub(super) fn prepare(
+    mut event: v1::Event,
+    parts: &[EventContent],
+    caller: &str,
+    content: &TenantContent,
+    store: &RelayStore,
+) -> Result<Vec<v1::Event>, Fault> {
+    let part = |name: &str| {
+        parts
+            .iter()
+            .find(|part| part.name == name)
+            .map(|part| part.text.as_str())
+    };
+    content.privacy.filter(&mut event)?;
+    let prompt = |mut event: v1::Event, text: &str| -> Result<Option<v1::Event>, Fault> {
+        let session = event
+            .session
+            .as_ref()
+            .map_or("", |session| &session.session_id);
+        // A hook or a package has recorded the session's prompts already.
+        if !content.stores(ContentKind::Prompt)
+            || PromptRecord::read(store, caller, session, None)?.is_some()
+        {
+            return Ok(None);
+        }
+        content
+            .queue
+            .attach(caller, &mut event, content.policy.prompt(text)?);
+        Ok(Some(event))
+    };
+    match (
+        &event.body,
+        part(PROMPT),
+        part(INPUT_MESSAGES),
+        part(ARGUMENTS),
+        part(RESULT),
+    ) {
+        (Some(Body::IntentDeclared(_)), Some(text), ..) => {
+            return Ok(prompt(event, text)?.into_iter().collect());
+        }
+        (Some(Body::RunStarted(_)), _, Some(messages), ..) => {
+            let body = Some(Body::IntentDeclared(v1::IntentDeclared::default()));
+            let declared = prompt(
+                v1::Event {
+                    event_id: prompt_id(&event.event_id),
+                    body,
+                    ..event.clone()
+                },
+                &user_text(messages),
+            )?;
+            return Ok([Some(event), declared].into_iter().flatten().collect());
+        }
+        (Some(Body::ActionIntent(intent)), _, _, Some(exact), _)
+            if !intent.action_digest.is_empty() =>
+        {
+            let arguments = content.policy.bind_arguments(&mut event, exact)?;
+            if content.stores(ContentKind::Arguments) {
+                content.queue.attach(caller, &mut event, arguments);
+            } else {
+                event.payloads.clear();
+            }
+        }
+        (Some(Body::ActionOutcome(_)), .., Some(result)) => {
+            let result = serde_json::from_str(result).unwrap_or_else(|_| Value::from(result));
+            event
+                .payloads
+                .extend(content.push_result(caller, Some(&result))?);
+        }
+        _ => {}
+    }
+    Ok(vec![event])
+}
+
+/// Reads a call again in the workspace in which its hook was judged. Otherwise its paths would make
+/// it another call, and a stricter one.
+pub(super) fn resolve_paths(
+    event: &mut v1::Event,
+    parts: &[EventContent],
+    caller: &str,
+    tools: &ToolMap,
+    store: &RelayStore,
+) -> Result<(), Fault> {
+    let (Some(Body::ActionIntent(intent)), Some(session)) = (&mut event.body, &event.session)
+    else {
+        return Ok(());
+    };
+    let arguments = parts
+        .iter()
+        .find(|part| part.name == ARGUMENTS)
+        .and_then(|part| serde_json::from_str(&part.text).ok());
+    let (Some(tool), Some(arguments)) = (&mut intent.tool, arguments) else {
+        return Ok(());
+    };
+    let Some(workspace) =
+        workspaces::of_reported_call(store, caller, &session.session_id, &tool.call_id)?
+    else {
+        return Ok(());
+    };
+    let call = Call {
+        server: &tool.server_id,
+        tool: &tool.name,
+        arguments: &arguments,
+    };
+    let read = CallClassifier::new(tools, "", &Pseudonyms::AsGiven)
+        .in_workspace(workspace)
+        .intend(&call)
+        .intent;
+    tool.tier = read.tool.map_or(tool.tier, |read| read.tier);
+    (intent.verb, intent.resources, intent.egress) = (read.verb, read.resources, read.egress);
+    Ok(())
+}
+
+/// Derives the id of a run's prompt from that of its start, so that it is the same wherever it is
+/// made. Time and version stay.
+fn prompt_id(run_started: &[u8]) -> Vec<u8> {
+    let digest = Sha256::digest(run_started);
+    run_started
+        .iter()
+        .zip(digest)
+        .enumerate()
+        .map(|(position, (byte, random))| if position < 9 { *byte } else { random })
+        .collect()
+}
+
+/// Returns the text of the last user message in a run's input, or the whole input if it has another
+/// form.
+fn user_text(input: &str) -> String {
+    let last_message = || {
+        let input: Value = serde_json::from_str(input).ok()?;
+        let message = input
+            .as_array()?
+            .iter()
+            .rfind(|message| message.get("role").is_some_and(|role| role == "user"))?;
+        let parts = message.get("parts").or_else(|| message.get("content"))?;
+        let text = |part: &Value| {
+            part.get("content")
+                .or_else(|| part.get("text"))?
+                .as_str()
+                .map(str::to_owned)
+        };
+        let texts = || {
+            Some(
+                parts
+                    .as_array()?
+                    .iter()
+                    .map(text)
+                    .collect::<Option<Vec<_>>>()?
+                    .join("\n"),
+            )
+        };
+        parts.as_str().map(str::to_owned).or_else(texts)
+    };
+    last_message().unwrap_or_else(|| input.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prompt_is_the_last_user_message_or_else_the_whole_input() {
+        let conversation = r#"[{"role":"user","parts":[{"type":"text","content":"first"}]},{"role":"assistant","content":"ok"},
+            {"role":"user","parts":[{"type":"text","content":"refund"},{"type":"text","content":"order 7"}]}]"#;
+        assert_eq!(user_text(conversation), "refund\norder 7");
+        assert_eq!(user_text(r#"[{"role":"user","content":"hello"}]"#), "hello");
+        for whole in [
+            "plain text",
+            r#"{"query":"x"}"#,
+            r#"[{"role":"user","parts":[{"type":"image"}]}]"#,
+        ] {
+            assert_eq!(user_text(whole), whole);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The relay as a process: startup, listeners, reloading, health, and the commands for operators.
+
+pub(crate) mod check;
+mod health;
+mod listeners;
+mod metrics;
+pub(crate) mod recovery;
+mod reload;
+mod router;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, anyhow};
+use futures::future::join_all;
+use proofline_daemon::Supervisor;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    config::Config,
+    identity::{caller::CallerRegistry, tokens::TokenVerifier},
+    ingress::{Relay, mcp::UpstreamServers},
+    tenant::Tenant,
+};
+
+/// How long startup waits for the ledger to confirm that the data directory is current. After that
+/// the relay serves, and finds out later.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Runs the relay until shutdown, or until its data directory is found to be stale.
+///
+/// # Errors
+/// When a listener, a journal or a key cannot be used, when a background task ends, and when
+/// another relay has written under a registration of this one.
+pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
+    // No background task is meant to end, so the first that does stops the relay.
+    let ended_task = Arc::new(OnceLock::new());
+    let tasks = Supervisor::new(stop.clone(), {
+        let ended_task = Arc::clone(&ended_task);
+        let stop = stop.clone();
+        move |name| {
+            ended_task.get_or_init(|| name);
+            stop.cancel();
+        }
+    });
+
+    let relay = Arc::new(open(&config, &tasks, &stop).await?);
+    tasks.spawn(
+        "configuration",
+        reload::follow(Arc::clone(&relay), config.clone()),
+    );
+
+    let admissions = relay
+        .tenants
+        .values()
+        .map(|tenant| timeout(ADMISSION_TIMEOUT, tenant.admission()));
+    let is_stale = join_all(admissions).await.contains(&Ok(false));
+
+    // A stale directory serves nobody. Closing its tenant returns the error.
+    let mut result = Ok(());
+    if !is_stale {
+        let routes = router::routes(Arc::clone(&relay));
+        result = listeners::run(&config.listen, routes, stop.clone()).await;
+    }
+
+    stop.cancel();
+    for tenant in relay.tenants.values() {
+        result = result.and(tenant.close().await);
+    }
+    result?;
+
+    match ended_task.get() {
+        Some(name) => Err(anyhow!("the task `{name}` has ended, so the relay stops")),
+        None => Ok(()),
+    }
+}
+
+async fn open(config: &Config, tasks: &Supervisor, stop: &CancellationToken) -> Result<Relay> {
+    let mut tenants = BTreeMap::new();
+    for tenant_config in &config.tenants {
+        let tenant = Tenant::open(tenant_config, config, tasks, stop)
+            .await
+            .with_context(|| format!("tenant {:?}", tenant_config.id))?;
+        tenants.insert(tenant_config.id.clone(), tenant);
+    }
+
+    Ok(Relay {
+        identities: TokenVerifier::new(&config.identities)?,
+        mcp: UpstreamServers::new(&config.mcp_servers)?,
+        callers: CallerRegistry::new(config),
+        tenants,
+    })
+}

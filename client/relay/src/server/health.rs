@@ -1,0 +1,147 @@
+//! `/v1/health`: whether the relay accepts and delivers events, and if not, why.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use axum::{
+    body::Body,
+    http::{Response, StatusCode},
+};
+use serde::Serialize;
+
+use crate::{
+    delivery::progress::DeliveryCounters, ingress::Relay, protocol::response::response,
+    storage::fault::FaultCause, tenant::Tenant,
+};
+
+#[derive(Serialize)]
+struct HealthReport<'a> {
+    ledger: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    away_s: Option<u64>,
+    waiting: u64,
+    unnamed: usize,
+    knows_stopped: bool,
+    cut: u64,
+    rejected: u64,
+    lane_conflicts: u64,
+    content_waiting: u64,
+    content_dropped: u64,
+    damaged_records: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_error: Option<String>,
+    problems: Vec<TenantProblem<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct TenantProblem<'a> {
+    tenant: &'a str,
+    cause: &'static str,
+    message: &'a str,
+}
+
+impl Relay {
+    pub(crate) fn health(&self) -> Response<Body> {
+        let tenants = || self.tenants.values();
+        let faults: Vec<_> = tenants()
+            .flat_map(|tenant| {
+                tenant
+                    .queue
+                    .faults()
+                    .into_iter()
+                    .map(|fault| (tenant.id(), fault))
+            })
+            .collect();
+        let away_s = tenants()
+            .filter_map(|tenant| tenant.queue.progress().unreachable_for())
+            .max()
+            .map(|away| away.as_secs());
+        let is_refusing = faults.iter().any(|(_, fault)| {
+            matches!(
+                fault.cause,
+                FaultCause::QuotaExceeded | FaultCause::LedgerRefuses
+            )
+        });
+        let sum = |counter: fn(&DeliveryCounters) -> &AtomicU64| {
+            tenants()
+                .map(|tenant| counter(&tenant.queue.progress().counters).load(Ordering::Relaxed))
+                .sum()
+        };
+        let content: Vec<_> = tenants()
+            .map(|tenant| tenant.storage.content.queue.stats())
+            .collect();
+        let tenant_warnings = tenants().flat_map(|tenant| {
+            warnings(tenant).map(|warning| format!("tenant {}: {warning}", tenant.id()))
+        });
+        let health = HealthReport {
+            ledger: match (away_s, is_refusing) {
+                (Some(_), _) => "away",
+                (None, true) => "refusing",
+                (None, false) => "ok",
+            },
+            away_s,
+            waiting: tenants().map(|tenant| tenant.waiting_events()).sum(),
+            unnamed: tenants()
+                .map(|tenant| tenant.telemetry.counts.unnamed.load(Ordering::Relaxed))
+                .sum(),
+            knows_stopped: tenants().all(|tenant| tenant.policy.containments.is_known()),
+            cut: sum(|counters| &counters.cut),
+            rejected: sum(|counters| &counters.rejected),
+            lane_conflicts: sum(|counters| &counters.lane_conflicts),
+            content_waiting: content.iter().map(|stats| stats.waiting).sum(),
+            content_dropped: content
+                .iter()
+                .map(|stats| stats.dropped.values().sum::<u64>() + stats.refused)
+                .sum(),
+            damaged_records: tenants().map(|tenant| tenant.damaged_records()).sum(),
+            content_error: content.iter().find_map(|stats| stats.error.clone()),
+            problems: faults
+                .iter()
+                .map(|(tenant, it)| TenantProblem {
+                    tenant,
+                    cause: it.cause.name(),
+                    message: &it.message,
+                })
+                .collect(),
+            warnings: tenant_warnings
+                .chain(self.configuration_warnings())
+                .collect(),
+        };
+        let is_taking = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
+        response(
+            if is_taking {
+                StatusCode::OK
+            } else {
+                StatusCode::SERVICE_UNAVAILABLE
+            },
+            &health,
+        )
+    }
+
+    /// Returns why callers are disabled, and why the rest of the configuration file is not in
+    /// force.
+    pub(crate) fn configuration_warnings(&self) -> Vec<String> {
+        let mut warnings = self.callers.faults();
+        warnings.extend(
+            self.callers
+                .reload_error()
+                .map(|error| format!("the changed configuration is not in force: {error}")),
+        );
+        warnings
+    }
+}
+
+fn warnings(tenant: &Tenant) -> impl Iterator<Item = String> + use<> {
+    let damaged = tenant.damaged_records();
+    let damage = (damaged > 0).then(|| {
+        format!("{damaged} records in `data_dir` were damaged, and are lost: check the disk")
+    });
+
+    let content_error = tenant.storage.content.queue.stats().error;
+    let content = content_error.map(|error| format!("content waits: {error}"));
+
+    [damage, content, tenant.registration.certificate_warning()]
+        .into_iter()
+        .flatten()
+}

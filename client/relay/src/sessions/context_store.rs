@@ -1,0 +1,117 @@
+//! Stores the context of each session, and what has happened in its tree. It holds no content.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::{Mutex, PoisonError},
+};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    clock::now_s,
+    storage::{
+        fault::Fault,
+        store::{RelayStore, WriteOp},
+    },
+};
+
+/// A context is kept for this long after the session's first request.
+const KEPT_S: u64 = 30 * 24 * 3_600;
+/// More than the store's queue and one of its commits hold.
+const RECENT_MAX: usize = 8_192;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SessionContext {
+    /// `None` while only other sessions have named it.
+    pub(crate) first: Option<FirstRequest>,
+    /// The session that it names as its parent, or that spawned it.
+    pub(crate) spawner: Option<String>,
+    pub(crate) purpose: Option<String>,
+    /// Only that of a root counts.
+    pub(crate) state: TreeState,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FirstRequest {
+    pub(crate) parent: String,
+    pub(crate) agent: String,
+    /// A pseudonym in place of an address. `None` for the caller's default.
+    pub(crate) subject: Option<String>,
+}
+
+/// What has happened in a tree of sessions. Nothing here is ever taken back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TreeState {
+    /// It has read untrusted or free text, or the relay cannot rule that out.
+    pub(crate) read_free_text: bool,
+    /// An agent has written text that a tool may return later.
+    pub(crate) has_written: bool,
+    /// Some of that text is forgotten.
+    pub(crate) has_gap: bool,
+}
+
+impl TreeState {
+    /// After a call that the relay no longer remembers.
+    pub(crate) const UNKNOWN: Self = Self {
+        read_free_text: true,
+        has_written: true,
+        has_gap: true,
+    };
+
+    pub(crate) fn join(self, other: Self) -> Self {
+        Self {
+            read_free_text: self.read_free_text || other.read_free_text,
+            has_written: self.has_written || other.has_written,
+            has_gap: self.has_gap || other.has_gap,
+        }
+    }
+}
+
+/// The contexts that were written last, since no request waits for the disk to take one.
+#[derive(Debug, Default)]
+pub(crate) struct SessionContexts {
+    recent: Mutex<RecentContexts>,
+    /// Keeps the writes of one context in order.
+    pub(crate) writing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct RecentContexts {
+    by_key: HashMap<String, SessionContext>,
+    order: VecDeque<String>,
+}
+
+impl SessionContexts {
+    pub(crate) fn read(&self, store: &RelayStore, key: &str) -> Result<SessionContext, Fault> {
+        if let Some(context) = self
+            .recent
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .by_key
+            .get(key)
+        {
+            return Ok(context.clone());
+        }
+        Ok(store.json_record(key)?.unwrap_or_default())
+    }
+
+    pub(crate) fn write(&self, key: String, context: SessionContext) -> WriteOp {
+        // Cannot fail: it has no floats, and no maps.
+        let record = serde_json::to_vec(&context).unwrap_or_default();
+        let recent = &mut *self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        if recent.by_key.insert(key.clone(), context).is_none() {
+            recent.order.push_back(key.clone());
+        }
+        if let Some(oldest) = (recent.order.len() > RECENT_MAX)
+            .then(|| recent.order.pop_front())
+            .flatten()
+        {
+            recent.by_key.remove(&oldest);
+        }
+        WriteOp::PutIdempotencyRecord {
+            key,
+            record,
+            at_s: now_s() + KEPT_S,
+        }
+    }
+}

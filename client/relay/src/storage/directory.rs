@@ -1,0 +1,218 @@
+//! A tenant's part of the data directory, and the collector that it belongs to.
+
+use std::{
+    fs,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use proofline_client::{
+    Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy,
+    read_key,
+};
+use proofline_proto::v1;
+use serde::Deserialize;
+
+use crate::{
+    config::{Config, TenantConfig},
+    storage::{
+        TenantStorage,
+        content::TenantContent,
+        spool::DocumentKeys,
+        store::{GapPolicy, RelayStore},
+        upgrade::upgrade_store,
+    },
+};
+
+const MIB: u64 = 1 << 20;
+const OWNER_ONLY: u32 = 0o700;
+
+pub(crate) struct TenantDirectory {
+    pub(crate) path: PathBuf,
+    pub(crate) client: Client,
+    /// Of lane 0, which carries the queue. The other lanes carry authorization requests and their
+    /// outcomes.
+    pub(crate) signer: LaneSigner,
+    pub(crate) content: TenantContent,
+    document_keys: Arc<DocumentKeys>,
+    tenant_id: String,
+    vantage: v1::Vantage,
+    queue_bytes_max: u64,
+}
+
+/// The part of a profile that names its collector.
+#[derive(Deserialize)]
+struct CollectorProfile {
+    collector: Option<CollectorTable>,
+}
+
+#[derive(Deserialize)]
+struct CollectorTable {
+    id: String,
+    key: PathBuf,
+    tenant: Option<String>,
+}
+
+impl TenantDirectory {
+    pub(crate) fn open(config: &TenantConfig, relay: &Config) -> Result<Self> {
+        let collector = collector(config)?;
+        let profile = Profile::load(&config.profile)?;
+        let client = Client::connect(&profile, RetryPolicy::default())?;
+        let lane = LaneName {
+            origin: profile.origin.clone(),
+            collector_id: collector.id,
+            lane: 0,
+        };
+        let signer = LaneSigner::new(lane, Arc::new(read_key(&collector.key)?));
+        let path = tenant_path(&relay.data_dir, &config.id);
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(OWNER_ONLY)
+            .create(&path)
+            .with_context(|| path.display().to_string())?;
+        client.keep_members_in(&path.join("members"));
+        let callers = relay
+            .callers
+            .iter()
+            .filter(|caller| caller.tenant == config.id)
+            .count();
+        let content =
+            TenantContent::open(config, callers, &client, &signer.name().collector_id, &path)?;
+        let document_keys = Arc::new(DocumentKeys::open(&path.join("telemetry-keys"))?);
+        Ok(Self {
+            path,
+            client,
+            signer,
+            content,
+            document_keys,
+            tenant_id: config.id.clone(),
+            vantage: config.vantage,
+            queue_bytes_max: config.journal_max_mib.saturating_mul(MIB),
+        })
+    }
+
+    /// Returns the directory of the lanes' journals.
+    pub(crate) fn lanes(&self) -> PathBuf {
+        self.path.join("lanes")
+    }
+
+    pub(crate) fn open_lane(&self, lane: u32) -> Result<Collector> {
+        Ok(self.content.configure(Collector::open(
+            self.client.clone(),
+            self.signer.on_lane(lane),
+            &self.journal(lane),
+        )?))
+    }
+
+    /// Opens the queue, whose events the collector of lane 0 signs.
+    pub(crate) async fn open_store(&self, collector: &Collector) -> Result<Arc<RelayStore>> {
+        let path = self.path.join("records.redb");
+        upgrade_store(&path, &self.content, &self.document_keys).await?;
+        let gaps = GapPolicy {
+            tenant_id: self.tenant_id.clone(),
+            vantage: self.vantage,
+            read_to: collector.read_to().position,
+        };
+        Ok(Arc::new(RelayStore::open(
+            &path,
+            self.queue_bytes_max,
+            gaps,
+        )?))
+    }
+
+    pub(crate) fn storage(&self, store: &Arc<RelayStore>) -> TenantStorage {
+        TenantStorage {
+            store: Arc::clone(store),
+            content: self.content.clone(),
+            document_keys: Arc::clone(&self.document_keys),
+        }
+    }
+
+    /// Reads the journals of the authorization lanes that were ever opened.
+    pub(crate) fn authorization_lanes(&self) -> Result<Vec<(LaneName, JournalBacklog)>> {
+        let mut used = Vec::new();
+        for lane in (1..LANES).filter(|lane| self.journal(*lane).is_dir()) {
+            let collector = self.open_lane(lane)?;
+            if collector.epoch() > Epoch(0) {
+                used.push((
+                    LaneName {
+                        lane,
+                        ..self.signer.name().clone()
+                    },
+                    collector.backlog(),
+                ));
+            }
+        }
+        Ok(used)
+    }
+
+    fn journal(&self, lane: u32) -> PathBuf {
+        self.lanes().join(format!("lane-{lane}"))
+    }
+}
+
+pub(crate) fn tenant_path(data_dir: &Path, tenant: &str) -> PathBuf {
+    data_dir.join(file_name(tenant))
+}
+
+fn collector(config: &TenantConfig) -> Result<CollectorTable> {
+    let path = || config.profile.display().to_string();
+    let text = fs::read_to_string(&config.profile).with_context(path)?;
+    let profile: CollectorProfile = toml::from_str(&text).with_context(path)?;
+    let Some(own) = profile.collector else {
+        bail!(
+            "{} is not the profile of a collector: it has no [collector] table. `proofline access \
+             join collector --relay` requests one",
+            path()
+        );
+    };
+    ensure!(
+        own.tenant
+            .as_ref()
+            .is_none_or(|tenant| *tenant == config.id),
+        "collector {:?} is registered for another tenant",
+        own.id
+    );
+    Ok(CollectorTable {
+        key: config
+            .profile
+            .parent()
+            .unwrap_or(Path::new(""))
+            .join(&own.key),
+        ..own
+    })
+}
+
+/// Returns the name of a directory for a tenant: any two have different ones.
+fn file_name(tenant: &str) -> String {
+    let plain = |it: u8| it.is_ascii_alphanumeric() || it == b'-' || it == b'_';
+    tenant
+        .bytes()
+        .map(|it| {
+            if plain(it) {
+                char::from(it).to_string()
+            } else {
+                format!("%{it:02x}")
+            }
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tenants_have_directories_of_their_own() {
+        assert_eq!(
+            (file_name("acme-1"), file_name("../acme"), file_name("%")),
+            (
+                "acme-1".to_owned(),
+                "%2e%2e%2facme".to_owned(),
+                "%25".to_owned()
+            )
+        );
+    }
+}

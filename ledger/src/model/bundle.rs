@@ -1,0 +1,129 @@
+//! Bundles: the tool maps of an activation, and its rules if they are long. The ledger stores the
+//! maps without parsing them.
+//!
+//! Invariants: the signed command lists each file's size and digest, so the signatures cover every
+//! part of the stream; and no more is inflated than those sizes, whose sum is bounded.
+
+use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+use proofline_proto::v1;
+use sha2::{Digest as _, Sha256};
+
+use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_FILES_MAX};
+use crate::model::refusal::Refusal;
+
+const NAME_BYTES_MAX: usize = 64;
+const TOO_LARGE: Refusal =
+    Refusal::Malformed("a bundle has 1 to 32 files, with at most 1 MiB of rules and tool maps");
+const NOT_AS_LISTED: Refusal =
+    Refusal::Malformed("the content of the bundle does not have the listed sizes and digests");
+
+/// A file of a bundle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BundleFile {
+    /// Its name, for people.
+    pub name: String,
+    /// The tool maps that it is part of. Empty for the rules.
+    pub tool_maps: Vec<String>,
+    /// Its content.
+    pub text: String,
+}
+
+/// Compresses files into a bundle that holds its whole stream.
+///
+/// # Errors
+/// [`Refusal::Malformed`] if the ledger would not accept them.
+pub fn pack_bundle(files: &[BundleFile]) -> Result<v1::RuleBundle, Refusal> {
+    let list = |file: &BundleFile| v1::BundledFile {
+        name: file.name.clone(),
+        tool_maps: file.tool_maps.clone(),
+        size_bytes: file.text.len() as u64,
+        sha256: Sha256::digest(&file.text).to_vec(),
+    };
+    let listed: Vec<_> = files.iter().map(list).collect();
+    let size = check_list(&listed)?;
+    let whole: String = files.iter().map(|file| file.text.as_str()).collect();
+    let mut deflated = Vec::with_capacity(2 * size + 1_024);
+    match Compress::new(Compression::best(), false).compress_vec(
+        whole.as_bytes(),
+        &mut deflated,
+        FlushCompress::Finish,
+    ) {
+        Ok(Status::StreamEnd) => Ok(v1::RuleBundle {
+            files: listed,
+            part_indexes: Vec::new(),
+            deflated,
+        }),
+        Ok(Status::Ok | Status::BufError) | Err(_) => {
+            Err(Refusal::Malformed("the bundle cannot be compressed"))
+        }
+    }
+}
+
+/// Inflates a whole stream, and checks it against the list of its files.
+///
+/// # Errors
+/// [`Refusal::Malformed`].
+pub fn unpack_bundle(
+    listed: &[v1::BundledFile],
+    deflated: &[u8],
+) -> Result<Vec<BundleFile>, Refusal> {
+    let size = check_list(listed)?;
+    let (mut inflater, mut whole) = (Decompress::new(false), vec![0; size + 1]);
+    let status = inflater.decompress(deflated, &mut whole, FlushDecompress::Finish);
+    if !matches!(status, Ok(Status::StreamEnd))
+        || inflater.total_out() != size as u64
+        || inflater.total_in() != deflated.len() as u64
+    {
+        return Err(NOT_AS_LISTED);
+    }
+    let mut rest = whole.as_slice();
+    let read = |file: &v1::BundledFile| {
+        let bytes = usize::try_from(file.size_bytes)
+            .ok()
+            .and_then(|size| rest.split_off(..size));
+        let bytes = bytes
+            .filter(|bytes| Sha256::digest(bytes).as_slice() == file.sha256)
+            .ok_or(NOT_AS_LISTED)?;
+        let text = String::from_utf8(bytes.to_vec())
+            .map_err(|_| Refusal::Malformed("a file of the bundle is not UTF-8"))?;
+        Ok(BundleFile {
+            name: file.name.clone(),
+            tool_maps: file.tool_maps.clone(),
+            text,
+        })
+    };
+    listed.iter().map(read).collect()
+}
+
+/// Returns the inflated size.
+fn check_list(listed: &[v1::BundledFile]) -> Result<usize, Refusal> {
+    let is_name = |name: &String| {
+        (1..=NAME_BYTES_MAX).contains(&name.len())
+            && name
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_' | b'.'))
+    };
+    if !listed
+        .iter()
+        .all(|file| is_name(&file.name) && file.tool_maps.iter().all(is_name))
+    {
+        return Err(Refusal::Malformed(
+            "the name of a file or tool map must be 1 to 64 letters, digits, `-`, `_` or `.`",
+        ));
+    }
+    if listed
+        .iter()
+        .filter(|file| file.tool_maps.is_empty())
+        .count()
+        > 1
+    {
+        return Err(Refusal::Malformed("a bundle has at most one file of rules"));
+    }
+    let size = listed
+        .iter()
+        .fold(0_u64, |sum, file| sum.saturating_add(file.size_bytes));
+    usize::try_from(size)
+        .ok()
+        .filter(|size| *size <= BUNDLE_BYTES_MAX && (1..=BUNDLE_FILES_MAX).contains(&listed.len()))
+        .ok_or(TOO_LARGE)
+}

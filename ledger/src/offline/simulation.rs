@@ -1,0 +1,162 @@
+//! Backtests a candidate rule set against the log: which findings it would add, and which it would
+//! remove.
+//!
+//! The facts are those of the actual log, although a candidate that contains more would have
+//! changed later events. Each event is evaluated independently.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proofline_proto::v1;
+use prost::{Message as _, bytes::Bytes};
+
+use crate::crypto::hash::facts_digest;
+use crate::entry;
+use crate::ids::EntryIndex;
+use crate::offline::replay::{Divergence, Replay};
+use crate::rules::RuleSet;
+
+/// Example entries kept per rule difference.
+const EXAMPLES_MAX: usize = 10;
+
+/// The differences between the candidate and the log for one rule.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RuleDifference {
+    /// Events on which the rule fires in both the log and the candidate.
+    pub kept: u64,
+    /// Events on which it fires only in the candidate.
+    pub added: u64,
+    /// Events on which it fires only in the log.
+    pub removed: u64,
+    /// The first entries of those that were added, or removed.
+    pub examples: Vec<EntryIndex>,
+}
+
+/// A simulation in progress. All entries of a log are pushed in order; those in the window are
+/// evaluated.
+#[derive(Debug)]
+pub struct Simulation<'a> {
+    comparison: RuleComparison<'a>,
+    replay: Replay,
+    window: std::ops::Range<u64>,
+    /// The recorded findings of events in the window, held until their batch is complete and their
+    /// facts are known.
+    found: BTreeMap<EntryIndex, BTreeSet<String>>,
+}
+
+impl<'a> Simulation<'a> {
+    /// Starts from an empty state. The window is a range of entry indexes.
+    ///
+    /// # Errors
+    /// None in practice: the store is a map in memory.
+    pub fn new(candidate: &'a RuleSet, window: std::ops::Range<u64>) -> Result<Self, Divergence> {
+        Ok(Self {
+            comparison: RuleComparison::new(candidate),
+            replay: Replay::observing()?,
+            window,
+            found: BTreeMap::new(),
+        })
+    }
+
+    /// Takes the next entry.
+    ///
+    /// # Errors
+    /// [`Divergence`] at the first entry that the state machine would not have written.
+    pub fn push(&mut self, exact: Bytes) -> Result<(), Divergence> {
+        if let Some((_, core)) = entry::parse(&exact)
+            && let Some(decision) = &core.decision
+            && self.window.contains(&core.index)
+        {
+            self.found
+                .insert(EntryIndex(core.index), of_rules(decision));
+        }
+        self.replay.push(exact)?;
+        for (index, facts) in self.replay.observed() {
+            if let Some(found) = self.found.remove(&index) {
+                self.comparison.compare(index, &found, &facts);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of evaluated events, and the differences for each rule.
+    #[must_use]
+    pub fn finish(self) -> (u64, BTreeMap<String, RuleDifference>) {
+        self.comparison.finish()
+    }
+}
+
+/// Compares a candidate with the recorded findings of events whose facts are given. It needs no
+/// earlier entries.
+#[derive(Debug)]
+pub struct RuleComparison<'a> {
+    candidate: &'a RuleSet,
+    differences: BTreeMap<String, RuleDifference>,
+    judged: u64,
+}
+
+impl<'a> RuleComparison<'a> {
+    /// Starts without any event.
+    #[must_use]
+    pub fn new(candidate: &'a RuleSet) -> Self {
+        Self {
+            candidate,
+            differences: candidate
+                .rules()
+                .map(|rule| (rule.id.clone(), RuleDifference::default()))
+                .collect(),
+            judged: 0,
+        }
+    }
+
+    /// Evaluates an event by the exact bytes of its facts. Returns false, and counts nothing,
+    /// unless its decision has their digest.
+    #[must_use]
+    pub fn judge(
+        &mut self,
+        index: EntryIndex,
+        decision: &v1::Decision,
+        exact_facts: &[u8],
+    ) -> bool {
+        let facts = v1::Facts::decode(exact_facts)
+            .ok()
+            .filter(|_| facts_digest(exact_facts).0[..] == decision.facts_digest);
+        facts
+            .map(|facts| self.compare(index, &of_rules(decision), &facts))
+            .is_some()
+    }
+
+    fn compare(&mut self, index: EntryIndex, found: &BTreeSet<String>, facts: &v1::Facts) {
+        self.judged += 1;
+        let would = self.candidate.evaluate(facts);
+        for rule in found.union(&would) {
+            let difference = self.differences.entry(rule.clone()).or_default();
+            match (found.contains(rule), would.contains(rule)) {
+                (true, true) => difference.kept += 1,
+                (false, _) => difference.added += 1,
+                (true, false) => difference.removed += 1,
+            }
+            if found.contains(rule) != would.contains(rule)
+                && difference.examples.len() < EXAMPLES_MAX
+            {
+                difference.examples.push(index);
+            }
+        }
+    }
+
+    /// Returns the number of evaluated events, and the differences for each rule.
+    #[must_use]
+    pub fn finish(self) -> (u64, BTreeMap<String, RuleDifference>) {
+        (self.judged, self.differences)
+    }
+}
+
+/// Returns the rules that fired, excluding built-in findings.
+fn of_rules(decision: &v1::Decision) -> BTreeSet<String> {
+    let is_of_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
+    decision
+        .findings
+        .iter()
+        .filter(is_of_rules)
+        .map(|finding| finding.rule_id.clone())
+        .collect()
+}

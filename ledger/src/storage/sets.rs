@@ -1,0 +1,319 @@
+//! What a session or an agent has accessed, as exact, bounded sets on disk with one row per member.
+
+use std::borrow::Cow;
+
+use crate::crypto::hash::Member;
+use crate::ids::EntryIndex;
+use crate::limits::{AGENT_SET_MAX, ID_BYTES_MAX, SESSION_SET_MAX};
+use crate::storage::key::{self, RowKey};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
+
+/// The kind of set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Set {
+    /// Resources of a session and its descendants.
+    SessionResources = 1,
+    /// Systems of a session and its descendants.
+    SessionSystems = 2,
+    SessionCredentials = 3,
+    SessionScopes = 4,
+    /// Resources that were read, each with the turn that read it first.
+    SessionReads = 5,
+    AgentResources = 6,
+    AgentTools = 7,
+    AgentServers = 8,
+    AgentCredentials = 9,
+    /// Sessions that were seen with a credential or an agent instance; each is a target of
+    /// containments.
+    IdentitySessions = 10,
+    /// Calls of a session by id and by content, with their reporters.
+    SessionCalls = 11,
+    /// Rules for which a notice was sent in a session.
+    SessionNotices = 12,
+    /// Tools and resources that approvals cover for an agent, each with its expiry.
+    AgentApprovals = 13,
+    /// Resources of a session and its descendants that are not in development.
+    SessionOutsideDevelopment = 14,
+    /// One row without a member: the credential that a session is bound to.
+    SessionCredential = 15,
+}
+
+const _: () = assert!(
+    matches!(crate::storage::store::CALLS.1.from, [set] if *set == Set::SessionCalls as u8)
+);
+
+/// Whether a session or only its descendants accessed a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AccessScope {
+    /// Only descendants.
+    Below,
+    /// The session itself.
+    Here,
+}
+
+impl AccessScope {
+    fn byte(self) -> u8 {
+        match self {
+            Self::Below => 1,
+            Self::Here => 2,
+        }
+    }
+}
+
+fn prefix(set: Set, scope: &[u8]) -> RowKey {
+    key::join(&[&[set as u8], scope])
+}
+
+fn row_key(set: Set, scope: &[u8], member: Member) -> RowKey {
+    key::join(&[&[set as u8], scope, &member.0])
+}
+
+/// Returns whether a session or only its descendants accessed a member.
+pub(crate) fn touched<S: Store>(
+    writes: &WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    member: Member,
+) -> Result<Option<AccessScope>, StoreFault> {
+    let by = |value: &[u8]| {
+        if value.first() == Some(&AccessScope::Here.byte()) {
+            AccessScope::Here
+        } else {
+            AccessScope::Below
+        }
+    };
+    writes.look(Table::Members, &row_key(set, scope, member), |row| {
+        Ok(row.map(by))
+    })
+}
+
+pub(crate) fn touch<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    member: Member,
+    by: AccessScope,
+) {
+    writes.put_bytes(Table::Members, row_key(set, scope, member), vec![by.byte()]);
+}
+
+/// Returns every member of a set of a session.
+pub(crate) fn members<S: Store>(
+    writes: &WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+) -> Result<Vec<Member>, StoreFault> {
+    first_members(
+        writes,
+        set,
+        scope,
+        usize::try_from(SESSION_SET_MAX).unwrap_or(usize::MAX),
+    )
+}
+
+/// Returns members of a set, at most `limit` of them.
+pub(crate) fn first_members<S: Store>(
+    writes: &WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    limit: usize,
+) -> Result<Vec<Member>, StoreFault> {
+    let prefix = prefix(set, scope);
+    let rows = writes.members_under(&prefix, limit)?;
+    let member = |key: &Vec<u8>| {
+        key.get(prefix.len()..)
+            .and_then(|tail| tail.try_into().ok())
+            .map(Member)
+    };
+    Ok(rows.iter().filter_map(member).collect())
+}
+
+/// Whether a member was new to a set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum InsertOutcome {
+    New,
+    Known,
+    /// New, but not stored because the set is full.
+    Full,
+}
+
+/// Returns whether a member is in a set.
+pub(crate) fn knows<S: Store>(
+    writes: &WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    member: Member,
+) -> Result<bool, StoreFault> {
+    writes.has(Table::Members, &row_key(set, scope, member))
+}
+
+/// Inserts a member into a set that has `size` members.
+pub(crate) fn enter<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    member: Member,
+    size: u64,
+) -> Result<InsertOutcome, StoreFault> {
+    let key = row_key(set, scope, member);
+    if writes.has(Table::Members, &key)? {
+        return Ok(InsertOutcome::Known);
+    }
+    let is_of_agent = matches!(
+        set,
+        Set::AgentResources | Set::AgentTools | Set::AgentServers | Set::AgentCredentials
+    );
+    if size
+        >= if is_of_agent {
+            AGENT_SET_MAX
+        } else {
+            SESSION_SET_MAX
+        }
+    {
+        return Ok(InsertOutcome::Full);
+    }
+    writes.put_bytes(Table::Members, key, vec![AccessScope::Here.byte()]);
+    Ok(InsertOutcome::New)
+}
+
+/// The sentinel turn for a resource that the session only knows from its own write, and never read.
+const OWN_WRITE: u64 = u64::MAX;
+
+/// Returns the turn in which a session first read a resource, or `OWN_WRITE`.
+pub(crate) fn turn_of_read<S: Store>(
+    writes: &WriteSet<'_, S>,
+    scope: &[u8],
+    uri: &str,
+) -> Result<Option<u64>, StoreFault> {
+    turn_at(
+        writes,
+        &row_key(Set::SessionReads, scope, writes.member(uri)),
+    )
+}
+
+fn turn_at<S: Store>(writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<u64>, StoreFault> {
+    writes.look(Table::Members, key, |row| {
+        Ok(row
+            .and_then(|value| value.try_into().ok())
+            .map(u64::from_be_bytes))
+    })
+}
+
+/// Records the first read of a resource, and returns whether this was it.
+pub(crate) fn note_read<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    scope: &[u8],
+    uri: &str,
+    turn: u64,
+) -> Result<bool, StoreFault> {
+    let key = row_key(Set::SessionReads, scope, writes.member(uri));
+    let is_first = turn_at(writes, &key)?.is_none_or(|known| known == OWN_WRITE);
+    if is_first {
+        writes.put_bytes(Table::Members, key, turn.to_be_bytes());
+    }
+    Ok(is_first)
+}
+
+/// Records a resource returned by the outcome of the session's own write.
+pub(crate) fn note_shown<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    scope: &[u8],
+    uri: &str,
+) -> Result<(), StoreFault> {
+    let key = row_key(Set::SessionReads, scope, writes.member(uri));
+    if turn_at(writes, &key)?.is_none() {
+        writes.put_bytes(Table::Members, key, OWN_WRITE.to_be_bytes());
+    }
+    Ok(())
+}
+
+/// The key of the calls of a session that share an id or a content.
+pub(crate) fn calls<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], name: &str) -> RowKey {
+    row_key(Set::SessionCalls, scope, writes.member(name))
+}
+
+/// The key of the credential that a session is bound to.
+pub(crate) fn bound_credential(session: &[u8]) -> RowKey {
+    prefix(Set::SessionCredential, session)
+}
+
+/// The key of what approvals cover for an agent.
+pub(crate) fn approved<S: Store>(writes: &WriteSet<'_, S>, agent: &[u8], name: &str) -> RowKey {
+    row_key(Set::AgentApprovals, agent, writes.member(name))
+}
+
+/// The key of a row about a name that may be long.
+pub(crate) fn named<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, name: &str) -> RowKey {
+    of_member(tenant, writes.member(name))
+}
+
+/// Like `named`, given the digest of the name.
+pub(crate) fn of_member(tenant: &str, member: Member) -> RowKey {
+    key::join(&[&key::length(tenant), tenant.as_bytes(), &member.0])
+}
+
+/// Returns a name short enough for a frequently written row: the name itself, or its digest.
+pub(crate) fn short(name: &str) -> String {
+    shortened(name).into_owned()
+}
+
+/// Like `short`, but borrows where possible.
+pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
+    if name.len() <= ID_BYTES_MAX {
+        name.into()
+    } else {
+        format!("blake3:{}", blake3::hash(name.as_bytes()).to_hex()).into()
+    }
+}
+
+/// Space for a name's length digits and the separators.
+const LENGTH_DIGITS: usize = 8;
+
+/// Joins two names unambiguously.
+pub(crate) fn joined(one: &str, other: &str) -> String {
+    let mut joined = String::with_capacity(one.len() + other.len() + LENGTH_DIGITS);
+    joined.push_str(itoa::Buffer::new().format(one.len()));
+    joined.push(':');
+    joined.push_str(one);
+    joined.push('/');
+    joined.push_str(other);
+    joined
+}
+
+/// Whether an intent was allowed. Each value has its own row, so a write needs no read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum IntentAllowed {
+    No = 0,
+    Yes = 1,
+}
+
+/// The key of an intent.
+pub(crate) fn intent(
+    tenant: &str,
+    session: &str,
+    event_id: &[u8],
+    granted: IntentAllowed,
+) -> RowKey {
+    key::join(&[
+        &key::length(tenant),
+        tenant.as_bytes(),
+        &key::length(session),
+        session.as_bytes(),
+        event_id,
+        &[granted as u8],
+    ])
+}
+
+pub(crate) fn unresolved(tenant: &str, index: EntryIndex) -> RowKey {
+    key::join(&[&key::length(tenant), tenant.as_bytes(), &key::entry(index)])
+}
+
+/// Reads a key that [`unresolved`] made.
+pub(crate) fn parse_unresolved(key: &[u8]) -> Option<(&str, EntryIndex)> {
+    let (tenant, index) = key.split_last_chunk()?;
+    let tenant = std::str::from_utf8(tenant.get(2..)?).ok()?;
+    Some((tenant, EntryIndex(u64::from_be_bytes(*index))))
+}

@@ -1,0 +1,342 @@
+//! The write set of one apply: readable before it is committed, and split by entry for the state
+//! digest.
+
+mod cache;
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use prost::Message;
+
+pub(crate) use self::cache::RowCache;
+use crate::crypto::hash::Member;
+use crate::storage::key;
+use crate::storage::row;
+use crate::storage::row_map::RowId;
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+
+/// A handle to a row, present or absent, returned by `find`. Valid until the apply ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RowHandle(Table, RowId);
+
+/// A read-through view of the store that buffers all writes of the current apply.
+pub(crate) struct WriteSet<'a, S> {
+    store: &'a S,
+    /// Reads fill the cache too.
+    memory: RefCell<&'a mut RowCache>,
+    /// The rows that the current entry changed.
+    of_entry: Vec<RowHandle>,
+    /// Keys of [`Table::Members`] that were written, in their order.
+    members: BTreeSet<Vec<u8>>,
+    /// Scratch buffer for encoding a row.
+    encoded: Vec<u8>,
+}
+
+impl<'a, S: Store> WriteSet<'a, S> {
+    pub(crate) fn new(store: &'a S, memory: &'a mut RowCache) -> Self {
+        memory.begin();
+        Self {
+            store,
+            memory: RefCell::new(memory),
+            of_entry: Vec::new(),
+            members: BTreeSet::new(),
+            encoded: Vec::new(),
+        }
+    }
+
+    pub(crate) fn store(&self) -> &'a S {
+        self.store
+    }
+
+    /// Returns the row under `key`, including uncommitted writes.
+    pub(crate) fn read<T: Message + Default>(
+        &self,
+        table: Table,
+        key: &[u8],
+    ) -> Result<Option<T>, StoreFault> {
+        self.look(table, key, |value| {
+            value
+                .map(|value| row::decode(table, key, value))
+                .transpose()
+        })
+    }
+
+    /// Returns the exact value under `key`, including uncommitted writes.
+    pub(crate) fn bytes(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
+        self.look(table, key, |value| Ok(value.map(<[u8]>::to_vec)))
+    }
+
+    /// Returns whether there is a row under `key`.
+    pub(crate) fn has(&self, table: Table, key: &[u8]) -> Result<bool, StoreFault> {
+        self.look(table, key, |value| Ok(value.is_some()))
+    }
+
+    /// Passes the value under `key` to `see` without copying. `see` must not do lookups itself.
+    #[inline]
+    pub(crate) fn look<T>(
+        &self,
+        table: Table,
+        key: &[u8],
+        see: impl FnOnce(Option<&[u8]>) -> Result<T, StoreFault>,
+    ) -> Result<T, StoreFault> {
+        let known = self.memory.borrow().of(table).map.find(key);
+        let found = match known {
+            Some(place) => RowHandle(table, place),
+            None if table.is_cached() => self.load(table, key)?,
+            None => return see(self.store.get(table, key)?.as_deref()),
+        };
+        self.see(found, |_, value| see(value))
+    }
+
+    /// Loads the row under `key` into the cache, so that it can be read and written without another
+    /// lookup.
+    #[inline]
+    pub(crate) fn find(&self, table: Table, key: &[u8]) -> Result<RowHandle, StoreFault> {
+        let known = self.memory.borrow().of(table).map.find(key);
+        known.map_or_else(
+            || self.load(table, key),
+            |place| Ok(RowHandle(table, place)),
+        )
+    }
+
+    #[cold]
+    fn load(&self, table: Table, key: &[u8]) -> Result<RowHandle, StoreFault> {
+        let value = self.store.get(table, key)?;
+        Ok(RowHandle(
+            table,
+            self.memory
+                .borrow_mut()
+                .of_mut(table)
+                .map
+                .put(key, value.as_deref()),
+        ))
+    }
+
+    /// Passes a row's key and value to `see`, which must not do lookups itself.
+    #[inline]
+    pub(crate) fn see<T>(
+        &self,
+        RowHandle(table, place): RowHandle,
+        see: impl FnOnce(&[u8], Option<&[u8]>) -> T,
+    ) -> T {
+        let memory = self.memory.borrow();
+        let rows = &memory.of(table).map;
+        see(rows.key(place), rows.value(place))
+    }
+
+    /// Decodes a row.
+    #[inline]
+    pub(crate) fn decode<T: Message + Default>(
+        &self,
+        found: RowHandle,
+    ) -> Result<Option<T>, StoreFault> {
+        self.see(found, |key, value| {
+            value
+                .map(|value| row::decode(found.0, key, value))
+                .transpose()
+        })
+    }
+
+    /// Returns a row of a cached table that many events read and few change. It is decoded once.
+    pub(crate) fn shared<T: Message + Default + Any>(
+        &self,
+        found: RowHandle,
+    ) -> Result<Option<Arc<T>>, StoreFault> {
+        let RowHandle(table, place) = found;
+        debug_assert!(
+            table.is_cached(),
+            "places of other tables are given out again"
+        );
+        if let Some(known) = self.memory.borrow().of(table).decoded(place) {
+            return Ok(Some(known));
+        }
+        let row = self.decode(found)?.map(Arc::new);
+        Ok(row.inspect(|row| {
+            self.memory
+                .borrow_mut()
+                .of_mut(table)
+                .keep_decoded(place, Arc::clone(row))
+        }))
+    }
+
+    /// Returns every row of a small table in key order, including uncommitted writes.
+    pub(crate) fn whole(
+        &self,
+        table: Table,
+        limit: usize,
+    ) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
+        self.scan_prefix(table, &[], limit)
+    }
+
+    /// Returns the rows whose keys begin with `prefix` in key order, including uncommitted writes.
+    /// `limit` must be at least their number.
+    pub(crate) fn scan_prefix(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        limit: usize,
+    ) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
+        let range = KeyRange {
+            from: prefix,
+            to: &key::prefix_end(prefix),
+        };
+        let committed = self.store.scan(table, range, Direction::Ascending, limit)?;
+        let mut rows: BTreeMap<_, _> = committed
+            .into_iter()
+            .map(|row| (row.key, row.value))
+            .collect();
+        for (key, value) in self
+            .memory
+            .borrow()
+            .of(table)
+            .written()
+            .filter(|(key, _)| key.starts_with(prefix))
+        {
+            match value {
+                Some(value) => rows.insert(key.to_vec(), value.to_vec()),
+                None => rows.remove(key),
+            };
+        }
+        Ok(rows)
+    }
+
+    /// Returns the member keys under a prefix in order, including uncommitted writes. Members are
+    /// never removed.
+    pub(crate) fn members_under(
+        &self,
+        prefix: &[u8],
+        limit: usize,
+    ) -> Result<BTreeSet<Vec<u8>>, StoreFault> {
+        let range = KeyRange {
+            from: prefix,
+            to: &key::prefix_end(prefix),
+        };
+        let committed = self
+            .store
+            .scan(Table::Members, range, Direction::Ascending, limit)?;
+        let staged = self
+            .members
+            .range(prefix.to_vec()..key::prefix_end(prefix).into_vec())
+            .cloned();
+        Ok(committed
+            .into_iter()
+            .map(|row| row.key)
+            .chain(staged)
+            .collect())
+    }
+
+    /// Returns the keys of a small table that were removed since the apply began.
+    pub(crate) fn removed(&self, table: Table) -> BTreeSet<Vec<u8>> {
+        self.memory
+            .borrow()
+            .of(table)
+            .written()
+            .filter(|(_, value)| value.is_none())
+            .map(|(key, _)| key.to_vec())
+            .collect()
+    }
+
+    /// Writes a row. It is part of the state digest where that covers the table.
+    pub(crate) fn put(&mut self, table: Table, key: impl AsRef<[u8]>, row: &impl Message) {
+        self.encoded.clear();
+        row.encode_raw(&mut self.encoded);
+        let place = self
+            .memory
+            .get_mut()
+            .of_mut(table)
+            .map
+            .put(key.as_ref(), Some(&self.encoded));
+        self.note(RowHandle(table, place));
+    }
+
+    pub(crate) fn put_bytes(
+        &mut self,
+        table: Table,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) {
+        self.write(table, key.as_ref(), Some(value.as_ref()));
+    }
+
+    /// Writes a row if it changed. A missing row reads as all defaults.
+    pub(crate) fn update(&mut self, found: RowHandle, row: &impl Message) {
+        self.encoded.clear();
+        row.encode_raw(&mut self.encoded);
+        let rows = &mut self.memory.get_mut().of_mut(found.0).map;
+        if rows.value(found.1).unwrap_or_default() != self.encoded {
+            rows.set(found.1, Some(&self.encoded));
+            self.note(found);
+        }
+    }
+
+    /// Removes a row. That is part of the state digest where that covers the table.
+    pub(crate) fn remove(&mut self, table: Table, key: impl AsRef<[u8]>) {
+        self.write(table, key.as_ref(), None);
+    }
+
+    fn write(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) {
+        let place = self.memory.get_mut().of_mut(table).map.put(key, value);
+        self.note(RowHandle(table, place));
+    }
+
+    fn note(&mut self, found: RowHandle) {
+        let RowHandle(table, place) = found;
+        let rows = self.memory.get_mut().of_mut(table);
+        rows.note_written(place);
+        if table == Table::Members {
+            self.members.insert(rows.map.key(place).to_vec());
+        }
+        if table.is_digested() {
+            self.of_entry.push(found);
+        }
+    }
+
+    /// Writes a row that the entries alone determine, once, and that no apply looks up before it is
+    /// committed.
+    pub(crate) fn add(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        debug_assert!(!table.is_digested(), "what is digested belongs to an entry");
+        let rows = self.memory.get_mut().of_mut(table);
+        let place = rows.map.push(key.as_ref(), Some(value.as_ref()));
+        rows.note_written(place);
+    }
+
+    /// Returns the digest of a name, from the cache if it was used recently.
+    pub(crate) fn member(&self, name: &str) -> Member {
+        self.memory.borrow_mut().names.member(name)
+    }
+
+    /// Adds the entry's sorted write set to `written`, as the state digest covers it, and starts
+    /// the next entry's.
+    pub(crate) fn end_entry(&mut self, written: &mut Vec<u8>) {
+        let memory = &**self.memory.get_mut();
+        let key = |RowHandle(table, place): &RowHandle| memory.of(*table).map.key(*place);
+        self.of_entry.sort_unstable_by(|one, other| {
+            one.0.cmp(&other.0).then_with(|| key(one).cmp(key(other)))
+        });
+        self.of_entry.dedup();
+        for found in self.of_entry.drain(..) {
+            let value = memory.of(found.0).map.value(found.1);
+            written.push(found.0 as u8);
+            push(written, key(&found));
+            written.push(value.is_some().into());
+            value.iter().for_each(|value| push(written, value));
+        }
+    }
+
+    /// Ends the apply. Its [writes](RowCache::written) must be committed before the next one.
+    pub(crate) fn finish(self) {
+        debug_assert!(
+            self.of_entry.is_empty(),
+            "every digested write belongs to an entry"
+        );
+        self.memory.into_inner().finish();
+    }
+}
+
+#[inline]
+fn push(written: &mut Vec<u8>, bytes: &[u8]) {
+    written.extend_from_slice(&(bytes.len() as u64).to_be_bytes());
+    written.extend_from_slice(bytes);
+}

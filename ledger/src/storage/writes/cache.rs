@@ -1,0 +1,153 @@
+//! The cache that persists between applies: the last apply's writes, frequently read rows, and name
+//! digests.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use foldhash::HashMap;
+
+use crate::crypto::hash::Member;
+use crate::storage::row_map::{RowId, RowMap};
+use crate::storage::store::{ChangeRef, Table};
+
+/// Bytes of rows cached between applies; past this they are evicted.
+const CACHE_BYTES_MAX: usize = 48 << 20;
+/// Approximate memory use of a decoded row: a fixed overhead, and a factor per encoded byte.
+const DECODED_BYTES: (usize, usize) = (384, 4);
+
+/// Maximum cached name digests; past this the cache is cleared.
+const NAMES_MAX: usize = 8_192;
+/// Longer names are not cached.
+const NAME_BYTES_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct RowCache {
+    /// By the number of the table; none before the first apply.
+    tables: Vec<Rows>,
+    pub(super) names: NameDigestCache,
+    /// An apply started and did not finish, so the cache may differ from the store.
+    is_open: bool,
+}
+
+/// The cached rows of one table, including uncommitted writes.
+#[derive(Debug, Default)]
+pub(super) struct Rows {
+    pub(super) map: RowMap,
+    /// The rows that this apply wrote; may have duplicates until it finishes.
+    written: Vec<RowId>,
+    decoded: HashMap<RowId, Arc<dyn Any + Send + Sync>>,
+    decoded_bytes: usize,
+}
+
+#[allow(
+    clippy::indexing_slicing,
+    reason = "an apply begins with one place for each table"
+)]
+impl RowCache {
+    #[inline]
+    pub(super) fn of(&self, table: Table) -> &Rows {
+        &self.tables[table as usize]
+    }
+
+    #[inline]
+    pub(super) fn of_mut(&mut self, table: Table) -> &mut Rows {
+        &mut self.tables[table as usize]
+    }
+
+    /// Clears the last apply's write list, and bounds the cache.
+    pub(super) fn begin(&mut self) {
+        let held = Table::ALL
+            .into_iter()
+            .zip(&self.tables)
+            .filter(|(table, _)| table.is_cached());
+        if self.is_open
+            || held
+                .map(|(_, rows)| rows.map.bytes() + rows.decoded_bytes)
+                .sum::<usize>()
+                > CACHE_BYTES_MAX
+        {
+            self.tables.clear();
+        }
+        self.tables.resize_with(Table::ALL.len(), Rows::default);
+        for (table, rows) in Table::ALL
+            .into_iter()
+            .zip(&mut self.tables)
+            .filter(|(_, rows)| !rows.map.is_empty())
+        {
+            rows.written.clear();
+            if !table.is_cached() {
+                rows.map.clear();
+            }
+        }
+        self.is_open = true;
+    }
+
+    pub(super) fn finish(&mut self) {
+        for Rows { map, written, .. } in
+            self.tables.iter_mut().filter(|rows| rows.written.len() > 1)
+        {
+            written.sort_unstable();
+            written.dedup();
+            // In key order, a store's memtable inserts each row next to the previous one. This sort
+            // exploits the runs in which most keys arrive.
+            written.sort_by_key(|place| map.key(*place));
+        }
+        self.is_open = false;
+    }
+
+    /// Returns what the last apply wrote.
+    pub(crate) fn written(&self) -> impl Iterator<Item = ChangeRef<'_>> + Clone {
+        let tables = Table::ALL.into_iter().zip(&self.tables);
+        tables.flat_map(|(table, rows)| rows.written().map(move |(key, value)| (table, key, value)))
+    }
+}
+
+impl Rows {
+    pub(super) fn written(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
+        self.written
+            .iter()
+            .map(|place| (self.map.key(*place), self.map.value(*place)))
+    }
+
+    #[inline]
+    pub(super) fn note_written(&mut self, row_id: RowId) {
+        if self.written.last() != Some(&row_id) {
+            self.written.push(row_id);
+        }
+        if !self.decoded.is_empty() {
+            self.decoded.remove(&row_id);
+        }
+    }
+
+    #[inline]
+    pub(super) fn decoded<T: Any + Send + Sync>(&self, row_id: RowId) -> Option<Arc<T>> {
+        Arc::clone(self.decoded.get(&row_id)?).downcast().ok()
+    }
+
+    pub(super) fn keep_decoded<T: Any + Send + Sync>(&mut self, row_id: RowId, row: Arc<T>) {
+        self.decoded_bytes +=
+            DECODED_BYTES.0 + DECODED_BYTES.1 * self.map.value(row_id).map_or(0, <[u8]>::len);
+        self.decoded.insert(row_id, row);
+    }
+}
+
+/// Caches the digests of recent names. The same few tools, resources and servers recur, and a
+/// lookup costs a tenth of a digest.
+#[derive(Debug, Default)]
+pub(super) struct NameDigestCache(HashMap<Box<str>, Member>);
+
+impl NameDigestCache {
+    pub(super) fn member(&mut self, name: &str) -> Member {
+        if let Some(known) = self.0.get(name) {
+            return *known;
+        }
+        let member = Member::of(name);
+        if name.len() <= NAME_BYTES_MAX {
+            if self.0.len() >= NAMES_MAX {
+                self.0.clear();
+            }
+            self.0.insert(name.into(), member);
+        }
+        member
+    }
+}

@@ -1,0 +1,115 @@
+//! What each apply version adds.
+//!
+//! An apply version fixes how the ledger judges and writes entries, so that old entries replay byte
+//! for byte. Code whose behaviour depends on it names a feature of this table, and never a number.
+//! Only a new command declares its version in its own row, and a new field in its protobuf comment.
+
+/// Declares [`Feature`] from a table of versions and what each adds.
+macro_rules! features {
+    ($($version:literal => { $($(#[$doc:meta])+ $name:ident,)* })*) => {
+        /// A behaviour that a log has from some apply version on.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $($($(#[$doc])+ $name,)*)*
+        }
+
+        impl Feature {
+            /// Returns the first apply version that has the feature.
+            #[must_use]
+            pub const fn version(self) -> u32 {
+                match self {
+                    $($(Self::$name => $version,)*)*
+                }
+            }
+        }
+    };
+}
+
+features! {
+    2 => {
+        /// An approval request lapses after a time, and a call that ended earlier than that opens
+        /// none.
+        ApprovalTimeout,
+        /// An approved access enters the agent's baseline, even if it is self-reported.
+        ApprovedAccessIsKnown,
+        /// Only an operator with a subject can grant an approval, which rules out self-approval.
+        ApproverSubject,
+        /// A call that a hook, a proxy and telemetry all report counts once.
+        CallDeduplication,
+        /// Containing a session covers its credentials only if the command or the rule says so.
+        ContainmentWithIdentities,
+        /// A log can end, and another can continue it.
+        LogSuccession,
+        /// Changes of the cluster's members are recorded.
+        MembershipAudit,
+        /// Outlets can be told of approval requests and findings.
+        Notices,
+        /// A stream that was paused or disabled is told again what is contained.
+        OutletResync,
+        /// Reads of entries, sessions and archives are recorded.
+        ReadAudit,
+        /// A rejection names the field that was wrong, and the event's session.
+        RejectionDetails,
+        /// The ledger remembers which sessions have shown an identity.
+        SessionsByIdentity,
+        /// A Shared Signals stream is told when it is enabled again, and can be verified without a
+        /// state.
+        SharedSignalsStreams,
+        /// The ledger remembers who issued each token, so that a containment can name the issuer.
+        TokenIssuers,
+    }
+    3 => {
+        /// An approval can cover the later calls of its session that use the same resources.
+        ApprovalScopes,
+        /// A session remembers when its calls were denied.
+        DenialMemory,
+        /// Facts say what a session has accessed outside development.
+        DevelopmentFacts,
+        /// Every entry names its tenant and is indexed by its kinds, which makes a tenant's record
+        /// provable.
+        EntryKinds,
+        /// A command that exited with an error code has run.
+        ExitCodes,
+        /// An imported event can be marked as history.
+        HistoryImports,
+        /// A collector reports the acknowledged events that an earlier log lost.
+        LossReports,
+        /// Erasures and holds also cover the payloads that a person owns.
+        OwnerErasure,
+        /// Operators can sign with passkeys.
+        Passkeys,
+        /// A read or a search of many payloads is recorded as one access.
+        PayloadBatchAudit,
+        /// An intent says where its targets came from.
+        Provenance,
+        /// A purpose can limit amounts.
+        PurposeAmounts,
+        /// A later report of a call is compared more closely with the first, and can still be
+        /// stopped.
+        RepeatedCallChecks,
+        /// An activation holds larger rule sets and tool maps, and events name the maps that read
+        /// them.
+        RuleBundles,
+        /// Containing a credential covers the sessions that only reported it themselves.
+        SelfReportedCredentials,
+        /// A self-reported tool definition cannot replace the one that other sessions are compared
+        /// with.
+        SelfReportedTools,
+        /// A session's purpose and credential apply to its later events and to its descendants.
+        SessionContext,
+        /// Payload retention can be shorter than the floor of earlier versions.
+        ShortRetention,
+        /// A decided approval request stays listed when its action is requested again.
+        SupersededApprovals,
+        /// A result that could not be read counts as untrusted text.
+        UnreadResults,
+    }
+}
+
+impl Feature {
+    /// Returns whether a log under this apply version has the feature.
+    #[must_use]
+    pub const fn is_in(self, apply_version: u32) -> bool {
+        apply_version >= self.version()
+    }
+}
