@@ -98,15 +98,17 @@ impl Ledger {
         group: &PreparedGroup,
     ) -> Result<ApplyOutput, StoreFault> {
         let outcomes = self.apply_in_place(store, group)?;
-        let checkpoint = group
-            .items
-            .iter()
-            .zip(&outcomes)
-            .rev()
-            .find_map(|of| match of {
-                (PreparedItem::Checkpoint(note), Outcome::Published) => Some(note.to_vec()),
-                _ => None,
-            });
+        let checkpoint =
+            group
+                .items
+                .iter()
+                .zip(&outcomes)
+                .rev()
+                .find_map(|applied| match applied {
+                    (PreparedItem::Checkpoint(note), Outcome::Published) => Some(note.to_vec()),
+                    _ => None,
+                });
+
         Ok(ApplyOutput {
             changes: self.written().collect(),
             outcomes,
@@ -139,11 +141,13 @@ impl Ledger {
         let mut writes = WriteSet::new(store, memory);
         let mut outcomes = Vec::with_capacity(group.items.len());
         self.sessions.trim();
+
         for item in &group.items {
             let outcome = self.apply_item(&mut writes, group.proposed, item)?;
             outcomes.push(outcome);
             self.complete_many(&mut writes);
         }
+
         self.log.complete(&mut writes, &mut self.sessions);
         self.sessions.save(&mut writes);
         self.log.save(&mut writes);
@@ -176,12 +180,16 @@ impl Ledger {
         if let PreparedItem::Genesis(genesis) = item {
             return self.begin(writes, proposed, genesis);
         }
+
         if self.log.size() == TreeSize(0) {
             return Err(Refusal::NotBegun.into());
         }
+
+        // Time advances even if the item is refused below.
         self.log.advance(proposed);
         versions::check(item, self.log.version)?;
         ending::check_open(&self.log, item)?;
+
         match item {
             PreparedItem::Batch(batch) => batch::apply(self, writes, batch).map(Outcome::Appended),
             PreparedItem::OpenLane(open) => {
@@ -191,8 +199,8 @@ impl Ledger {
                 commands::apply(self, writes, command).map(Outcome::Commanded)
             }
             PreparedItem::Checkpoint(note) => self.publish(writes, note),
-            PreparedItem::Commitment(said) => {
-                commitment::commit(self, writes, said).map(Outcome::Committed)
+            PreparedItem::Commitment(prepared) => {
+                commitment::commit(self, writes, prepared).map(Outcome::Committed)
             }
             PreparedItem::Access(access) => {
                 access::record(self, writes, access).map(Outcome::Recorded)
@@ -221,10 +229,12 @@ impl Ledger {
             .into());
         }
         genesis::check_genesis(genesis)?;
+
         self.log.advance(proposed);
         self.log.origin.clone_from(&genesis.origin);
         self.log.version = genesis.apply_version;
         genesis::write(writes, genesis);
+
         self.log.append(
             writes,
             EntryDraft::of(v1::entry_core::Body::Genesis(genesis.clone())),
@@ -245,12 +255,14 @@ impl Ledger {
         let Some(parsed) = parsed else {
             return Err(Refusal::Malformed("checkpoint").into());
         };
+
         if self.log.has_ended() && note.len() > LAST_CHECKPOINT_BYTES_MAX {
             return Err(Refusal::Malformed(
                 "the last checkpoint does not fit into the next genesis",
             )
             .into());
         }
+
         let stored = writes.bytes(Table::Checkpoint, key::SINGLE)?;
         let published =
             stored
@@ -263,6 +275,7 @@ impl Ledger {
         if parsed.size <= published {
             return Err(Refusal::CheckpointNotNewer { published }.into());
         }
+
         let nodes = registry::cosigners_now(writes)?;
         let cosigned = nodes
             .iter()
@@ -275,6 +288,7 @@ impl Ledger {
             }
             .into());
         }
+
         writes.put_bytes(Table::Checkpoint, key::SINGLE, note);
         Ok(Outcome::Published)
     }

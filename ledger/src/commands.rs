@@ -46,7 +46,7 @@ use crate::storage::store::{Store, Table};
 use crate::storage::writes::WriteSet;
 
 fn spec_of(action: &Action) -> CommandSpec<'_> {
-    with_command!(action, it => it.spec())
+    with_command!(action, request => request.spec())
 }
 
 /// Returns the tenant that a command belongs to.
@@ -68,37 +68,47 @@ pub(crate) fn apply<S: Store>(
 ) -> Result<EntryIndex, ApplyError> {
     let spec = spec_of(&command.action);
     versions::check_command(&command.action, spec.version, ledger.log.version)?;
+
     let signed = &command.signed;
     let is_by_passkey = signed.is_signed_by_passkeys_only();
     if is_by_passkey {
         versions::check_in_force(Feature::Passkeys.version(), ledger.log.version)?;
     }
+
     if let Some(at) = nonces::used_by(writes, signed)? {
         let deferred = erasure::deferred_by(ledger, writes, &command.action, at)?;
         return Err(deferred.unwrap_or(Refusal::CommandReplayed { at }).into());
     }
-    let (index, now) = (ledger.log.next(), ledger.log.now());
+
+    let index = ledger.log.next();
+    let now = ledger.log.now();
     check_expiry(now, signed.expires_unix_ns)?;
     if is_by_passkey {
         passkeys::check_expiry(now, signed.expires_unix_ns)?;
     }
+
     let signers = check_authority(writes, command, spec.authority)?;
-    let given = CommandContext {
+    let context = CommandContext {
         command,
         signers,
         index,
         now,
     };
+
     // Looked up first, because the command may remove what it refers to.
-    let tenant_id = match Referent::of(&command.action)
-        .filter(|_| Feature::EntryKinds.is_in(ledger.log.version))
-    {
-        Some(referent) => owner::tenant_of_referent(writes, referent)?,
-        None => None,
+    let tenant_id = match Referent::of(&command.action) {
+        Some(referent) if Feature::EntryKinds.is_in(ledger.log.version) => {
+            owner::tenant_of_referent(writes, referent)?
+        }
+        _ => None,
     };
-    with_command!(&command.action, it => it.carry_out(ledger, writes, &given))?;
+
+    with_command!(&command.action, request => request.carry_out(ledger, writes, &context))?;
     nonces::remember(writes, signed, index, now)?;
-    if let Some(tenant) = passkeys::passkey_tenant(&command.action).filter(|_| is_by_passkey) {
+
+    if let Some(tenant) = passkeys::passkey_tenant(&command.action)
+        && is_by_passkey
+    {
         // A console could hide what it had signed, so the nodes announce it.
         let signal = v1::Signal {
             kind: v1::SignalKind::PasskeyCommand.into(),
@@ -106,14 +116,16 @@ pub(crate) fn apply<S: Store>(
         };
         outbox::put_for_all_webhooks(ledger, writes, tenant, &signal)?;
     }
+
     if matches!(spec.changed, spec::SignerChange::Nodes) {
         registry::keep_checkpoint(writes, index)?;
     }
     if let Some(subject) = spec.changed.subject() {
         writes.put_bytes(Table::Commands, key::command(&subject, index), Vec::new());
     }
+
     let session = match &command.action {
-        Action::SealSession(it) => sealing::in_session(&mut ledger.sessions, writes, it)?,
+        Action::SealSession(request) => sealing::in_session(&mut ledger.sessions, writes, request)?,
         _ => None,
     };
     Ok(ledger.log.append(
@@ -149,13 +161,14 @@ pub(crate) fn reapply_lost<S: Store>(
         )
         .into());
     }
-    let given = CommandContext {
+
+    let context = CommandContext {
         command,
         signers: check_signers(writes, command)?,
         index: ledger.log.next(),
         now: ledger.log.now(),
     };
-    with_command!(&command.action, it => it.carry_out(ledger, writes, &given))
+    with_command!(&command.action, request => request.carry_out(ledger, writes, &context))
 }
 
 fn check_expiry(now: UnixNanos, expires: u64) -> Result<(), Refusal> {
@@ -175,26 +188,29 @@ fn check_authority<S: Store>(
     needed: SignerRequirement,
 ) -> Result<usize, ApplyError> {
     let mut signers = std::collections::BTreeSet::new();
-    for one in &command.signed.signatures {
-        signers.insert(&one.operator_id);
-        if let Some(assertion) = one.assertion() {
-            passkeys::check_signer(writes, command, one, assertion)?;
+    for signature in &command.signed.signatures {
+        signers.insert(&signature.operator_id);
+        if let Some(assertion) = signature.assertion() {
+            passkeys::check_signer(writes, command, signature, assertion)?;
             continue;
         }
-        let row = writes.read::<OperatorRow>(Table::Operators, &key::text(&one.operator_id))?;
+
+        let row =
+            writes.read::<OperatorRow>(Table::Operators, &key::text(&signature.operator_id))?;
         let key = row
             .filter(|row| row.revoked_at.is_none())
             .and_then(|row| row.key);
-        let Some(key) = key.filter(|key| key.public_key == one.public_key) else {
-            return Err(Refusal::UnknownOperator(one.operator_id.clone()).into());
+        let Some(key) = key.filter(|key| key.public_key == signature.public_key) else {
+            return Err(Refusal::UnknownOperator(signature.operator_id.clone()).into());
         };
         if !key.roles.contains(&needed.role.into()) {
             return Err(Refusal::OperatorLacksRole {
-                operator: one.operator_id.clone(),
+                operator: signature.operator_id.clone(),
             }
             .into());
         }
     }
+
     if signers.len() < needed.signers {
         Err(Refusal::SecondOperatorNeeded.into())
     } else {

@@ -67,16 +67,11 @@ pub fn is_receipt_of(
     store: &impl Store,
     response: &v1::AppendResponse,
 ) -> Result<bool, StoreFault> {
-    let (first, compared) = (
-        EntryIndex(response.first_index),
-        response.events.len().clamp(1, COMPARED_MAX),
-    );
-    let entries = entries(
-        store,
-        first,
-        EntryIndex(first.0.saturating_add(compared as u64)),
-        compared,
-    )?;
+    let first = EntryIndex(response.first_index);
+    let compared = response.events.len().clamp(1, COMPARED_MAX);
+    let end = EntryIndex(first.0.saturating_add(compared as u64));
+    let entries = entries(store, first, end, compared)?;
+
     let is_there =
         entries.len() == compared && entries.first().is_some_and(|entry| is_of(entry, response));
     Ok(is_there
@@ -89,9 +84,9 @@ pub fn is_receipt_of(
 
 fn is_of(entry: &[u8], response: &v1::AppendResponse) -> bool {
     let at = match parse(entry).and_then(|(_, core)| core.body) {
-        Some(Body::Event(it)) => it.at,
-        Some(Body::Rejection(it)) => it.at,
-        Some(Body::LaneClosed(it)) => it.at,
+        Some(Body::Event(event)) => event.at,
+        Some(Body::Rejection(rejection)) => rejection.at,
+        Some(Body::LaneClosed(closed)) => closed.at,
         _ => None,
     };
     at.is_some_and(|at| (at.epoch, at.sequence) == (response.epoch, response.sequence))

@@ -122,11 +122,11 @@ impl PreparedGroup {
     pub fn is_for(&self, origin: &str) -> bool {
         let log = logs::number(origin);
         self.items.iter().all(|item| match item {
-            PreparedItem::Batch(it) => it.log == log,
-            PreparedItem::OpenLane(it) => it.log == log,
-            PreparedItem::Delivery(it) => it.log == log,
-            PreparedItem::Access(it) => it.log == log,
-            PreparedItem::Command(it) => it.signed.origin == origin,
+            PreparedItem::Batch(prepared) => prepared.log == log,
+            PreparedItem::OpenLane(prepared) => prepared.log == log,
+            PreparedItem::Delivery(prepared) => prepared.log == log,
+            PreparedItem::Access(prepared) => prepared.log == log,
+            PreparedItem::Command(prepared) => prepared.signed.origin == origin,
             PreparedItem::Refused(Refusal::Forged { origin: checked }) => checked == origin,
             PreparedItem::Genesis(_)
             | PreparedItem::Checkpoint(_)
@@ -164,11 +164,13 @@ fn check_together(items: Vec<peer::Item>, origin: &str) -> Vec<PreparedItem> {
         .into_iter()
         .map(|item| ParsedItem::new(item, origin))
         .collect();
+
     let claims = parsed.iter().filter_map(|parsed| match parsed {
         ParsedItem::Signed(batch) => Some(batch.claim()),
         ParsedItem::Done(_) => None,
     });
     let together = signed::check_together(&claims.collect::<Vec<_>>());
+
     let item = |parsed| match (parsed, together) {
         (ParsedItem::Done(item), _) => item,
         (ParsedItem::Signed(batch), SignatureCheck::Authentic) => {
@@ -204,6 +206,7 @@ impl SignedBatch {
         let size = batch.events.iter().map(Bytes::len).sum::<usize>();
         limit("events in the batch", batch.events.len(), BATCH_EVENTS_MAX)?;
         limit("bytes of events in the batch", size, BATCH_BYTES_MAX)?;
+
         let leaves = ContentHash::leaves(&batch.events);
         let events: Vec<_> = batch
             .events
@@ -211,6 +214,7 @@ impl SignedBatch {
             .zip(leaves)
             .map(|(exact, leaf)| PreparedEvent::of(exact, leaf))
             .collect();
+
         let event_count =
             u32::try_from(events.len()).map_err(|_| Refusal::Malformed("event count"))?;
         let statement = v1::BatchStatement {
@@ -238,11 +242,11 @@ impl SignedBatch {
     }
 
     fn claim(&self) -> signed::Claim<'_> {
-        let of = &self.batch.statement;
+        let statement = &self.batch.statement;
         signed::Claim {
-            public_key: &of.public_key,
+            public_key: &statement.public_key,
             message: &self.message,
-            signature: &of.signature,
+            signature: &statement.signature,
         }
     }
 
@@ -280,14 +284,14 @@ impl PreparedItem {
             }
             Some(Item::Genesis(genesis)) => Self::Genesis(Box::new(genesis)),
             Some(Item::Checkpoint(note)) => Self::Checkpoint(note.into()),
-            Some(Item::Delivery(it)) => {
-                PreparedDelivery::new(it, origin).map_or_else(Self::Refused, Self::Delivery)
+            Some(Item::Delivery(delivery)) => {
+                PreparedDelivery::new(delivery, origin).map_or_else(Self::Refused, Self::Delivery)
             }
-            Some(Item::Commitment(it)) => {
-                PreparedCommitment::new(it).map_or_else(Self::Refused, Self::Commitment)
+            Some(Item::Commitment(commitment)) => {
+                PreparedCommitment::new(commitment).map_or_else(Self::Refused, Self::Commitment)
             }
-            Some(Item::Access(it)) => {
-                PreparedAccess::new(it, origin).map_or_else(Self::Refused, Self::Access)
+            Some(Item::Access(access)) => {
+                PreparedAccess::new(access, origin).map_or_else(Self::Refused, Self::Access)
             }
             None => Self::Refused(Refusal::Malformed("empty item")),
         }
@@ -341,18 +345,18 @@ impl PreparedBatch {
     }
 
     fn signed_bytes(&self, origin: &str) -> Result<Vec<u8>, Refusal> {
-        let of = &self.statement;
+        let statement = &self.statement;
         Ok(signed::batch(
             origin,
             &signed::StatementFields {
-                public_key: &of.public_key,
-                collector_id: &of.collector_id,
-                lane: of.lane,
-                epoch: of.epoch,
-                sequence: of.sequence,
-                previous: &of.previous,
-                event_count: of.event_count,
-                events_root: Hash::from_slice(&of.events_root)
+                public_key: &statement.public_key,
+                collector_id: &statement.collector_id,
+                lane: statement.lane,
+                epoch: statement.epoch,
+                sequence: statement.sequence,
+                previous: &statement.previous,
+                event_count: statement.event_count,
+                events_root: Hash::from_slice(&statement.events_root)
                     .ok_or(Refusal::Malformed("events_root is not 32 bytes"))?,
             },
         ))
@@ -400,6 +404,7 @@ impl PreparedOpenLane {
         if request.nonce.len() != 16 {
             return Err(Refusal::Malformed("nonce is not 16 bytes"));
         }
+
         match signed::check(
             &request.public_key,
             &signed::open_lane(origin, &request),
@@ -430,6 +435,7 @@ impl PreparedCommand {
             COMMAND_BYTES_MAX,
         )?;
         limit("signatures of the command", signed.signatures.len(), 8)?;
+
         if signed.origin != origin {
             return Err(Refusal::Forged {
                 origin: origin.to_owned(),
@@ -438,6 +444,7 @@ impl PreparedCommand {
         if signed.nonce.len() != 16 {
             return Err(Refusal::Malformed("nonce is not 16 bytes"));
         }
+
         let command =
             v1::Command::decode(&signed.command[..]).map_err(|_| Refusal::Malformed("command"))?;
         if command.encode_to_vec() != signed.command {
@@ -448,12 +455,14 @@ impl PreparedCommand {
         let action = command
             .action
             .ok_or(Refusal::Malformed("the command names no action"))?;
+
         // Nothing covers an assertion beside a key, and nodes that do not know the field drop it.
         signed
             .signatures
             .iter_mut()
-            .filter(|one| one.assertion().is_none())
-            .for_each(|one| one.passkey = None);
+            .filter(|signature| signature.assertion().is_none())
+            .for_each(|signature| signature.passkey = None);
+
         check_signatures(&signed, origin)?;
         Ok(Self { signed, action })
     }
@@ -474,7 +483,7 @@ impl PreparedDelivery {
             && delivery
                 .jti
                 .bytes()
-                .all(|it| it.is_ascii_digit() || (b'a'..=b'f').contains(&it));
+                .all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
         if !crate::model::event::is_outlet_name(&delivery.outlet_id)
             || !is_id
             || !is_code(&delivery.error)
@@ -483,9 +492,11 @@ impl PreparedDelivery {
                 "the delivery names no outlet or no message, or its error is no code",
             ));
         }
+
         if delivery.result() == v1::DeliveryResult::Unspecified {
             return Err(Refusal::Malformed("the delivery has no result"));
         }
+
         match signed::check(
             &delivery.public_key,
             &signed::outlet_delivery(origin, &delivery),
@@ -538,6 +549,7 @@ impl PreparedAccess {
             access.question.len(),
             ACCESS_QUESTION_BYTES_MAX,
         )?;
+
         if !crate::model::event::is_identifier(&access.reader)
             || access.purpose.chars().any(char::is_control)
         {
@@ -545,6 +557,7 @@ impl PreparedAccess {
                 "the access names no reader, or its purpose has control characters",
             ));
         }
+
         let is_question = match access.kind() {
             v1::AccessKind::Lineage | v1::AccessKind::EvidenceExport => {
                 is_canonical_question(&access.question)
@@ -573,6 +586,7 @@ impl PreparedAccess {
                 "the access has no kind, or its question is not what that kind asks",
             ));
         }
+
         match signed::check(
             &access.public_key,
             &signed::access(origin, &access),
@@ -601,9 +615,9 @@ fn is_canonical_question(bytes: &[u8]) -> bool {
 
 fn check_signatures(signed_command: &v1::SignedCommand, origin: &str) -> Result<(), Refusal> {
     let message = signed::command(signed_command);
-    for one in &signed_command.signatures {
-        signer_id(&one.operator_id)?;
-        if let Some(assertion) = one.assertion() {
+    for signer in &signed_command.signatures {
+        signer_id(&signer.operator_id)?;
+        if let Some(assertion) = signer.assertion() {
             limit(
                 "signatures of a command that a passkey signs",
                 signed_command.signatures.len(),
@@ -619,13 +633,15 @@ fn check_signatures(signed_command: &v1::SignedCommand, origin: &str) -> Result<
                 assertion.client_data_json.len(),
                 CLIENT_DATA_BYTES_MAX,
             )?;
-        } else if signed::check(&one.public_key, &message, &one.signature) == SignatureCheck::Forged
+        } else if signed::check(&signer.public_key, &message, &signer.signature)
+            == SignatureCheck::Forged
         {
             return Err(Refusal::Forged {
                 origin: origin.to_owned(),
             });
         }
     }
+
     if signed_command.signatures.is_empty() {
         return Err(Refusal::Malformed("the command is not signed"));
     }

@@ -195,6 +195,7 @@ fn decompressed(bytes: &[u8; 32]) -> Option<VerifyingKey> {
         if let Some(key) = keys.get(bytes) {
             return Some(*key);
         }
+
         let key = VerifyingKey::from_bytes(bytes)
             .ok()
             .filter(|key| !key.is_weak())?;
@@ -234,10 +235,12 @@ pub fn check_together(claims: &[Claim<'_>]) -> SignatureCheck {
     if claims.len() < TOGETHER_MIN {
         return SignatureCheck::Forged;
     }
+
     let parsed = claims.iter().map(Claim::parse);
     let Some((keys, signatures)) = parsed.collect::<Option<(Vec<_>, Vec<_>)>>() else {
         return SignatureCheck::Forged;
     };
+
     let messages: Vec<&[u8]> = claims.iter().map(|claim| claim.message).collect();
     if combined::holds(&messages, &signatures, &keys) {
         SignatureCheck::Authentic

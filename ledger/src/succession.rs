@@ -60,8 +60,8 @@ pub enum SuccessionError {
 }
 
 impl From<ApplyError> for SuccessionError {
-    fn from(halt: ApplyError) -> Self {
-        match halt {
+    fn from(error: ApplyError) -> Self {
+        match error {
             ApplyError::Refused(refusal) => refusal.into(),
             ApplyError::Store(fault) => fault.into(),
         }
@@ -106,16 +106,14 @@ impl Ledger {
     ) -> Result<Changes, SuccessionError> {
         let order = PreparedCommand::new(ending.order.clone(), &self.log.origin)?;
         let end = self.check_order(store, &order, &ending.checkpoint)?;
-        let (size, last) = (
-            self.log.size(),
-            EntryIndex(self.log.size().0.saturating_sub(1)),
-        );
-        let misdated = self
-            .log
-            .end
-            .as_ref()
-            .filter(|_| end.loss.is_none())
-            .and_then(|closing| closing.misdated);
+
+        let size = self.log.size();
+        let last = EntryIndex(size.0.saturating_sub(1));
+        let misdated = match &self.log.end {
+            Some(closing) if end.loss.is_none() => closing.misdated,
+            _ => None,
+        };
+
         let inheritance = Inheritance::of(store, tally)?;
         let predecessor = v1::Predecessor {
             origin: self.log.origin.clone(),
@@ -130,19 +128,23 @@ impl Ledger {
             order: Some(order.signed.clone()),
             misdated,
         };
+
         let mut memory = RowCache::default();
         let mut writes = WriteSet::new(store, &mut memory);
         ending::check_successor(&self.log, &writes, end)?;
-        // Not the time of the head: refusals advance that, and a replay does not see them.
-        let now = listing::committed(store, last)?.ok_or_else(|| damaged(last))?;
-        let now = now.max(UnixNanos(
-            end.loss.as_ref().map_or(0, |loss| loss.at_unix_ns),
-        ));
-        self.log.succeed(
-            &end.successor_origin,
-            misdated.map_or(now, |stretch| UnixNanos(stretch.until_unix_ns)),
-        );
-        (self.sessions, self.memory) = (SessionCache::of_log(size.log() + 1), RowCache::default());
+
+        // Start from the last entry's time, not the head's: refusals advance the head's time, and a
+        // replay does not see them.
+        let last_committed = listing::committed(store, last)?.ok_or_else(|| damaged(last))?;
+        let lost_at = UnixNanos(end.loss.as_ref().map_or(0, |loss| loss.at_unix_ns));
+        let now = misdated.map_or(last_committed.max(lost_at), |stretch| {
+            UnixNanos(stretch.until_unix_ns)
+        });
+
+        self.log.succeed(&end.successor_origin, now);
+        self.sessions = SessionCache::of_log(size.log() + 1);
+        self.memory = RowCache::default();
+
         if let Some(loss) = &end.loss {
             self.recover(&mut writes, &order, loss)?;
         }
@@ -151,6 +153,7 @@ impl Ledger {
             time_repair::redate_rows(&mut writes, stretch)?;
         }
         self.begin_successor(&mut writes, end, predecessor)?;
+
         writes.finish();
         let mut changes: Changes = memory.written().collect();
         changes.rows.extend(inheritance.into_picked());
@@ -172,6 +175,7 @@ impl Ledger {
             )
             .into());
         }
+
         let ends_here = match &end.loss {
             None => self.planned_order(store)?.as_ref() == Some(&order.signed),
             Some(loss) => loss.size == self.log.size().0 && loss.root == self.log.root().0,
@@ -191,6 +195,8 @@ impl Ledger {
         order: &PreparedCommand,
         loss: &v1::Loss,
     ) -> Result<(), ApplyError> {
+        // Lost changes of operators come first, so that the order's signers are checked against
+        // them.
         for later in &loss.later_commands {
             commands::reapply_lost(
                 self,
@@ -198,6 +204,7 @@ impl Ledger {
                 &PreparedCommand::new(later.clone(), &order.signed.origin)?,
             )?;
         }
+
         commands::check_signers(writes, order)?;
         self.log.version = self.log.version.max(Feature::LogSuccession.version());
         self.log.unconfirmed |= loss.from_backup;
@@ -220,10 +227,9 @@ impl Ledger {
             predecessor: Some(Box::new(predecessor)),
             ..ending::signers(writes)?
         };
-        let (actual, limit) = (
-            (genesis.encoded_len() + FRAME_BYTES) as u64,
-            ENTRY_BYTES_MAX as u64,
-        );
+
+        let actual = (genesis.encoded_len() + FRAME_BYTES) as u64;
+        let limit = ENTRY_BYTES_MAX as u64;
         if actual > limit {
             return Err(Refusal::TooLarge {
                 what: "bytes of the genesis",
@@ -234,11 +240,12 @@ impl Ledger {
         }
         self.log
             .append(writes, EntryDraft::of(Body::Genesis(genesis)));
+
         let collectors = listing::collectors(writes.store(), "", usize::MAX)?;
         for collector in collectors
             .into_iter()
-            .filter(|it| it.revoked_at_index == 0)
-            .filter_map(|it| it.registration)
+            .filter(|collector| collector.revoked_at_index == 0)
+            .filter_map(|collector| collector.registration)
         {
             let subject = format!("collector/{}", collector.collector_id);
             writes.put_bytes(
@@ -249,6 +256,7 @@ impl Ledger {
             self.log
                 .append(writes, EntryDraft::of(Body::InheritedCollector(collector)));
         }
+
         for passkey in passkeys::all(writes)? {
             let subject = format!("passkeys/{}", passkey.operator_id);
             writes.put_bytes(
@@ -259,6 +267,7 @@ impl Ledger {
             self.log
                 .append(writes, EntryDraft::of(Body::InheritedPasskey(passkey)));
         }
+
         self.log.complete(writes, &mut self.sessions);
         self.log.save(writes);
         Ok(())
@@ -278,14 +287,16 @@ pub fn close_log(
 ) -> Result<Hash, StoreFault> {
     let head = listing::head(store)?;
     let last = newest_commitment(store, head.size)?.filter(|_| !lost);
-    let (index, size) = last.map_or((EntryIndex(head.size.0), head.size), |it| {
-        (it.index, it.size)
+    let (index, size) = last.map_or((EntryIndex(head.size.0), head.size), |commitment| {
+        (commitment.index, commitment.size)
     });
+
     let mut keys = KeyIndex::open(store)?;
     while keys.size() < size {
         keys.advance(store, size)?;
         store.write(keys.take_changes(None))?;
     }
+
     let mut changes = keys.take_changes(Some(index));
     // The loss ends a set of nodes, too. Readers who trust only that set need its last checkpoint.
     if let Some(cosigned) =
@@ -297,13 +308,15 @@ pub fn close_log(
             value: Some(cosigned),
         });
     }
+
     changes.rows.push(Change {
         table: Table::Checkpoint,
         key: key::SINGLE.to_vec(),
         value: Some(checkpoint),
     });
+
     if last.is_none() {
-        let said = v1::StateCommitment {
+        let commitment = v1::StateCommitment {
             size: size.0,
             map_root: keys.root().0.to_vec(),
             state_digest: head.state_digest.0.to_vec(),
@@ -312,9 +325,10 @@ pub fn close_log(
         changes.rows.push(Change {
             table: Table::StateCommitments,
             key: key::entry(index).to_vec(),
-            value: Some(said.encode_to_vec()),
+            value: Some(commitment.encode_to_vec()),
         });
     }
+
     store.write(changes)?;
     Ok(keys.root())
 }

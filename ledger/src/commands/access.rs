@@ -21,29 +21,32 @@ pub(crate) fn record<S: Store>(
     writes: &mut WriteSet<'_, S>,
     prepared: &PreparedAccess,
 ) -> Result<EntryIndex, ApplyError> {
-    let it = &prepared.access;
-    registry::check_node(writes, it.node_id, &it.public_key)?;
-    if it.kind() == v1::AccessKind::LogRead {
-        let hour = key::command_nonce(
+    let access = &prepared.access;
+    registry::check_node(writes, access.node_id, &access.public_key)?;
+
+    if access.kind() == v1::AccessKind::LogRead {
+        let hour_key = key::command_nonce(
             hour_end(ledger.log.now()),
-            &log_read_digest(&it.reader, &it.purpose).0,
+            &log_read_digest(&access.reader, &access.purpose).0,
         );
-        if let Some(at) = writes.bytes(Table::CommandNonces, &hour)? {
+        if let Some(at) = writes.bytes(Table::CommandNonces, &hour_key)? {
             let at = at.as_slice().try_into().map(u64::from_be_bytes);
             return Ok(at.map(EntryIndex).map_err(|_| StoreFault::Damaged {
                 table: Table::CommandNonces,
-                key: hour,
+                key: hour_key,
             })?);
         }
+
         writes.put_bytes(
             Table::CommandNonces,
-            hour,
+            hour_key,
             ledger.log.next().0.to_be_bytes(),
         );
     }
+
     Ok(ledger
         .log
-        .append(writes, EntryDraft::of(Body::AccessRecorded(it.clone()))))
+        .append(writes, EntryDraft::of(Body::AccessRecorded(access.clone()))))
 }
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;

@@ -19,13 +19,13 @@ use crate::storage::row::{self, RuleSetRow};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [2 Registrar from 1] ActivateRules(it) of NoTenant, changes NoSigner =>
-        activate(ledger, writes, it, given.index);
-    [1 Registrar from 3] StageRules(it) of NoTenant, changes NoSigner =>
-        check_part(it);
-    [2 Registrar from 1] RaiseApplyVersion(it) of NoTenant, changes NoSigner =>
-        raise_version(ledger, writes, it, given.index);
+commands! { |ledger, writes, context|
+    [2 Registrar from 1] ActivateRules(request) of NoTenant, changes NoSigner =>
+        activate(ledger, writes, request, context.index);
+    [1 Registrar from 3] StageRules(request) of NoTenant, changes NoSigner =>
+        check_part(request);
+    [2 Registrar from 1] RaiseApplyVersion(request) of NoTenant, changes NoSigner =>
+        raise_version(ledger, writes, request, context.index);
 }
 
 /// Loads the active rule set.
@@ -41,6 +41,7 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> 
         return Ok(None);
     };
     let row: RuleSetRow = row::decode(Table::RuleSets, &newest.key, &newest.value)?;
+
     let damaged = || StoreFault::Damaged {
         table: Table::RuleSets,
         key: newest.key.clone(),
@@ -74,7 +75,9 @@ fn assemble<S: Store>(
     if bundle.part_indexes.len() > BUNDLE_PARTS_MAX {
         return Err(Refusal::Malformed("a bundle has at most 32 staged parts").into());
     }
-    let (next, mut deflated) = (ledger.log.next().0, Vec::new());
+
+    let next = ledger.log.next().0;
+    let mut deflated = Vec::new();
     for &index in &bundle.part_indexes {
         let is_here = index < next && logs::log_of(index) == logs::log_of(next);
         let body = if is_here {
@@ -85,20 +88,25 @@ fn assemble<S: Store>(
         } else {
             None
         };
+
         let command = if let Some(v1::entry_core::Body::Command(signed)) = body {
             v1::Command::decode(&signed.command[..]).ok()
         } else {
             None
         };
-        let Some(v1::command::Action::StageRules(part)) = command.and_then(|it| it.action) else {
+        let Some(v1::command::Action::StageRules(part)) =
+            command.and_then(|command| command.action)
+        else {
             return Err(Refusal::UnknownSubject {
                 what: "staged part of a bundle in entry",
                 name: index.to_string(),
             }
             .into());
         };
+
         deflated.extend_from_slice(&part.deflated);
     }
+
     deflated.extend_from_slice(&bundle.deflated);
     Ok(v1::RuleBundle {
         files: bundle.files.clone(),
@@ -131,6 +139,7 @@ fn activate<S: Store>(
         )
         .into());
     }
+
     let bundle = request
         .bundle
         .as_ref()
@@ -140,11 +149,12 @@ fn activate<S: Store>(
         .as_ref()
         .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
         .transpose()?;
-    let text = match files
+
+    let rules_file = files
         .into_iter()
         .flatten()
-        .find(|file| file.tool_maps.is_empty())
-    {
+        .find(|file| file.tool_maps.is_empty());
+    let text = match rules_file {
         Some(_) if !request.rules.is_empty() => {
             return Err(
                 Refusal::Malformed("the rules are both in the command and in its bundle").into(),
@@ -153,6 +163,7 @@ fn activate<S: Store>(
         Some(file) => file.text,
         None => request.rules.clone(),
     };
+
     let rules =
         RuleSet::parse_under(&text, ledger.log.version).map_err(|problems| Refusal::BadRules {
             problems: problems.len(),
@@ -170,6 +181,7 @@ fn activate<S: Store>(
     if !request.denies_everything && rules.denies_everything() {
         return Err(Refusal::RulesDenyEverything.into());
     }
+
     let row = RuleSetRow {
         rules: text,
         bundle,
@@ -190,6 +202,7 @@ fn raise_version<S: Store>(
     index: EntryIndex,
 ) -> Result<(), Refusal> {
     versions::check_raise(request, ledger.log.version)?;
+
     if !Feature::EntryKinds.is_in(ledger.log.version) && Feature::EntryKinds.is_in(request.to) {
         erasure::note_upgrade(writes, index);
     }

@@ -22,11 +22,12 @@ use crate::storage::row::{ApprovalRow, OperatorRow, SessionRow};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [1 Responder from 1] ResolveApproval(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        resolve(ledger, writes, it, &given.command.signed, given.index);
-    [1 Responder from 1] WithdrawApproval(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        withdraw(ledger, writes, it, given.index, given.now);
+commands! { |ledger, writes, context|
+    [1 Responder from 1] ResolveApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        resolve(ledger, writes, request, &context.command.signed, context.index);
+    [1 Responder from 1]
+    WithdrawApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        withdraw(ledger, writes, request, context.index, context.now);
 }
 
 /// Length of the digest of an action's arguments.
@@ -79,13 +80,13 @@ impl ApprovalRequest {
         let Some(Body::ActionIntent(intent)) = &event.body else {
             return Ok(None);
         };
-        let Some(session) = event
-            .session
-            .as_ref()
-            .filter(|_| intent.action_digest.len() == DIGEST_BYTES)
-        else {
+        let Some(session) = &event.session else {
             return Ok(None);
         };
+        if intent.action_digest.len() != DIGEST_BYTES {
+            return Ok(None);
+        }
+
         // Use the session's bound initiator, not the event's, so that omitting the name cannot
         // bypass the self-approval check.
         let bound = writes.read::<SessionRow>(
@@ -95,6 +96,7 @@ impl ApprovalRequest {
         let Some(requester) = bound.and_then(|row| row.initiator) else {
             return Ok(None);
         };
+
         let digest = approval_digest(&event.tenant_id, &session.session_id, agent, intent);
         let mut key = key::scoped(&event.tenant_id, &session.session_id);
         key.extend_from_slice(&digest.0);
@@ -108,25 +110,23 @@ impl ApprovalRequest {
                 action_digest: digest.0.to_vec(),
                 ..Default::default()
             });
+
         Ok(Some(Self { key, digest, row }))
     }
 
     /// Returns the status for the rules that require approval now. An approval covers only the
     /// rules that required it when it was given.
     pub(crate) fn status(&self, now: UnixNanos, rules: &[&str]) -> ApprovalStatus {
-        let holds = self.row.used_by.is_none()
+        let is_valid = self.row.used_by.is_none()
             && self.row.withdrawn_by.is_none()
             && self.row.expires_unix_ns > now.0;
+        let is_covered = |rule: &&str| self.row.rules.iter().any(|approved| approved == rule);
+
         match self.row.verdict() {
-            v1::Verdict::Allow
-                if holds
-                    && rules
-                        .iter()
-                        .all(|rule| self.row.rules.iter().any(|it| it == rule)) =>
-            {
+            v1::Verdict::Allow if is_valid && rules.iter().all(is_covered) => {
                 ApprovalStatus::Approved
             }
-            v1::Verdict::Deny if holds => ApprovalStatus::Denied,
+            v1::Verdict::Deny if is_valid => ApprovalStatus::Denied,
             _ => ApprovalStatus::Open,
         }
     }
@@ -152,14 +152,15 @@ impl ApprovalRequest {
         index: EntryIndex,
         (now, version): (UnixNanos, u32),
     ) {
-        let was_listed = self.row.clone();
+        let previous = self.row.clone();
+
         // A retry by a waiting agent must not change the request that a responder is about to
         // resolve.
-        let waits = self.row.verdict() == v1::Verdict::Unspecified
+        let is_pending = self.row.verdict() == v1::Verdict::Unspecified
             && self.row.intent_index != 0
             && self.row.rules == rules
             && !is_lapsed(&self.row, now, version);
-        let asked = if waits {
+        let requested = if is_pending {
             self.row
         } else {
             ApprovalRow {
@@ -169,25 +170,26 @@ impl ApprovalRequest {
                 ..self.row
             }
         };
-        let asks = ApprovalRow {
+        let reopened = ApprovalRow {
             verdict: 0,
             expires_unix_ns: 0,
             resolved_index: 0,
             used_by: None,
             withdrawn_by: None,
-            ..asked
+            ..requested
         };
+
         if Feature::SupersededApprovals.is_in(version)
-            && was_listed.verdict() != v1::Verdict::Unspecified
+            && previous.verdict() != v1::Verdict::Unspecified
         {
-            let kept = superseded_key(&self.key, was_listed.intent_index);
-            list_position(&was_listed).enter(writes, &kept);
-            writes.put(Table::Approvals, kept, &was_listed);
-            list_position(&asks).enter(writes, &self.key);
+            let kept = superseded_key(&self.key, previous.intent_index);
+            list_position(&previous).enter(writes, &kept);
+            writes.put(Table::Approvals, kept, &previous);
+            list_position(&reopened).enter(writes, &self.key);
         } else {
-            list(writes, &self.key, was_listed, &asks);
+            list(writes, &self.key, previous, &reopened);
         }
-        writes.put(Table::Approvals, self.key, &asks);
+        writes.put(Table::Approvals, self.key, &reopened);
     }
 }
 
@@ -212,9 +214,13 @@ pub(crate) fn began_to_wait<S: Store>(
     action_digest: &[u8],
     index: EntryIndex,
 ) -> Result<bool, StoreFault> {
-    let Some(session) = event.session.as_ref().filter(|_| !action_digest.is_empty()) else {
+    let Some(session) = &event.session else {
         return Ok(false);
     };
+    if action_digest.is_empty() {
+        return Ok(false);
+    }
+
     let mut key = key::scoped(&event.tenant_id, &session.session_id);
     key.extend_from_slice(action_digest);
     Ok(writes
@@ -230,7 +236,9 @@ fn resolve<S: Store>(
     signed: &v1::SignedCommand,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
-    let (now, version) = (ledger.log.now(), ledger.log.version);
+    let now = ledger.log.now();
+    let version = ledger.log.version;
+
     if !matches!(request.verdict(), v1::Verdict::Allow | v1::Verdict::Deny)
         || request.reason.is_empty()
         || request.reason.len() > REASON_BYTES_MAX
@@ -243,6 +251,7 @@ fn resolve<S: Store>(
     if request.expires_unix_ns <= now.0 || request.expires_unix_ns - now.0 > COMMAND_LIFE_MAX_NS {
         return Err(Refusal::ApprovalLife.into());
     }
+
     let mut key = key::scoped(&request.tenant_id, &request.session_id);
     key.extend_from_slice(&request.action_digest);
     let known = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
@@ -253,6 +262,7 @@ fn resolve<S: Store>(
         }
         .into());
     };
+
     if row.verdict() != v1::Verdict::Unspecified {
         return Err(Refusal::AlreadyDone {
             what: "approval of entry",
@@ -269,6 +279,7 @@ fn resolve<S: Store>(
         }
         .into());
     }
+
     let requester = row
         .requester
         .as_ref()
@@ -279,19 +290,25 @@ fn resolve<S: Store>(
             .and_then(|row| row.key);
         let subject = operator.map(|key| key.subject).unwrap_or_default();
         let enrolled = passkeys::subjects(writes, &signer.operator_id)?;
+
         let is_requester = signer.operator_id == requester
             || subject == requester
-            || enrolled.iter().any(|it| it.subject == requester);
+            || enrolled
+                .iter()
+                .any(|enrollment| enrollment.subject == requester);
         if !requester.is_empty() && is_requester {
             return Err(Refusal::ApproverIsRequester {
                 operator: signer.operator_id.clone(),
             }
             .into());
         }
+
         // Self-approval cannot be ruled out for an operator without a subject. A denial is
         // harmless.
-        let has_subject =
-            !subject.is_empty() || enrolled.iter().any(|it| it.tenant_id == request.tenant_id);
+        let has_subject = !subject.is_empty()
+            || enrolled
+                .iter()
+                .any(|enrollment| enrollment.tenant_id == request.tenant_id);
         if Feature::ApproverSubject.is_in(version)
             && !has_subject
             && request.verdict() == v1::Verdict::Allow
@@ -302,11 +319,12 @@ fn resolve<S: Store>(
             .into());
         }
     }
-    let was_listed = row.clone();
+
+    let previous = row.clone();
     row.verdict = request.verdict;
     row.expires_unix_ns = request.expires_unix_ns;
     row.resolved_index = index.0;
-    list(writes, &key, was_listed, &row);
+    list(writes, &key, previous, &row);
     writes.put(Table::Approvals, key, &row);
     ledger.approval_generation += 1;
     Ok(())
@@ -324,10 +342,9 @@ fn close_scope<S: Store>(
     else {
         return Err(damaged(index));
     };
-    match v1::Event::decode(recorded.event)
-        .map_err(|_| damaged(index))?
-        .body
-    {
+
+    let event = v1::Event::decode(recorded.event).map_err(|_| damaged(index))?;
+    match event.body {
         Some(Body::ActionIntent(intent)) => {
             approval_scope::close(writes, approval, &intent, ledger.log.now())
         }
@@ -349,9 +366,12 @@ fn withdraw<S: Store>(
             Refusal::Malformed("a withdrawal gives no reason, or one that is too long").into(),
         );
     }
+
     let mut key = key::scoped(&request.tenant_id, &request.session_id);
     key.extend_from_slice(&request.action_digest);
     let name = request.intent_index.to_string();
+
+    // If the action was requested again since, the approval has moved to a key of its own.
     let superseded = superseded_key(&key, request.intent_index);
     let (key, known) = match writes.read::<ApprovalRow>(Table::Approvals, &superseded)? {
         Some(row) => (superseded, Some(row)),
@@ -360,16 +380,17 @@ fn withdraw<S: Store>(
             writes.read::<ApprovalRow>(Table::Approvals, &key)?,
         ),
     };
-    let is_it = |row: &ApprovalRow| {
+    let is_resolved_request = |row: &ApprovalRow| {
         row.intent_index == request.intent_index && row.verdict() != v1::Verdict::Unspecified
     };
-    let Some(mut row) = known.filter(is_it) else {
+    let Some(mut row) = known.filter(is_resolved_request) else {
         return Err(Refusal::UnknownSubject {
             what: "approval of what was asked in entry",
             name,
         }
         .into());
     };
+
     let was_covering = Feature::ApprovalScopes.is_in(ledger.log.version)
         && row.used_by.is_some()
         && close_scope(ledger, writes, &row)?;
@@ -392,17 +413,23 @@ fn withdraw<S: Store>(
         }
         .into());
     }
+
     row.withdrawn_by = Some(index.0);
     writes.put(Table::Approvals, key, &row);
     Ok(())
 }
 
 /// Moves a request to its current position in the list index.
-fn list<S: Store>(writes: &mut WriteSet<'_, S>, key: &[u8], was: ApprovalRow, is: &ApprovalRow) {
-    if was.intent_index != 0 {
-        list_position(&was).leave(writes);
+fn list<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    key: &[u8],
+    before: ApprovalRow,
+    after: &ApprovalRow,
+) {
+    if before.intent_index != 0 {
+        list_position(&before).leave(writes);
     }
-    list_position(is).enter(writes, key);
+    list_position(after).enter(writes, key);
 }
 
 fn list_position(approval: &ApprovalRow) -> ListPosition<'_> {

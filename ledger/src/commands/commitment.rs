@@ -22,26 +22,29 @@ pub(crate) fn commit<S: Store>(
     writes: &mut WriteSet<'_, S>,
     prepared: &PreparedCommitment,
 ) -> Result<EntryIndex, ApplyError> {
-    let (mut said, committed) = (prepared.commitment.clone(), ledger.log.committed);
-    if said.size <= committed || said.size > ledger.log.size().0 {
+    let mut commitment = prepared.commitment.clone();
+    let committed = ledger.log.committed;
+    if commitment.size <= committed || commitment.size > ledger.log.size().0 {
         return Err(Refusal::CommitmentOutOfPlace {
-            size: said.size,
+            size: commitment.size,
             committed,
             tree_size: ledger.log.size(),
         }
         .into());
     }
-    ledger.log.committed = said.size;
-    said.clock_unix_ns = end_misdated_stretch(&mut ledger.log, said.clock_unix_ns);
+
+    ledger.log.committed = commitment.size;
+    commitment.clock_unix_ns = end_misdated_stretch(&mut ledger.log, commitment.clock_unix_ns);
 
     writes.put_bytes(
         Table::StateCommitments,
         key::entry(ledger.log.next()),
-        said.encode_to_vec(),
+        commitment.encode_to_vec(),
     );
     let index = ledger
         .log
-        .append(writes, EntryDraft::of(Body::StateCommitment(said)));
+        .append(writes, EntryDraft::of(Body::StateCommitment(commitment)));
+
     if let Some(end) = ledger.log.end.clone() {
         ledger
             .log

@@ -38,11 +38,13 @@ use crate::storage::sets::{self, AccessScope, Set};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [1 Responder from 1, 2 if it.with_identities] Contain(it) of Owner::of_target(it.target.as_ref()), changes NoSigner =>
-        contain(ledger, writes, it, given.index);
-    [2 Responder from 1] Release(it) of OfContainment(it.containment_id), changes NoSigner =>
-        release(ledger, writes, it, given.index);
+commands! { |ledger, writes, context|
+    [1 Responder from 1, 2 if request.with_identities]
+    Contain(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
+        contain(ledger, writes, request, context.index);
+    [2 Responder from 1]
+    Release(request) of OfContainment(request.containment_id), changes NoSigner =>
+        release(ledger, writes, request, context.index);
 }
 
 /// Maximum targets per entry; more are split over several entries.
@@ -83,6 +85,7 @@ pub(crate) fn note_rejected<S: Store>(
         number: index.0,
     }
     .enter(writes, &[]);
+
     // The log keeps nothing else of the event, so a replay gets the same result.
     let session = Some(v1::SessionRef {
         session_id: session.to_owned(),
@@ -111,15 +114,18 @@ pub(crate) fn note<S: Store>(
     cover: &Coverage,
 ) -> Result<(), StoreFault> {
     let is_self_reported = event.vantage() == v1::Vantage::SelfReported;
-    let Some(claim) = SessionClaim::of(event).filter(|_| {
-        !is_self_reported || Feature::SelfReportedCredentials.is_in(ledger.log.version)
-    }) else {
+    let Some(claim) = SessionClaim::of(event) else {
         return Ok(());
     };
+    if is_self_reported && !Feature::SelfReportedCredentials.is_in(ledger.log.version) {
+        return Ok(());
+    }
+
     let shown = shown(event, agent);
     if shown.is_empty() {
         return Ok(());
     }
+
     if is_self_reported {
         if let Some(session) = ledger
             .sessions
@@ -132,6 +138,7 @@ pub(crate) fn note<S: Store>(
         }
         return Ok(());
     }
+
     if let Some(session) = ledger
         .sessions
         .find(writes, &key::scoped(claim.tenant, claim.id))?
@@ -150,6 +157,7 @@ pub(crate) fn note<S: Store>(
             }
         }
     }
+
     for case in &cover.of_sessions {
         extend(ledger, writes, *case, event, &shown)?;
     }
@@ -163,9 +171,9 @@ fn contain<S: Store>(
     request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<(), ApplyError> {
-    let asked = check(request)?;
-    let held_by = cases(writes, asked)?;
-    if let Some(containment) = same_case(writes, &held_by, request, asked)? {
+    let requested = check(request)?;
+    let held_by = cases(writes, requested)?;
+    if let Some(containment) = same_case(writes, &held_by, request, requested)? {
         return Err(Refusal::AlreadyContained { containment }.into());
     }
     if held_by.len() >= CONTAINMENT_CASES_MAX {
@@ -176,7 +184,8 @@ fn contain<S: Store>(
         }
         .into());
     }
-    begin(ledger, writes, request, asked, cause)?;
+
+    begin(ledger, writes, request, requested, cause)?;
     Ok(())
 }
 
@@ -188,17 +197,18 @@ pub(crate) fn by_rule<S: Store>(
     request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<u64, StoreFault> {
-    let Ok(asked) = check(request) else {
+    let Ok(requested) = check(request) else {
         return Ok(0);
     };
-    let held_by = cases(writes, asked)?;
-    match same_case(writes, &held_by, request, asked)? {
+
+    let held_by = cases(writes, requested)?;
+    match same_case(writes, &held_by, request, requested)? {
         Some(known) => Ok(known),
         // The target is at its containment limit; one more would change nothing.
         None if held_by.len() >= CONTAINMENT_CASES_MAX => {
             Ok(held_by.into_iter().min().unwrap_or_default())
         }
-        None => begin(ledger, writes, request, asked, cause),
+        None => begin(ledger, writes, request, requested, cause),
     }
 }
 
@@ -230,10 +240,12 @@ fn begin<S: Store>(
 ) -> Result<u64, StoreFault> {
     let mut targets = vec![requested.clone()];
     let mut incomplete = false;
-    let (mut in_use, mut issuers) = (Vec::new(), BTreeMap::new());
+    let mut in_use = Vec::new();
+    let mut issuers = BTreeMap::new();
     let is_of_session_alone = requested.kind() == TargetKind::Session
         && Feature::ContainmentWithIdentities.is_in(ledger.log.version)
         && !request.with_identities;
+
     if requested.kind() == TargetKind::Session
         && let Some(session) = ledger
             .sessions
@@ -252,6 +264,7 @@ fn begin<S: Store>(
             issuers.clone_from(session.issuers());
         }
     }
+
     ledger.log.containments += 1;
     let id = ledger.log.containments;
     let mut case = CaseRow {
@@ -268,14 +281,16 @@ fn begin<S: Store>(
         issuers,
     };
     let added = add_targets(ledger, writes, id, &mut case, targets)?;
-    for place in listed(&case, ListState::Open, id) {
-        place.enter(writes, &[]);
+    for position in listed(&case, ListState::Open, id) {
+        position.enter(writes, &[]);
     }
+
     writes.put(Table::ContainmentCases, id.to_be_bytes(), &case);
     ledger.changes.push(v1::Containment {
         in_use,
         ..case.change(ContainmentChange::Began, id, added, cause)
     });
+
     // Preserve the contained target's evidence.
     let hold = HoldRow {
         target: Some(requested.clone()),
@@ -286,6 +301,7 @@ fn begin<S: Store>(
         released_by: None,
     };
     incidents::hold(ledger, writes, &hold);
+
     incidents::note_containment(writes, &requested.tenant_id, &request.incident_id, id)?;
     Ok(id)
 }
@@ -308,9 +324,10 @@ fn used_by_others<S: Store>(
     } else {
         sessions
             .iter()
-            .filter(|it| **it != writes.member(session))
+            .filter(|member| **member != writes.member(session))
             .count()
     };
+
     Ok(v1::IdentityInUse {
         target: Some(identity),
         other_sessions: u32::try_from(others).unwrap_or(u32::MAX),
@@ -318,7 +335,7 @@ fn used_by_others<S: Store>(
 }
 
 fn listed(case: &CaseRow, state: ListState, number: u64) -> [ListPosition<'_>; 2] {
-    let tenant = case.targets.first().map_or("*", |it| &it.tenant_id);
+    let tenant = case.targets.first().map_or("*", |target| &target.tenant_id);
     [
         (ListKind::Containments, tenant),
         (ListKind::ContainmentsOfAll, "*"),
@@ -339,8 +356,8 @@ fn extend<S: Store>(
     shown: &[(TargetKind, String)],
 ) -> Result<(), StoreFault> {
     let mut targets = Vec::new();
-    for (kind, shown) in shown {
-        let target = target(*kind, &event.tenant_id, shown);
+    for (kind, identity_id) in shown {
+        let target = target(*kind, &event.tenant_id, identity_id);
         if !cases(writes, &target)?.contains(&id) {
             targets.push(target);
         }
@@ -348,20 +365,23 @@ fn extend<S: Store>(
     if targets.is_empty() {
         return Ok(());
     }
+
     let key = id.to_be_bytes().to_vec();
     let case = writes.read::<CaseRow>(Table::ContainmentCases, &key)?;
     let Some(mut case) = case.filter(|case| !case.is_of_session_alone) else {
         return Ok(());
     };
+
     let before = case.clone();
     let added = add_targets(ledger, writes, id, &mut case, targets)?;
     for (token, issuer) in tokens(event, ledger.log.version)
-        .filter(|(token, _)| added.iter().any(|it| it.id == **token))
+        .filter(|(token, _)| added.iter().any(|target| target.id == **token))
     {
         case.issuers
             .entry(token.clone())
             .or_insert_with(|| issuer.clone());
     }
+
     if case != before {
         writes.put(Table::ContainmentCases, key, &case);
     }
@@ -390,6 +410,7 @@ fn add_targets<S: Store>(
             .unwrap_or_default();
         let has_room =
             case.targets.len() < CONTAINMENT_TARGETS_MAX && row.cases.len() < CONTAINMENT_CASES_MAX;
+
         if row.cases.contains(&id) {
             continue;
         }
@@ -397,6 +418,7 @@ fn add_targets<S: Store>(
             case.incomplete = true;
             continue;
         }
+
         ledger.generation += 1;
         ledger.log.contained += u64::from(row.cases.is_empty());
         row.cases.push(id);
@@ -421,6 +443,7 @@ fn release<S: Store>(
         )
         .into());
     }
+
     let key = request.containment_id.to_be_bytes().to_vec();
     let name = request.containment_id.to_string();
     let Some(mut case) = writes.read::<CaseRow>(Table::ContainmentCases, &key)? else {
@@ -438,6 +461,7 @@ fn release<S: Store>(
         }
         .into());
     }
+
     for target in &case.targets {
         let key = target_key(target);
         let mut row = writes
@@ -452,14 +476,16 @@ fn release<S: Store>(
         }
     }
     ledger.generation += 1;
+
     case.released_by = Some(cause.0);
-    for place in listed(&case, ListState::Open, request.containment_id) {
-        place.leave(writes);
+    for position in listed(&case, ListState::Open, request.containment_id) {
+        position.leave(writes);
     }
-    for place in listed(&case, ListState::Closed, request.containment_id) {
-        place.enter(writes, &[]);
+    for position in listed(&case, ListState::Closed, request.containment_id) {
+        position.enter(writes, &[]);
     }
     writes.put(Table::ContainmentCases, key, &case);
+
     let targets = case.targets.clone();
     let change = case.change(
         ContainmentChange::Released,
@@ -488,6 +514,7 @@ pub(crate) fn record_changes<S: Store>(
         let index = ledger.log.next();
         writes.put_bytes(Table::ContainmentLog, key::entry(index), Vec::new());
         outbox::enqueue(ledger, writes, &change, index)?;
+
         let about = change
             .targets
             .first()
@@ -507,6 +534,7 @@ pub(crate) fn record_changes<S: Store>(
             }
             None => None,
         };
+
         ledger.log.append(
             writes,
             EntryDraft {

@@ -20,11 +20,11 @@ use crate::state::log::Log;
 use crate::storage::store::{Store, StoreFault};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [2 Registrar from 2] EndLog(it) of NoTenant, changes NoSigner =>
-        order(&mut ledger.log, writes, it, given.index);
-    [2 Responder from 2] ConfirmRecovery(it) of NoTenant, changes NoSigner =>
-        confirm(&mut ledger.log, it);
+commands! { |ledger, writes, context|
+    [2 Registrar from 2] EndLog(request) of NoTenant, changes NoSigner =>
+        order(&mut ledger.log, writes, request, context.index);
+    [2 Responder from 2] ConfirmRecovery(request) of NoTenant, changes NoSigner =>
+        confirm(&mut ledger.log, request);
 }
 
 fn order<S: Store>(
@@ -40,19 +40,16 @@ fn order<S: Store>(
         )
         .into());
     }
+
     check_successor(log, writes, request)?;
     let misdated = request
         .time_repair
         .map(|repair| misdated_stretch(log, writes, repair))
         .transpose()?;
 
-    let (successor_origin, log_public_key) = (
-        request.successor_origin.clone(),
-        request.log_public_key.clone(),
-    );
     log.end = Some(v1::LogEnded {
-        successor_origin,
-        log_public_key,
+        successor_origin: request.successor_origin.clone(),
+        log_public_key: request.log_public_key.clone(),
         order_index: index.0,
         misdated,
     });
@@ -114,7 +111,11 @@ fn last_time_until<S: Store>(
     writes: &WriteSet<'_, S>,
     limit: u64,
 ) -> Result<Option<u64>, StoreFault> {
-    let (mut low, mut high, mut found) = (log.size().start().0, log.size().0, None);
+    // Commit times never decrease within a log, so a binary search finds it.
+    let mut low = log.size().start().0;
+    let mut high = log.size().0;
+    let mut found = None;
+
     while low < high {
         let middle = EntryIndex(low.midpoint(high));
         let time = log
@@ -122,11 +123,13 @@ fn last_time_until<S: Store>(
             .ok_or_else(|| damaged(middle))?
             .committed_unix_ns;
         if time <= limit {
-            (low, found) = (middle.0 + 1, Some(time));
+            low = middle.0 + 1;
+            found = Some(time);
         } else {
             high = middle.0;
         }
     }
+
     Ok(found)
 }
 
@@ -138,20 +141,22 @@ pub(crate) fn check_successor<S: Store>(
     request: &v1::EndLog,
 ) -> Result<(), ApplyError> {
     check_reason(&request.reason)?;
-    let (origin, key, number) = (
-        &request.successor_origin,
-        &request.log_public_key,
-        log.size().log(),
-    );
+
+    let origin = &request.successor_origin;
+    let key = &request.log_public_key;
+    let number = log.size().log();
     if *origin != logs::successor(&log.origin, key) || logs::number(origin) != number + 1 {
         return Err(Refusal::Malformed(
             "the successor's origin does not follow from this log's origin and the new key",
         )
         .into());
     }
+
     if !is_strong_key(key) {
         return Err(Refusal::WeakKey(origin.clone()).into());
     }
+
+    // The key must be new: not a current signer's, and not that of this log or an earlier one.
     let signers = signers(writes)?;
     let mut is_used = signers
         .operators
@@ -166,10 +171,10 @@ pub(crate) fn check_successor<S: Store>(
     if is_used {
         return Err(Refusal::KeyInUse(origin.clone()).into());
     }
-    let (actual, limit) = (
-        signers.encoded_len() as u64,
-        SUCCESSOR_KEYS_BYTES_MAX as u64,
-    );
+
+    // The successor's genesis lists all signers, and must fit into one entry.
+    let actual = signers.encoded_len() as u64;
+    let limit = SUCCESSOR_KEYS_BYTES_MAX as u64;
     if actual > limit {
         Err(Refusal::TooLarge {
             what: "bytes of all operators and nodes",
@@ -200,7 +205,9 @@ pub(crate) fn check_open(log: &Log, item: &PreparedItem) -> Result<(), Refusal> 
     let Some(end) = &log.end else { return Ok(()) };
     match item {
         PreparedItem::Checkpoint(_) => Ok(()),
-        PreparedItem::Commitment(it) if !log.has_ended() && it.commitment.size == log.size().0 => {
+        PreparedItem::Commitment(prepared)
+            if !log.has_ended() && prepared.commitment.size == log.size().0 =>
+        {
             Ok(())
         }
         _ => Err(Refusal::LogEnding {
@@ -218,6 +225,7 @@ fn confirm(log: &mut Log, request: &v1::ConfirmRecovery) -> Result<(), Refusal> 
             state: "allowing actions: no recovery is unconfirmed",
         });
     }
+
     log.unconfirmed = false;
     Ok(())
 }

@@ -29,14 +29,14 @@ use crate::storage::row::{ErasureRow, RetentionRow};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
+commands! { |ledger, writes, context|
     // Permanent and automatic deletion both require two signers.
-    [2 Registrar from 1] EraseSubject(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        erase(ledger, writes, it, given.command, given.index);
-    [2 Registrar from 3] ErasePayloads(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        erase_payloads(ledger, writes, it, given.command, given.index);
-    [2 Registrar from 1] SetRetention(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        retain(writes, it, given.index, ledger.log.version);
+    [2 Registrar from 1] EraseSubject(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        erase(ledger, writes, request, context.command, context.index);
+    [2 Registrar from 3] ErasePayloads(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        erase_payloads(ledger, writes, request, context.command, context.index);
+    [2 Registrar from 1] SetRetention(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        retain(writes, request, context.index, ledger.log.version);
 }
 
 /// Decides and records an erasure. The command becomes entry `index`. If a hold blocks it, the
@@ -53,6 +53,7 @@ fn erase<S: Store>(
         return Err(Refusal::Malformed("the erasure names no tenant or no subject").into());
     };
     check_ground(&request.ground)?;
+
     if !holds::is_known(writes, &subject)? {
         return Err(Refusal::UnknownSubject {
             what: "subject of a payload",
@@ -60,10 +61,13 @@ fn erase<S: Store>(
         }
         .into());
     }
+
+    // A deferral is an entry too, so it uses up the command's nonce.
     if let Some(hold) = holds::on_subject(writes, &subject)? {
         nonces::remember(writes, &command.signed, index, now)?;
         return Err(defer(ledger, writes, command, hold).into());
     }
+
     ledger.log.erasures += 1;
     let row = ErasureRow {
         tenant_id: subject.tenant.clone(),
@@ -82,7 +86,8 @@ fn erase<S: Store>(
     if row.owners_from.is_some() {
         writes.put(Table::Erasures, ErasureScope::Owner(subject).key(), &row);
     }
-    // The command's entry determines it.
+
+    // The state digest need not cover this row: the command's entry determines it.
     writes.put(Table::ErasureLog, ledger.log.erasures.to_be_bytes(), &row);
     Ok(())
 }
@@ -95,9 +100,11 @@ fn erase_payloads<S: Store>(
     command: &PreparedCommand,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
-    let (now, tenant) = (ledger.log.now(), request.tenant_id.as_str());
+    let now = ledger.log.now();
+    let tenant = request.tenant_id.as_str();
     check_form(request)?;
     check_ground(&request.ground)?;
+
     let mut hold = match request.entry_index {
         0 => None,
         entry if logs::log_of(entry) >= logs::log_of(index.0) => {
@@ -115,17 +122,15 @@ fn erase_payloads<S: Store>(
             }
             .into());
         }
-        hold = hold.or(holds::on_session(
-            writes,
-            tenant,
-            session,
-            upgraded_at(writes)?,
-        )?);
+        let session_hold = holds::on_session(writes, tenant, session, upgraded_at(writes)?)?;
+        hold = hold.or(session_hold);
     }
+
     if let Some(hold) = hold {
         nonces::remember(writes, &command.signed, index, now)?;
         return Err(defer(ledger, writes, command, hold).into());
     }
+
     ledger.log.erasures += 1;
     let row = ErasureRow {
         tenant_id: tenant.to_owned(),
@@ -136,6 +141,7 @@ fn erase_payloads<S: Store>(
     for scope in ErasureScope::of_command(request) {
         writes.put(Table::Erasures, scope.key(), &row);
     }
+
     let payloads = Some(v1::ErasePayloads {
         ground: String::new(),
         ..request.clone()
@@ -164,6 +170,7 @@ fn check_form(request: &v1::ErasePayloads) -> Result<(), Refusal> {
             "the erasure names no tenant, or a session without a valid id",
         ));
     }
+
     if session_ids.len() > ERASED_SESSIONS_MAX {
         return Err(Refusal::TooLarge {
             what: "sessions of an erasure",
@@ -171,6 +178,7 @@ fn check_form(request: &v1::ErasePayloads) -> Result<(), Refusal> {
             limit: ERASED_SESSIONS_MAX as u64,
         });
     }
+
     let is_complete = match entry_index {
         0 => !session_ids.is_empty() && digests.is_empty(),
         _ => {
@@ -223,12 +231,12 @@ fn named_event<S: Store>(
         }
         .into());
     };
-    if erasure_of_entry(index, &event)
-        != (v1::ErasePayloads {
-            ground: String::new(),
-            ..request.clone()
-        })
-    {
+
+    let described = v1::ErasePayloads {
+        ground: String::new(),
+        ..request.clone()
+    };
+    if erasure_of_entry(index, &event) != described {
         return Err(Refusal::Malformed(
             "the erasure names another session or other digests than its entry has",
         )
@@ -307,10 +315,11 @@ pub(crate) fn deferred_by<S: Store>(
     if !matches!(action, Action::EraseSubject(_) | Action::ErasePayloads(_)) {
         return Ok(None);
     }
+
     Ok(
         match ledger.log.core(writes, at)?.and_then(|core| core.body) {
-            Some(Body::ErasureDeferred(it)) => Some(Refusal::ErasureDeferred {
-                hold: it.hold_id,
+            Some(Body::ErasureDeferred(deferred)) => Some(Refusal::ErasureDeferred {
+                hold: deferred.hold_id,
                 recorded: at,
             }),
             _ => None,
@@ -344,6 +353,7 @@ fn retain<S: Store>(
             "a retention names no tenant, gives no reason, or one that is too long",
         ));
     }
+
     if request.days < retention_floor(version) {
         return Err(Refusal::BelowRetentionFloor {
             days: request.days,
@@ -357,6 +367,7 @@ fn retain<S: Store>(
             limit: RETENTION_DAYS_MAX.into(),
         });
     }
+
     writes.put(
         Table::Retention,
         key::text(&request.tenant_id),

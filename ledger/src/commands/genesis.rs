@@ -34,14 +34,16 @@ pub fn check_genesis(genesis: &v1::Genesis) -> Result<(), Refusal> {
             known: APPLY_VERSION,
         });
     }
+
     let registrars = genesis
         .operators
         .iter()
-        .filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into()))
+        .filter(|operator| operator.roles.contains(&v1::OperatorRole::Registrar.into()))
         .count();
     if registrars < 2 {
         return Err(Refusal::LastRegistrars);
     }
+
     if genesis.nodes.is_empty()
         || genesis.nodes.len() > 16
         || genesis.operators.len() > 64
@@ -51,33 +53,34 @@ pub fn check_genesis(genesis: &v1::Genesis) -> Result<(), Refusal> {
             "the genesis names no node, or too many nodes, operators or grants",
         ));
     }
+
     check_genesis_names(genesis)
 }
 
 fn check_genesis_names(genesis: &v1::Genesis) -> Result<(), Refusal> {
-    let operators = genesis
-        .operators
-        .iter()
-        .map(|it| (&it.operator_id, &it.public_key));
-    let nodes = genesis.nodes.iter().map(|it| (&it.name, &it.public_key));
-    if !genesis
-        .operators
-        .iter()
-        .all(|it| is_identifier(&it.operator_id) && it.operator_id.len() <= SIGNER_ID_BYTES_MAX)
-    {
+    if !genesis.operators.iter().all(|operator| {
+        is_identifier(&operator.operator_id) && operator.operator_id.len() <= SIGNER_ID_BYTES_MAX
+    }) {
         return Err(Refusal::Malformed("an operator has no proper name"));
     }
-    if !genesis.nodes.iter().all(|it| is_key_name(&it.name)) {
+    if !genesis.nodes.iter().all(|node| is_key_name(&node.name)) {
         return Err(Refusal::Malformed(
             "the name of a node is empty or too long, or has white space, a plus sign or control \
              characters",
         ));
     }
+
+    let operators = genesis
+        .operators
+        .iter()
+        .map(|operator| (&operator.operator_id, &operator.public_key));
+    let nodes = genesis
+        .nodes
+        .iter()
+        .map(|node| (&node.name, &node.public_key));
+    let log = [(&genesis.origin, &genesis.log_public_key)];
     let mut keys = std::collections::BTreeSet::new();
-    for (name, key) in operators
-        .chain(nodes)
-        .chain([(&genesis.origin, &genesis.log_public_key)])
-    {
+    for (name, key) in operators.chain(nodes).chain(log) {
         if !is_strong_key(key) {
             return Err(Refusal::WeakKey(name.clone()));
         }
@@ -85,21 +88,27 @@ fn check_genesis_names(genesis: &v1::Genesis) -> Result<(), Refusal> {
             return Err(Refusal::KeyInUse(name.clone()));
         }
     }
-    let operator_ids: std::collections::BTreeSet<_> =
-        genesis.operators.iter().map(|it| &it.operator_id).collect();
+
+    let operator_ids: std::collections::BTreeSet<_> = genesis
+        .operators
+        .iter()
+        .map(|operator| &operator.operator_id)
+        .collect();
     let node_ids: std::collections::BTreeSet<_> =
-        genesis.nodes.iter().map(|it| it.node_id).collect();
+        genesis.nodes.iter().map(|node| node.node_id).collect();
     let node_names: std::collections::BTreeSet<_> =
-        genesis.nodes.iter().map(|it| &it.name).collect();
-    let are_nodes_apart =
+        genesis.nodes.iter().map(|node| &node.name).collect();
+    let are_nodes_distinct =
         node_ids.len() == genesis.nodes.len() && node_names.len() == genesis.nodes.len();
-    if operator_ids.len() != genesis.operators.len() || !are_nodes_apart || node_ids.contains(&0) {
+    if operator_ids.len() != genesis.operators.len() || !are_nodes_distinct || node_ids.contains(&0)
+    {
         return Err(Refusal::Malformed(
             "two operators or two nodes share an id or a name, or a node has id 0",
         ));
     }
+
     let is_grant =
-        |it: &v1::RoleGrant| is_identifier(&it.spiffe_id) && is_identifier(&it.tenant_id);
+        |grant: &v1::RoleGrant| is_identifier(&grant.spiffe_id) && is_identifier(&grant.tenant_id);
     if genesis.grants.iter().all(is_grant) {
         Ok(())
     } else {
@@ -118,6 +127,7 @@ pub(crate) fn write<S: Store>(writes: &mut WriteSet<'_, S>, genesis: &v1::Genesi
         };
         writes.put(Table::Operators, key::text(&operator.operator_id), &row);
     }
+
     for node in &genesis.nodes {
         let row = NodeRow {
             key: Some(node.clone()),
@@ -125,6 +135,7 @@ pub(crate) fn write<S: Store>(writes: &mut WriteSet<'_, S>, genesis: &v1::Genesi
         };
         writes.put(Table::Nodes, node.node_id.to_be_bytes(), &row);
     }
+
     for grant in &genesis.grants {
         writes.put_bytes(
             Table::Grants,

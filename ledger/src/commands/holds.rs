@@ -48,6 +48,7 @@ pub(crate) fn note<S: Store>(
     for key in Subject::row_keys(event) {
         link(writes, key, of_subject())?;
     }
+
     if !Feature::OwnerErasure.is_in(version) || event.payloads.is_empty() {
         return Ok(());
     }
@@ -57,6 +58,7 @@ pub(crate) fn note<S: Store>(
     {
         link(writes, owner.key().into(), of_subject())?;
     }
+
     let Some(session) = &event.session else {
         return Ok(());
     };
@@ -111,15 +113,17 @@ pub(crate) fn on_event<S: Store>(
     let named = event
         .attribution
         .as_ref()
-        .and_then(|it| it.agent.as_ref())
+        .and_then(|attribution| attribution.agent.as_ref())
         .map(|agent| agent.agent_id.clone());
     let agent = bound
         .filter(|bound| !bound.is_empty())
         .or(named)
         .unwrap_or_default();
+
     if let Some(hold) = on_tenant(writes, tenant)? {
         return Ok(Some(hold));
     }
+
     let targets = direct(event, &agent)
         .map(|(kind, id)| (kind, id.into_owned()))
         .collect();
@@ -143,10 +147,12 @@ pub(crate) fn on_subject<S: Store>(
     if let Some(hold) = on_tenant(writes, tenant)? {
         return Ok(Some(hold));
     }
+
     let held = held_under(writes, &key::text(tenant), HOLDS_LOOKED_AT_MAX + 1)?;
     let Some(first) = held.keys().next().and_then(|key| hold_of(key)) else {
         return Ok(None);
     };
+
     let ties = writes.scan_prefix(Table::SubjectTies, &subject.key(), SUBJECT_TIES_MAX + 1)?;
     if held.len() > HOLDS_LOOKED_AT_MAX || ties.len() > SUBJECT_TIES_MAX {
         return Ok(Some(first));
@@ -157,18 +163,17 @@ pub(crate) fn on_subject<S: Store>(
         HoldLookup::Held(hold) => return Ok(Some(hold)),
         HoldLookup::TooWide => return Ok(Some(first)),
     }
+
     // A held session that the subject initiated counts even if it has no payloads.
     for key in held.keys() {
         let Some((TargetKind::Session, id)) = target_of(key, tenant) else {
             continue;
         };
         let row = writes.read::<SessionRow>(Table::Sessions, &key::scoped(tenant, &id))?;
-        let is_of =
-            |it: &v1::Principal| it.issuer == subject.issuer && it.subject == subject.subject;
-        if row
-            .and_then(|row| row.initiator)
-            .is_some_and(|it| is_of(&it))
-        {
+        let is_subject = |initiator: v1::Principal| {
+            initiator.issuer == subject.issuer && initiator.subject == subject.subject
+        };
+        if row.and_then(|row| row.initiator).is_some_and(is_subject) {
             return Ok(hold_of(key));
         }
     }
@@ -187,50 +192,44 @@ pub(crate) fn on_session<S: Store>(
     if let Some(hold) = on_tenant(writes, tenant)? {
         return Ok(Some(hold));
     }
+
     let Some(first) = first_in_tenant(writes, tenant)? else {
         return Ok(None);
     };
-    if writes
+
+    let predates_links = writes
         .read::<SessionRow>(Table::Sessions, &key::scoped(tenant, session))?
-        .is_none_or(|row| row.first_index < linked_from)
-    {
+        .is_none_or(|row| row.first_index < linked_from);
+    if predates_links {
         for kind in [
             TargetKind::Credential,
             TargetKind::AgentInstance,
             TargetKind::Server,
         ] {
-            let held = held_under(
-                writes,
-                &[&key::text(tenant)[..], &[kind_byte(kind)]].concat(),
-                1,
-            )?;
+            let kind_prefix = [&key::text(tenant)[..], &[kind_byte(kind)]].concat();
+            let held = held_under(writes, &kind_prefix, 1)?;
             if let Some(hold) = held.keys().next().and_then(|key| hold_of(key)) {
                 return Ok(Some(hold));
             }
         }
     }
+
     let prefix = session_key(tenant, session);
     let links = writes.scan_prefix(Table::SubjectTies, &prefix, SUBJECT_TIES_MAX + 1)?;
     if links.len() > SUBJECT_TIES_MAX {
         return Ok(Some(first));
     }
-    let linked = links
+
+    let targets: Vec<TargetRef> = links
         .keys()
-        .filter_map(|key| named(key.strip_prefix(&prefix[..])?));
-    Ok(
-        match on_any(
-            writes,
-            tenant,
-            linked
-                .chain([(TargetKind::Session, session.to_owned())])
-                .collect(),
-            SESSIONS_ABOVE_MAX,
-        )? {
-            HoldLookup::Free => None,
-            HoldLookup::Held(hold) => Some(hold),
-            HoldLookup::TooWide => Some(first),
-        },
-    )
+        .filter_map(|key| named(key.strip_prefix(&prefix[..])?))
+        .chain([(TargetKind::Session, session.to_owned())])
+        .collect();
+    Ok(match on_any(writes, tenant, targets, SESSIONS_ABOVE_MAX)? {
+        HoldLookup::Free => None,
+        HoldLookup::Held(hold) => Some(hold),
+        HoldLookup::TooWide => Some(first),
+    })
 }
 
 /// Returns a hold on all tenants, or on anything in one.
@@ -270,7 +269,8 @@ fn on_any<S: Store>(
     targets: Vec<TargetRef>,
     sessions_max: usize,
 ) -> Result<HoldLookup, StoreFault> {
-    let (mut sessions, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut sessions = Vec::new();
+    let mut seen = BTreeSet::new();
     for (kind, id) in targets {
         if let Some(hold) = on(writes, tenant, kind, &id)? {
             return Ok(HoldLookup::Held(hold));
@@ -279,6 +279,7 @@ fn on_any<S: Store>(
             sessions.push(id);
         }
     }
+
     while let Some(id) = sessions.pop() {
         let (agent, above) = agent_and_parents(writes, tenant, &id)?;
         for (kind, id) in above
@@ -290,6 +291,7 @@ fn on_any<S: Store>(
                 return Ok(HoldLookup::Held(hold));
             }
         }
+
         sessions.extend(above.into_iter().filter(|id| seen.insert(id.clone())));
         if seen.len() > sessions_max {
             return Ok(HoldLookup::TooWide);
@@ -334,13 +336,14 @@ fn agent_and_parents<S: Store>(
     let spawns = writes
         .read::<SpawnsRow>(Table::Spawns, &key)?
         .unwrap_or_default();
-    let spawners = spawns.above(begun.as_ref().map(|of| of.agent_id.as_str()));
-    let parent = begun.as_ref().map(|of| of.parent.clone());
+
+    let spawners = spawns.above(begun.as_ref().map(|row| row.agent_id.as_str()));
+    let parent = begun.as_ref().map(|row| row.parent.clone());
     let above = spawners
         .chain(parent)
         .filter(|above| !above.is_empty())
         .collect();
-    Ok((begun.map(|of| of.agent_id).unwrap_or_default(), above))
+    Ok((begun.map(|row| row.agent_id).unwrap_or_default(), above))
 }
 
 /// Returns the targets that an event's payloads are directly linked to.
@@ -352,8 +355,9 @@ fn direct<'e>(
         .session
         .as_ref()
         .map(|session| (TargetKind::Session, session.session_id.as_str()));
-    let agent_itself = Some((TargetKind::Agent, agent)).filter(|_| !agent.is_empty());
+    let agent_itself = (!agent.is_empty()).then_some((TargetKind::Agent, agent));
     let server = server(event).map(|id| (TargetKind::Server, id));
+
     let named = session
         .into_iter()
         .chain(agent_itself)

@@ -19,15 +19,18 @@ use crate::storage::row::{CaseRow, HoldRow, IncidentRow};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [1 Responder from 1, 2 if !it.containment_ids.is_empty()] OpenIncident(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        open(writes, it, given.index, given.now);
-    [1 Responder from 1, 2 if !it.containment_ids.is_empty()] AdvanceIncident(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        advance(writes, it, given.index, given.now);
-    [1 Responder from 1] PlaceHold(it) of Owner::of_target(it.target.as_ref()), changes NoSigner =>
-        place(ledger, writes, it, given.index);
-    [2 Responder from 1] ReleaseHold(it) of OfHold(it.hold_id), changes NoSigner =>
-        release(writes, it, given.index);
+commands! { |ledger, writes, context|
+    [1 Responder from 1, 2 if !request.containment_ids.is_empty()]
+    OpenIncident(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        open(writes, request, context.index, context.now);
+    [1 Responder from 1, 2 if !request.containment_ids.is_empty()]
+    AdvanceIncident(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        advance(writes, request, context.index, context.now);
+    [1 Responder from 1]
+    PlaceHold(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
+        place(ledger, writes, request, context.index);
+    [2 Responder from 1] ReleaseHold(request) of OfHold(request.hold_id), changes NoSigner =>
+        release(writes, request, context.index);
 }
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
@@ -81,6 +84,9 @@ fn open<S: Store>(
     {
         return Err(Refusal::Malformed("the incident has no tenant, no id or no title").into());
     }
+
+    // A row without steps is not an open incident: it only lists containments that named the
+    // incident in advance.
     let key = key::scoped(&request.tenant_id, &request.incident_id);
     if let Some(known) = writes.read::<IncidentRow>(Table::Incidents, &key)?
         && !known.steps.is_empty()
@@ -92,6 +98,7 @@ fn open<S: Store>(
         }
         .into());
     }
+
     let mut row = writes
         .read::<IncidentRow>(Table::Incidents, &key)?
         .unwrap_or_default();
@@ -101,6 +108,7 @@ fn open<S: Store>(
         &request.tenant_id,
         &request.containment_ids,
     )?;
+
     row.title.clone_from(&request.title);
     row.severity = request.severity;
     row.steps
@@ -119,6 +127,7 @@ fn advance<S: Store>(
     if request.note.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the note is too long").into());
     }
+
     let key = key::scoped(&request.tenant_id, &request.incident_id);
     let known = writes
         .read::<IncidentRow>(Table::Incidents, &key)?
@@ -130,6 +139,7 @@ fn advance<S: Store>(
         }
         .into());
     };
+
     let next = stage_after(row.reached());
     if request.stage() != next || next == IncidentStage::Unspecified {
         return Err(Refusal::WrongStage {
@@ -144,6 +154,7 @@ fn advance<S: Store>(
             Refusal::Malformed("a cause is named with CLASSIFIED, and with nothing else").into(),
         );
     }
+
     include(
         writes,
         &mut row,
@@ -156,6 +167,7 @@ fn advance<S: Store>(
         }
         .into());
     }
+
     if next == IncidentStage::Classified {
         row.cause = request.cause;
     }
@@ -186,14 +198,14 @@ fn include<S: Store>(
             continue;
         }
         if row.containments.len() >= CONTAINMENTS_MAX {
-            let (actual, limit) = (row.containments.len() as u64 + 1, CONTAINMENTS_MAX as u64);
             return Err(Refusal::TooLarge {
                 what: "containments of one incident",
-                actual,
-                limit,
+                actual: row.containments.len() as u64 + 1,
+                limit: CONTAINMENTS_MAX as u64,
             }
             .into());
         }
+
         let case = writes.read::<CaseRow>(Table::ContainmentCases, &id.to_be_bytes())?;
         let owner = case
             .and_then(|case| case.targets.into_iter().next())
@@ -220,6 +232,7 @@ pub(crate) fn note_containment<S: Store>(
     if incident.is_empty() {
         return Ok(());
     }
+
     let key = key::scoped(tenant, incident);
     let mut row = writes
         .read::<IncidentRow>(Table::Incidents, &key)?
@@ -244,7 +257,10 @@ pub(crate) fn hold<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, 
 fn listed(hold_row: &HoldRow, state: ListState, number: u64) -> ListPosition<'_> {
     ListPosition {
         list: ListKind::Holds,
-        tenant: hold_row.target.as_ref().map_or("*", |it| &it.tenant_id),
+        tenant: hold_row
+            .target
+            .as_ref()
+            .map_or("*", |target| &target.tenant_id),
         state,
         number,
     }
@@ -257,19 +273,19 @@ fn place<S: Store>(
     request: &v1::PlaceHold,
     index: EntryIndex,
 ) -> Result<(), Refusal> {
-    let short = [&request.matter, &request.authority]
+    let is_explained = [&request.matter, &request.authority]
         .iter()
         .all(|text| !text.is_empty() && text.len() <= REASON_BYTES_MAX);
     let Some(target) = request
         .target
         .as_ref()
-        .filter(|target| names_something(target))
-        .filter(|_| short)
+        .filter(|target| names_something(target) && is_explained)
     else {
         return Err(Refusal::Malformed(
             "a hold names what is held, in which matter, and by whose authority",
         ));
     };
+
     let row = HoldRow {
         target: Some(target.clone()),
         matter: request.matter.clone(),
@@ -293,6 +309,7 @@ fn release<S: Store>(
             Refusal::Malformed("a release gives no reason, or one that is too long").into(),
         );
     }
+
     let key = request.hold_id.to_be_bytes().to_vec();
     let name = request.hold_id.to_string();
     let Some(mut row) = writes.read::<HoldRow>(Table::Holds, &key)? else {
@@ -306,6 +323,7 @@ fn release<S: Store>(
         }
         .into());
     }
+
     row.released_by = Some(index.0);
     listed(&row, ListState::Open, request.hold_id).leave(writes);
     listed(&row, ListState::Closed, request.hold_id).enter(writes, &[]);
@@ -330,6 +348,7 @@ impl IncidentRow {
             .steps
             .first()
             .map_or(UnixNanos(0), |step| UnixNanos(step.at_unix_ns));
+
         v1::IncidentSummary {
             incident_id,
             severity: self.severity,

@@ -14,10 +14,11 @@ use crate::storage::row::AgentRow;
 use crate::storage::store::{Store, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
+commands! { |ledger, writes, context|
     // Two signers if the agent is suspended, which depends on its row.
-    [1 Registrar from 1] ChangeAgentState(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        change(ledger, writes, it, given.signers);
+    [1 Registrar from 1]
+    ChangeAgentState(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        change(ledger, writes, request, context.signers);
 }
 
 /// Returns whether `ChangeAgentState` allows this transition.
@@ -63,6 +64,7 @@ fn change<S: Store>(
         )
         .into());
     }
+
     let key = key::scoped(&request.tenant_id, &request.agent_id);
     let Some(mut row) = writes.read::<AgentRow>(Table::Agents, &key)? else {
         return Err(Refusal::UnknownSubject {
@@ -71,6 +73,7 @@ fn change<S: Store>(
         }
         .into());
     };
+
     if !is_legal(row.state(), request.state()) {
         return Err(Refusal::IllegalTransition {
             agent: request.agent_id.clone(),
@@ -82,6 +85,7 @@ fn change<S: Store>(
     if signers < required_signers(row.state()) {
         return Err(Refusal::SecondOperatorNeeded.into());
     }
+
     if request.state() == AgentState::Production {
         if !row.is_owned() {
             return Err(Refusal::NotOwned {
@@ -97,6 +101,7 @@ fn change<S: Store>(
             return Err(Refusal::NoRules.into());
         }
     }
+
     row.state = request.state;
     writes.put(Table::Agents, key, &row);
     Ok(())

@@ -26,6 +26,7 @@ pub(crate) fn used_by<S: Store>(
     let Some(at) = writes.bytes(Table::CommandNonces, &key)? else {
         return Ok(None);
     };
+
     let at = at.as_slice().try_into().map(u64::from_be_bytes);
     at.map(|at| Some(EntryIndex(at)))
         .map_err(|_| StoreFault::Damaged {
@@ -59,6 +60,8 @@ fn forget_expired<S: Store>(
         from: &[],
         to: &key::command_nonce(UnixNanos(now.0.saturating_add(1)), &[]),
     };
+
+    // The store still has the rows that this group removed, so the scan reads that many more.
     let removed = writes.removed(Table::CommandNonces);
     let rows = writes.store().scan(
         Table::CommandNonces,
@@ -66,6 +69,7 @@ fn forget_expired<S: Store>(
         Direction::Ascending,
         EXPIRED_NONCES_MAX + removed.len(),
     )?;
+
     for row in rows
         .into_iter()
         .filter(|row| !removed.contains(&row.key))

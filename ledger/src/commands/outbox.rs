@@ -58,10 +58,16 @@ pub(crate) fn enqueue<S: Store>(
     let Some(main) = case.targets.first() else {
         return Ok(());
     };
+
     for (_, mut row) in outlet_rows::all(writes)? {
-        let Some(of) = row.outlet.clone().filter(|of| is_told(of, main)) else {
+        let Some(outlet) = row
+            .outlet
+            .clone()
+            .filter(|outlet| is_subscribed(outlet, main))
+        else {
             continue;
         };
+
         let before = row.clone();
         let about = SignalSubject::new(ledger, writes, main)?;
         let waiting = OutboxRow {
@@ -70,32 +76,34 @@ pub(crate) fn enqueue<S: Store>(
             committed_unix_ns: ledger.log.now().0,
             ..OutboxRow::default()
         };
-        for (ordinal, said) in (0..).zip(signals(&of, change, main, &about)) {
+
+        for (ordinal, route) in (0..).zip(signals(&outlet, change, main, &about)) {
             let mut waiting = waiting.clone();
-            match said {
+            match route {
                 SignalRoute::Here(mut signal) => {
-                    let token = signal
-                        .target
-                        .as_ref()
-                        .filter(|_| signal.kind() == SignalKind::TokenClaimsChange);
-                    signal.token_issuer = token
-                        .and_then(|it| case.issuers.get(&it.id))
-                        .cloned()
-                        .unwrap_or_default();
+                    if signal.kind() == SignalKind::TokenClaimsChange {
+                        signal.token_issuer = signal
+                            .target
+                            .as_ref()
+                            .and_then(|token| case.issuers.get(&token.id))
+                            .cloned()
+                            .unwrap_or_default();
+                    }
                     waiting.signal = Some(signal);
                     put(writes, &mut row, index, ordinal, &waiting);
                 }
                 SignalRoute::Elsewhere(signal) => {
                     waiting.signal = Some(signal);
                     row.not_addressable += 1;
-                    if is_webhook(outlet_rows::find(writes, &of.escalate_to)?.as_ref()) {
-                        forward(writes, &of, index, ordinal, &waiting)?;
+                    if is_webhook(outlet_rows::find(writes, &outlet.escalate_to)?.as_ref()) {
+                        forward(writes, &outlet, index, ordinal, &waiting)?;
                     }
                 }
             }
         }
+
         if row != before {
-            writes.put(Table::Outlets, key::text(&of.outlet_id), &row);
+            writes.put(Table::Outlets, key::text(&outlet.outlet_id), &row);
             ledger.outlet_generation += 1;
         }
     }
@@ -111,7 +119,7 @@ fn is_webhook(row: Option<&OutletRow>) -> bool {
     )
 }
 
-fn is_told(outlet: &v1::Outlet, main: &v1::Target) -> bool {
+fn is_subscribed(outlet: &v1::Outlet, main: &v1::Target) -> bool {
     !outlet.escalations_only
         && (outlet.tenant_id == "*" || main.tenant_id == "*" || outlet.tenant_id == main.tenant_id)
 }
@@ -134,6 +142,7 @@ pub(crate) fn put<S: Store>(
         outlet_row.dropped += 1;
         return;
     }
+
     outlet_row.pending += 1;
     writes.put(
         Table::Outbox,
@@ -145,7 +154,7 @@ pub(crate) fn put<S: Store>(
 fn is_update(row: &OutboxRow) -> bool {
     row.signal
         .as_ref()
-        .is_some_and(|it| it.kind() == SignalKind::StreamEnabled)
+        .is_some_and(|signal| signal.kind() == SignalKind::StreamEnabled)
 }
 
 /// Enqueues a message about the stream itself.
@@ -184,6 +193,7 @@ pub(crate) fn put_for_all_webhooks<S: Store>(
     let is_wanted = |outlet: &v1::Outlet| {
         (outlet.tenant_id == "*" || outlet.tenant_id == tenant) && !outlet.escalations_only
     };
+
     for (id, mut row) in outlet_rows::all(writes)? {
         if is_webhook(Some(&row)) && row.outlet.as_ref().is_some_and(is_wanted) {
             put(writes, &mut row, ledger.log.next(), 0, &waiting);
@@ -233,8 +243,8 @@ impl SignalSubject {
         };
         Ok(Self::of(
             main,
-            session.as_ref().map_or("", |it| it.agent()),
-            session.as_ref().and_then(|it| it.initiator()),
+            session.as_ref().map_or("", |session| session.agent()),
+            session.as_ref().and_then(|session| session.initiator()),
         ))
     }
 
@@ -292,7 +302,10 @@ pub fn foretell(
     change: &v1::Containment,
     session: &v1::SessionSummary,
 ) -> Vec<SignalRoute> {
-    let main = change.targets.first().filter(|main| is_told(outlet, main));
+    let main = change
+        .targets
+        .first()
+        .filter(|main| is_subscribed(outlet, main));
     main.map_or_else(Vec::new, |main| {
         signals(
             outlet,
@@ -332,7 +345,8 @@ fn signals(
         Some(Kind::SharedSignals(stream)) => stream.subject_form(),
         None => return Vec::new(),
     };
-    let said = change.targets.iter().filter_map(|target| {
+
+    let routes = change.targets.iter().filter_map(|target| {
         let signal = about.signal(signal_kind(change.action(), target, main)?, Some(target));
         Some(if is_addressable(form, target, main, about) {
             SignalRoute::Here(signal)
@@ -340,7 +354,7 @@ fn signals(
             SignalRoute::Elsewhere(signal)
         })
     });
-    said.collect()
+    routes.collect()
 }
 
 /// Returns the signal kind for one target of a containment; `None` for targets unknown to identity
@@ -400,58 +414,69 @@ pub(crate) fn deliver<S: Store>(
     writes: &mut WriteSet<'_, S>,
     prepared: &PreparedDelivery,
 ) -> Result<EntryIndex, ApplyError> {
-    let it = &prepared.delivery;
-    registry::check_node(writes, it.node_id, &it.public_key)?;
-    let Some(mut of) = outlet_rows::find(writes, &it.outlet_id)? else {
-        return Err(outlet_rows::unknown(&it.outlet_id).into());
+    let delivery = &prepared.delivery;
+    registry::check_node(writes, delivery.node_id, &delivery.public_key)?;
+
+    let Some(mut outlet_row) = outlet_rows::find(writes, &delivery.outlet_id)? else {
+        return Err(outlet_rows::unknown(&delivery.outlet_id).into());
     };
-    let at = key::outbox(&it.outlet_id, EntryIndex(it.entry_index), it.ordinal);
-    let Some(mut waiting) = writes.read::<OutboxRow>(Table::Outbox, &at)? else {
+    let message_key = key::outbox(
+        &delivery.outlet_id,
+        EntryIndex(delivery.entry_index),
+        delivery.ordinal,
+    );
+    let Some(mut waiting) = writes.read::<OutboxRow>(Table::Outbox, &message_key)? else {
         return Err(Refusal::AlreadyDone {
             what: "message",
-            name: it.jti.clone(),
+            name: delivery.jti.clone(),
             state: "settled",
         }
         .into());
     };
+
     let id = message_id(
         &ledger.log.origin,
-        EntryIndex(it.entry_index),
-        &it.outlet_id,
-        it.ordinal,
+        EntryIndex(delivery.entry_index),
+        &delivery.outlet_id,
+        delivery.ordinal,
     );
-    if it.jti != id || it.containment_id != waiting.containment_id {
+    if delivery.jti != id || delivery.containment_id != waiting.containment_id {
         return Err(Refusal::Malformed("the delivery names another message").into());
     }
+
     let index = ledger.log.next();
-    settle(ledger, writes, it, &mut of, &mut waiting)?;
-    match it.result() {
+    settle(ledger, writes, delivery, &mut outlet_row, &mut waiting)?;
+    match delivery.result() {
         DeliveryResult::Delivered | DeliveryResult::DeadLetter => {
-            of.pending = of.pending.saturating_sub(1);
-            of.update_waits &= !is_update(&waiting);
-            writes.remove(Table::Outbox, at);
+            outlet_row.pending = outlet_row.pending.saturating_sub(1);
+            outlet_row.update_waits &= !is_update(&waiting);
+            writes.remove(Table::Outbox, message_key);
         }
-        DeliveryResult::Escalated => writes.put(Table::Outbox, at, &waiting),
+        DeliveryResult::Escalated => writes.put(Table::Outbox, message_key, &waiting),
         DeliveryResult::Paused | DeliveryResult::Disabled | DeliveryResult::Unspecified => (),
     }
-    of.last_index = index.0;
-    writes.put(Table::Outlets, key::text(&it.outlet_id), &of);
-    if it.containment_id != 0 {
+
+    outlet_row.last_index = index.0;
+    writes.put(Table::Outlets, key::text(&delivery.outlet_id), &outlet_row);
+
+    if delivery.containment_id != 0 {
         writes.put_bytes(
             Table::AfterContainment,
-            key::after_containment(it.containment_id, index),
+            key::after_containment(delivery.containment_id, index),
             Vec::new(),
         );
     }
     writes.put_bytes(
         Table::Deliveries,
-        key::delivery(&it.outlet_id, index),
+        key::delivery(&delivery.outlet_id, index),
         Vec::new(),
     );
+
     ledger.outlet_generation += 1;
-    Ok(ledger
-        .log
-        .append(writes, EntryDraft::of(Body::OutletDelivery(it.clone()))))
+    Ok(ledger.log.append(
+        writes,
+        EntryDraft::of(Body::OutletDelivery(delivery.clone())),
+    ))
 }
 
 /// Applies a delivery result to its outlet and, on escalation, to the escalation outlet.
@@ -478,6 +503,7 @@ fn settle<S: Store>(
             return Err(Refusal::Malformed("the delivery has no result").into());
         }
     };
+
     if outlet_row.state() != v1::OutletState::Active {
         return Err(Refusal::AlreadyDone {
             what: "outlet",
@@ -486,6 +512,7 @@ fn settle<S: Store>(
         }
         .into());
     }
+
     outlet_row.set_state(state);
     outlet_row.state_by = ledger.log.next().0;
     Ok(())
@@ -514,6 +541,7 @@ fn escalate_late<S: Store>(
     if due.is_none_or(|due| due > ledger.log.now()) {
         return Err(Refusal::Malformed("the message is not due to be escalated").into());
     }
+
     match escalate(writes, delivery, outlet_row, waiting)? {
         Escalation::Passed => Ok(()),
         Escalation::Nowhere => {
@@ -525,9 +553,9 @@ fn escalate_late<S: Store>(
 /// Returns when an unacknowledged message escalates. `None` if there is no escalation outlet, for
 /// releases, and for messages about the stream itself.
 pub(crate) fn escalation_due(outlet: &v1::Outlet, waiting: &OutboxRow) -> Option<UnixNanos> {
-    let is_about_stream = waiting.signal.as_ref().is_some_and(|it| {
+    let is_about_stream = waiting.signal.as_ref().is_some_and(|signal| {
         matches!(
-            it.kind(),
+            signal.kind(),
             SignalKind::Verification | SignalKind::StreamEnabled
         )
     });
@@ -538,6 +566,7 @@ pub(crate) fn escalation_due(outlet: &v1::Outlet, waiting: &OutboxRow) -> Option
     {
         return None;
     }
+
     Some(UnixNanos(waiting.committed_unix_ns.saturating_add(
         u64::from(outlet.escalate_after_s) * 1_000_000_000,
     )))
@@ -562,6 +591,7 @@ fn escalate<S: Store>(
     else {
         return Ok(Escalation::Nowhere);
     };
+
     let passed = forward(
         writes,
         from,
@@ -593,13 +623,9 @@ fn forward<S: Store>(
     }) else {
         return Ok(Escalation::Nowhere);
     };
-    if writes
-        .bytes(
-            Table::Outbox,
-            &key::outbox(&from.escalate_to, index, ordinal),
-        )?
-        .is_none()
-    {
+
+    let message_key = key::outbox(&from.escalate_to, index, ordinal);
+    if writes.bytes(Table::Outbox, &message_key)?.is_none() {
         let passed = OutboxRow {
             escalated_from: from.outlet_id.clone(),
             ..waiting.clone()

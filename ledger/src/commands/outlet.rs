@@ -25,17 +25,18 @@ use crate::storage::row::OutletRow;
 use crate::storage::store::{Store, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
+commands! { |ledger, writes, context|
     // Starting or stopping an outbound flow of data requires two signers.
-    [2 Registrar from 1, 2 if it.outlet.as_ref().is_some_and(wants_notices)]
-    RegisterOutlet(it) of Owner::of_outlet(it.outlet.as_ref()), changes NoSigner =>
-        register(ledger, writes, it.outlet.as_ref(), given.index);
-    [2 Registrar from 1] RemoveOutlet(it) of NoTenant, changes NoSigner =>
-        remove(ledger, writes, it);
-    [1 Registrar from 1] ResumeOutlet(it) of NoTenant, changes NoSigner =>
-        resume(ledger, writes, it, given.index);
-    [1 Registrar from 1, 2 if it.state.is_empty()] VerifyOutlet(it) of NoTenant, changes NoSigner =>
-        verify(ledger, writes, it, given.index);
+    [2 Registrar from 1, 2 if request.outlet.as_ref().is_some_and(wants_notices)]
+    RegisterOutlet(request) of Owner::of_outlet(request.outlet.as_ref()), changes NoSigner =>
+        register(ledger, writes, request.outlet.as_ref(), context.index);
+    [2 Registrar from 1] RemoveOutlet(request) of NoTenant, changes NoSigner =>
+        remove(ledger, writes, request);
+    [1 Registrar from 1] ResumeOutlet(request) of NoTenant, changes NoSigner =>
+        resume(ledger, writes, request, context.index);
+    [1 Registrar from 1, 2 if request.state.is_empty()]
+    VerifyOutlet(request) of NoTenant, changes NoSigner =>
+        verify(ledger, writes, request, context.index);
 }
 
 /// Registers or replaces an outlet. The command becomes entry `index`.
@@ -49,6 +50,7 @@ fn register<S: Store>(
         return Err(Refusal::Malformed("the registration names no outlet").into());
     };
     check(config)?;
+
     let known = all(writes)?;
     check_escalation(config, &known)?;
     let before = known.get(&config.outlet_id);
@@ -60,6 +62,7 @@ fn register<S: Store>(
         }
         .into());
     }
+
     if before
         .and_then(|row| row.outlet.as_ref())
         .is_some_and(|was| was.tenant_id != config.tenant_id || !is_same_kind(was, config))
@@ -72,6 +75,7 @@ fn register<S: Store>(
         }
         .into());
     }
+
     let mut row = OutletRow {
         outlet: Some(config.clone()),
         ..before.cloned().unwrap_or_default()
@@ -104,6 +108,7 @@ fn activate<S: Store>(
     {
         outbox::put_about_stream(ledger, writes, row, v1::SignalKind::StreamEnabled, by);
     }
+
     row.set_state(v1::OutletState::Active);
     row.state_by = by.0;
     row.active_since_unix_ns = ledger.log.now().0;
@@ -118,6 +123,7 @@ fn remove<S: Store>(
 ) -> Result<(), ApplyError> {
     let id = request.outlet_id.as_str();
     check_reason(&request.reason)?;
+
     let known = all(writes)?;
     if !known.contains_key(id) {
         return Err(unknown(id).into());
@@ -130,6 +136,7 @@ fn remove<S: Store>(
         }
         .into());
     }
+
     outbox::forget(writes, id)?;
     writes.remove(Table::Outlets, key::text(id));
     ledger.listeners = None;
@@ -146,6 +153,7 @@ fn resume<S: Store>(
 ) -> Result<(), ApplyError> {
     let id = request.outlet_id.as_str();
     check_reason(&request.reason)?;
+
     let Some(mut row) = find(writes, id)? else {
         return Err(unknown(id).into());
     };
@@ -157,6 +165,7 @@ fn resume<S: Store>(
         }
         .into());
     }
+
     activate(ledger, writes, &mut row, index);
     writes.put(Table::Outlets, key::text(id), &row);
     Ok(())
@@ -174,6 +183,7 @@ fn verify<S: Store>(
     if request.state.len() > VERIFICATION_STATE_BYTES_MAX {
         return Err(Refusal::Malformed("the state of a verification has at most 256 bytes").into());
     }
+
     let Some(mut row) = find(writes, id)? else {
         return Err(unknown(id).into());
     };
@@ -191,19 +201,17 @@ fn verify<S: Store>(
         }
         .into());
     }
+
     // A backlog already shows the stream's health; keep the queue capacity for containments.
     if row.pending >= VERIFIED_BEHIND_MAX {
-        let (what, limit) = (
-            "messages that wait for the outlet before a verification",
-            VERIFIED_BEHIND_MAX,
-        );
         return Err(Refusal::TooLarge {
-            what,
+            what: "messages that wait for the outlet before a verification",
             actual: row.pending + 1,
-            limit,
+            limit: VERIFIED_BEHIND_MAX,
         }
         .into());
     }
+
     outbox::put_about_stream(
         ledger,
         writes,
@@ -241,13 +249,16 @@ fn check(config: &v1::Outlet) -> Result<(), Refusal> {
              was found",
         ));
     }
+
     // Links are built by appending to it, and Slack ends a link at a bar.
-    let is_console = |url| Endpoint::parse(url).is_some_and(|of| !of.path.contains(['?', '|']));
+    let is_console =
+        |url| Endpoint::parse(url).is_some_and(|endpoint| !endpoint.path.contains(['?', '|']));
     if !config.console_url.is_empty() && !is_console(&config.console_url) {
         return Err(Refusal::Malformed(
             "the console's address is no https URL without a query",
         ));
     }
+
     match &config.kind {
         Some(Kind::SharedSignals(stream)) => check_stream(stream),
         Some(Kind::Webhook(webhook)) if !is_outlet_name(&webhook.key_id) => Err(
@@ -262,7 +273,8 @@ fn check_webhook(webhook: &v1::Webhook) -> Result<(), Refusal> {
     check_endpoint(&webhook.endpoint)?;
     match v1::WebhookFormat::try_from(webhook.format) {
         Ok(v1::WebhookFormat::Slack)
-            if Endpoint::parse(&webhook.endpoint).is_some_and(|of| !of.path.is_empty()) =>
+            if Endpoint::parse(&webhook.endpoint)
+                .is_some_and(|endpoint| !endpoint.path.is_empty()) =>
         {
             Err(Refusal::Malformed(
                 "the path of a Slack webhook is a secret: register only its scheme and host",
@@ -287,7 +299,9 @@ fn check_stream(stream: &v1::SharedSignals) -> Result<(), Refusal> {
             "the outlet names no audience, or its key has no proper name",
         ));
     }
-    let is_issuer = Endpoint::parse(&stream.issuer).is_some_and(|of| !of.path.contains('?'));
+
+    let is_issuer =
+        Endpoint::parse(&stream.issuer).is_some_and(|endpoint| !endpoint.path.contains('?'));
     if is_issuer {
         check_endpoint(&stream.endpoint)
     } else {
@@ -298,7 +312,7 @@ fn check_stream(stream: &v1::SharedSignals) -> Result<(), Refusal> {
 }
 
 fn check_endpoint(url: &str) -> Result<(), Refusal> {
-    match Endpoint::parse(url).map(|of| of.scheme) {
+    match Endpoint::parse(url).map(|endpoint| endpoint.scheme) {
         Some(Scheme::Https | Scheme::HttpLoopback) => Ok(()),
         None => Err(Refusal::Malformed(
             "the endpoint is no https URL without userinfo and fragment",
@@ -318,6 +332,7 @@ fn check_escalation(
             state: "where another outlet escalates to",
         });
     }
+
     match (config.escalate_to.as_str(), config.escalate_after_s) {
         ("", 0) => Ok(()),
         ("", _) | (_, 0) => Err(Refusal::Malformed(

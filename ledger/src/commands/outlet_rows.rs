@@ -35,14 +35,14 @@ pub(crate) fn all<S: Store>(
 
 /// Returns whether `target` may be sent what `from` could not deliver.
 pub(crate) fn can_take(target: &v1::Outlet, from: &v1::Outlet) -> bool {
-    let can_say = match (&target.kind, &from.kind) {
+    let can_express = match (&target.kind, &from.kind) {
         (Some(Kind::Webhook(_)), _) => true,
         (Some(Kind::SharedSignals(target)), Some(Kind::SharedSignals(from))) => {
             target.subject_form == from.subject_form
         }
         (Some(Kind::SharedSignals(_)), Some(Kind::Webhook(_)) | None) | (None, _) => false,
     };
-    can_say
+    can_express
         && target.escalations_only
         && (target.tenant_id == "*" || target.tenant_id == from.tenant_id)
 }

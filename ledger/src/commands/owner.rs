@@ -49,14 +49,14 @@ pub(crate) fn tenant_of_referent<S: Store>(
         Referent::Hold(id) => writes
             .read::<HoldRow>(Table::Holds, &id.to_be_bytes())?
             .and_then(|hold| hold.target)
-            .map(|it| it.tenant_id),
+            .map(|target| target.tenant_id),
         Referent::Collector(id) => writes
             .read::<CollectorRow>(Table::Collectors, &key::text(id))?
             .and_then(|row| row.registration)
-            .map(|it| it.tenant_id),
+            .map(|registration| registration.tenant_id),
         Referent::Outlet(id) => writes
             .read::<OutletRow>(Table::Outlets, &key::text(id))?
             .and_then(|row| row.outlet)
-            .map(|it| it.tenant_id),
+            .map(|outlet| outlet.tenant_id),
     })
 }

@@ -23,11 +23,13 @@ use crate::storage::row::{PasskeysRow, decode};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [2 Registrar from 3] RegisterPasskey(it) of NoTenant, changes Passkeys(&it.operator_id) =>
-        register(writes, it);
-    [2 Registrar from 3] RevokePasskey(it) of NoTenant, changes Passkeys(&it.operator_id) =>
-        revoke(writes, it, given.index);
+commands! { |ledger, writes, context|
+    [2 Registrar from 3]
+    RegisterPasskey(request) of NoTenant, changes Passkeys(&request.operator_id) =>
+        register(writes, request);
+    [2 Registrar from 3]
+    RevokePasskey(request) of NoTenant, changes Passkeys(&request.operator_id) =>
+        revoke(writes, request, context.index);
 }
 
 /// The shortest credential id that WebAuthn allows.
@@ -43,7 +45,7 @@ pub fn passkey_tenant(action: &Action) -> Option<&str> {
         | Action::WithdrawApproval(_)
         | Action::OpenIncident(_)
         | Action::AdvanceIncident(_) => action.tenant_id()?,
-        Action::Contain(it) => &it.target.as_ref()?.tenant_id,
+        Action::Contain(request) => &request.target.as_ref()?.tenant_id,
         _ => return None,
     };
     (tenant != "*").then_some(tenant)
@@ -62,10 +64,11 @@ pub(crate) fn check_signer<S: Store>(
         )
         .into());
     };
-    let enrolled = of(writes, &signer.operator_id)?
+
+    let enrolled = read_passkeys(writes, &signer.operator_id)?
         .passkeys
         .into_iter()
-        .find(|it| credential_id(it) == assertion.credential_id);
+        .find(|registration| credential_id(registration) == assertion.credential_id);
     let Some(v1::RegisterPasskey {
         passkey: Some(passkey),
         tenants,
@@ -74,21 +77,19 @@ pub(crate) fn check_signer<S: Store>(
     else {
         return Err(Refusal::UnknownOperator(signer.operator_id.clone()).into());
     };
-    if webauthn::check(
-        &passkey,
-        &signed::command(&command.signed),
-        assertion,
-        &signer.signature,
-    ) == SignatureCheck::Forged
-    {
-        // Not `Forged`: from apply, that says that the leader proposed what it should have refused.
+
+    let message = signed::command(&command.signed);
+    if webauthn::check(&passkey, &message, assertion, &signer.signature) == SignatureCheck::Forged {
+        // Not `Refusal::Forged`: from apply, that would mean that the leader proposed a submission
+        // that it should have refused.
         return Err(Refusal::Malformed(
             "the passkey's signature is not valid for this command, or was not made on its \
              signing page",
         )
         .into());
     }
-    if tenants.iter().any(|it| it.tenant_id == tenant) {
+
+    if tenants.iter().any(|enrolled| enrolled.tenant_id == tenant) {
         Ok(())
     } else {
         Err(Refusal::OperatorLacksRole {
@@ -104,14 +105,11 @@ pub(crate) fn check_expiry(now: UnixNanos, expires_unix_ns: u64) -> Result<(), R
     if life <= PASSKEY_COMMAND_LIFE_MAX_NS {
         return Ok(());
     }
-    let (actual, limit) = (
-        life.div_ceil(SECOND_NS),
-        PASSKEY_COMMAND_LIFE_MAX_NS / SECOND_NS,
-    );
+
     Err(Refusal::TooLarge {
         what: "the validity of a passkey's command, in seconds by the ledger's clock,",
-        actual,
-        limit,
+        actual: life.div_ceil(SECOND_NS),
+        limit: PASSKEY_COMMAND_LIFE_MAX_NS / SECOND_NS,
     })
 }
 
@@ -120,10 +118,10 @@ pub(crate) fn subjects<S: Store>(
     writes: &WriteSet<'_, S>,
     operator: &str,
 ) -> Result<Vec<v1::PasskeyTenant>, StoreFault> {
-    Ok(of(writes, operator)?
+    Ok(read_passkeys(writes, operator)?
         .passkeys
         .into_iter()
-        .flat_map(|it| it.tenants)
+        .flat_map(|registration| registration.tenants)
         .collect())
 }
 
@@ -133,7 +131,7 @@ pub(crate) fn revoke_all<S: Store>(
     operator: &str,
     index: EntryIndex,
 ) -> Result<bool, StoreFault> {
-    let row = of(writes, operator)?;
+    let row = read_passkeys(writes, operator)?;
     let had_some = !row.passkeys.is_empty();
     if had_some {
         writes.put(
@@ -164,7 +162,9 @@ fn register<S: Store>(
     writes: &mut WriteSet<'_, S>,
     request: &v1::RegisterPasskey,
 ) -> Result<(), ApplyError> {
-    let (operator, passkey) = (&request.operator_id, check_registration(request)?);
+    let operator = &request.operator_id;
+    let passkey = check_registration(request)?;
+
     let owner = key::passkey_owner(&passkey.public_key);
     if writes
         .bytes(Table::Operators, &owner)?
@@ -172,13 +172,15 @@ fn register<S: Store>(
     {
         return Err(Refusal::KeyInUse(operator.clone()).into());
     }
-    let mut passkeys = of(writes, operator)?.passkeys;
-    passkeys.retain(|it| credential_id(it) != passkey.credential_id);
+
+    // Enrolling a credential id again replaces its registration.
+    let mut passkeys = read_passkeys(writes, operator)?.passkeys;
+    passkeys.retain(|registration| credential_id(registration) != passkey.credential_id);
     // Revoking one of two credential ids would leave the key in force.
     if passkeys
         .iter()
-        .filter_map(|it| it.passkey.as_ref())
-        .any(|it| it.public_key == passkey.public_key)
+        .filter_map(|registration| registration.passkey.as_ref())
+        .any(|enrolled| enrolled.public_key == passkey.public_key)
     {
         return Err(Refusal::AlreadyDone {
             what: "passkey of",
@@ -187,6 +189,7 @@ fn register<S: Store>(
         }
         .into());
     }
+
     passkeys.push(request.clone());
     if passkeys.len() > PASSKEYS_MAX {
         return Err(Refusal::TooLarge {
@@ -196,6 +199,7 @@ fn register<S: Store>(
         }
         .into());
     }
+
     writes.put_bytes(Table::Operators, owner, operator.as_bytes());
     writes.put(
         Table::Operators,
@@ -212,10 +216,14 @@ fn register<S: Store>(
 fn check_registration(request: &v1::RegisterPasskey) -> Result<&v1::Passkey, Refusal> {
     let is_named =
         is_identifier(&request.operator_id) && request.operator_id.len() <= SIGNER_ID_BYTES_MAX;
-    let has_id = |it: &&v1::Passkey| {
-        (CREDENTIAL_ID_BYTES_MIN..=CREDENTIAL_ID_BYTES_MAX).contains(&it.credential_id.len())
+    let has_id = |passkey: &v1::Passkey| {
+        (CREDENTIAL_ID_BYTES_MIN..=CREDENTIAL_ID_BYTES_MAX).contains(&passkey.credential_id.len())
     };
-    let Some(passkey) = request.passkey.as_ref().filter(has_id).filter(|_| is_named) else {
+    let Some(passkey) = request
+        .passkey
+        .as_ref()
+        .filter(|passkey| has_id(passkey) && is_named)
+    else {
         return Err(Refusal::Malformed(
             "the registration names no operator or no passkey",
         ));
@@ -226,8 +234,11 @@ fn check_registration(request: &v1::RegisterPasskey) -> Result<&v1::Passkey, Ref
              https://sign.example.com",
         ));
     }
-    let is_tenant = |it: &v1::PasskeyTenant| {
-        is_identifier(&it.tenant_id) && it.tenant_id != "*" && is_identifier(&it.subject)
+
+    let is_tenant = |tenant: &v1::PasskeyTenant| {
+        is_identifier(&tenant.tenant_id)
+            && tenant.tenant_id != "*"
+            && is_identifier(&tenant.subject)
     };
     if !(1..=PASSKEY_TENANTS_MAX).contains(&request.tenants.len())
         || !request.tenants.iter().all(is_tenant)
@@ -236,6 +247,7 @@ fn check_registration(request: &v1::RegisterPasskey) -> Result<&v1::Passkey, Ref
             "a passkey is for 1 to 64 named tenants, with the person's subject in each",
         ));
     }
+
     webauthn::parse_key(&passkey.public_key)
         .map(|_| passkey)
         .ok_or_else(|| Refusal::WeakKey(request.operator_id.clone()))
@@ -251,11 +263,12 @@ fn revoke<S: Store>(
             Refusal::Malformed("the command gives no reason, or one that is too long").into(),
         );
     }
-    let mut row = of(writes, &request.operator_id)?;
+
+    let mut row = read_passkeys(writes, &request.operator_id)?;
     let Some(position) = row
         .passkeys
         .iter()
-        .position(|it| credential_id(it) == request.credential_id)
+        .position(|registration| credential_id(registration) == request.credential_id)
     else {
         return Err(Refusal::UnknownSubject {
             what: "this passkey of operator",
@@ -263,13 +276,17 @@ fn revoke<S: Store>(
         }
         .into());
     };
+
     row.passkeys.remove(position);
     row.revoked_at = if row.passkeys.is_empty() { index.0 } else { 0 };
     writes.put(Table::Operators, key::passkeys(&request.operator_id), &row);
     Ok(())
 }
 
-fn of<S: Store>(writes: &WriteSet<'_, S>, operator: &str) -> Result<PasskeysRow, StoreFault> {
+fn read_passkeys<S: Store>(
+    writes: &WriteSet<'_, S>,
+    operator: &str,
+) -> Result<PasskeysRow, StoreFault> {
     Ok(writes
         .read(Table::Operators, &key::passkeys(operator))?
         .unwrap_or_default())

@@ -16,32 +16,37 @@ use crate::storage::row::{AgentRow, CollectorRow, NodeRow, OperatorRow, ServerRo
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
+commands! { |ledger, writes, context|
     // Commands that change who holds authority require two signers.
-    [2 Registrar from 1] RegisterOperator(it) of NoTenant, changes Operators =>
-        register_operator(writes, it.operator.as_ref());
-    [2 Registrar from 1] RevokeOperator(it) of NoTenant, changes Operators =>
-        revoke_operator(writes, &it.operator_id, given.index);
-    [2 Registrar from 1] RegisterNode(it) of NoTenant, changes Nodes =>
-        register_node(writes, it.node.as_ref());
-    [2 Registrar from 1] RetireNode(it) of NoTenant, changes Nodes =>
-        retire_node(writes, it.node_id, given.index);
-    [1 Registrar from 1] RegisterCollector(it) of Tenant(&it.tenant_id), changes Collector(&it.collector_id) =>
-        register_collector(writes, it, given.index);
-    [1 Registrar from 1] RevokeCollector(it) of NoTenant, changes Collector(&it.collector_id) =>
-        revoke_collector(writes, &it.collector_id, given.index);
-    [1 Registrar from 1] RegisterAgent(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        register_agent(writes, it, given.index, given.now);
-    [1 Registrar from 1] RevokeAgent(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        revoke_agent(writes, it);
-    [1 Registrar from 1, 3 if is_of_console(it.grant.as_ref())] GrantRole(it) of Owner::of_grant(it.grant.as_ref()), changes NoSigner =>
-        grant_role(writes, it.grant.as_ref());
-    [1 Registrar from 1, 3 if is_of_console(it.grant.as_ref())] RevokeRole(it) of Owner::of_grant(it.grant.as_ref()), changes NoSigner =>
-        revoke_role(writes, it.grant.as_ref());
-    [1 Registrar from 1] DeclarePurpose(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        declare_purpose(writes, it);
-    [1 Registrar from 1] RegisterServer(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        register_server(writes, it, given.now);
+    [2 Registrar from 1] RegisterOperator(request) of NoTenant, changes Operators =>
+        register_operator(writes, request.operator.as_ref());
+    [2 Registrar from 1] RevokeOperator(request) of NoTenant, changes Operators =>
+        revoke_operator(writes, &request.operator_id, context.index);
+    [2 Registrar from 1] RegisterNode(request) of NoTenant, changes Nodes =>
+        register_node(writes, request.node.as_ref());
+    [2 Registrar from 1] RetireNode(request) of NoTenant, changes Nodes =>
+        retire_node(writes, request.node_id, context.index);
+    [1 Registrar from 1]
+    RegisterCollector(request) of Tenant(&request.tenant_id),
+    changes Collector(&request.collector_id) =>
+        register_collector(writes, request, context.index);
+    [1 Registrar from 1]
+    RevokeCollector(request) of NoTenant, changes Collector(&request.collector_id) =>
+        revoke_collector(writes, &request.collector_id, context.index);
+    [1 Registrar from 1] RegisterAgent(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        register_agent(writes, request, context.index, context.now);
+    [1 Registrar from 1] RevokeAgent(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        revoke_agent(writes, request);
+    [1 Registrar from 1, 3 if is_of_console(request.grant.as_ref())]
+    GrantRole(request) of Owner::of_grant(request.grant.as_ref()), changes NoSigner =>
+        grant_role(writes, request.grant.as_ref());
+    [1 Registrar from 1, 3 if is_of_console(request.grant.as_ref())]
+    RevokeRole(request) of Owner::of_grant(request.grant.as_ref()), changes NoSigner =>
+        revoke_role(writes, request.grant.as_ref());
+    [1 Registrar from 1] DeclarePurpose(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        declare_purpose(writes, request);
+    [1 Registrar from 1] RegisterServer(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        register_server(writes, request, context.now);
 }
 
 /// Maximum agents or vantages per registration.
@@ -55,6 +60,7 @@ fn register_collector<S: Store>(
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
     check_registration(registration)?;
+
     let key = key::text(&registration.collector_id);
     let row = CollectorRow {
         registration: Some(registration.clone()),
@@ -75,6 +81,7 @@ fn register_collector<S: Store>(
             .into());
         }
     }
+
     writes.put(Table::Collectors, key, &row);
     Ok(())
 }
@@ -91,6 +98,7 @@ fn check_registration(registration: &v1::RegisterCollector) -> Result<(), Refusa
             "the registration names no collector, no identity or no tenant",
         ));
     }
+
     if registration.agents.is_empty()
         || registration.agents.len() > LISTED_MAX
         || !registration.agents.iter().all(|agent| is_identifier(agent))
@@ -99,6 +107,7 @@ fn check_registration(registration: &v1::RegisterCollector) -> Result<(), Refusa
             "the registration names no agents, or too many",
         ));
     }
+
     let is_vantage = |number: &i32| {
         v1::Vantage::try_from(*number).is_ok_and(|vantage| vantage != v1::Vantage::Unspecified)
     };
@@ -110,6 +119,7 @@ fn check_registration(registration: &v1::RegisterCollector) -> Result<(), Refusa
             "the registration names no vantage, or an unknown one",
         ));
     }
+
     if is_strong_key(&registration.public_key) {
         Ok(())
     } else {
@@ -128,6 +138,7 @@ fn revoke_collector<S: Store>(
     if row.revoked_at.is_some() {
         return Err(already("collector", id, "revoked").into());
     }
+
     row.revoked_at = Some(index.0);
     writes.put(Table::Collectors, key::text(id), &row);
     Ok(())
@@ -145,6 +156,7 @@ fn register_agent<S: Store>(
     {
         return Err(Refusal::Malformed("the registration names no tenant or no agent").into());
     }
+
     let key = key::scoped(&request.tenant_id, &request.agent_id);
     let known = writes.read::<AgentRow>(Table::Agents, &key)?;
     if known
@@ -153,6 +165,7 @@ fn register_agent<S: Store>(
     {
         return Err(already("agent", &request.agent_id, "decommissioned").into());
     }
+
     // Re-registering changes an agent's details but not its state; the conditions for production
     // still apply.
     let state = known
@@ -163,13 +176,14 @@ fn register_agent<S: Store>(
     } else {
         state
     };
-    let seen = known.map_or((index.0, now.0), |row| {
+    let (first_seen_index, first_seen_unix_ns) = known.map_or((index.0, now.0), |row| {
         (row.first_seen_index, row.first_seen_unix_ns)
     });
+
     let row = AgentRow {
         state: state.into(),
-        first_seen_index: seen.0,
-        first_seen_unix_ns: seen.1,
+        first_seen_index,
+        first_seen_unix_ns,
         registration: Some(request.clone()),
     };
     if state == v1::AgentState::Production && !row.is_owned() {
@@ -178,6 +192,7 @@ fn register_agent<S: Store>(
         }
         .into());
     }
+
     writes.put(Table::Agents, key, &row);
     Ok(())
 }
@@ -193,6 +208,7 @@ fn revoke_agent<S: Store>(
     if row.state() == v1::AgentState::Decommissioned {
         return Err(already("agent", &request.agent_id, "decommissioned").into());
     }
+
     row.state = v1::AgentState::Decommissioned.into();
     writes.put(Table::Agents, key, &row);
     Ok(())
@@ -210,6 +226,7 @@ fn declare_purpose<S: Store>(
             "the purpose has no tenant or no id, or is described at too great a length",
         ));
     }
+
     let lists = [
         &request.allowed_tools,
         &request.allowed_resources,
@@ -225,6 +242,7 @@ fn declare_purpose<S: Store>(
             "the purpose lists nothing by name, or too much",
         ));
     }
+
     writes.put(
         Table::Purposes,
         key::scoped(&request.tenant_id, &request.purpose_id),
@@ -241,6 +259,7 @@ fn register_server<S: Store>(
     if !is_identifier(&request.tenant_id) || !is_identifier(&request.server_id) {
         return Err(Refusal::Malformed("the registration names no tenant or no server").into());
     }
+
     let key = key::scoped(&request.tenant_id, &request.server_id);
     let known = writes.read::<ServerRow>(Table::Servers, &key)?;
     let first_seen_unix_ns = known.map_or(now.0, |row| row.first_seen_unix_ns);
@@ -269,6 +288,7 @@ fn register_operator<S: Store>(
     if !is_strong_key(&operator_key.public_key) {
         return Err(Refusal::WeakKey(operator_key.operator_id.clone()).into());
     }
+
     for (_, key) in operators(writes)?
         .into_iter()
         .filter(|(_, key)| key.operator_id != operator_key.operator_id)
@@ -278,6 +298,7 @@ fn register_operator<S: Store>(
             return Err(Refusal::KeyInUse(operator_key.operator_id.clone()).into());
         }
     }
+
     let registrar = v1::OperatorRole::Registrar.into();
     let others = operators(writes)?
         .iter()
@@ -288,6 +309,7 @@ fn register_operator<S: Store>(
     if others + usize::from(operator_key.roles.contains(&registrar)) < 2 {
         return Err(Refusal::LastRegistrars.into());
     }
+
     writes.put(
         Table::Operators,
         key::text(&operator_key.operator_id),
@@ -305,7 +327,8 @@ fn revoke_operator<S: Store>(
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
     let registrar = v1::OperatorRole::Registrar.into();
-    // A longer id is nobody's, and its key would be that of another kind of row.
+
+    // No operator has a longer id, and its key would be that of another kind of row.
     let known = if id.len() <= SIGNER_ID_BYTES_MAX {
         writes.read::<OperatorRow>(Table::Operators, &key::text(id))?
     } else {
@@ -313,10 +336,12 @@ fn revoke_operator<S: Store>(
     };
     let mut row = match known {
         Some(row) if row.revoked_at.is_none() => row,
+        // An operator without a valid signing key may still have passkeys.
         _ if passkeys::revoke_all(writes, id, index)? => return Ok(()),
         Some(_) => return Err(already("operator", id, "revoked").into()),
         None => return Err(unknown("operator", id).into()),
     };
+
     let left = operators(writes)?
         .iter()
         .filter(|(_, key)| key.operator_id != id && key.roles.contains(&registrar))
@@ -324,6 +349,7 @@ fn revoke_operator<S: Store>(
     if left < 2 {
         return Err(Refusal::LastRegistrars.into());
     }
+
     row.revoked_at = Some(index.0);
     writes.put(Table::Operators, key::text(id), &row);
     passkeys::revoke_all(writes, id, index)?;
@@ -345,7 +371,7 @@ pub(crate) fn operators<S: Store>(
 }
 
 fn is_of_console(role_grant: Option<&v1::RoleGrant>) -> bool {
-    role_grant.is_some_and(|it| it.role() == v1::Role::Console)
+    role_grant.is_some_and(|grant| grant.role() == v1::Role::Console)
 }
 
 fn grant(role_grant: Option<&v1::RoleGrant>) -> Result<RowKey, Refusal> {
@@ -407,6 +433,7 @@ fn register_node<S: Store>(
     if !is_strong_key(&node_key.public_key) {
         return Err(Refusal::WeakKey(node_key.name.clone()).into());
     }
+
     for (key, value) in writes.whole(Table::Nodes, SMALL_TABLE_MAX)? {
         let row: NodeRow = decode(Table::Nodes, &key, &value)?;
         if row.key.is_some_and(|known| {
@@ -417,6 +444,7 @@ fn register_node<S: Store>(
             return Err(Refusal::KeyInUse(node_key.name.clone()).into());
         }
     }
+
     writes.put(
         Table::Nodes,
         node_key.node_id.to_be_bytes(),
@@ -443,6 +471,7 @@ fn retire_node<S: Store>(
     if cosigners_now(writes)?.len() < 2 {
         return Err(Refusal::LastNode.into());
     }
+
     row.retired_at = Some(index.0);
     writes.put(Table::Nodes, key, &row);
     Ok(())
@@ -455,6 +484,8 @@ pub(crate) fn replace_nodes<S: Store>(
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
     let before = cosigners_now(writes)?;
+
+    // Register first: `retire_node` refuses to retire the last node.
     nodes
         .iter()
         .filter(|node| !before.contains(node))

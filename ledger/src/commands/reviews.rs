@@ -12,9 +12,9 @@ use crate::storage::row::AgentRow;
 use crate::storage::store::{Store, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [1 Registrar from 3] SignOffReview(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        check(writes, it, given.now.0);
+commands! { |ledger, writes, context|
+    [1 Registrar from 3] SignOffReview(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        check(writes, request, context.now.0);
 }
 
 fn check<S: Store>(
@@ -34,6 +34,7 @@ fn check<S: Store>(
     if review.from_unix_ns >= review.to_unix_ns.min(now_unix_ns) {
         return Err(Refusal::Malformed("the reviewed period is empty, or has not begun").into());
     }
+
     match writes.read::<AgentRow>(
         Table::Agents,
         &key::scoped(&review.tenant_id, &review.agent_id),

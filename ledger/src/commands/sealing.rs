@@ -15,9 +15,9 @@ use crate::storage::key;
 use crate::storage::store::{Store, StoreFault};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [1 Responder from 1] SealSession(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        seal(ledger, writes, it, given.index);
+commands! { |ledger, writes, context|
+    [1 Responder from 1] SealSession(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        seal(ledger, writes, request, context.index);
 }
 
 /// Seals a session by the command that becomes entry `index`.
@@ -47,6 +47,7 @@ fn seal<S: Store>(
         }
         .into());
     }
+
     session.seal(index);
     Ok(())
 }

@@ -22,7 +22,7 @@ pub(super) trait Command {
         &self,
         ledger: &mut Ledger,
         writes: &mut WriteSet<'_, S>,
-        given: &CommandContext<'_>,
+        context: &CommandContext<'_>,
     ) -> Result<(), ApplyError>;
 }
 
@@ -82,15 +82,15 @@ impl SignerChange<'_> {
 /// A new command is `from` the version that introduces it: earlier releases cannot read it, so it
 /// must not appear in a log before then.
 macro_rules! commands {
-    (|$ledger:ident, $writes:ident, $given:ident| $(
+    (|$ledger:ident, $writes:ident, $context:ident| $(
         [$signers:literal $role:ident from $first:literal $(, $later:literal if $condition:expr)*]
-        $command:ident($it:ident) of $owner:expr, changes $changed:ident $(($whose:expr))? => $effect:expr;
+        $command:ident($request:ident) of $owner:expr, changes $changed:ident $(($whose:expr))? => $effect:expr;
     )*) => {$(
         #[allow(unused_variables, reason = "few commands need all that they are given")]
         impl $crate::commands::spec::Command for v1::$command {
             fn spec(&self) -> $crate::commands::spec::CommandSpec<'_> {
                 use $crate::commands::spec::{SignerRequirement, SignerChange, CommandSpec};
-                let $it = self;
+                let $request = self;
                 CommandSpec {
                     authority: SignerRequirement { role: v1::OperatorRole::$role, signers: $signers },
                     version: $(if $condition { $later } else)* { $first },
@@ -103,9 +103,9 @@ macro_rules! commands {
                 &self,
                 $ledger: &mut $crate::state::Ledger,
                 $writes: &mut $crate::storage::writes::WriteSet<'_, S>,
-                $given: &$crate::commands::spec::CommandContext<'_>,
+                $context: &$crate::commands::spec::CommandContext<'_>,
             ) -> Result<(), $crate::model::apply_error::ApplyError> {
-                let $it = self;
+                let $request = self;
                 $effect?;
                 Ok(())
             }

@@ -13,9 +13,9 @@ use crate::storage::sets;
 use crate::storage::store::{Store, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, given|
-    [1 Registrar from 1] PinTool(it) of Tenant(&it.tenant_id), changes NoSigner =>
-        pin(writes, it);
+commands! { |ledger, writes, context|
+    [1 Registrar from 1] PinTool(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        pin(writes, request);
 }
 
 /// Length of the digest of a definition.
@@ -24,12 +24,14 @@ const DIGEST_BYTES: usize = 32;
 /// Executes an operator's command to pin a tool definition.
 fn pin<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::PinTool) -> Result<(), ApplyError> {
     check(request)?;
+
     let key = sets::named(
         writes,
         &request.tenant_id,
         &sets::joined(&request.server_id, &request.tool_name),
     );
     let mut row = TrackedRow::<ToolRow>::read(writes, Table::ToolDefinitions, &key)?;
+
     let mut pinned = if request.beside_others {
         row.now.good()
     } else {
@@ -38,6 +40,7 @@ fn pin<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::PinTool) -> Result<
     if !pinned.contains(&request.definition_sha256) {
         pinned.push(request.definition_sha256.clone());
     }
+
     if pinned == row.now.pinned {
         return Err(Refusal::AlreadyDone {
             what: "definition of tool",
@@ -47,14 +50,14 @@ fn pin<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::PinTool) -> Result<
         .into());
     }
     if pinned.len() > TOOL_PINS_MAX {
-        let (actual, limit) = (pinned.len() as u64, TOOL_PINS_MAX as u64);
         return Err(Refusal::TooLarge {
             what: "pinned definitions of one tool",
-            actual,
-            limit,
+            actual: pinned.len() as u64,
+            limit: TOOL_PINS_MAX as u64,
         }
         .into());
     }
+
     row.now.pinned = pinned;
     row.now.call(&request.server_id, &request.tool_name);
     row.write(writes);
@@ -89,18 +92,18 @@ impl ToolRow {
     pub(crate) fn drifts(&self, definition: &[u8]) -> bool {
         let is_good = match self.pinned.as_slice() {
             [] => self.first.is_empty() || self.first == definition,
-            pinned => pinned.iter().any(|it| it == definition),
+            pinned => pinned.iter().any(|digest| digest == definition),
         };
         !definition.is_empty() && !is_good
     }
 
     /// Returns the accepted definitions: the pinned ones, or else the first one seen.
     pub(crate) fn good(&self) -> Vec<Vec<u8>> {
-        let first = self
-            .reported
-            .as_ref()
-            .filter(|_| self.first.is_empty())
-            .map_or(&self.first, |reported| &reported.first);
+        let first = match &self.reported {
+            Some(reported) if self.first.is_empty() => &reported.first,
+            _ => &self.first,
+        };
+
         if self.pinned.is_empty() && !first.is_empty() {
             vec![first.clone()]
         } else {
@@ -119,17 +122,17 @@ impl ToolRow {
     /// Returns the summary for listings.
     pub(crate) fn summary(mut self) -> v1::ToolSummary {
         let mut reported_by = String::new();
-        if let Some(reported) = self.reported.take().filter(|it| {
-            self.first.is_empty() || (self.drifts(&it.newest) && !self.drifts(&self.newest))
+        if let Some(reported) = self.reported.take().filter(|reported| {
+            self.first.is_empty() || (self.drifts(&reported.newest) && !self.drifts(&self.newest))
         }) {
-            self.first = if self.first.is_empty() {
-                reported.first
-            } else {
-                self.first
-            };
-            (self.newest, self.newest_unix_ns, reported_by) =
-                (reported.newest, reported.unix_ns, reported.agent);
+            if self.first.is_empty() {
+                self.first = reported.first;
+            }
+            self.newest = reported.newest;
+            self.newest_unix_ns = reported.unix_ns;
+            reported_by = reported.agent;
         }
+
         v1::ToolSummary {
             drift: self.drifts(&self.newest),
             server_id: self.server,

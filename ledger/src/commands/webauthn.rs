@@ -55,11 +55,13 @@ fn is_of_page(page_origin: &str, message: &[u8], assertion: &v1::PasskeyAssertio
         format!(r#"{{"type":"webauthn.get","challenge":"{challenge}","origin":"{page_origin}""#);
     // Some browsers write `crossOrigin` only if it is true.
     let is_top_level = |rest: &[u8]| rest == b"}" || rest.starts_with(br#","crossOrigin":false"#);
+
     let Some((host_hash, [flags, _, _, _, _, ..])) =
         assertion.authenticator_data.split_first_chunk::<32>()
     else {
         return false;
     };
+
     assertion
         .client_data_json
         .strip_prefix(start.as_bytes())
@@ -74,11 +76,13 @@ fn is_signed(public_key: &[u8], assertion: &v1::PasskeyAssertion, signature: &[u
     else {
         return false;
     };
+
     let signed = [
         &assertion.authenticator_data[..],
         &Sha256::digest(&assertion.client_data_json),
     ]
     .concat();
-    // Anybody can turn a signature into its twin with the other s.
+
+    // Anyone can derive a second valid signature by negating s, so only the low form counts.
     signature.normalize_s() == signature && key.verify(&signed, &signature).is_ok()
 }

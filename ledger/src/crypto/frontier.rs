@@ -93,9 +93,9 @@ impl<H: TreeHash> Frontier<H> {
 
     /// Fast path for one leaf, where building the levels would cost more than the hashes.
     fn push_numbered(&mut self, leaf: Hash, mut completed: impl FnMut(u32, u64, Hash)) {
-        let place = self.size;
+        let position = self.size;
         self.push(leaf, |height, root| {
-            completed(height, place >> height, root)
+            completed(height, position >> height, root)
         });
     }
 
@@ -110,17 +110,20 @@ impl<H: TreeHash> Frontier<H> {
             self.push_numbered(leaf, &mut completed);
             return vec![self.root()];
         }
+
         let before = Self {
             size: self.size,
             peaks: self.peaks.clone(),
             hash: PhantomData,
         };
         let levels = self.grow(leaves, completed);
+
         let mut roots = vec![None; usize::try_from(self.size - before.size).unwrap_or_default()];
         for height in 0..u64::BITS - self.size.leading_zeros() {
             // The peaks of this height and, for roots already in progress, the partial hash to
             // their right.
-            let (mut begun, mut children) = (Vec::new(), Vec::new());
+            let mut begun = Vec::new();
+            let mut children = Vec::new();
             for (size, root) in (before.size + 1..)
                 .zip(&mut roots)
                 .filter(|(size, _)| size >> height & 1 == 1)
@@ -139,34 +142,39 @@ impl<H: TreeHash> Frontier<H> {
                     }
                 }
             }
+
             for (root, node) in begun.into_iter().zip(H::nodes(&children)) {
                 *root = Some(node);
             }
         }
+
         roots.into_iter().flatten().collect()
     }
 
     /// Adds leaf hashes and returns the nodes of every level that they reach.
     fn grow(&mut self, leaves: Vec<Hash>, mut completed: impl FnMut(u32, u64, Hash)) -> Vec<Level> {
-        let (mut levels, mut height) = (Vec::new(), 0);
-        let (mut level, mut rest) = (
-            Level {
-                first: self.size,
-                nodes: leaves,
-            },
-            Vec::new(),
-        );
+        let mut levels = Vec::new();
+        let mut height = 0;
+        let mut level = Level {
+            first: self.size,
+            nodes: leaves,
+        };
+        let mut rest = Vec::new();
         self.size += level.nodes.len() as u64;
+
         while !level.nodes.is_empty() {
             (level.first..)
                 .zip(&level.nodes)
                 .for_each(|(number, root)| completed(height, number, *root));
+
+            // A level that starts with a right child pairs it with the existing peak to its left.
             if !level.first.is_multiple_of(2)
                 && let Some(left) = self.peaks.pop()
             {
                 level.nodes.insert(0, left);
                 level.first -= 1;
             }
+
             let (pairs, odd) = level.nodes.split_at(level.nodes.len() / 2 * 2);
             rest.extend(odd);
             let above = Level {
@@ -176,6 +184,7 @@ impl<H: TreeHash> Frontier<H> {
             levels.push(std::mem::replace(&mut level, above));
             height += 1;
         }
+
         self.peaks.extend(rest.iter().rev());
         levels
     }

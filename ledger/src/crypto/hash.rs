@@ -254,9 +254,9 @@ pub(crate) fn state_digest(
 /// Hashes a key to its position in the map. Values are no longer than an event.
 #[must_use]
 pub(crate) fn map_key(dimension: Dimension, tenant: &str, value: &str) -> Hash {
-    let mut spelled = Vec::with_capacity(tenant.len() + value.len() + 5);
-    encode_map_key(dimension, tenant, &[value], &mut spelled);
-    keyed(&MAP_KEY, &[&spelled])
+    let mut encoded = Vec::with_capacity(tenant.len() + value.len() + 5);
+    encode_map_key(dimension, tenant, &[value], &mut encoded);
+    keyed(&MAP_KEY, &[&encoded])
 }
 
 /// Encodes a key for hashing. The value is given in pieces.
@@ -264,10 +264,10 @@ pub(crate) fn encode_map_key(
     dimension: Dimension,
     tenant: &str,
     value: &[&str],
-    spelled: &mut Vec<u8>,
+    encoded: &mut Vec<u8>,
 ) {
     map_key_parts(dimension, tenant, value, |part| {
-        spelled.extend_from_slice(part);
+        encoded.extend_from_slice(part);
         true
     });
 }
@@ -278,14 +278,14 @@ pub(crate) fn is_encoded_key(
     dimension: Dimension,
     tenant: &str,
     value: &[&str],
-    mut spelled: &[u8],
+    mut encoded: &[u8],
 ) -> bool {
     map_key_parts(dimension, tenant, value, |part| {
-        spelled
+        encoded
             .strip_prefix(part)
-            .map(|rest| spelled = rest)
+            .map(|rest| encoded = rest)
             .is_some()
-    }) && spelled.is_empty()
+    }) && encoded.is_empty()
 }
 
 /// Passes each part of a key to `visit` until it returns false, and returns whether all were
@@ -308,8 +308,8 @@ fn map_key_parts(
 }
 
 /// Hashes keys encoded by [`encode_map_key`].
-pub(crate) fn map_keys(spelled: &[impl AsRef<[u8]>]) -> Vec<Hash> {
-    MANY_KEYS.texts(spelled)
+pub(crate) fn map_keys(encoded: &[impl AsRef<[u8]>]) -> Vec<Hash> {
+    MANY_KEYS.texts(encoded)
 }
 
 /// Hashes one index of a key's list.

@@ -46,6 +46,7 @@ impl<'a> Note<'a> {
             .strip_suffix('\n')?
             .split('\n')
             .collect();
+
         let mut head = text.strip_suffix('\n')?.split('\n');
         let (Some(origin), Some(size), Some(root), None) =
             (head.next(), head.next(), head.next(), head.next())
@@ -55,7 +56,8 @@ impl<'a> Note<'a> {
         let number: u64 = size
             .parse()
             .ok()
-            .filter(|it: &u64| it.to_string() == size)?;
+            .filter(|number: &u64| number.to_string() == size)?;
+
         let is_form = STANDARD.decode(root).is_ok_and(|root| root.len() == 32)
             && lines.len() <= SIGNATURES_MAX
             && lines.iter().all(|line| line.starts_with(SIGNATURE_PREFIX));

@@ -104,6 +104,7 @@ pub(crate) fn carried_by(
             each(dimension, tenant, value);
         }
     };
+
     if let Some(session) = &core.session {
         found(
             Dimension::Session,
@@ -111,6 +112,7 @@ pub(crate) fn carried_by(
             session.session_id.as_str().into(),
         );
     }
+
     match (event, &core.body) {
         (Some(event), body) => {
             let at = if let Some(Body::Event(recorded)) = body {
@@ -141,6 +143,7 @@ pub(crate) fn carried_by_event(
             each(dimension, tenant, value);
         }
     };
+
     event_keys(event, |dimension, value| {
         found(dimension, &event.tenant_id, value)
     });
@@ -161,20 +164,25 @@ fn collector(at: Option<&v1::BatchPosition>) -> Value<'_> {
 /// Keys of a non-event entry.
 fn other_keys(body: &Body, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
     match body {
-        Body::Rejection(it) => found(Dimension::Collector, "", collector(it.at.as_ref())),
-        Body::LaneClosed(it) => found(Dimension::Collector, "", collector(it.at.as_ref())),
-        Body::LaneOpened(it) => {
-            let request = it
+        Body::Rejection(rejection) => {
+            found(Dimension::Collector, "", collector(rejection.at.as_ref()))
+        }
+        Body::LaneClosed(closed) => found(Dimension::Collector, "", collector(closed.at.as_ref())),
+        Body::LaneOpened(opened) => {
+            let request = opened
                 .request
                 .as_ref()
                 .map_or("", |request| &request.collector_id);
             found(Dimension::Collector, "", request.into());
         }
-        Body::Equivocation(it) => {
-            let second = it.second.as_ref().map_or("", |second| &second.collector_id);
+        Body::Equivocation(equivocation) => {
+            let second = equivocation
+                .second
+                .as_ref()
+                .map_or("", |second| &second.collector_id);
             found(Dimension::Collector, "", second.into());
         }
-        Body::Containment(it) => it
+        Body::Containment(change) => change
             .targets
             .iter()
             .for_each(|target| named(target, &mut found)),
@@ -204,6 +212,7 @@ fn command_keys(action: &Action, mut found: impl FnMut(Dimension, &str, Value<'_
     if matches!(action, Action::SealSession(_)) {
         return;
     }
+
     let tenant = action.tenant_id().unwrap_or_default();
     found(
         Dimension::Collector,
@@ -220,10 +229,9 @@ fn command_keys(action: &Action, mut found: impl FnMut(Dimension, &str, Value<'_
         tenant,
         action.agent_id().unwrap_or_default().into(),
     );
-    let (server, tool) = (
-        action.server_id().unwrap_or_default(),
-        action.tool_name().unwrap_or_default(),
-    );
+
+    let server = action.server_id().unwrap_or_default();
+    let tool = action.tool_name().unwrap_or_default();
     tool_keys(server, tool, &mut |dimension, value| {
         found(dimension, tenant, value)
     });
@@ -254,43 +262,47 @@ fn event_keys(event: &v1::Event, mut found: impl FnMut(Dimension, Value<'_>)) {
     if let Some(attribution) = &event.attribution {
         found(Dimension::Agent, agent(attribution).into());
         attribution_principals(attribution)
-            .for_each(|it| found(Dimension::Principal, principal(it)));
+            .for_each(|identity| found(Dimension::Principal, principal(identity)));
         found(
             Dimension::Credential,
             credential(attribution.credential.as_ref()).into(),
         );
     }
+
     touched(event, &mut found);
     given(event, &mut found);
+
     match &event.body {
-        Some(EventBody::SubAgentSpawned(it)) => {
-            found(Dimension::Agent, it.child_agent_id.as_str().into())
+        Some(EventBody::SubAgentSpawned(spawned)) => {
+            found(Dimension::Agent, spawned.child_agent_id.as_str().into())
         }
-        Some(EventBody::HandedOff(it)) => it
+        Some(EventBody::HandedOff(handoff)) => handoff
             .to
             .iter()
-            .for_each(|it| found(Dimension::Principal, principal(it))),
-        Some(EventBody::ApprovalRequested(it)) => it
+            .for_each(|recipient| found(Dimension::Principal, principal(recipient))),
+        Some(EventBody::ApprovalRequested(request)) => request
             .requester
             .iter()
-            .for_each(|it| found(Dimension::Principal, principal(it))),
-        Some(EventBody::ApprovalResolved(it)) => it
+            .for_each(|requester| found(Dimension::Principal, principal(requester))),
+        Some(EventBody::ApprovalResolved(resolution)) => resolution
             .approver
             .iter()
-            .for_each(|it| found(Dimension::Principal, principal(it))),
-        Some(EventBody::IdentityLinked(it)) => {
-            it.principal
+            .for_each(|approver| found(Dimension::Principal, principal(approver))),
+        Some(EventBody::IdentityLinked(link)) => {
+            link.principal
                 .iter()
-                .chain(&it.linked)
-                .for_each(|it| found(Dimension::Principal, principal(it)));
+                .chain(&link.linked)
+                .for_each(|identity| found(Dimension::Principal, principal(identity)));
         }
-        Some(EventBody::McpConnected(it)) => found(Dimension::Server, it.server_id.as_str().into()),
-        Some(EventBody::CredentialUsed(it)) => found(
+        Some(EventBody::McpConnected(connected)) => {
+            found(Dimension::Server, connected.server_id.as_str().into())
+        }
+        Some(EventBody::CredentialUsed(used)) => found(
             Dimension::Credential,
-            credential(it.credential.as_ref()).into(),
+            credential(used.credential.as_ref()).into(),
         ),
-        Some(EventBody::CredentialRevoked(it)) => {
-            found(Dimension::Credential, it.credential_id.as_str().into())
+        Some(EventBody::CredentialRevoked(revoked)) => {
+            found(Dimension::Credential, revoked.credential_id.as_str().into())
         }
         _ => (),
     }
@@ -299,29 +311,41 @@ fn event_keys(event: &v1::Event, mut found: impl FnMut(Dimension, Value<'_>)) {
 /// Tools, servers, resources and systems of an event, except the server of McpConnected.
 fn touched(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     match &event.body {
-        Some(EventBody::ActionIntent(it)) => {
-            it.tool
+        Some(EventBody::ActionIntent(intent)) => {
+            intent
+                .tool
                 .iter()
                 .for_each(|tool| tool_keys(&tool.server_id, &tool.name, found));
-            it.resources.iter().for_each(|it| resource(it, found));
+            intent
+                .resources
+                .iter()
+                .for_each(|target| resource(target, found));
         }
-        Some(EventBody::ToolDefined(it)) => tool_keys(&it.server_id, &it.name, found),
-        Some(EventBody::ActionOutcome(it)) => it
+        Some(EventBody::ToolDefined(defined)) => {
+            tool_keys(&defined.server_id, &defined.name, found)
+        }
+        Some(EventBody::ActionOutcome(outcome)) => outcome
             .accesses
             .iter()
-            .flat_map(|it| &it.resource)
-            .for_each(|it| resource(it, found)),
-        Some(EventBody::DataAccess(it)) => it.resource.iter().for_each(|it| resource(it, found)),
-        Some(EventBody::CredentialUsed(it)) => it.target.iter().for_each(|it| resource(it, found)),
-        Some(EventBody::MemoryAccess(it)) => {
-            if !it.record_id.is_empty() {
-                let Value([store, slash, record, _]) = joined(&it.store_id, &it.record_id);
+            .flat_map(|access| &access.resource)
+            .for_each(|target| resource(target, found)),
+        Some(EventBody::DataAccess(access)) => access
+            .resource
+            .iter()
+            .for_each(|target| resource(target, found)),
+        Some(EventBody::CredentialUsed(used)) => used
+            .target
+            .iter()
+            .for_each(|target| resource(target, found)),
+        Some(EventBody::MemoryAccess(access)) => {
+            if !access.record_id.is_empty() {
+                let Value([store, slash, record, _]) = joined(&access.store_id, &access.record_id);
                 found(
                     Dimension::Resource,
                     Value(["memory:", store, slash, record]),
                 );
             }
-            found(Dimension::System, it.store_id.as_str().into());
+            found(Dimension::System, access.store_id.as_str().into());
         }
         _ => (),
     }
@@ -330,19 +354,19 @@ fn touched(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
 /// Credentials and sessions that an event created or handed off to.
 fn given(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     match &event.body {
-        Some(EventBody::CredentialIssued(it)) => found(
+        Some(EventBody::CredentialIssued(issued)) => found(
             Dimension::Credential,
-            credential(it.credential.as_ref()).into(),
+            credential(issued.credential.as_ref()).into(),
         ),
-        Some(EventBody::SubAgentSpawned(it)) => {
+        Some(EventBody::SubAgentSpawned(spawned)) => {
             found(
                 Dimension::Credential,
-                credential(it.child_credential.as_ref()).into(),
+                credential(spawned.child_credential.as_ref()).into(),
             );
-            found(Dimension::Session, it.child_session_id.as_str().into());
+            found(Dimension::Session, spawned.child_session_id.as_str().into());
         }
-        Some(EventBody::HandedOff(it)) => {
-            found(Dimension::Session, it.to_session_id.as_str().into())
+        Some(EventBody::HandedOff(handoff)) => {
+            found(Dimension::Session, handoff.to_session_id.as_str().into())
         }
         _ => (),
     }
@@ -459,6 +483,7 @@ impl EdgeKind {
                 });
             }
         };
+
         let own = own_session(event);
         match self {
             Self::Nowhere => (),
@@ -474,6 +499,7 @@ impl EdgeKind {
                 }
             }
         }
+
         next.sort_unstable();
         next.dedup();
         next
@@ -484,7 +510,7 @@ fn authority(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     found(Dimension::Session, parent_session(event).into());
     if let Some(attribution) = &event.attribution {
         attribution_principals(attribution)
-            .for_each(|it| found(Dimension::Principal, principal(it)));
+            .for_each(|identity| found(Dimension::Principal, principal(identity)));
         found(Dimension::Agent, agent(attribution).into());
         found(
             Dimension::Credential,
@@ -496,8 +522,8 @@ fn authority(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
 fn effects(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     touched(event, found);
     given(event, found);
-    if let Some(EventBody::McpConnected(it)) = &event.body {
-        found(Dimension::Server, it.server_id.as_str().into());
+    if let Some(EventBody::McpConnected(connected)) = &event.body {
+        found(Dimension::Server, connected.server_id.as_str().into());
     }
 }
 

@@ -62,6 +62,7 @@ pub(crate) fn kinds_of_event(event: &v1::Event, decision: &v1::Decision) -> Kind
             .iter()
             .filter(|finding| finding.kind() != FindingKind::BuiltIn)
     };
+
     let is_intent = matches!(event.body, Some(EventBody::ActionIntent(_)));
     let is_approval = !decision.action_digest.is_empty()
         || by_rules().any(|finding| finding.kind() == FindingKind::Approved)
@@ -80,6 +81,7 @@ pub(crate) fn kinds_of_event(event: &v1::Event, decision: &v1::Decision) -> Kind
         }
         _ => false,
     };
+
     KindSet::default()
         .with(EntryKind::Event, true)
         .with(EntryKind::Action, is_intent && decision.same_call_as == 0)
@@ -101,7 +103,7 @@ pub(crate) fn kinds_of_event(event: &v1::Event, decision: &v1::Decision) -> Kind
 pub(crate) fn write_activity(event: &v1::Event, decision: &v1::Decision, value: &mut String) {
     let attribution = event.attribution.as_ref();
     let agent = attribution
-        .and_then(|by| by.agent.as_ref())
+        .and_then(|attribution| attribution.agent.as_ref())
         .map_or("", |agent| &agent.agent_id);
     let (class, purpose, tool) = match &event.body {
         Some(EventBody::ActionIntent(intent)) if decision.same_call_as == 0 => {
@@ -111,7 +113,7 @@ pub(crate) fn write_activity(event: &v1::Event, decision: &v1::Decision, value: 
                     .as_ref()
                     .is_some_and(|correlation| correlation.protocol == "otlp");
             let purpose = if decision.purpose_id.is_empty() {
-                attribution.map_or("", |by| &by.purpose_id)
+                attribution.map_or("", |attribution| &attribution.purpose_id)
             } else {
                 &decision.purpose_id
             };
@@ -127,6 +129,7 @@ pub(crate) fn write_activity(event: &v1::Event, decision: &v1::Decision, value: 
         }
         _ => ("OTHER", "", ""),
     };
+
     value.clear();
     value.extend([class, "\n", agent, "\n", purpose, "\n", tool]);
 }
@@ -160,6 +163,7 @@ pub(crate) fn kind_of_other(core: &v1::EntryCore) -> Option<(String, EntryKind)>
         | Body::InheritedCollector(_)
         | Body::InheritedPasskey(_) => return None,
     };
+
     Some((
         if named.is_empty() {
             core.tenant_id.clone()
@@ -182,10 +186,11 @@ fn of_command(signed: &v1::SignedCommand) -> Option<(String, EntryKind)> {
         Action::SealSession(_) => EntryKind::Seal,
         _ => EntryKind::Change,
     };
+
     let tenant = match &action {
         Action::GrantRole(v1::GrantRole { grant })
         | Action::RevokeRole(v1::RevokeRole { grant }) => &grant.as_ref()?.tenant_id,
-        Action::RegisterOutlet(it) => &it.outlet.as_ref()?.tenant_id,
+        Action::RegisterOutlet(request) => &request.outlet.as_ref()?.tenant_id,
         other if Referent::of(other).is_some() => "",
         other => other
             .tenant_id()
@@ -207,9 +212,9 @@ pub(crate) enum Referent<'a> {
 impl<'a> Referent<'a> {
     pub(crate) fn of(action: &'a Action) -> Option<Self> {
         Some(match action {
-            Action::Release(it) => Self::Containment(it.containment_id),
-            Action::ReleaseHold(it) => Self::Hold(it.hold_id),
-            Action::RevokeCollector(it) => Self::Collector(&it.collector_id),
+            Action::Release(request) => Self::Containment(request.containment_id),
+            Action::ReleaseHold(request) => Self::Hold(request.hold_id),
+            Action::RevokeCollector(request) => Self::Collector(&request.collector_id),
             Action::RemoveOutlet(v1::RemoveOutlet { outlet_id, .. })
             | Action::ResumeOutlet(v1::ResumeOutlet { outlet_id, .. })
             | Action::VerifyOutlet(v1::VerifyOutlet { outlet_id, .. }) => Self::Outlet(outlet_id),

@@ -64,9 +64,9 @@ impl KeyPostings {
 
     /// Adds the keys of `core`, which must be the next entry.
     pub(crate) fn add(&mut self, core: &v1::EntryCore, event: Option<&v1::Event>) {
-        let behind = self.enter(EntryIndex(core.index));
+        let offset = self.enter(EntryIndex(core.index));
         carried_by(core, event, |dimension, tenant, value| {
-            self.post(dimension, tenant, value, behind)
+            self.post(dimension, tenant, value, offset)
         });
     }
 
@@ -78,9 +78,9 @@ impl KeyPostings {
         collector: &str,
         findings: &[v1::Finding],
     ) {
-        let behind = self.enter(index);
+        let offset = self.enter(index);
         carried_by_event(event, collector, findings, |dimension, tenant, value| {
-            self.post(dimension, tenant, value, behind)
+            self.post(dimension, tenant, value, offset)
         });
     }
 
@@ -106,6 +106,7 @@ impl KeyPostings {
         kinds_of_event(event, decision)
             .iter()
             .for_each(|kind| self.post_kind(&event.tenant_id, kind, offset));
+
         let mut activity = std::mem::take(&mut self.activity);
         write_activity(event, decision, &mut activity);
         self.post(
@@ -148,25 +149,27 @@ impl KeyPostings {
         value: Value<'_>,
         offset: u32,
     ) {
-        let is_it = |place: &usize| {
+        let is_same_key = |list_index: &usize| {
             self.lists
-                .get_index(*place)
+                .get_index(*list_index)
                 .is_some_and(|(key, _)| is_encoded_key(dimension, tenant, value.pieces(), key))
         };
-        let place = self
+        let list_index = self
             .last
             .get(slot)
             .copied()
-            .filter(is_it)
+            .filter(is_same_key)
             .unwrap_or_else(|| self.list_of(dimension, tenant, value));
+
         self.last
             .get_mut(slot)
             .into_iter()
-            .for_each(|last| *last = place);
+            .for_each(|last| *last = list_index);
+
         // An entry may name a key more than once.
         if let Some((_, list)) = self
             .lists
-            .get_index_mut(place)
+            .get_index_mut(list_index)
             .filter(|(_, list)| list.last() != Some(&offset))
         {
             list.push(offset);
@@ -213,26 +216,26 @@ struct PostingsQueue {
 impl RecentKeys {
     /// Enqueues the postings of an apply, evicting the oldest when over the memory limit.
     pub fn push(&self, found: KeyPostings) {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.bytes += found.bytes;
-        waiting.found.push_back(found);
-        while waiting.bytes > QUEUE_BYTES_MAX {
-            waiting.pop();
+        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        queue.bytes += found.bytes;
+        queue.found.push_back(found);
+        while queue.bytes > QUEUE_BYTES_MAX {
+            queue.pop();
         }
     }
 
     /// Dequeues the run that starts at `next` and ends at or before `to`.
     fn take(&self, next: TreeSize, to: TreeSize) -> Option<KeyPostings> {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        while waiting.found.front().is_some_and(|of| of.first < next) {
-            waiting.pop();
+        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        while queue.found.front().is_some_and(|run| run.first < next) {
+            queue.pop();
         }
-        if waiting
+        if queue
             .found
             .front()
-            .is_some_and(|of| of.first == next && of.end <= to)
+            .is_some_and(|run| run.first == next && run.end <= to)
         {
-            waiting.pop()
+            queue.pop()
         } else {
             None
         }
@@ -240,11 +243,11 @@ impl RecentKeys {
 
     /// Returns the start of the first queued run after `next`.
     fn first_start_after(&self, next: TreeSize) -> Option<TreeSize> {
-        let waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting
+        let queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        queue
             .found
             .iter()
-            .map(|of| of.first)
+            .map(|run| run.first)
             .find(|first| *first > next)
     }
 }
@@ -269,7 +272,8 @@ pub(crate) fn collect_postings(
     to: TreeSize,
 ) -> Result<(PostingLists, TreeSize), StoreFault> {
     let mut lists: HashMap<Box<[u8]>, Vec<u64>> = HashMap::new();
-    let (mut next, mut postings) = (from, 0);
+    let mut next = from;
+    let mut postings = 0;
     while next < to && next.0 - from.0 < STEP_ENTRIES && postings < STEP_POSTINGS {
         let found = match recent.take(next, to) {
             Some(found) => found,
@@ -281,22 +285,26 @@ pub(crate) fn collect_postings(
                     .map_or(to, |begin| begin.min(to)),
             )?,
         };
+
         for (key, list) in found.lists {
             lists.entry(key).or_default().extend(
                 list.into_iter()
-                    .map(|behind| found.first.0 + u64::from(behind)),
+                    .map(|offset| found.first.0 + u64::from(offset)),
             );
         }
         postings += found.postings;
         next = found.end;
     }
+
     let (keys, lists): (Vec<_>, Vec<_>) = lists.into_iter().unzip();
     Ok((map_keys(&keys).into_iter().zip(lists).collect(), next))
 }
 
 /// Reads one batch of entries starting at `next` and collects their postings.
 fn read(store: &impl Store, next: TreeSize, to: TreeSize) -> Result<KeyPostings, StoreFault> {
-    let (mut found, kinds_from) = (KeyPostings::from(next), kinds_from(store)?);
+    let mut found = KeyPostings::from(next);
+    let kinds_from = kinds_from(store)?;
+
     for entry in entry::entries(store, EntryIndex(next.0), EntryIndex(to.0), READ_ENTRIES)? {
         let carrier = ParsedEntry::parse(Bytes::from(entry))
             .filter(|carrier| carrier.core.index == found.end.0);
@@ -306,6 +314,7 @@ fn read(store: &impl Store, next: TreeSize, to: TreeSize) -> Result<KeyPostings,
             found.add_kinds(&carrier.core, carrier.event.as_ref());
         }
     }
+
     if found.end == next {
         Err(damaged(EntryIndex(next.0)))
     } else {

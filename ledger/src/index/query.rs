@@ -69,10 +69,12 @@ pub(crate) fn check_question(query: &v1::LineageQuestion) -> Result<(), Question
     if query.depth > LINEAGE_DEPTH_MAX {
         return Err(QuestionProblem::TooDeep(query.depth));
     }
+
     let is_known = |kind: &i32| is_node(Dimension::try_from(*kind).unwrap_or_default());
     if LineageDirection::try_from(query.direction).is_err() || !query.kinds.iter().all(is_known) {
         return Err(QuestionProblem::UnknownWord);
     }
+
     let mut seen = BTreeSet::new();
     for (number, start) in query.starts.iter().enumerate() {
         let is_collector = start.dimension() == Dimension::Collector;
@@ -97,6 +99,7 @@ pub fn tenant_query_problem(query: &v1::TenantQuery) -> Option<&'static str> {
         v1::EntryKind::try_from(*kind).is_ok_and(|kind| kind != v1::EntryKind::Unspecified)
     };
     let is_backwards = |from: u64, to: u64| to != 0 && to < from;
+
     if !is_identifier(&query.tenant_id) || query.tenant_id == ALL_TENANTS {
         Some("the query must name one tenant")
     } else if !query.kinds.iter().all(is_kind) || !query.kinds.is_sorted_by(|one, next| one < next)

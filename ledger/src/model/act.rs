@@ -81,30 +81,34 @@ impl<'a> EventSummary<'a> {
     /// Summarizes an event. For an outcome, `intent` is its intent, if known.
     pub(crate) fn of(event: &'a v1::Event, intent: Option<&'a v1::ActionIntent>) -> Self {
         match &event.body {
-            Some(Body::ActionIntent(it)) => Self::intended(it),
-            Some(Body::ActionOutcome(it)) => Self::happened(it, intent),
-            Some(Body::DataAccess(it)) => Self::accessed(it),
-            Some(Body::ModelCall(it)) => Self::called_model(it),
-            Some(Body::RunEnded(it)) => Self {
-                status: it.status(),
-                error_type: &it.error_type,
+            Some(Body::ActionIntent(own_intent)) => Self::intended(own_intent),
+            Some(Body::ActionOutcome(outcome)) => Self::happened(outcome, intent),
+            Some(Body::DataAccess(access)) => Self::accessed(access),
+            Some(Body::ModelCall(call)) => Self::called_model(call),
+            Some(Body::RunEnded(ended)) => Self {
+                status: ended.status(),
+                error_type: &ended.error_type,
                 ends_turn: true,
                 ..Self::named("run_ended")
             },
-            Some(Body::McpConnected(it)) => Self {
-                server: &it.server_id,
+            Some(Body::McpConnected(connected)) => Self {
+                server: &connected.server_id,
                 ..Self::named("mcp_connected")
             },
-            Some(Body::ToolDefined(it)) => Self {
-                server: &it.server_id,
+            Some(Body::ToolDefined(defined)) => Self {
+                server: &defined.server_id,
                 ..Self::named("tool_defined")
             },
-            Some(Body::CredentialUsed(it)) => Self {
-                resources: it.target.iter().filter(|it| !it.uri.is_empty()).collect(),
+            Some(Body::CredentialUsed(used)) => Self {
+                resources: used
+                    .target
+                    .iter()
+                    .filter(|target| !target.uri.is_empty())
+                    .collect(),
                 ..Self::named("credential_used")
             },
-            Some(Body::MemoryAccess(it)) => Self {
-                records: it.records,
+            Some(Body::MemoryAccess(access)) => Self {
+                records: access.records,
                 ..Self::named("memory_access")
             },
             Some(Body::IntentDeclared(_)) => Self::named("intent_declared"),
@@ -149,6 +153,7 @@ impl<'a> EventSummary<'a> {
             .chain(accessed)
             .collect();
         let tool = intent.and_then(|intent| intent.tool.as_ref());
+
         Self {
             action: "action_outcome",
             verb: intent.map(v1::ActionIntent::verb).unwrap_or_default(),
@@ -242,7 +247,7 @@ impl<'a> EventSummary<'a> {
                 || self
                     .resources
                     .iter()
-                    .any(|it| it.tags.iter().any(|tag| tag == "untrusted")))
+                    .any(|resource| resource.tags.iter().any(|tag| tag == "untrusted")))
     }
 
     pub(crate) fn tool_name(&self) -> &'a str {

@@ -41,6 +41,7 @@ pub fn pack_bundle(files: &[BundleFile]) -> Result<v1::RuleBundle, Refusal> {
     };
     let listed: Vec<_> = files.iter().map(list).collect();
     let size = check_list(&listed)?;
+
     let whole: String = files.iter().map(|file| file.text.as_str()).collect();
     let mut deflated = Vec::with_capacity(2 * size + 1_024);
     match Compress::new(Compression::best(), false).compress_vec(
@@ -68,7 +69,10 @@ pub fn unpack_bundle(
     deflated: &[u8],
 ) -> Result<Vec<BundleFile>, Refusal> {
     let size = check_list(listed)?;
-    let (mut inflater, mut whole) = (Decompress::new(false), vec![0; size + 1]);
+
+    // One spare byte lets a stream that is longer than listed show in `total_out`.
+    let mut inflater = Decompress::new(false);
+    let mut whole = vec![0; size + 1];
     let status = inflater.decompress(deflated, &mut whole, FlushDecompress::Finish);
     if !matches!(status, Ok(Status::StreamEnd))
         || inflater.total_out() != size as u64
@@ -76,6 +80,7 @@ pub fn unpack_bundle(
     {
         return Err(NOT_AS_LISTED);
     }
+
     let mut rest = whole.as_slice();
     let read = |file: &v1::BundledFile| {
         let bytes = usize::try_from(file.size_bytes)
@@ -101,7 +106,7 @@ fn check_list(listed: &[v1::BundledFile]) -> Result<usize, Refusal> {
         (1..=NAME_BYTES_MAX).contains(&name.len())
             && name
                 .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_' | b'.'))
+                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.'))
     };
     if !listed
         .iter()
@@ -111,14 +116,15 @@ fn check_list(listed: &[v1::BundledFile]) -> Result<usize, Refusal> {
             "the name of a file or tool map must be 1 to 64 letters, digits, `-`, `_` or `.`",
         ));
     }
-    if listed
+
+    let rule_files = listed
         .iter()
         .filter(|file| file.tool_maps.is_empty())
-        .count()
-        > 1
-    {
+        .count();
+    if rule_files > 1 {
         return Err(Refusal::Malformed("a bundle has at most one file of rules"));
     }
+
     let size = listed
         .iter()
         .fold(0_u64, |sum, file| sum.saturating_add(file.size_bytes));

@@ -37,6 +37,7 @@ impl<'a> Endpoint<'a> {
         {
             return None;
         }
+
         let (is_tls, rest) = match url.split_once("://")? {
             ("https", rest) => (true, rest),
             ("http", rest) => (false, rest),
@@ -45,6 +46,7 @@ impl<'a> Endpoint<'a> {
         let at = rest.find(['/', '?']).unwrap_or(rest.len());
         let (authority, path) = rest.split_at_checked(at)?;
         let (host, port) = split_authority(authority)?;
+
         let port = match port {
             Some(port) => port
                 .parse()
@@ -58,6 +60,7 @@ impl<'a> Endpoint<'a> {
             (false, true) => Scheme::HttpLoopback,
             (false, false) => return None,
         };
+
         Some(Self {
             scheme,
             host,
@@ -78,6 +81,7 @@ fn split_authority(authority: &str) -> Option<(&str, Option<&str>)> {
             None => None,
         };
     }
+
     let (host, port) = authority
         .split_once(':')
         .map_or((authority, None), |(host, port)| (host, Some(port)));

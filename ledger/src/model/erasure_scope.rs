@@ -49,7 +49,8 @@ impl ErasureScope {
     /// Returns the scopes that a command erases.
     #[must_use]
     pub fn of_command(command: &v1::ErasePayloads) -> Vec<Self> {
-        let (tenant, sessions) = (|| command.tenant_id.clone(), command.session_ids.iter());
+        let tenant = || command.tenant_id.clone();
+        let sessions = command.session_ids.iter();
         if command.entry_index == 0 {
             return sessions
                 .map(|session| Self::Session {
@@ -58,6 +59,7 @@ impl ErasureScope {
                 })
                 .collect();
         }
+
         let contents = sessions.flat_map(|session| {
             command.digests.iter().map(move |digest| Self::Content {
                 tenant: tenant(),

@@ -48,7 +48,8 @@ fn has_control(text: &str) -> bool {
 /// so that any registered name fits a policy file.
 #[must_use]
 pub(crate) fn is_key_name(text: &str) -> bool {
-    let is_forbidden = |it: char| it.is_whitespace() || it.is_control() || it == '+';
+    let is_forbidden =
+        |character: char| character.is_whitespace() || character.is_control() || character == '+';
     !text.is_empty() && text.len() <= KEY_NAME_BYTES_MAX && !text.contains(is_forbidden)
 }
 
@@ -152,68 +153,82 @@ type Check = fn(&v1::Event) -> bool;
 /// The checks in order, each with its field and requirement. Field names are recorded in entries,
 /// so changing a name or the order needs a new apply version.
 const PARTS: [(&str, Check); 19] = [
-    ("event_id: 16 bytes", |it| it.event_id.len() == 16),
-    ("tenant_id: an id", |it| is_identifier(&it.tenant_id)),
-    ("vantage: one of the contract's", |it| {
-        v1::Vantage::try_from(it.vantage).is_ok_and(|it| it != v1::Vantage::Unspecified)
+    ("event_id: 16 bytes", |event| event.event_id.len() == 16),
+    ("tenant_id: an id", |event| is_identifier(&event.tenant_id)),
+    ("vantage: one of the contract's", |event| {
+        v1::Vantage::try_from(event.vantage)
+            .is_ok_and(|vantage| vantage != v1::Vantage::Unspecified)
     }),
-    ("body: exactly one", |it| it.body.is_some()),
-    ("session.session_id: an id", |it| {
-        of_session(it, |it| is_identifier(&it.session_id))
+    ("body: exactly one", |event| event.body.is_some()),
+    ("session.session_id: an id", |event| {
+        of_session(event, |session| is_identifier(&session.session_id))
     }),
-    ("session.parent_session_id: an id, or none", |it| {
-        of_session(it, |it| is_optional_identifier(&it.parent_session_id))
+    ("session.parent_session_id: an id, or none", |event| {
+        of_session(event, |session| {
+            is_optional_identifier(&session.parent_session_id)
+        })
     }),
-    ("session.parent_event_id: 16 bytes, or none", |it| {
-        of_session(it, |it| matches!(it.parent_event_id.len(), 0 | 16))
+    ("session.parent_event_id: 16 bytes, or none", |event| {
+        of_session(event, |session| {
+            matches!(session.parent_event_id.len(), 0 | 16)
+        })
     }),
     (
         "payloads: a digest of 32 bytes and an algorithm each",
-        |it| it.payloads.iter().all(is_well_formed_commitment),
+        |event| event.payloads.iter().all(is_well_formed_commitment),
     ),
-    ("payloads.digest: each once", |it| {
-        is_each_content_named_once(&it.payloads)
+    ("payloads.digest: each once", |event| {
+        is_each_content_named_once(&event.payloads)
     }),
-    ("attribution.unattributed: one of the contract's", |it| {
-        of_attribution(it, |it| {
-            v1::UnattributedReason::try_from(it.unattributed).is_ok()
+    ("attribution.unattributed: one of the contract's", |event| {
+        of_attribution(event, |attribution| {
+            v1::UnattributedReason::try_from(attribution.unattributed).is_ok()
         })
     }),
     (
         "attribution.agent: ids of agent and instance, or none",
-        |it| of_attribution(it, |it| it.agent.as_ref().is_none_or(has_ids)),
-    ),
-    (
-        "attribution.credential.credential_id: an id, or none",
-        |it| {
-            of_attribution(it, |it| {
-                credential_id(it.credential.as_ref()).is_none_or(is_optional_identifier)
+        |event| {
+            of_attribution(event, |attribution| {
+                attribution.agent.as_ref().is_none_or(has_ids)
             })
         },
     ),
-    ("attribution.initiator.kind: one of the contract's", |it| {
-        of_initiator(it, has_kind)
+    (
+        "attribution.credential.credential_id: an id, or none",
+        |event| {
+            of_attribution(event, |attribution| {
+                credential_id(attribution.credential.as_ref()).is_none_or(is_optional_identifier)
+            })
+        },
+    ),
+    (
+        "attribution.initiator.kind: one of the contract's",
+        |event| of_initiator(event, has_kind),
+    ),
+    ("attribution.initiator.subject: an id", |event| {
+        of_initiator(event, |initiator| is_identifier(&initiator.subject))
     }),
-    ("attribution.initiator.subject: an id", |it| {
-        of_initiator(it, |it| is_identifier(&it.subject))
-    }),
-    ("attribution.initiator.issuer: an id, or none", |it| {
-        of_initiator(it, |it| is_optional_identifier(&it.issuer))
+    ("attribution.initiator.issuer: an id, or none", |event| {
+        of_initiator(event, |initiator| is_optional_identifier(&initiator.issuer))
     }),
     (
         "attribution.delegation: a proof each, and the event that shows what is verified",
-        |it| of_attribution(it, |it| it.delegation.iter().all(is_well_formed_hop)),
+        |event| {
+            of_attribution(event, |attribution| {
+                attribution.delegation.iter().all(is_well_formed_hop)
+            })
+        },
     ),
-    ("body.ids: ids, or none", |it| {
-        it.body.as_ref().is_none_or(|body| {
+    ("body.ids: ids, or none", |event| {
+        event.body.as_ref().is_none_or(|body| {
             names(body)
                 .into_iter()
                 .flatten()
                 .all(is_optional_identifier)
         })
     }),
-    ("observed_unix_ns: a time, for history", |it| {
-        !it.history || it.observed_unix_ns != 0
+    ("observed_unix_ns: a time, for history", |event| {
+        !event.history || event.observed_unix_ns != 0
     }),
     (LOSS_REPORT, is_well_formed_loss_report),
 ];
@@ -225,7 +240,7 @@ const PARTS: [(&str, Check); 19] = [
 pub fn misformed(event: &v1::Event) -> Option<&'static str> {
     PARTS
         .iter()
-        .find(|(_, is_right)| !is_right(event))
+        .find(|(_, is_valid)| !is_valid(event))
         .map(|(part, _)| *part)
 }
 
@@ -233,16 +248,18 @@ fn field_of(part: &'static str) -> &'static str {
     part.split_once(':').map_or(part, |(field, _)| field)
 }
 
-fn of_session(event: &v1::Event, is_right: impl Fn(&v1::SessionRef) -> bool) -> bool {
-    event.session.as_ref().is_none_or(is_right)
+fn of_session(event: &v1::Event, is_valid: impl Fn(&v1::SessionRef) -> bool) -> bool {
+    event.session.as_ref().is_none_or(is_valid)
 }
 
-fn of_attribution(event: &v1::Event, is_right: impl Fn(&v1::Attribution) -> bool) -> bool {
-    event.attribution.as_ref().is_none_or(is_right)
+fn of_attribution(event: &v1::Event, is_valid: impl Fn(&v1::Attribution) -> bool) -> bool {
+    event.attribution.as_ref().is_none_or(is_valid)
 }
 
-fn of_initiator(event: &v1::Event, is_right: impl Fn(&v1::Principal) -> bool) -> bool {
-    of_attribution(event, |it| it.initiator.as_ref().is_none_or(&is_right))
+fn of_initiator(event: &v1::Event, is_valid: impl Fn(&v1::Principal) -> bool) -> bool {
+    of_attribution(event, |attribution| {
+        attribution.initiator.as_ref().is_none_or(&is_valid)
+    })
 }
 
 fn is_well_formed_loss_report(event: &v1::Event) -> bool {
@@ -268,28 +285,28 @@ fn names(body: &v1::event::Body) -> [Option<&str>; 3] {
     use v1::event::Body;
     let one = |name| [name, None, None];
     match body {
-        Body::ActionIntent(it) => one(it.tool.as_ref().map(|tool| tool.server_id.as_str())),
-        Body::McpConnected(it) => one(Some(&it.server_id)),
-        Body::ToolDefined(it) => one(Some(&it.server_id)),
-        Body::CredentialUsed(it) => one(credential_id(it.credential.as_ref())),
-        Body::CredentialIssued(it) => one(credential_id(it.credential.as_ref())),
-        Body::SubAgentSpawned(it) => [
-            Some(&it.child_session_id),
-            Some(&it.child_agent_id),
-            credential_id(it.child_credential.as_ref()),
+        Body::ActionIntent(intent) => one(intent.tool.as_ref().map(|tool| tool.server_id.as_str())),
+        Body::McpConnected(connected) => one(Some(&connected.server_id)),
+        Body::ToolDefined(defined) => one(Some(&defined.server_id)),
+        Body::CredentialUsed(used) => one(credential_id(used.credential.as_ref())),
+        Body::CredentialIssued(issued) => one(credential_id(issued.credential.as_ref())),
+        Body::SubAgentSpawned(spawned) => [
+            Some(&spawned.child_session_id),
+            Some(&spawned.child_agent_id),
+            credential_id(spawned.child_credential.as_ref()),
         ],
         _ => one(None),
     }
 }
 
 fn credential_id(credential: Option<&v1::Credential>) -> Option<&str> {
-    credential.map(|it| it.credential_id.as_str())
+    credential.map(|credential| credential.credential_id.as_str())
 }
 
 fn is_well_formed_commitment(payload: &v1::Commitment) -> bool {
     payload.digest.len() == 32
         && v1::CommitmentAlgorithm::try_from(payload.algorithm)
-            .is_ok_and(|it| it != v1::CommitmentAlgorithm::Unspecified)
+            .is_ok_and(|algorithm| algorithm != v1::CommitmentAlgorithm::Unspecified)
 }
 
 /// Payloads are addressed by entry and digest. One committed to twice, for two subjects, would
@@ -313,13 +330,16 @@ fn is_well_formed_hop(hop: &v1::DelegationHop) -> bool {
 
 fn check_attribution(event: &v1::Event) -> Result<(), EventRejection> {
     let attribution = event.attribution.as_ref();
-    if attribution.is_some_and(|it| it.unattributed() != v1::UnattributedReason::Unspecified) {
+    if attribution.is_some_and(|attribution| {
+        attribution.unattributed() != v1::UnattributedReason::Unspecified
+    }) {
         return Ok(());
     }
+
     let is_attributed = event.session.is_some()
-        && attribution.is_some_and(|it| {
-            it.initiator.is_some()
-                && it
+        && attribution.is_some_and(|attribution| {
+            attribution.initiator.is_some()
+                && attribution
                     .agent
                     .as_ref()
                     .is_some_and(|agent| !agent.agent_id.is_empty())

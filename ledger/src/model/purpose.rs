@@ -39,15 +39,15 @@ pub fn exceeded_limits(
     intent: &v1::ActionIntent,
 ) -> Vec<PurposeLimit> {
     use PurposeLimit::{Amount, Classification, Regions, Resources, Tools};
-    let (tool, resources) = (
-        intent.tool.as_ref().map_or("", |tool| &tool.name),
-        Vec::from_iter(&intent.resources),
-    );
+
+    let tool = intent.tool.as_ref().map_or("", |tool| &tool.name);
+    let resources = Vec::from_iter(&intent.resources);
     let action = PurposeCheck {
         tool,
         resources: &resources,
         amount_minor: intent.amount_minor,
     };
+
     [Tools, Resources, Classification, Regions, Amount]
         .into_iter()
         .filter(|limit| action.exceeds(declared, *limit))
@@ -66,15 +66,17 @@ impl PurposeCheck<'_> {
         let mut resources = self.resources.iter();
         match limit {
             PurposeLimit::Tools => is_outside(self.tool, &declared.allowed_tools, str::eq),
-            PurposeLimit::Resources => {
-                resources.any(|it| is_outside(&it.uri, &declared.allowed_resources, covers))
-            }
+            PurposeLimit::Resources => resources
+                .any(|resource| is_outside(&resource.uri, &declared.allowed_resources, covers)),
             PurposeLimit::Regions => {
-                resources.any(|it| is_outside(&it.region, &declared.regions, str::eq))
+                resources.any(|resource| is_outside(&resource.region, &declared.regions, str::eq))
             }
             PurposeLimit::Classification => {
                 declared.classification_max != 0
-                    && resources.map(|it| it.classification).max().unwrap_or(0)
+                    && resources
+                        .map(|resource| resource.classification)
+                        .max()
+                        .unwrap_or(0)
                         > declared.classification_max
             }
             PurposeLimit::Amount => {

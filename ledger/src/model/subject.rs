@@ -55,7 +55,7 @@ impl Subject {
         let Some(initiator) = event
             .attribution
             .as_ref()
-            .and_then(|it| it.initiator.as_ref())
+            .and_then(|attribution| attribution.initiator.as_ref())
         else {
             return BTreeSet::new();
         };

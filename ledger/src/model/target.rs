@@ -32,17 +32,19 @@ pub fn event_targets(event: &v1::Event, agent: &str) -> Vec<v1::Target> {
 pub(crate) fn shown(event: &v1::Event, agent: &str) -> Vec<(TargetKind, String)> {
     let attribution = event.attribution.as_ref();
     let credentials = credentials(event)
-        .map(|it| &it.credential_id)
+        .map(|credential| &credential.credential_id)
         .filter(|id| !id.is_empty());
     let instance = attribution
-        .and_then(|it| it.agent.as_ref())
+        .and_then(|attribution| attribution.agent.as_ref())
         .map_or("", |agent| &agent.instance_id);
-    let instance = Some(instance).filter(|instance| !instance.is_empty() && !agent.is_empty());
+    let instance = (!instance.is_empty() && !agent.is_empty()).then_some(instance);
+
     let mut shown = Vec::new();
     credentials.for_each(|id| shown.push((TargetKind::Credential, id.clone())));
     shown.extend(
         instance.map(|instance| (TargetKind::AgentInstance, format!("{agent}/{instance}"))),
     );
+
     shown.sort_unstable();
     shown.dedup();
     shown
@@ -51,15 +53,15 @@ pub(crate) fn shown(event: &v1::Event, agent: &str) -> Vec<(TargetKind, String)>
 fn credentials(event: &v1::Event) -> impl Iterator<Item = &v1::Credential> {
     use v1::event::Body;
     let named = match &event.body {
-        Some(Body::CredentialUsed(it)) => it.credential.as_ref(),
-        Some(Body::CredentialIssued(it)) => it.credential.as_ref(),
-        Some(Body::SubAgentSpawned(it)) => it.child_credential.as_ref(),
+        Some(Body::CredentialUsed(used)) => used.credential.as_ref(),
+        Some(Body::CredentialIssued(issued)) => issued.credential.as_ref(),
+        Some(Body::SubAgentSpawned(spawned)) => spawned.child_credential.as_ref(),
         _ => None,
     };
     event
         .attribution
         .as_ref()
-        .and_then(|it| it.credential.as_ref())
+        .and_then(|attribution| attribution.credential.as_ref())
         .into_iter()
         .chain(named)
 }
@@ -69,21 +71,26 @@ fn credentials(event: &v1::Event) -> impl Iterator<Item = &v1::Credential> {
 pub(crate) fn tokens(event: &v1::Event, version: u32) -> impl Iterator<Item = (&String, &String)> {
     use v1::CredentialKind::{ApiKey, CloudSts, None, WorkloadSvidX509};
     credentials(event)
-        .filter(move |it| {
+        .filter(move |credential| {
             Feature::TokenIssuers.is_in(version)
-                && !matches!(it.kind(), ApiKey | CloudSts | None | WorkloadSvidX509)
-                && is_identifier(&it.issuer)
+                && !matches!(
+                    credential.kind(),
+                    ApiKey | CloudSts | None | WorkloadSvidX509
+                )
+                && is_identifier(&credential.issuer)
         })
-        .map(|it| (&it.credential_id, &it.issuer))
+        .map(|credential| (&credential.credential_id, &credential.issuer))
 }
 
 /// Returns the MCP server that an event is about.
 pub(crate) fn server(event: &v1::Event) -> Option<&str> {
     use v1::event::Body;
     let server = match &event.body {
-        Some(Body::ActionIntent(it)) => it.tool.as_ref().map(|tool| tool.server_id.as_str()),
-        Some(Body::McpConnected(it)) => Some(it.server_id.as_str()),
-        Some(Body::ToolDefined(it)) => Some(it.server_id.as_str()),
+        Some(Body::ActionIntent(intent)) => {
+            intent.tool.as_ref().map(|tool| tool.server_id.as_str())
+        }
+        Some(Body::McpConnected(connected)) => Some(connected.server_id.as_str()),
+        Some(Body::ToolDefined(defined)) => Some(defined.server_id.as_str()),
         _ => None,
     };
     server.filter(|id| !id.is_empty())
@@ -118,6 +125,7 @@ pub(crate) fn check(request: &v1::Contain) -> Result<&v1::Target, Refusal> {
             "a containment gives no reason, or a reason or an incident that is too long",
         ));
     }
+
     let fits = match request.action() {
         ContainmentAction::SuspendSession | ContainmentAction::RevokeSession => {
             target.kind() == TargetKind::Session
@@ -135,6 +143,7 @@ pub(crate) fn check(request: &v1::Contain) -> Result<&v1::Target, Refusal> {
             "the action of the containment does not fit its target",
         ));
     }
+
     if names_something(target) {
         Ok(target)
     } else {

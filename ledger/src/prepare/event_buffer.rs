@@ -27,9 +27,11 @@ impl EventBuffer {
             .resize_with(batch.len().max(self.events.len()), || {
                 Ok(v1::Event::default())
             });
+
         for (content, prepared) in self.events.iter_mut().zip(batch) {
             let exact = prepared.exact.as_deref().map_err(|rejected| *rejected);
             self.read_bytes += exact.map_or(0, <[u8]>::len);
+
             if content.is_err() {
                 *content = Ok(v1::Event::default());
             }
@@ -41,6 +43,7 @@ impl EventBuffer {
                 *content = Err(rejected);
             }
         }
+
         self.events.get(..batch.len()).unwrap_or_default()
     }
 
@@ -68,6 +71,7 @@ fn read(exact: &[u8], into: &mut v1::Event, version: u32) -> Result<(), EventRej
         });
         return Err(too_long.unwrap_or_else(EventRejection::encoding));
     }
+
     event::check_lists(into)?;
     event::check(into)
 }

@@ -16,7 +16,7 @@ use crate::prepare::PreparedItem;
 /// Returns the first version that accepts an item other than a command.
 fn needed(item: &PreparedItem) -> u32 {
     match item {
-        PreparedItem::Access(of) => match of.access.kind() {
+        PreparedItem::Access(prepared) => match prepared.access.kind() {
             AccessKind::PayloadBatchRead | AccessKind::PayloadSearch => {
                 Feature::PayloadBatchAudit.version()
             }
@@ -51,14 +51,11 @@ pub(crate) fn check_command(
     declared: u32,
     in_force: u32,
 ) -> Result<(), Refusal> {
-    check_in_force(
-        v1::Command {
-            action: Some(action.clone()),
-        }
-        .strip_later_fields(in_force)
-        .max(declared),
-        in_force,
-    )
+    let mut command = v1::Command {
+        action: Some(action.clone()),
+    };
+    let needed_by_fields = command.strip_later_fields(in_force);
+    check_in_force(needed_by_fields.max(declared), in_force)
 }
 
 /// Refuses a feature whose version is not active yet.

@@ -40,11 +40,11 @@ pub(super) fn holds(messages: &[&[u8]], signatures: &[Signature], keys: &[Verify
         .zip(keys)
         .map(hash)
         .collect();
-    let (mut terms, mut of_keys, mut of_base) = (
-        Vec::with_capacity(keys.len() + 2),
-        HashMap::new(),
-        Scalar::ZERO,
-    );
+
+    let mut terms = Vec::with_capacity(keys.len() + 2);
+    let mut key_terms = HashMap::new();
+    let mut base_scalar = Scalar::ZERO;
+
     for (((signature, key), hash), z) in signatures
         .iter()
         .zip(keys)
@@ -55,19 +55,23 @@ pub(super) fn holds(messages: &[&[u8]], signatures: &[Signature], keys: &[Verify
         let (Some(r), Some(s)) = (CompressedEdwardsY(*signature.r_bytes()).decompress(), s) else {
             return false;
         };
-        of_base -= z * s;
+
+        base_scalar -= z * s;
         terms.push((z, r));
+
+        // The signatures of one key share a term, if that key has prime order.
         let share = z * Scalar::from_bytes_mod_order_wide(hash);
-        let place = *of_keys.entry(key).or_insert(terms.len());
-        match terms.get_mut(place).filter(|_| has_prime_order(key)) {
+        let term_index = *key_terms.entry(key).or_insert(terms.len());
+        match terms.get_mut(term_index).filter(|_| has_prime_order(key)) {
             Some((sum, _)) => *sum += share,
             None => terms.push((share, key.to_edwards())),
         }
     }
-    terms.push((of_base, ED25519_BASEPOINT_POINT));
+
+    terms.push((base_scalar, ED25519_BASEPOINT_POINT));
     EdwardsPoint::vartime_multiscalar_mul(
-        terms.iter().map(|it| &it.0),
-        terms.iter().map(|it| &it.1),
+        terms.iter().map(|term| &term.0),
+        terms.iter().map(|term| &term.1),
     )
     .is_identity()
 }
@@ -97,11 +101,13 @@ fn coefficients(hashes: &[[u8; 64]], signatures: &[Signature]) -> impl Iterator<
         );
         strobe.ad(bytes, false);
     };
+
     absorb("dom-sep", b"ed25519 batch verification");
     hashes.iter().for_each(|hash| absorb("hram", hash));
     signatures
         .iter()
         .for_each(|signature| absorb("sig.s", signature.s_bytes()));
+
     strobe.meta_ad(b"rng", false);
     strobe.key(&[0; 32], false);
     std::iter::repeat_with(move || {

@@ -29,8 +29,11 @@ pub(crate) struct CoveredRow {
 
 /// Returns the resources on which an approval of this intent also covers later calls.
 pub fn approval_scope(intent: &v1::ActionIntent) -> impl Iterator<Item = &v1::Resource> {
-    let is_readable = !intent.resources.iter().any(|it| has_tag(it, "unreadable"));
-    asking(intent).filter(move |it| is_readable && is_coverable(it))
+    let is_readable = !intent
+        .resources
+        .iter()
+        .any(|resource| has_tag(resource, "unreadable"));
+    ask_first_resources(intent).filter(move |resource| is_readable && is_coverable(resource))
 }
 
 /// Returns the fact `approval_covers`. `agent` is the agent within its tenant.
@@ -40,14 +43,14 @@ pub(crate) fn covers<S: Store>(
     intent: &v1::ActionIntent,
     now: UnixNanos,
 ) -> Result<bool, StoreFault> {
-    for resource in asking(intent) {
+    for resource in ask_first_resources(intent) {
         let row =
             writes.read::<CoveredRow>(Table::Members, &row_key(writes, agent, intent, resource))?;
         if !is_coverable(resource) || row.is_none_or(|row| row.until_unix_ns <= now.0) {
             return Ok(false);
         }
     }
-    Ok(asking(intent).next().is_some())
+    Ok(ask_first_resources(intent).next().is_some())
 }
 
 /// Opens the scope of an approval that is being used.
@@ -61,6 +64,7 @@ pub(crate) fn open<S: Store>(
         until_unix_ns: approval.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS),
         intent_index: approval.intent_index,
     };
+
     for resource in approval_scope(intent) {
         let key = row_key(writes, &agent, intent, resource);
         writes.put(Table::Members, key, &row);
@@ -74,7 +78,9 @@ pub(crate) fn close<S: Store>(
     intent: &v1::ActionIntent,
     now: UnixNanos,
 ) -> Result<bool, StoreFault> {
-    let (agent, mut was_open) = (key::scoped(&approval.tenant_id, &approval.agent_id), false);
+    let agent = key::scoped(&approval.tenant_id, &approval.agent_id);
+
+    let mut was_open = false;
     for resource in approval_scope(intent) {
         let key = row_key(writes, &agent, intent, resource);
         let row = writes.read::<CoveredRow>(Table::Members, &key)?;
@@ -95,8 +101,11 @@ pub(crate) fn close<S: Store>(
     Ok(was_open)
 }
 
-fn asking(intent: &v1::ActionIntent) -> impl Iterator<Item = &v1::Resource> {
-    intent.resources.iter().filter(|it| has_tag(it, ASK_FIRST))
+fn ask_first_resources(intent: &v1::ActionIntent) -> impl Iterator<Item = &v1::Resource> {
+    intent
+        .resources
+        .iter()
+        .filter(|resource| has_tag(resource, ASK_FIRST))
 }
 
 /// A placeholder for other resources names no target.
@@ -105,7 +114,7 @@ fn is_coverable(resource: &v1::Resource) -> bool {
 }
 
 fn has_tag(resource: &v1::Resource, tag: &str) -> bool {
-    resource.tags.iter().any(|it| it == tag)
+    resource.tags.iter().any(|other| other == tag)
 }
 
 fn row_key<S: Store>(

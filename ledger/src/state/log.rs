@@ -126,11 +126,13 @@ impl Log {
             table: Table::Head,
             key: Vec::new(),
         };
+
         let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
         let digest = Hash::from_slice(&head.state_digest);
         if digest.is_none() && head.size != 0 {
             return Err(damaged());
         }
+
         Ok(Self {
             origin: head.origin,
             version: head.apply_version,
@@ -176,10 +178,13 @@ impl Log {
         if self.tree.size() > RECENT_ENTRIES_INHERITED {
             self.kept_from = self.size().0 - RECENT_ENTRIES_INHERITED;
         }
+
         origin.clone_into(&mut self.origin);
         self.first = logs::first(logs::number(origin));
-        (self.tree, self.committed, self.end, self.now) =
-            (Frontier::default(), self.first, None, now);
+        self.tree = Frontier::default();
+        self.committed = self.first;
+        self.end = None;
+        self.now = now;
         self.edge.clear();
         self.keys = self.keys.take().map(|_| KeyPostings::default());
     }
@@ -219,23 +224,26 @@ impl Log {
         draft: EntryDraft<'_>,
     ) -> EntryIndex {
         let index = self.next();
-        let (session, slot) = draft.session.map(|of| of.enter(index)).unzip();
+        let (session, slot) = draft.session.map(|session| session.enter(index)).unzip();
         let session = session.map(Position::into_message);
-        let (tenant_id, body) = (draft.tenant_id.unwrap_or_default(), Some(draft.body));
+
+        let tenant_id = draft.tenant_id.unwrap_or_default();
         let core = v1::EntryCore {
             index: index.0,
             committed_unix_ns: self.now.0,
             session,
             decision: None,
             tenant_id,
-            body,
+            body: Some(draft.body),
         };
+
         if let Some(keys) = &mut self.keys {
             keys.add(&core, None);
             if Feature::EntryKinds.is_in(self.version) {
                 keys.add_kinds(&core, None);
             }
         }
+
         let layout = encoding::other(&mut self.entries, &core);
         self.end_entry(writes, layout, slot);
         index
@@ -250,6 +258,7 @@ impl Log {
     ) {
         let index = self.next();
         let (session, slot) = session.map(|session| session.enter(index)).unzip();
+
         if let Some(keys) = &mut self.keys {
             keys.add_event(
                 index,
@@ -261,6 +270,7 @@ impl Log {
                 keys.add_event_kinds(index, recorded.event, recorded.decision);
             }
         }
+
         recorded.facts.write_to(&mut self.facts);
         let layout = encoding::event(
             &mut self.entries,
@@ -279,13 +289,13 @@ impl Log {
     ) {
         self.written.extend_from_slice(&[0; STATE_HEAD_BYTES]);
         writes.end_entry(&mut self.written);
-        let (facts, written) = (self.facts.len(), self.written.len());
+
         self.appended.push(PendingEntry {
             layout,
-            facts,
+            facts: self.facts.len(),
             session,
             next_session: self.next_session,
-            written,
+            written: self.written.len(),
         });
     }
 
@@ -300,12 +310,13 @@ impl Log {
                 .map(|(_, core)| core)
                 .ok_or_else(|| damaged(index))
         };
+
         let at = index
             .0
             .checked_sub(self.first + self.tree.size())
             .and_then(|at| usize::try_from(at).ok());
         match at.and_then(|at| self.appended.get(at)) {
-            Some(of) => parsed(of.layout.entry(&self.entries)).map(Some),
+            Some(pending) => parsed(pending.layout.entry(&self.entries)).map(Some),
             None => writes.look(Table::Entries, &key::entry(index), |exact| {
                 exact.map(parsed).transpose()
             }),
@@ -323,8 +334,11 @@ impl Log {
         writes: &mut WriteSet<'_, S>,
         sessions: &mut SessionCache,
     ) {
+        // Each step needs the hashes of the one before: the core contains the facts digest, the
+        // session tree is over cores, and the log's leaf covers the session root.
         let mut appended = std::mem::take(&mut self.appended);
-        let facts = between(&self.facts, appended.iter().map(|of| of.facts));
+
+        let facts = between(&self.facts, appended.iter().map(|pending| pending.facts));
         let digests = facts_digests(&facts);
         if let Some(new) = &mut self.new_facts {
             let of_events = (self.first + self.tree.size()..)
@@ -335,14 +349,14 @@ impl Log {
                 entry: facts.to_vec().into(),
             }));
         }
-        appended
-            .iter()
-            .zip(digests)
-            .for_each(|(of, digest)| of.layout.set_facts_digest(&mut self.entries, &digest));
+        for (pending, digest) in appended.iter().zip(digests) {
+            pending.layout.set_facts_digest(&mut self.entries, &digest);
+        }
+
         let leaves = ContentHash::leaves(
             &appended
                 .iter()
-                .map(|of| of.layout.core(&self.entries))
+                .map(|pending| pending.layout.core(&self.entries))
                 .collect::<Vec<_>>(),
         );
         let indexes = || (self.first + self.tree.size()..).map(EntryIndex);
@@ -352,30 +366,34 @@ impl Log {
                 .iter()
                 .zip(indexes())
                 .zip(leaves)
-                .map(|((of, index), leaf)| (of.session, index, leaf)),
+                .map(|((pending, index), leaf)| (pending.session, index, leaf)),
         );
-        let mut began = 0;
-        for ((of, index), root) in appended.iter().zip(indexes()).zip(roots) {
-            root.iter()
-                .for_each(|root| of.layout.set_session_root(&mut self.entries, root));
-            let entry = of.layout.entry(&self.entries);
+
+        let mut written_start = 0;
+        for ((pending, index), root) in appended.iter().zip(indexes()).zip(roots) {
+            if let Some(root) = &root {
+                pending.layout.set_session_root(&mut self.entries, root);
+            }
+
+            let entry = pending.layout.entry(&self.entries);
             let leaf = LogHash::leaf(entry);
             writes.put_bytes(Table::Entries, key::entry(index), entry);
             self.grow(writes, leaf);
-            let written = self
-                .written
-                .get_mut(std::mem::replace(&mut began, of.written)..of.written);
+
+            let written = self.written.get_mut(written_start..pending.written);
             self.digest = state_digest(
                 &self.digest,
                 index,
                 &leaf,
-                of.next_session,
+                pending.next_session,
                 written.unwrap_or_default(),
             );
+            written_start = pending.written;
         }
-        [&mut self.entries, &mut self.written, &mut self.facts]
-            .into_iter()
-            .for_each(empty);
+
+        empty(&mut self.entries);
+        empty(&mut self.written);
+        empty(&mut self.facts);
         appended.clear();
         self.appended = appended;
     }
@@ -384,11 +402,13 @@ impl Log {
         let size = self.tree.size() + 1;
         self.edge.push(leaf);
         self.tree.push(leaf, |height, root| {
+            // A tile spans 8 levels of the tree, so only every eighth level is stored.
             if let (Ok(level @ 1..), 0) = (u8::try_from(height / 8), height % 8) {
                 let number = (size >> height) - 1;
                 writes.add(Table::LogHashes, key::log_hash(level, number), root.0);
             }
         });
+
         if size.is_multiple_of(TILE_HASHES) {
             let tile = size / TILE_HASHES - 1;
             writes.add(Table::LogTiles, tile.to_be_bytes(), row::join(&self.edge));

@@ -72,6 +72,7 @@ impl OpenSession {
         let Some(binding) = writes.read::<SessionRow>(Table::Sessions, key)? else {
             return Ok(None);
         };
+
         let head_key = key::session_head(SessionOrdinal(binding.ordinal));
         let head: SessionHeadRow = writes
             .read(Table::SessionHeads, &head_key)?
@@ -81,6 +82,7 @@ impl OpenSession {
             table: Table::SessionHeads,
             key: head_key.to_vec(),
         })?;
+
         let uses = writes
             .read(Table::SessionUses, &head_key)?
             .unwrap_or_default();
@@ -158,6 +160,7 @@ impl OpenSession {
         if reported.contains(credential_id) || self.uses.credentials.contains(credential_id) {
             return;
         }
+
         if reported.len() >= REPORTED_CREDENTIALS_MAX {
             reported.remove(0);
         }
@@ -204,12 +207,14 @@ impl OpenSession {
                 self.uses.incomplete = true;
             }
         }
+
         for (id, issuer) in tokens {
             if !self.uses.issuers.contains_key(id) && self.uses.credentials.contains(id) {
                 self.uses.issuers.insert(id.clone(), issuer.clone());
                 is_new = true;
             }
         }
+
         if is_new {
             self.shared = None;
             writes.put(
@@ -272,6 +277,7 @@ impl OpenSession {
                 value,
             );
         }
+
         let leaves = entries.iter().map(|(_, leaf)| *leaf).collect();
         let roots = self.tree.extend_with_roots(leaves, |height, number, root| {
             if 1 << height == SESSION_CHUNK_LEAVES {
@@ -324,7 +330,9 @@ impl SessionCache {
     /// Bounds the cache; between two applies every cached session equals its rows.
     pub(crate) fn trim(&mut self) {
         if self.open.len() > CACHED_MAX {
-            (self.slots, self.open, self.traits_bytes) = (HashMap::new(), Vec::new(), 0);
+            self.slots = HashMap::new();
+            self.open = Vec::new();
+            self.traits_bytes = 0;
         }
         if self.traits_bytes > TRAITS_BYTES_MAX {
             self.open
@@ -401,17 +409,21 @@ impl SessionCache {
         writes: &mut WriteSet<'_, S>,
         entries: impl Iterator<Item = (Option<Slot>, EntryIndex, Hash)>,
     ) -> Vec<Option<Hash>> {
-        let (mut roots, mut of_sessions) = (Vec::new(), Vec::new());
+        let mut roots = Vec::new();
+        let mut of_sessions = Vec::new();
         for (at, (session, index, leaf)) in entries.enumerate() {
             roots.push(None);
             of_sessions.extend(session.map(|slot| (slot, at, (index, leaf))));
         }
+
+        // Group the entries by session, so that each session hashes its new leaves as one batch.
         of_sessions.sort_unstable_by_key(|(slot, at, _)| (*slot, *at));
         let open = self.open.len();
         debug_assert!(
             of_sessions.iter().all(|(slot, ..)| slot.0 < open),
             "an entry would miss the root of its session"
         );
+
         for entries in of_sessions.chunk_by(|(one, ..), (other, ..)| one == other) {
             let Some(session) = entries
                 .first()
@@ -424,7 +436,7 @@ impl SessionCache {
                 roots
                     .get_mut(*at)
                     .into_iter()
-                    .for_each(|place| *place = Some(root));
+                    .for_each(|entry_root| *entry_root = Some(root));
             }
         }
         roots
@@ -478,6 +490,7 @@ impl SessionCache {
             writes.put(Table::Sessions, &key, &binding);
             slot = Some(self.hold(&key, OpenSession::new(binding)));
         }
+
         let Some(session) = slot.and_then(|slot| self.open.get_mut(slot.0)) else {
             return Err(StoreFault::Damaged {
                 table: Table::Sessions,
@@ -506,6 +519,7 @@ impl SessionCache {
         let below = writes
             .read::<AwaitedRow>(Table::AwaitedParents, key)?
             .map_or(0, |row| row.height);
+
         let mut depth = 1;
         let mut above = claim.parent.to_owned();
         while !above.is_empty() {
@@ -525,6 +539,7 @@ impl SessionCache {
                 }
             }
         }
+
         if below > 0 {
             writes.remove(Table::AwaitedParents, key);
         }

@@ -230,7 +230,7 @@ impl SessionTraits {
     /// Counts the first read of a resource in a system, and returns whether it fit within the
     /// limit.
     pub(crate) fn count_read(&mut self, system: &str) -> bool {
-        if let Some(known) = self.reads.iter_mut().find(|it| it.system == system) {
+        if let Some(known) = self.reads.iter_mut().find(|reads| reads.system == system) {
             known.resources = known.resources.saturating_add(1);
         } else if self.reads.len() < SESSION_LIST_MAX && system.len() <= ID_BYTES_MAX {
             self.reads.push(SystemReads {
@@ -265,12 +265,12 @@ impl CachedTraits {
 
     /// Returns their approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
-        let of = &self.traits;
-        let texts = of.tools.len()
-            + of.servers.len()
-            + of.tags.len()
-            + 2 * of.refusals.len()
-            + of.reads.len();
+        let traits = &self.traits;
+        let texts = traits.tools.len()
+            + traits.servers.len()
+            + traits.tags.len()
+            + 2 * traits.refusals.len()
+            + traits.reads.len();
         size_of::<Self>() + 2 * self.row.len() + TEXT_BYTES * texts
     }
 

@@ -18,15 +18,15 @@ const SHORT_BYTES: usize = 96;
 /// Joins the pieces of a key.
 pub(crate) fn join(pieces: &[&[u8]]) -> RowKey {
     let mut short = [0; SHORT_BYTES];
-    let mut room = short.as_mut_slice();
+    let mut unused = short.as_mut_slice();
     for piece in pieces {
-        let Some((place, rest)) = room.split_at_mut_checked(piece.len()) else {
+        let Some((destination, rest)) = unused.split_at_mut_checked(piece.len()) else {
             return pieces.concat().into();
         };
-        place.copy_from_slice(piece);
-        room = rest;
+        destination.copy_from_slice(piece);
+        unused = rest;
     }
-    let length = SHORT_BYTES - room.len();
+    let length = SHORT_BYTES - unused.len();
     RowKey::from_buf_and_len(short, length)
 }
 

@@ -104,6 +104,7 @@ pub(crate) fn page(
         ListFilter::Open => &[ListState::Open],
         ListFilter::Everything => &[ListState::Open, ListState::Closed],
     };
+
     let mut found = Vec::new();
     for tenant in tenants.iter().copied() {
         for state in states.iter().copied() {
@@ -130,6 +131,7 @@ pub(crate) fn page(
             }
         }
     }
+
     found.sort_unstable();
     found.truncate(limit);
     Ok(found)

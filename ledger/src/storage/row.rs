@@ -129,11 +129,11 @@ pub(crate) struct AgentRow {
 impl AgentRow {
     /// Whether the agent has owners and a revocation path.
     pub(crate) fn is_owned(&self) -> bool {
-        let of = self.registration.as_ref();
-        of.is_some_and(|it| {
-            !it.business_owner.is_empty()
-                && !it.technical_owner.is_empty()
-                && !it.revocation_paths.is_empty()
+        let registration = self.registration.as_ref();
+        registration.is_some_and(|registration| {
+            !registration.business_owner.is_empty()
+                && !registration.technical_owner.is_empty()
+                && !registration.revocation_paths.is_empty()
         })
     }
 }
@@ -233,8 +233,8 @@ impl SpawnsRow {
         let spawned = self
             .spawners
             .into_iter()
-            .filter(move |of| agent.is_none_or(|agent| of.child_agent == agent));
-        spawned.map(|of| of.session_id)
+            .filter(move |spawner| agent.is_none_or(|agent| spawner.child_agent == agent));
+        spawned.map(|spawner| spawner.session_id)
     }
 }
 

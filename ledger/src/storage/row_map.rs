@@ -66,11 +66,13 @@ impl Extent {
         if self.value + new.len() > self.capacity_end {
             let key = bytes.len();
             bytes.extend_from_within(self.key..self.value);
-            (self.key, self.value) = (key, bytes.len());
+            self.key = key;
+            self.value = bytes.len();
             // A row that grew is likely to grow again, so reserve extra capacity.
             self.capacity_end = self.value + new.len() + new.len() / 2;
             bytes.resize(self.capacity_end, 0);
         }
+
         bytes[self.value..self.value + new.len()].copy_from_slice(new);
         self.end = value.map(|value| self.value + value.len());
     }
@@ -84,7 +86,7 @@ impl RowMap {
     /// Returns the value under `key`, if the map has the key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
-        self.find(key).map(|place| self.value(place))
+        self.find(key).map(|row_id| self.value(row_id))
     }
 
     /// Sets the value under `key`.
@@ -113,7 +115,7 @@ impl RowMap {
     #[inline]
     pub(crate) fn find(&self, key: &[u8]) -> Option<RowId> {
         self.index
-            .find(self.hasher.hash_one(key), |place| self.key(*place) == key)
+            .find(self.hasher.hash_one(key), |row_id| self.key(*row_id) == key)
             .copied()
     }
 
@@ -138,19 +140,19 @@ impl RowMap {
             index,
             hasher,
         } = self;
-        let key_at = |place: &RowId| rows[place.0].key(bytes);
+        let key_at = |row_id: &RowId| rows[row_id.0].key(bytes);
         match index.entry(
             hasher.hash_one(key),
-            |place| key_at(place) == key,
-            |place| hasher.hash_one(key_at(place)),
+            |row_id| key_at(row_id) == key,
+            |row_id| hasher.hash_one(key_at(row_id)),
         ) {
             Entry::Occupied(found) => {
-                let place = *found.get();
-                self.set(place, value);
-                place
+                let row_id = *found.get();
+                self.set(row_id, value);
+                row_id
             }
-            Entry::Vacant(room) => {
-                room.insert(RowId(rows.len()));
+            Entry::Vacant(vacant) => {
+                vacant.insert(RowId(rows.len()));
                 self.push(key, value)
             }
         }

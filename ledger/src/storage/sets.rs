@@ -161,19 +161,20 @@ pub(crate) fn enter<S: Store>(
     if writes.has(Table::Members, &key)? {
         return Ok(InsertOutcome::Known);
     }
+
     let is_of_agent = matches!(
         set,
         Set::AgentResources | Set::AgentTools | Set::AgentServers | Set::AgentCredentials
     );
-    if size
-        >= if is_of_agent {
-            AGENT_SET_MAX
-        } else {
-            SESSION_SET_MAX
-        }
-    {
+    let size_max = if is_of_agent {
+        AGENT_SET_MAX
+    } else {
+        SESSION_SET_MAX
+    };
+    if size >= size_max {
         return Ok(InsertOutcome::Full);
     }
+
     writes.put_bytes(Table::Members, key, vec![AccessScope::Here.byte()]);
     Ok(InsertOutcome::New)
 }

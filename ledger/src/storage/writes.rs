@@ -83,7 +83,7 @@ impl<'a, S: Store> WriteSet<'a, S> {
     ) -> Result<T, StoreFault> {
         let known = self.memory.borrow().of(table).map.find(key);
         let found = match known {
-            Some(place) => RowHandle(table, place),
+            Some(row_id) => RowHandle(table, row_id),
             None if table.is_cached() => self.load(table, key)?,
             None => return see(self.store.get(table, key)?.as_deref()),
         };
@@ -97,7 +97,7 @@ impl<'a, S: Store> WriteSet<'a, S> {
         let known = self.memory.borrow().of(table).map.find(key);
         known.map_or_else(
             || self.load(table, key),
-            |place| Ok(RowHandle(table, place)),
+            |row_id| Ok(RowHandle(table, row_id)),
         )
     }
 
@@ -118,12 +118,12 @@ impl<'a, S: Store> WriteSet<'a, S> {
     #[inline]
     pub(crate) fn see<T>(
         &self,
-        RowHandle(table, place): RowHandle,
+        RowHandle(table, row_id): RowHandle,
         see: impl FnOnce(&[u8], Option<&[u8]>) -> T,
     ) -> T {
         let memory = self.memory.borrow();
         let rows = &memory.of(table).map;
-        see(rows.key(place), rows.value(place))
+        see(rows.key(row_id), rows.value(row_id))
     }
 
     /// Decodes a row.
@@ -144,20 +144,21 @@ impl<'a, S: Store> WriteSet<'a, S> {
         &self,
         found: RowHandle,
     ) -> Result<Option<Arc<T>>, StoreFault> {
-        let RowHandle(table, place) = found;
+        let RowHandle(table, row_id) = found;
         debug_assert!(
             table.is_cached(),
             "places of other tables are given out again"
         );
-        if let Some(known) = self.memory.borrow().of(table).decoded(place) {
+        if let Some(known) = self.memory.borrow().of(table).decoded(row_id) {
             return Ok(Some(known));
         }
+
         let row = self.decode(found)?.map(Arc::new);
         Ok(row.inspect(|row| {
             self.memory
                 .borrow_mut()
                 .of_mut(table)
-                .keep_decoded(place, Arc::clone(row))
+                .keep_decoded(row_id, Arc::clone(row))
         }))
     }
 
@@ -187,6 +188,7 @@ impl<'a, S: Store> WriteSet<'a, S> {
             .into_iter()
             .map(|row| (row.key, row.value))
             .collect();
+
         for (key, value) in self
             .memory
             .borrow()
@@ -242,13 +244,13 @@ impl<'a, S: Store> WriteSet<'a, S> {
     pub(crate) fn put(&mut self, table: Table, key: impl AsRef<[u8]>, row: &impl Message) {
         self.encoded.clear();
         row.encode_raw(&mut self.encoded);
-        let place = self
+        let row_id = self
             .memory
             .get_mut()
             .of_mut(table)
             .map
             .put(key.as_ref(), Some(&self.encoded));
-        self.note(RowHandle(table, place));
+        self.note(RowHandle(table, row_id));
     }
 
     pub(crate) fn put_bytes(
@@ -277,16 +279,16 @@ impl<'a, S: Store> WriteSet<'a, S> {
     }
 
     fn write(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) {
-        let place = self.memory.get_mut().of_mut(table).map.put(key, value);
-        self.note(RowHandle(table, place));
+        let row_id = self.memory.get_mut().of_mut(table).map.put(key, value);
+        self.note(RowHandle(table, row_id));
     }
 
     fn note(&mut self, found: RowHandle) {
-        let RowHandle(table, place) = found;
+        let RowHandle(table, row_id) = found;
         let rows = self.memory.get_mut().of_mut(table);
-        rows.note_written(place);
+        rows.note_written(row_id);
         if table == Table::Members {
-            self.members.insert(rows.map.key(place).to_vec());
+            self.members.insert(rows.map.key(row_id).to_vec());
         }
         if table.is_digested() {
             self.of_entry.push(found);
@@ -298,8 +300,8 @@ impl<'a, S: Store> WriteSet<'a, S> {
     pub(crate) fn add(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         debug_assert!(!table.is_digested(), "what is digested belongs to an entry");
         let rows = self.memory.get_mut().of_mut(table);
-        let place = rows.map.push(key.as_ref(), Some(value.as_ref()));
-        rows.note_written(place);
+        let row_id = rows.map.push(key.as_ref(), Some(value.as_ref()));
+        rows.note_written(row_id);
     }
 
     /// Returns the digest of a name, from the cache if it was used recently.
@@ -311,11 +313,12 @@ impl<'a, S: Store> WriteSet<'a, S> {
     /// the next entry's.
     pub(crate) fn end_entry(&mut self, written: &mut Vec<u8>) {
         let memory = &**self.memory.get_mut();
-        let key = |RowHandle(table, place): &RowHandle| memory.of(*table).map.key(*place);
+        let key = |RowHandle(table, row_id): &RowHandle| memory.of(*table).map.key(*row_id);
         self.of_entry.sort_unstable_by(|one, other| {
             one.0.cmp(&other.0).then_with(|| key(one).cmp(key(other)))
         });
         self.of_entry.dedup();
+
         for found in self.of_entry.drain(..) {
             let value = memory.of(found.0).map.value(found.1);
             written.push(found.0 as u8);

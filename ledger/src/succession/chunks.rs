@@ -93,6 +93,7 @@ impl ChunkHasher {
             let Some(start) = ahead.or(self.stale.first()).cloned() else {
                 break;
             };
+
             self.hash(store, &start)?;
             self.reached = start;
         }
@@ -110,12 +111,14 @@ impl ChunkHasher {
             self.chunks.insert(next.clone(), (Hash::ZERO, 0));
             self.stale.insert(next);
         }
+
         if !first.is_empty() && rows.first().is_none_or(|row| row.key != *first) {
             // Its first row is gone, so the chunk merges into the previous one.
             self.chunks.remove(start);
             self.touch(start.clone());
             return Ok(());
         }
+
         let leaves = leaves(
             rows.iter()
                 .map(|row| (*table, &row.key[..], &row.value[..])),
@@ -131,7 +134,8 @@ pub(super) fn chunk(
     store: &impl Store,
     (table, first): &TableKey,
 ) -> Result<(Vec<Row>, Option<Vec<u8>>), StoreFault> {
-    let (mut rows, mut from) = (Vec::new(), first.clone());
+    let mut rows = Vec::new();
+    let mut from = first.clone();
     loop {
         let page = store.scan(
             *table,
@@ -145,11 +149,13 @@ pub(super) fn chunk(
         let Some(last) = page.last() else {
             return Ok((rows, None));
         };
+
         from = if is_inherited(*table, &last.key) {
             [&last.key[..], &[0]].concat()
         } else {
             CALLS.1.to.to_vec()
         };
+
         for row in page
             .into_iter()
             .filter(|row| is_inherited(*table, &row.key))
@@ -164,12 +170,12 @@ pub(super) fn chunk(
 
 /// Hashes rows, each given as its table, key and value.
 pub(super) fn leaves<'a>(rows: impl Iterator<Item = (Table, &'a [u8], &'a [u8])>) -> Vec<Hash> {
-    let length = |of: &[u8]| (of.len() as u64).to_be_bytes();
-    let spelled = rows.map(|(table, key, value)| {
+    let length = |bytes: &[u8]| (bytes.len() as u64).to_be_bytes();
+    let encoded = rows.map(|(table, key, value)| {
         let name = table.name().as_bytes();
         [&length(name), name, &length(key), key, value].concat()
     });
-    ContentHash::leaves(&spelled.collect::<Vec<_>>())
+    ContentHash::leaves(&encoded.collect::<Vec<_>>())
 }
 
 pub(super) fn root(leaves: Vec<Hash>) -> Hash {

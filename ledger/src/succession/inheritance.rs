@@ -29,15 +29,18 @@ impl Inheritance {
         tally.advance(store, usize::MAX)?;
         let picked: Vec<_> = picked::rows(store)?.into_iter().collect();
         let rows = tally.chunks.values().map(|(_, rows)| rows).sum::<u64>() + picked.len() as u64;
+
         let filled = tally.chunks.into_iter().filter(|(_, (_, rows))| *rows > 0);
         let (chunks, mut leaves): (Vec<_>, Vec<_>) =
             filled.map(|(start, (root, _))| (start, root)).unzip();
-        for some in picked.chunks(1_024) {
+        for batch in picked.chunks(1_024) {
             leaves.extend(chunks::leaves(
-                some.iter()
+                batch
+                    .iter()
                     .map(|((table, key), value)| (*table, &key[..], &value[..])),
             ));
         }
+
         Ok(Self {
             chunks,
             picked,
@@ -69,13 +72,15 @@ impl Inheritance {
         from: &[u8],
         limit: usize,
     ) -> Result<Vec<v1::InheritedRow>, StoreFault> {
-        let (top, first) = (Levels::over(self.leaves.clone()), (table, from.to_vec()));
+        let top = Levels::over(self.leaves.clone());
+        let first = (table, from.to_vec());
         let row = |key: Vec<u8>, value: Vec<u8>| v1::InheritedRow {
             table: table.name().to_owned(),
             key,
             value,
             ..Default::default()
         };
+
         let mut found = Vec::new();
         let skipped = self
             .chunks
@@ -90,27 +95,31 @@ impl Inheritance {
         {
             let (rows, _) = chunks::chunk(store, start)?;
             let chunk = Levels::over(chunks::leaves(
-                rows.iter().map(|it| (table, &it.key[..], &it.value[..])),
+                rows.iter()
+                    .map(|stored| (table, &stored.key[..], &stored.value[..])),
             ));
+
             let wanted = rows
                 .into_iter()
                 .enumerate()
-                .filter(|(_, it)| it.key[..] >= *from);
-            found.extend(
-                wanted.map(|(place, it)| top.climb(at, chunk.climb(place, row(it.key, it.value)))),
-            );
+                .filter(|(_, stored)| stored.key[..] >= *from);
+            found.extend(wanted.map(|(offset, stored)| {
+                top.climb(at, chunk.climb(offset, row(stored.key, stored.value)))
+            }));
             if found.len() >= limit {
                 break;
             }
         }
+
         let picked = (self.chunks.len()..)
             .zip(&self.picked)
-            .filter(|(_, (place, _))| place.0 == table && *place >= first);
+            .filter(|(_, (table_key, _))| table_key.0 == table && *table_key >= first);
         found.extend(
             picked
                 .take(limit)
                 .map(|(at, ((_, key), value))| top.climb(at, row(key.clone(), value.clone()))),
         );
+
         found.sort_unstable_by(|one, other| one.key.cmp(&other.key));
         found.truncate(limit);
         Ok(found)

@@ -49,7 +49,8 @@ pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
         counters.encode_to_vec(),
     )]);
 
-    let (size, index) = (TreeSize(size), EntryIndex(size.saturating_sub(1)));
+    let index = EntryIndex(size.saturating_sub(1));
+    let size = TreeSize(size);
     for key in (0..size.log()).map(key::last_entry) {
         rows.extend(
             store
@@ -57,6 +58,7 @@ pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
                 .map(|proven| ((Table::Checkpoint, key.to_vec()), proven)),
         );
     }
+
     let entry = entry::entry(store, index)?.ok_or_else(|| damaged(index))?;
     let (_, last) = entry::parse(&entry).ok_or_else(|| damaged(index))?;
     if matches!(last.body, Some(v1::entry_core::Body::LogEnded(_))) {
@@ -73,6 +75,7 @@ pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
             proven.encode_to_vec(),
         );
     }
+
     waits_over(store, last.committed_unix_ns, &mut rows)?;
     Ok(rows)
 }
@@ -81,28 +84,32 @@ pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
 /// not inherited, so the result is stored.
 fn waits_over(store: &impl Store, now: u64, rows: &mut Rows) -> Result<(), StoreFault> {
     each_row(store, Table::Approvals, |found| {
-        let asked =
+        let request =
             row::decode::<ApprovalRow>(Table::Approvals, &found.key, &found.value)?.summary();
-        let place = lists::ListPosition {
+        let list_key = lists::ListPosition {
             list: ListKind::Over,
-            tenant: &asked.tenant_id,
+            tenant: &request.tenant_id,
             state: ListState::Closed,
-            number: asked.intent_index,
+            number: request.intent_index,
         }
         .key();
-        if now.saturating_sub(asked.asked_unix_ns) <= APPROVAL_WAITS_NS
-            && store.get(Table::Listed, &place)?.is_none()
+
+        if now.saturating_sub(request.asked_unix_ns) <= APPROVAL_WAITS_NS
+            && store.get(Table::Listed, &list_key)?.is_none()
         {
             let over = listing::over_by(
                 store,
                 &v1::Approval {
-                    observed_unix_ns: asked.asked_unix_ns,
-                    ..asked
+                    observed_unix_ns: request.asked_unix_ns,
+                    ..request
                 },
             )?;
-            rows.extend(
-                over.map(|over| ((Table::Listed, place.to_vec()), key::entry(over).to_vec())),
-            );
+            rows.extend(over.map(|over| {
+                (
+                    (Table::Listed, list_key.to_vec()),
+                    key::entry(over).to_vec(),
+                )
+            }));
         }
         Ok(())
     })

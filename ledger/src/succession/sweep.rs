@@ -45,6 +45,7 @@ impl Sweep {
         let HeadRow { kept_from, .. } =
             row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
         let mut referred: Vec<u64> = (0..=logs::log_of(kept_from)).map(logs::first).collect();
+
         for table in REFERRING
             .into_iter()
             .chain([Table::Outbox, Table::Approvals])
@@ -57,11 +58,12 @@ impl Sweep {
                     ),
                     _ => found.key.last_chunk().copied().map(u64::from_be_bytes),
                 };
-                let further = match index
-                    .filter(|_| matches!(table, Table::ContainmentLog | Table::Deliveries))
-                {
-                    Some(index) => named_by(store, EntryIndex(index))?,
-                    None => None,
+
+                let further = match index {
+                    Some(index) if matches!(table, Table::ContainmentLog | Table::Deliveries) => {
+                        named_by(store, EntryIndex(index))?
+                    }
+                    _ => None,
                 };
                 referred.extend(
                     index
@@ -72,6 +74,7 @@ impl Sweep {
                 Ok(())
             })?;
         }
+
         referred.sort_unstable();
         Ok(Self {
             kept_from,
@@ -145,6 +148,8 @@ pub(super) fn each_row_under(
         let Some(last) = page.last() else {
             return Ok(());
         };
+
+        // Appending a zero byte gives the smallest key after the last one.
         from = [&last.key[..], &[0]].concat();
         page.iter().try_for_each(&mut see)?;
     }

@@ -22,10 +22,12 @@ pub(crate) fn note_spawn<S: Store>(
     if !is_identifier(&spawned.child_session_id) || spawned.child_session_id == claim.id {
         return Ok(());
     }
+
     let key = key::scoped(&facts_tenant(event), &spawned.child_session_id);
     let mut row = writes
         .read::<SpawnsRow>(Table::Spawns, &key)?
         .unwrap_or_default();
+
     let spawner = Spawner {
         session_id: claim.id.to_owned(),
         child_agent: spawned.child_agent_id.clone(),
@@ -76,9 +78,11 @@ fn parents<S: Store>(
         ),
         None => (Vec::new(), None),
     };
+
     if let Some(row) = writes.read::<SpawnsRow>(Table::Spawns, &key)? {
         parents.extend(row.above(agent.as_deref()));
     }
+
     parents.retain(|parent| !parent.is_empty());
     Ok(parents)
 }

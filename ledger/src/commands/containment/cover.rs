@@ -54,6 +54,7 @@ pub(crate) fn cover<S: Store>(
     if ledger.log.contained == 0 {
         return Ok(Coverage::default());
     }
+
     CoverageLookup {
         sessions: &mut ledger.sessions,
         generation: ledger.generation,
@@ -90,6 +91,7 @@ pub(crate) fn cover_of_subject<S: Store>(
         | TargetKind::Tenant
         | TargetKind::Unspecified => {}
     }
+
     let mut cover = CoverageLookup {
         sessions,
         generation: 0,
@@ -124,6 +126,7 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
         for target in event_targets(event, agent) {
             cover.add(cases(self.writes, &target)?);
         }
+
         let Some(claim) = SessionClaim::of(event) else {
             return Ok(cover);
         };
@@ -132,6 +135,7 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
         for id in &sessions {
             self.session(claim.tenant, id, &mut cover)?;
         }
+
         Ok(Coverage { sessions, ..cover })
     }
 
@@ -146,13 +150,16 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
                 cases(writes, &target(kind, tenant, id))
             }
         };
+
         let own = cases_of(TargetKind::Session, id)?;
         cover.of_sessions.extend(&own);
         cover.add(own);
+
         let Some(session) = self.sessions.find(writes, &key::scoped(tenant, id))? else {
             return Ok(());
         };
         cover.add(cases_of(TargetKind::Agent, session.agent())?);
+
         let shared = match session.shared(self.generation) {
             Some(known) => known,
             None => {

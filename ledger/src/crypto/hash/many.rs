@@ -46,7 +46,8 @@ impl BatchHasher {
             return super::keyed(&self.key, &[input]);
         }
         let (blocks, rest) = input.split_at(blocks_before_last(input) * BLOCK);
-        let (mut words, mut start) = (self.words, CHUNK_START);
+        let mut words = self.words;
+        let mut start = CHUNK_START;
         for block in blocks.as_chunks().0 {
             self.platform.compress_in_place(
                 &mut words,
@@ -84,6 +85,7 @@ impl BatchHasher {
         let mut hashes = vec![Hash::ZERO; inputs.len()];
         let mut waiting: Vec<(&[u8], &mut Hash)> =
             inputs.iter().map(AsRef::as_ref).zip(&mut hashes).collect();
+
         // Inputs with the same number of blocks are batched together.
         waiting.sort_unstable_by_key(|(input, _)| blocks_before_last(input));
         for alike in waiting
@@ -133,15 +135,13 @@ impl BatchHasher {
     ) -> [[u8; 32]; LANES] {
         // The library has code for 16, 8 and 4 inputs. It would hash the remainder one by one, so
         // idle lanes are cheaper.
-        let inputs = inputs
-            .get(
-                ..if count > 1 {
-                    count.next_power_of_two().max(4)
-                } else {
-                    count
-                },
-            )
-            .unwrap_or(inputs);
+        let width = if count > 1 {
+            count.next_power_of_two().max(4)
+        } else {
+            count
+        };
+        let inputs = inputs.get(..width).unwrap_or(inputs);
+
         let mut out = [[0; 32]; LANES];
         self.platform.hash_many(
             inputs,
@@ -162,7 +162,8 @@ impl BatchHasher {
         block
             .iter_mut()
             .zip(rest)
-            .for_each(|(place, byte)| *place = *byte);
+            .for_each(|(slot, byte)| *slot = *byte);
+
         let length = u8::try_from(rest.len()).unwrap_or_default();
         self.platform.compress_in_place(
             &mut words,

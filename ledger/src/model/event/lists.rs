@@ -52,19 +52,23 @@ fn of_access(access: &v1::DataAccess) -> bool {
 
 fn of_body(body: &Body) -> bool {
     match body {
-        Body::ModelCall(it) => is_short(&it.finish_reasons),
-        Body::ActionIntent(it) => is_short(&it.resources) && it.resources.iter().all(of_resource),
-        Body::ActionOutcome(it) => is_short(&it.accesses) && it.accesses.iter().all(of_access),
-        Body::DataAccess(it) => of_access(it),
-        Body::McpConnected(it) => is_short(&it.capabilities),
-        Body::SubAgentSpawned(it) => {
-            is_short(&it.inherited_scopes) && of_credential(it.child_credential.as_ref())
+        Body::ModelCall(call) => is_short(&call.finish_reasons),
+        Body::ActionIntent(intent) => {
+            is_short(&intent.resources) && intent.resources.iter().all(of_resource)
         }
-        Body::CredentialIssued(it) => of_credential(it.credential.as_ref()),
-        Body::CredentialUsed(it) => {
-            of_credential(it.credential.as_ref()) && it.target.as_ref().is_none_or(of_resource)
+        Body::ActionOutcome(outcome) => {
+            is_short(&outcome.accesses) && outcome.accesses.iter().all(of_access)
         }
-        Body::StepUpCleared(it) => is_short(&it.amr),
+        Body::DataAccess(access) => of_access(access),
+        Body::McpConnected(connected) => is_short(&connected.capabilities),
+        Body::SubAgentSpawned(spawned) => {
+            is_short(&spawned.inherited_scopes) && of_credential(spawned.child_credential.as_ref())
+        }
+        Body::CredentialIssued(issued) => of_credential(issued.credential.as_ref()),
+        Body::CredentialUsed(used) => {
+            of_credential(used.credential.as_ref()) && used.target.as_ref().is_none_or(of_resource)
+        }
+        Body::StepUpCleared(step_up) => is_short(&step_up.amr),
         Body::RunStarted(_)
         | Body::RunEnded(_)
         | Body::IntentDeclared(_)

@@ -117,13 +117,15 @@ pub(super) fn event(
         session
             .iter()
             .for_each(|session| to.message(3, 0, |to| session.write(to)));
-        let behind_digest = to.message(4, 0, |to| decision(to, recorded));
+
+        let bytes_after_digest = to.message(4, 0, |to| decision(to, recorded));
         let decided = to.0.len();
         to.message(10, recorded.exact.len(), |to| {
-            to.message(1, 0, |to| place(to, recorded));
+            to.message(1, 0, |to| batch_position(to, recorded));
             to.bytes(2, recorded.exact);
         });
-        Some(behind_digest + to.0.len() - decided)
+
+        Some(bytes_after_digest + to.0.len() - decided)
     })
 }
 
@@ -135,19 +137,22 @@ fn framed(
     has_session: bool,
     core: impl FnOnce(&mut Writer<'_>) -> Option<usize>,
 ) -> EntryLayout {
-    let (begin, mut to) = (out.len(), Writer(out));
-    let (behind_digest, length) = to.message(1, at_least, |to| {
+    let begin = out.len();
+    let mut to = Writer(out);
+    let (bytes_after_digest, length) = to.message(1, at_least, |to| {
         let begin = to.0.len();
         (core(to), to.0.len() - begin)
     });
+
     let end = to.0.len();
     if has_session {
         to.bytes(2, &Hash::ZERO.0);
     }
+
     EntryLayout {
         entry: begin..out.len(),
         core: end - length..end,
-        facts_digest: behind_digest.map(|behind| end - behind - HASH_BYTES),
+        facts_digest: bytes_after_digest.map(|after| end - after - HASH_BYTES),
     }
 }
 
@@ -168,8 +173,10 @@ fn decision(to: &mut Writer<'_>, recorded: &EventEntry<'_>) -> usize {
             to.uint64(4, *containment_id);
         });
     }
+
     to.bytes(3, &Hash::ZERO.0);
     let digested = to.0.len();
+
     recorded
         .rule_set
         .iter()
@@ -181,7 +188,7 @@ fn decision(to: &mut Writer<'_>, recorded: &EventEntry<'_>) -> usize {
     to.0.len() - digested
 }
 
-fn place(to: &mut Writer<'_>, recorded: &EventEntry<'_>) {
+fn batch_position(to: &mut Writer<'_>, recorded: &EventEntry<'_>) {
     to.bytes(1, recorded.statement.collector_id.as_bytes());
     to.uint64(2, recorded.statement.lane.into());
     to.uint64(3, recorded.statement.epoch);

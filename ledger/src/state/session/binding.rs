@@ -26,9 +26,9 @@ impl<'a> SessionClaim<'a> {
             id: &session.session_id,
             parent: &session.parent_session_id,
             agent: attribution
-                .and_then(|it| it.agent.as_ref())
+                .and_then(|attribution| attribution.agent.as_ref())
                 .map_or("", |agent| &agent.agent_id),
-            initiator: attribution.and_then(|it| it.initiator.as_ref()),
+            initiator: attribution.and_then(|attribution| attribution.initiator.as_ref()),
         })
     }
 }
@@ -49,6 +49,7 @@ impl OpenSession {
         if self.is_sealed() {
             return Err(v1::RejectionReason::SessionSealed);
         }
+
         let is_other_agent = !claim.agent.is_empty()
             && !self.binding.agent_id.is_empty()
             && claim.agent != self.binding.agent_id;
@@ -60,6 +61,7 @@ impl OpenSession {
         if is_other_agent || is_other_initiator || is_other_parent {
             return Err(v1::RejectionReason::SessionMismatch);
         }
+
         Ok(self.bind_late(claim))
     }
 

@@ -60,6 +60,7 @@ impl RowCache {
             .into_iter()
             .zip(&self.tables)
             .filter(|(table, _)| table.is_cached());
+
         if self.is_open
             || held
                 .map(|(_, rows)| rows.map.bytes() + rows.decoded_bytes)
@@ -68,6 +69,7 @@ impl RowCache {
         {
             self.tables.clear();
         }
+
         self.tables.resize_with(Table::ALL.len(), Rows::default);
         for (table, rows) in Table::ALL
             .into_iter()
@@ -79,6 +81,7 @@ impl RowCache {
                 rows.map.clear();
             }
         }
+
         self.is_open = true;
     }
 
@@ -90,7 +93,7 @@ impl RowCache {
             written.dedup();
             // In key order, a store's memtable inserts each row next to the previous one. This sort
             // exploits the runs in which most keys arrive.
-            written.sort_by_key(|place| map.key(*place));
+            written.sort_by_key(|row_id| map.key(*row_id));
         }
         self.is_open = false;
     }
@@ -106,7 +109,7 @@ impl Rows {
     pub(super) fn written(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
         self.written
             .iter()
-            .map(|place| (self.map.key(*place), self.map.value(*place)))
+            .map(|row_id| (self.map.key(*row_id), self.map.value(*row_id)))
     }
 
     #[inline]
@@ -141,6 +144,7 @@ impl NameDigestCache {
         if let Some(known) = self.0.get(name) {
             return *known;
         }
+
         let member = Member::of(name);
         if name.len() <= NAME_BYTES_MAX {
             if self.0.len() >= NAMES_MAX {
