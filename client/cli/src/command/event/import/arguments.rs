@@ -9,7 +9,7 @@ use crate::arguments::{LaneArguments, ToolMapArguments, VantageName};
 const OTLP_HELP: &str = "\
 Reads spans that follow OpenTelemetry's GenAI and MCP conventions, OpenInference or OpenLLMetry, and those of the Vercel AI SDK, \
 LiteLLM, Claude Code, Codex, Gemini CLI and Copilot. Agent runs become RunStarted and RunEnded, model calls ModelCall, tool calls \
-ActionIntent and ActionOutcome. docs/guides/import-traces.md has the whole table. Messages, arguments and results never enter the log: with --payloads their \
+ActionIntent and ActionOutcome. docs/reference/telemetry.md has the whole table. Messages, arguments and results never enter the log: with --payloads their \
 salted digests do, and the content stays in that directory. The journal of the collector and lane remembers the imported spans, and the \
 key of the pseudonyms: keep it, and import the same source through the same lane, so that nothing is imported twice. The command \
 reports each unreadable line, imports the rest, and ends with exit code 1.
@@ -23,7 +23,7 @@ Examples:
       --issuer https://idp.acme.example --payloads ./payloads";
 
 const OCSF_HELP: &str = "\
-Each resource of an API Activity (class 6003) becomes a DataAccess, so the collector needs the vantage target-observed. docs/guides/feed-a-siem.md has \
+Each resource of an API Activity (class 6003) becomes a DataAccess, so the collector needs the vantage target-observed. docs/reference/ocsf.md has \
 the table. Import the same source through the same lane: its journal remembers what was imported. The command refuses what Proofline \
 itself exported. It reports each unreadable record, imports the rest, and ends with exit code 1.
 
